@@ -21,7 +21,7 @@
 //!
 //! Caveats: local nodes share one clock, disk and CPU, and all their traffic passes through a proxy.
 //!
-//! Tests: `tests/integration/engines.rs` runs the real programs. The `tests` beside the files need none.
+//! Tests: `tests/integration/engines.rs` runs the real stores. The unit tests need none installed.
 
 mod adapter;
 mod cluster;
@@ -72,7 +72,7 @@ impl EngineKind {
         }
     }
 
-    /// Every store on which kvsim is a guest has one.
+    /// Returns the store's space model, or `None` for kvsim's own nodes.
     fn footprint(self) -> Option<&'static Footprint> {
         match self {
             EngineKind::Etcd => Some(&etcd::FOOTPRINT),

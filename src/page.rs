@@ -39,7 +39,7 @@ pub enum PageData<'a> {
     Live {
         /// The titles of the lessons.
         lessons: &'a [String],
-        /// The command with which kvsim begins a new session. The page offers scenarios until there is another.
+        /// The command that opens a new session. The page offers scenarios until another command runs.
         opening: &'a str,
     },
     /// The page shows real nodes, read-only.
@@ -95,7 +95,7 @@ impl FindingsPage {
         let (text, plots) = verdict_with_pictures(history, verdict, notes);
         let mut lines = text.lines().map(str::to_owned);
         let mut headline = lines.next().unwrap_or_default();
-        // The other figures come after the pictures.
+        // Lost writes go in the headline; the other counts follow the pictures.
         if verdict.anomalies.lost_writes > 0 {
             headline = format!("{}; {headline}", counted(verdict.anomalies.lost_writes, "lost write"));
         }
@@ -168,7 +168,7 @@ pub struct Controls {
     pub settings: Option<RingSettings>,
     /// True if the cluster on the page is in a data directory, which sliders and scenarios must not overwrite.
     pub keeps_data: bool,
-    /// The result of the last input that was no command.
+    /// The result of the last non-command input.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
     /// True if dropped commands can be brought back.
@@ -191,7 +191,7 @@ impl LiveState {
         }
 
         let Recording { header, events } = &self.recording;
-        // The page keeps the events that both states begin with, so only the rest is sent.
+        // Send only the events after the common prefix.
         let keep = events.iter().zip(&shown.recording.events).take_while(|(new, old)| new == old).count();
         let update = Update { header, keep, events: &events[keep..], controls: &self.controls };
         format!("data: {}\n\n", json(&update))

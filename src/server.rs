@@ -13,8 +13,8 @@ pub mod service;
 
 use std::io;
 
-/// Catches the signals that ask the process to end, and returns a future that waits for one: Ctrl-C, SIGTERM, or the
-/// closing of the terminal. Before this call they kill the process. Must be called within a tokio runtime.
+/// Installs handlers for Ctrl-C, SIGTERM and SIGHUP, and returns a future that resolves on the first signal. Must be
+/// called within a tokio runtime.
 #[cfg(unix)]
 fn catch_termination() -> io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
@@ -31,13 +31,13 @@ fn catch_termination() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Returns true if the process ignores SIGHUP. Only unsafe code can ask that directly, but a child inherits the setting.
+/// Returns true if SIGHUP is ignored. Tests a child, which inherits the setting, to avoid unsafe code.
 #[cfg(unix)]
 fn ignores_hangup() -> bool {
     std::process::Command::new("/bin/sh").args(["-c", "kill -s HUP $$"]).status().is_ok_and(|status| status.success())
 }
 
-/// Like the function for Unix. After its console is closed, Windows gives a process five seconds to end.
+/// The Windows equivalent. A process has five seconds to exit after its console closes.
 #[cfg(windows)]
 fn catch_termination() -> io::Result<impl Future<Output = ()>> {
     use tokio::signal::windows::{ctrl_break, ctrl_c, ctrl_close};

@@ -45,7 +45,7 @@ pub trait Engine: Sync {
     /// Returns a client. Clients with different numbers prefer different nodes, where the store leaves a choice.
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client>;
 
-    /// Returns the numbers of nodes and of replicas in a new cluster, given those that the user has asked for.
+    /// Returns a new cluster's node and replica counts, filling in defaults.
     fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error>;
 
     /// Prepares the directory of a node. Returns the command that starts it, now and after each kill.
@@ -67,7 +67,7 @@ pub trait Engine: Sync {
         Ok(())
     }
 
-    /// Returns true if each node is a primary, or copies exactly one. A primary then joins and leaves with its replicas.
+    /// Returns true if the store is sharded. A primary then joins and leaves together with its replicas.
     fn has_shards(&self) -> bool {
         false
     }
@@ -100,10 +100,10 @@ pub trait Client: Send {
     /// Executes a request. It must not be retried once it may have had an effect.
     fn call(&mut self, request: &Request) -> Result<OpReport, Error>;
 
-    /// Sends puts or deletes of different keys together, as far as it can. All have the same level, and none has `via`.
+    /// Batches puts or deletes of distinct keys. All must have the same level and no `via`.
     ///
-    /// Returns a result for each. `None` stands for a request that has had no effect, and needs a [`Client::call`] of its
-    /// own. So do all if one that is `only_if_absent` would find a value, because a `load` must stop at that one.
+    /// Returns one result per request. `None` means that it had no effect and needs its own [`Client::call`]. If an
+    /// `only_if_absent` put would find a value, all results are `None`, because `load` must stop there.
     fn write_batch(&mut self, requests: &[Request]) -> BatchResults {
         requests.iter().map(|_| None).collect()
     }
@@ -111,7 +111,7 @@ pub trait Client: Send {
     /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters, digits and colons.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
 
-    /// Refuses a user who may not list the keys that begin with `prefix`.
+    /// Checks that the user may list the keys under `prefix`.
     fn check_can_scan(&mut self, prefix: &str) -> Result<(), Error> {
         self.scan(prefix).map(drop)
     }
@@ -119,7 +119,7 @@ pub trait Client: Send {
     /// Asks one node about itself and its cluster.
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error>;
 
-    /// Returns the client of kvsim's own nodes, if this is one. Those nodes offer more than any other store.
+    /// Downcasts to the client for kvsim's own nodes, which supports more operations.
     fn own_nodes(&mut self) -> Option<&mut LiveClient> {
         None
     }
@@ -177,7 +177,7 @@ impl<'a> Request<'a> {
 pub struct Answer {
     /// The value that a get read or a change wrote.
     pub value: Option<Value>,
-    /// The version of that value, if the store has versions that a condition can name.
+    /// The value's version, if the store supports conditions on versions.
     pub version: Option<Version>,
     /// The remaining TTL, if `reads_ttl` was set.
     pub ttl: Option<Duration>,
@@ -287,7 +287,7 @@ impl Access {
         locked(&self.endpoints).clone()
     }
 
-    /// Returns the nodes in turn, beginning with the one at index `first`.
+    /// Returns the nodes, rotated to start at index `first`.
     pub fn endpoints_from(&self, first: usize) -> Vec<Endpoint> {
         let mut endpoints = self.endpoints();
         let first = first.checked_rem(endpoints.len()).unwrap_or(0);
@@ -477,7 +477,7 @@ pub fn no_response(node: &Endpoint, failure: &ureq::Error, is_write: bool) -> Er
 pub struct PreferredNode(pub usize);
 
 impl PreferredNode {
-    /// Sends a request to the node `via`, or else to the preferred one. Tries the next node only if nothing was sent.
+    /// Sends a request to `via` or the preferred node. Without `via`, tries the next node if nothing was sent.
     pub fn send<T>(
         &mut self,
         access: &Access,

@@ -154,7 +154,7 @@ impl EngineCluster {
         if !self.is_prefix_used {
             return Ok(0);
         }
-        // The Ctrl-C that has ended the session must not keep it from cleaning up.
+        // Clear the interrupt, so that cleanup also runs after Ctrl-C.
         self.retry = Retry::default();
         let removed = self.remove_prefix(&self.prefix.clone());
         if let Some(key_cleaner) = self.key_cleaner.take() {
@@ -243,7 +243,7 @@ impl EngineCluster {
         }
     }
 
-    /// Asks all nodes at once, but none that is known to be down or paused.
+    /// Queries the nodes in parallel, skipping those known to be down or paused.
     fn views(&mut self) -> Vec<(ServerReport, Option<NodeView>)> {
         let endpoints = self.access.endpoints();
         let states: Vec<NodeState> = endpoints
@@ -271,7 +271,7 @@ impl EngineCluster {
         })
     }
 
-    /// Returns the view of a node that is in touch with the others, if there is one, and else any.
+    /// Returns one node's view, preferring a node that is ready and not cut off.
     fn best_view(&mut self) -> Result<NodeView, Error> {
         let views = self.views().into_iter().filter_map(|(node, view)| Some((node.state != NodeState::Up, view?)));
         let best = views.min_by_key(|(is_cut_off, view)| (*is_cut_off, !view.is_ready));
@@ -291,13 +291,13 @@ impl EngineCluster {
         self.settle(&mut |_, _| ()).map(drop)
     }
 
-    /// Carries out [`Servers::wait_for_failover`](kvsim_sim::api::Servers::wait_for_failover).
+    /// Implements [`Servers::wait_for_failover`](kvsim_sim::api::Servers::wait_for_failover).
     fn settle(&mut self, progress: &mut dyn FnMut(Duration, Duration)) -> Result<FailoverReport, Error> {
         let clock = MonotonicClock::start();
         let retry = self.retry.clone();
         let ask = || self.settled_heads().inspect_err(|_| progress(clock.elapsed(), MAX_WAIT));
         let heads = retry.until(ask)?;
-        // The prompt's client forgets what it has learned about the nodes.
+        // Reset the prompt client's cached routing state.
         let first_up = self.first_up();
         match (self.client.own_nodes(), self.access.endpoints().get(first_up)) {
             (Some(own), Some(node)) => own.start_over(retry.until(|| kvsim::ring(own, node))?),
@@ -352,7 +352,7 @@ impl EngineCluster {
         Ok(heads)
     }
 
-    /// Waits until `node` answers. Fails at once if one of the `started` nodes has ended.
+    /// Waits until `node` answers. Fails immediately if a `started` node has exited.
     fn wait_for_answer(&mut self, node: &Site, started: &[Site]) -> Result<(), Error> {
         self.retry.clone().until(|| {
             started.iter().try_for_each(|site| self.local()?.check_running(site))?;
@@ -412,7 +412,7 @@ impl EngineCluster {
         let started = self.local()?.add(site, &[members, new].concat(), true);
         self.update_endpoints();
         started?;
-        // They come before the keys, which are then never without a replica.
+        // Add the replicas first, so that the moved keys are replicated too.
         self.add_followers(site, followers)?;
         let (engine, retry) = (self.engine, self.retry.clone());
         engine
@@ -461,13 +461,13 @@ impl EngineCluster {
         self.local()?.discard(name);
         self.update_endpoints();
         self.remove_followers(&followers, &others)?;
-        // Only this command may lower a consistency level. The next look at the nodes counts the copies again.
+        // Only a removal may shrink the quorum. The next view recounts the replicas.
         self.access.copies.store(0, Ordering::Relaxed);
         self.wait_until_settled()?;
         self.movement(name, &members, &before, followers.into_iter().map(|site| site.name).collect(), clock.elapsed())
     }
 
-    /// Checks that the `needed` nodes are up and no link is cut. Returns the places of the keys before the change.
+    /// Checks that no `needed` node is down and no fault but latency is active. Returns the current placement.
     fn prepare_change(&mut self, needed: &[Site]) -> Result<Placement, Error> {
         let local = self.local()?;
         if let Some(fault) = local.faults.iter().find(|fault| !matches!(fault, kvsim_sim::api::Fault::Latency(_))) {
@@ -493,7 +493,7 @@ impl EngineCluster {
         let replicas = local.replicas.min(MAX_COPIES);
         let ring = |sites: &[Site]| {
             let vnodes = ClusterSettings::default().vnodes;
-            // No two nodes have the same port, so it can serve as a node's number on both rings.
+            // Ports are unique, so they serve as node ids on both rings.
             let member =
                 |site: &Site| Member { id: NodeId(site.client.own.into()), label: (*site.name).into(), vnodes };
             Ring::of_members(&Vec::from_iter(sites.iter().map(member)), replicas as u8)
@@ -577,7 +577,7 @@ impl EngineCluster {
         Some(clients.finish())
     }
 
-    /// Runs each workload on keys of its own, outside the history, and removes these keys.
+    /// Runs each workload on scratch keys, outside the history, then deletes the keys.
     pub(crate) fn benchmark(
         &mut self,
         workloads: &[ClientsOptions],
@@ -594,7 +594,7 @@ impl EngineCluster {
         if reports.is_empty() {
             return ran.map(|()| reports);
         }
-        // Also after Ctrl-C.
+        // Clean up even after Ctrl-C.
         let interrupt = Arc::clone(&self.retry.interrupt);
         self.set_interrupt(Arc::default());
         let deleted = self.delete_all(&(self.prefix.clone() + BENCHMARK));
@@ -630,7 +630,7 @@ impl EngineCluster {
         // On kvsim's nodes, a write at level one may be on a single replica.
         let level = if self.kind == EngineKind::Kvsim { Level::All } else { self.engine.default_levels().read };
         let first_up = self.first_up();
-        // A guest opens no more connections: they take room too.
+        // A guest opens no extra connections, because they use server memory.
         let new_clients = if self.is_guest() { 0 } else { read_back::MAX_NEW_CLIENTS };
         let new_clients = Vec::from_iter((0..new_clients).map(|_| self.new_client(first_up)));
         ReadBack::new(&self.history, level, &self.retry).run(&mut *self.client, new_clients.into_iter(), progress)
@@ -641,7 +641,7 @@ impl EngineCluster {
         self.history.recorder().history()
     }
 
-    /// Carries out a request of the prompt, and records it.
+    /// Executes and records a request from the prompt.
     fn send(
         &mut self,
         KeyRequest { mut key, action, options }: KeyRequest,
@@ -697,17 +697,17 @@ fn check_size(nodes: usize) -> Result<(), Error> {
     Err(Error::Setting { setting: "the number of real nodes", given: nodes, least: 1, most: MAX_NODES })
 }
 
-/// Returns the error of a change of the members that has begun.
+/// Marks an error as leaving a membership change incomplete.
 fn unfinished(failure: &Error, hint: String) -> Error {
     Error::Relayed(failure.diagnostic().hint(hint).context("the change is incomplete"))
 }
 
-/// The most nodes on one machine. Each pair of them has several connections through the proxies.
+/// The maximum number of local nodes. Each pair holds several proxied connections.
 const MAX_NODES: usize = 24;
 const MAX_CLIENTS: usize = 100;
-/// The time for which `restart` waits for an answer.
+/// How long `restart` waits for a response.
 const MAX_RESTART: Duration = Duration::from_secs(5);
-/// The limit of the history: about five million small operations.
+/// The history's size limit: about five million small operations.
 const MAX_HISTORY_BYTES: usize = 1 << 30;
-/// The text between the session's prefix and the keys of a benchmark.
+/// The prefix of benchmark keys, after the session's prefix.
 const BENCHMARK: &str = "kvsim:benchmark:";

@@ -46,7 +46,7 @@ impl Engine for Etcd {
         Ok(())
     }
 
-    /// By default, etcd takes 128 operations in a transaction.
+    /// etcd's default limit is 128 operations per transaction.
     fn max_batch(&self) -> usize {
         100
     }
@@ -66,8 +66,8 @@ impl Engine for Etcd {
     fn prepare(&self, Launch { node, members, is_joining, settings, .. }: &Launch) -> io::Result<Command> {
         let cluster: Vec<String> = members.iter().map(|site| format!("{}={}", site.name, peer_url(site))).collect();
         let mut command = Command::new("etcd");
-        // etcd takes any flag from the environment too. There it may be meant for the user's own cluster, and name its
-        // log directory. Only the variable that lets etcd 3.4 start on ARM is no flag.
+        // etcd also reads flags from `ETCD_*` variables, which may point at the user's own cluster or WAL directory.
+        // Keep only the variable that etcd 3.4 needs on ARM.
         let is_flag = |name: &str| name.starts_with("ETCD_") && name != "ETCD_UNSUPPORTED_ARCH";
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_flag)) {
             command.env_remove(name);
@@ -87,7 +87,7 @@ impl Engine for Etcd {
         "install it: sudo apt install etcd-server, or brew install etcd"
     }
 
-    /// Probes have no such header and pass a partition. Raft does not depend on them.
+    /// Health probes lack this header and so cross partitions. Raft does not use them.
     fn marks(&self, node: &Site) -> Vec<String> {
         vec![format!("X-Peerurls: {}\r\n", peer_url(node))]
     }
@@ -111,9 +111,9 @@ impl Engine for Etcd {
     }
 }
 
-/// Sends the request that `next` makes of the member `node`, until it succeeds or none is needed.
+/// Sends the call that `next` derives from `node`'s member entry, until it succeeds or none is needed.
 ///
-/// etcd refuses a change while it has not heard from all members for five seconds, or while a learner is behind.
+/// etcd rejects a change until its members have been connected for five seconds, or while a learner lags.
 fn change_member(
     node: &Site,
     others: &[Site],
@@ -158,11 +158,11 @@ impl EtcdClient {
 
     /// Checks that `node` sees a lease which a named member has just granted.
     ///
-    /// Its ids are not enough for a key: etcd derives them from the peer URLs, so clusters that were set up alike share them.
+    /// Ids are not enough: etcd derives them from the peer URLs, so identically configured clusters share them.
     fn prove(&mut self, node: &Endpoint) -> Result<(), Error> {
         let lease = id_of(&self.post(&Call::GrantLease { seconds: PROOF_SECONDS })?);
         let seen = self.gateway.post(node, &Call::ReadLease(lease));
-        // If this fails, the lease still ends with its TTL.
+        // If this fails, the lease expires anyway.
         let _ = self.post(&Call::RevokeLease(lease));
         match seen {
             Ok(seen) if number(&seen["grantedTTL"]) == PROOF_SECONDS => Ok(()),
@@ -177,7 +177,7 @@ impl EtcdClient {
         self.preferred.send(&access, None, |node| self.gateway.post(node, call))
     }
 
-    /// Carries out a request. A value that it writes is attached to `lease`.
+    /// Executes a request, attaching any written value to `lease`.
     fn run(&mut self, request: &Request, lease: Number) -> Result<Answer, Error> {
         let key = Bytes(request.key.bytes());
         let is_serializable = !request.is_write() && request.level == Level::One;
@@ -206,10 +206,10 @@ impl EtcdClient {
         if request.reads_ttl && lease != NO_LEASE { self.with_ttl(request, lease, answer) } else { Ok(answer) }
     }
 
-    /// Adds the time that the value's `lease` has left to the answer of a get.
+    /// Adds the remaining TTL of `lease` to a get's response.
     fn with_ttl(&mut self, request: &Request, lease: Number, answer: Answer) -> Result<Answer, Error> {
         let (reply, _) = self.send(request, &Call::ReadLease(Id { id: lease }))?;
-        // The lease has ended since the get, and the value with it.
+        // The lease expired after the get, deleting the value.
         if reply["TTL"].as_str().is_some_and(|seconds| seconds.starts_with('-')) {
             return Ok(Answer { value: None, version: None, ..answer });
         }
@@ -218,7 +218,7 @@ impl EtcdClient {
         Ok(Answer { ttl: Some(Duration::from_secs(seconds)), ..answer })
     }
 
-    /// Reads a key, and writes what follows from it if its revision is still the same. Otherwise it starts over.
+    /// Runs a read-modify-write as a compare-and-swap on the key's revision, retrying on conflict.
     fn change(&mut self, request: &Request, change: &KeyChange, lease: Number) -> Result<Answer, Error> {
         let key = Bytes(request.key.bytes());
         for _ in 0..MAX_ATTEMPTS {
@@ -246,7 +246,7 @@ fn found_in(reply: &Json) -> Found {
     items(&reply["kvs"]).first().map(|item| (decoded(&item["value"]).into(), version_of(&item["mod_revision"])))
 }
 
-/// Returns the version that stands for a revision: `7.0.0` for 7.
+/// Converts a revision to a version: 7 becomes `7.0.0`.
 fn version_of(revision: &Json) -> Version {
     Version { time: Time(number(revision)), ..Version::ZERO }
 }
@@ -269,7 +269,7 @@ impl EtcdClient {
             Err(error) => !error.is_indeterminate(),
         };
         if is_unused {
-            // If this fails, the lease still ends with its TTL.
+            // If this fails, the lease expires anyway.
             let _ = self.send(request, &Call::RevokeLease(lease));
         }
         result
@@ -281,12 +281,12 @@ impl Client for EtcdClient {
         Ok(self.answer(request)?.into_report(request))
     }
 
-    /// Sends one transaction, without the puts that need a lease of their own.
+    /// Sends one transaction, stopping before the first put that needs a lease.
     ///
-    /// It has one condition for all keys. Nested transactions could have one each, but etcd 3.4 checks no rights in them.
+    /// One condition covers all keys. Nested transactions would allow one each, but etcd 3.4 skips their access checks.
     fn write_batch(&mut self, requests: &[Request]) -> BatchResults {
         let mut results: BatchResults = requests.iter().map(|_| None).collect();
-        // A later put must not pass one that may stop the load.
+        // A later put must not overtake one that may stop the load.
         let batch = &requests[..requests.iter().take_while(|request| request.ttl.is_none()).count()];
         let Some(first) = batch.first() else { return results };
 
@@ -313,14 +313,14 @@ impl Client for EtcdClient {
             Err(error) if error.is_indeterminate() => {
                 results[..batch.len()].fill_with(|| Some(Err(Error::Relayed(error.diagnostic()))));
             }
-            // A key has a value or is denied, or the server takes only smaller transactions.
+            // A key exists, access is denied, or the transaction is too large.
             _ => {}
         }
         results
     }
 
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        // A zero byte stands for the first key, and as the end for the last.
+        // A range from `\0` to `\0` covers all keys.
         let (mut from, end) = match prefix.as_bytes() {
             [start @ .., last] => (prefix.as_bytes().to_vec(), [start, &[last + 1]].concat()),
             [] => (vec![0], vec![0]),
@@ -340,7 +340,7 @@ impl Client for EtcdClient {
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
         let status = self.gateway.post_if_allowed(node, &Call::Status {})?;
-        // Every user may send an empty transaction, so this tells a missing right from a wrong password.
+        // Any user may send an empty transaction, which distinguishes a missing permission from a wrong password.
         let own = status.clone().map_or_else(|| self.gateway.post(node, &Call::IDENTIFY), Ok)?;
         let list = self.gateway.post_if_allowed(node, &Call::ListMembers {})?.unwrap_or_default();
         let all = Bytes(&[0]);
@@ -407,10 +407,10 @@ fn items(field: &Json) -> &[Json] {
     field.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The most times that a change starts over, while other clients write its key.
+/// The maximum number of compare-and-swap attempts.
 const MAX_ATTEMPTS: usize = 100;
 const NO_LEASE: Number = Number(0);
-/// The TTL of the lease by which a member proves itself. It is revoked at once, unless kvsim is killed.
+/// The TTL of the lease that verifies a member. It matters only if the lease is not revoked.
 const PROOF_SECONDS: u64 = 60;
 /// The number of keys in one page of a scan.
 const PAGE: u64 = 1_000;

@@ -1,8 +1,8 @@
 //! The client of kvsim's own nodes. `kvsim client`, `--connect kvsim://` and `--engine kvsim` all use it.
 //!
 //! A request goes to the key's primary, then falls back to the rest of the preference list, then to any other node. An
-//! unresponsive node is reported once and tried last for a while. A request for a key takes at most twice the per-node
-//! timeout, and Ctrl-C ends it immediately.
+//! unresponsive node is reported once and tried last for a while. One HTTP request and its fallbacks take at most twice
+//! the per-node timeout, and Ctrl-C ends the wait.
 //!
 //! A write that a node may have received is never retried: its result is indeterminate. A second put would get a newer
 //! version, and could hide another client's intervening write.
@@ -92,11 +92,11 @@ pub(crate) struct LiveClient {
     routing: Arc<RoutingTable>,
     /// The time of the next ring refresh; zero after a response that contradicted the ring.
     refresh_at: Time,
-    /// The addresses that did not answer, each with the time until which it is asked last.
+    /// Unresponsive addresses, each tried last until the given time.
     silent: BTreeMap<String, Time>,
-    /// The addresses at which a request has failed, each with the time until which the others are asked first.
+    /// Addresses that returned a server error, each deprioritized until the given time.
     failing: BTreeMap<String, Time>,
-    /// The node that the last request for a key was sent to last.
+    /// The last node tried by the latest key request.
     last_asked: Option<String>,
     /// The nodes that did not answer the last listing of keys.
     unlisted: Vec<String>,
@@ -110,7 +110,7 @@ impl LiveClient {
         LiveClient::with_routing(config, routing)
     }
 
-    /// Returns another client of the same cluster, with connections of its own. Only a timeout ends its requests.
+    /// Returns another client with its own connections. It ignores Ctrl-C.
     pub(crate) fn fork(&self) -> LiveClient {
         let mut fork = LiveClient::with_routing(self.config.clone(), Arc::clone(&self.routing));
         fork.http.blocks = true;
@@ -190,7 +190,7 @@ impl LiveClient {
         }
 
         let rings: Vec<_> = pages.iter().map(|(_, page)| RoutingTable::read(page.as_ref()?)).collect();
-        // Among several clusters, the first peer's counts.
+        // If the peers span several clusters, use the first one.
         let cluster = rings.iter().flatten().find_map(|ring| ring.cluster);
         let foreign: Vec<bool> =
             rings.iter().map(|ring| ring.as_ref().is_some_and(|ring| ring.cluster != cluster)).collect();
@@ -226,7 +226,7 @@ impl LiveClient {
 
         let mut separate = Vec::new();
         for ((peer, page), &is_foreign) in pages.iter().zip(foreign) {
-            // Each peer of a static ring is a cluster of its own, so none is out of place.
+            // Static peers are expected to be separate clusters.
             if is_foreign && !self.config.is_static {
                 separate.push(&*peer.label);
             } else if page.is_some() && member_at(peer).is_none() {
@@ -305,7 +305,7 @@ impl LiveClient {
         responses.into_iter().map(|response| response.ok().filter(NodeResponse::is_success)).collect()
     }
 
-    /// Gets a page from each of `nodes`. A node that does not answer has none. Fails with E199 if a page is malformed.
+    /// Fetches a page from each node, or `None` if the request fails. Fails with E199 if a page is malformed.
     fn pages<T: DeserializeOwned>(
         &mut self,
         nodes: &[NodeAddr],
@@ -313,7 +313,7 @@ impl LiveClient {
     ) -> Result<Vec<(NodeAddr, Option<T>)>, Error> {
         let mut pages = Vec::new();
         for (node, response) in nodes.iter().zip(self.get_each(nodes, path)) {
-            // A server that answers with anything but a JSON object is no node at all.
+            // A server that does not return a JSON object is not a kvsim node.
             let response = response.filter(|response| response.body.starts_with(b"{"));
             pages.push((node.clone(), response.map(|response| response.parse()).transpose()?));
         }
@@ -354,7 +354,7 @@ impl LiveClient {
         }
     }
 
-    /// Returns the longest wait for a node. It is short if the node did not answer last time.
+    /// Returns a node's timeout, shortened if it did not answer last time.
     fn timeout_for(&self, node: &NodeAddr) -> Duration {
         // The node itself waits up to the timeout. The extra quarter lets its answer arrive.
         let timeout = self.config.timeout.plus(self.config.timeout.divided_by(4));
@@ -366,7 +366,7 @@ impl LiveClient {
         self.silent.get(&node.address).is_some_and(|until| self.http.now() < *until)
     }
 
-    /// Records that a node has answered, or its `failure` to. Returns true if it has newly fallen silent.
+    /// Records a node's response or `failure`. Returns true if it just became unresponsive.
     fn observe(&mut self, node: &NodeAddr, failure: Option<&NoResponse>) -> bool {
         match failure {
             None => {
@@ -395,7 +395,7 @@ fn undelivered(asked: String, remedy: &str) -> Error {
     Error::NoNodeAnswered { asked, is_write: true, remedy: remedy.to_owned() }
 }
 
-/// Returns the note on a peer of `--static` that is part of a cluster.
+/// Returns the warning for a `--static` peer that belongs to a cluster.
 fn not_static(node: &NodeAddr, members: usize) -> String {
     format!("{node} is in a ring of {members} nodes: omit --static to use that ring")
 }
@@ -412,13 +412,13 @@ fn listed(names: &[&str]) -> String {
     }
 }
 
-/// The interval at which the ring is fetched while commands come.
+/// The ring refresh interval while the client is in use.
 const REFRESH_INTERVAL: Duration = Duration::SECOND;
-/// The wait for a node that did not answer last time, or that is only asked for the ring.
+/// The timeout for ring refreshes and for previously unresponsive nodes.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
-/// The number of nodes that one refresh asks for the ring.
+/// The maximum number of nodes tried per ring refresh.
 const MAX_ASKED: usize = 3;
-/// The time for which a node that did not answer is asked last.
+/// How long an unresponsive node is tried last.
 const SILENT_FOR: Duration = Duration::from_secs(5);
-/// The number of nodes that a message names one by one.
+/// The maximum number of nodes listed in a message.
 const MAX_LISTED: usize = 8;

@@ -25,7 +25,7 @@ pub struct LocalCluster {
     nodes: Vec<LocalNode>,
     /// The partitions, the latency and the pauses.
     pub faults: Vec<Fault>,
-    /// The number of nodes so far. It keeps the directory of a new node apart from that of a removed one.
+    /// The number of nodes ever created. Keeps directories unique when a name is reused.
     created: usize,
     /// The [reservations](reserve) of all ports so far.
     reservations: Vec<UdpSocket>,
@@ -76,7 +76,7 @@ impl LocalCluster {
         let mut port = || Ok::<_, Error>(Port { own: self.free_port()?, advertised: self.free_port()? });
         let site = Site { name: name.to_owned(), client: port()?, peer: port()?, directory };
 
-        // Before any node runs: a connection whose mark is missed could never be cut.
+        // Register marks before the node starts: an unrecognised connection cannot be cut.
         let marks = self.engine.marks(&site).into_iter().map(|mark| (mark, name.to_owned()));
         self.network.change(|links| links.marks.extend(marks));
         Ok(site)
@@ -114,7 +114,7 @@ impl LocalCluster {
             return Err(Error::NodeUp { label: name.to_owned() });
         }
 
-        // A node that has ended by itself still has its proxies.
+        // A crashed node's proxies are still open.
         self.network.close(name);
         let LocalNode { site, command } = &mut self.nodes[index];
         for port in [site.client, site.peer] {
@@ -134,7 +134,7 @@ impl LocalCluster {
         self.stop(name);
         self.network.change(|links| links.marks.retain(|(_, node)| node != name));
         for node in self.nodes.extract_if(.., |node| node.site.name == name) {
-            // What stays is removed with the directory of the cluster.
+            // Leftovers are removed with the cluster's directory.
             let _ = fs::remove_dir_all(node.site.directory);
         }
     }
@@ -149,7 +149,7 @@ impl LocalCluster {
         self.nodes.iter().map(|node| node.site.clone()).collect()
     }
 
-    /// Returns E133 if no node has this name.
+    /// Returns the node's index, or E133 for an unknown name.
     pub fn index(&self, name: &str) -> Result<usize, Error> {
         let known = || self.nodes.iter().map(|node| node.site.name.clone()).collect();
         let index = self.nodes.iter().position(|node| node.site.name == name);
@@ -206,7 +206,7 @@ impl LocalCluster {
         Ok(self.nodes.iter().map(|node| node.site.name.clone()).filter(|name| !named.contains(name)).collect())
     }
 
-    /// Makes the proxies act as the faults say.
+    /// Applies the active faults to the proxies.
     fn update_links(&self) {
         self.network.change(|links| {
             links.cuts.clear();
@@ -292,7 +292,7 @@ fn report(fault: Fault, is_on: bool) -> FaultReport {
     FaultReport { fault, is_on, bystanders: Vec::new(), waited: None, notes: Vec::new(), now: Time(0) }
 }
 
-/// Returns each sender and receiver whose link a partition cuts.
+/// Returns the (sender, receiver) links that a partition cuts.
 fn cuts(sides: &[Vec<String>], is_one_way: bool) -> Vec<(String, String)> {
     let nodes = || sides.iter().enumerate().flat_map(|(side, names)| names.iter().map(move |name| (side, name)));
     let pairs = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
@@ -300,9 +300,9 @@ fn cuts(sides: &[Vec<String>], is_one_way: bool) -> Vec<(String, String)> {
     cut.map(|((_, from), (_, to))| (from.clone(), to.clone())).collect()
 }
 
-/// Keeps a free TCP port from every other cluster of kvsim, for as long as the socket lives.
+/// Reserves a free TCP port against other kvsim clusters until the socket is dropped.
 ///
-/// A node does not hold its port before it has started, nor while it is down. So the UDP port of that number stands in.
+/// A node holds its TCP port only while running, so the UDP port with the same number acts as the lock.
 fn reserve(port: u16) -> io::Result<UdpSocket> {
     let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
     TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
@@ -313,7 +313,7 @@ fn cannot_start(failure: io::Error) -> Error {
     error(ErrorCode::EngineFailed, format!("cannot start a node: {failure}"), "remove the cause, then try again")
 }
 
-/// The ports of nodes. The system gives higher ones to outgoing connections, which could take that of a killed node.
+/// Node ports lie below the ephemeral range, so that an outgoing connection cannot take a killed node's port.
 const PORTS: std::ops::Range<u16> = 10_000..32_000;
 
 #[cfg(test)]

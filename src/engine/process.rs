@@ -29,7 +29,7 @@ pub enum Signal {
 }
 
 impl Processes {
-    /// Creates the directory.
+    /// Creates the directory and starts the watchdog.
     pub fn new() -> io::Result<Processes> {
         let directory = tempfile::Builder::new().prefix("kvsim-engine-").tempdir()?;
         let mut shell = Command::new("/bin/sh");
@@ -62,7 +62,7 @@ impl Processes {
     pub fn kill(&mut self, name: &str) {
         self.signal(name, Signal::Kill);
         if let Some(mut child) = self.children.remove(name) {
-            // After the wait, the system may give the number to another process. The cleaner must have forgotten it.
+            // Update the cleaner first, because the OS may reuse the PID after the wait.
             self.tell_cleaner();
             let _ = child.wait();
         }
@@ -80,7 +80,7 @@ impl Processes {
     fn tell_cleaner(&mut self) {
         let groups: String = self.children.values().map(|child| format!("-{} ", child.id())).collect();
         if let Some(pipe) = &mut self.cleaner.stdin {
-            // This fails only if somebody has killed the cleaner. `drop` does its work too.
+            // Fails only if the cleaner was killed. `drop` still cleans up.
             let _ = pipe.write_all((groups + "\n").as_bytes());
         }
     }
@@ -142,7 +142,7 @@ fn signal_group(child: &Child, signal: Signal) {
         Signal::Stop => process::Signal::STOP,
         Signal::Continue => process::Signal::CONT,
     };
-    // This fails only if the node has ended by itself.
+    // Fails only if the node has already exited.
     let _ = process::kill_process_group(Pid::from_child(child), signal);
 }
 

@@ -38,7 +38,7 @@ pub struct Network {
 pub struct Links {
     /// Each mark, with the node that sends it.
     pub marks: Vec<(String, String)>,
-    /// Each sender and receiver whose link is cut.
+    /// The cut links, as (sender, receiver).
     pub cuts: BTreeSet<(String, String)>,
     /// The delay that is added to all links.
     pub latency: Option<Latency>,
@@ -80,7 +80,7 @@ impl Links {
         self.cuts.iter().any(|(sender, receiver)| sender == from && receiver == to)
     }
 
-    /// Returns the node whose mark comes first. A message may name other nodes behind its sender.
+    /// Returns the node whose mark comes first. A message may name other nodes after its sender.
     fn sender_of(&self, bytes: &[u8]) -> Option<&String> {
         let head = String::from_utf8_lossy(&bytes[..bytes.len().min(MARKED_BYTES)]);
         self.marks.iter().filter_map(|(mark, node)| Some((head.find(mark)?, node))).min().map(|(_, node)| node)
@@ -88,24 +88,24 @@ impl Links {
 }
 
 async fn accept(listener: TcpListener, node: Arc<str>, port: u16, links: watch::Receiver<Links>) {
-    // The connections end with this set.
+    // Dropping the set closes the connections.
     let mut connections = JoinSet::new();
     loop {
         match listener.accept().await {
             Ok((stream, _)) => _ = connections.spawn(relay(stream, Arc::clone(&node), port, links.clone())),
-            // The process has no file descriptor left. Trying again at once would keep the thread from freeing one.
+            // Probably out of file descriptors. Back off, so that other tasks can close some.
             Err(_) => sleep(Duration::from_millis(10)).await,
         }
         while connections.try_join_next().is_some() {}
     }
 }
 
-/// Connects to the node, and passes the bytes of both directions on.
+/// Connects to the node and relays bytes in both directions.
 async fn relay(outer: TcpStream, node: Arc<str>, port: u16, links: watch::Receiver<Links>) -> io::Result<()> {
     let inner = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
     outer.set_nodelay(true)?;
     inner.set_nodelay(true)?;
-    // The port of the connection seeds its delays, so that no two connections have the same.
+    // Seed with the local port, so that connections get different delays.
     let seed = u64::from(inner.local_addr()?.port());
 
     let (from_peer, to_peer) = outer.into_split();
@@ -122,7 +122,7 @@ async fn relay(outer: TcpStream, node: Arc<str>, port: u16, links: watch::Receiv
 struct Direction<'a> {
     /// The node behind the proxy.
     node: &'a str,
-    /// The node that has opened the connection, once its mark has come.
+    /// The connecting node, once its mark has been seen.
     peer: &'a OnceLock<String>,
     /// True for the bytes that go to the node behind the proxy.
     is_inbound: bool,
@@ -130,7 +130,7 @@ struct Direction<'a> {
 }
 
 impl Direction<'_> {
-    /// Reads and writes side by side. Otherwise the delays of the chunks would add up.
+    /// Reads and writes concurrently, so that chunk delays do not add up.
     async fn forward(self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut rng: Rng) {
         let (sender, mut queue) = mpsc::channel(QUEUED_CHUNKS);
         let receive = async {
@@ -154,7 +154,7 @@ impl Direction<'_> {
                     return queue.close();
                 }
             }
-            // The end of a connection is a message too.
+            // A cut link delays the close too.
             self.until_healed().await;
             let _ = to.shutdown().await;
         };
@@ -182,10 +182,10 @@ impl Direction<'_> {
     }
 }
 
-/// The bytes at the start of each chunk in which a mark is looked for. A node writes the head of a message at once.
+/// The length of the chunk prefix searched for a mark. Nodes send a message header in one write.
 const MARKED_BYTES: usize = 1_024;
 const CHUNK_BYTES: usize = 16 << 10;
-/// The chunks that a cut or slow link holds, at most 16 MiB. Then the sender has to wait.
+/// The chunks that a cut or slow link buffers (at most 16 MiB) before it blocks the sender.
 const QUEUED_CHUNKS: usize = 1_024;
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ impl<'a> ReadBack<'a> {
         ReadBack { history, level, retry, keys, next: 0.into(), read: 0.into(), timeouts: 0.into() }
     }
 
-    /// Reads with `client`, and with `new_clients` if there are many keys. Returns the number of keys that were not read.
+    /// Reads with `client`, plus `new_clients` if there are many keys. Returns the number of unread keys.
     pub fn run(
         &self,
         client: &mut dyn Client,
@@ -46,7 +46,7 @@ impl<'a> ReadBack<'a> {
         self.keys.len() - self.read.load(Relaxed)
     }
 
-    /// Reads one key. Returns false if none is to be read any more.
+    /// Reads one key. Returns false when reading should stop.
     fn read_next(&self, client: &mut dyn Client) -> bool {
         // Without a limit, a cluster that is down would take one timeout for each key.
         if self.retry.is_interrupted() || self.timeouts.load(Relaxed) >= MAX_TIMEOUTS {
@@ -56,7 +56,7 @@ impl<'a> ReadBack<'a> {
         let get = Request { cache: CacheMode::Peek, ..Request::new(key, &KeyAction::Get, self.level) };
         match self.history.call(client, &get) {
             Ok(_) => self.read.fetch_add(1, Relaxed),
-            // It has asked all of kvsim's own nodes, and may have waited for each.
+            // The client tried several nodes, and may have timed out on them.
             Err(Error::NoNodeAnswered { .. }) => self.timeouts.fetch_add(1, Relaxed),
             Err(error) => self.timeouts.fetch_add(usize::from(error.code() == ErrorCode::Timeout), Relaxed),
         };
@@ -64,7 +64,7 @@ impl<'a> ReadBack<'a> {
     }
 }
 
-/// Clients write tens of thousands of keys once. Over a slow network, one client would read them for many minutes.
+/// Reads run in parallel, because one client would need minutes for a workload's keys on a slow network.
 pub const MAX_NEW_CLIENTS: usize = 7;
 const KEYS_PER_CLIENT: usize = 100;
 /// The number of reads that may time out.

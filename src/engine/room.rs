@@ -112,19 +112,19 @@ impl Room {
         Ok(permit)
     }
 
-    /// Measures a node until the sender is dropped. Each node has a thread, so one that hangs delays nothing else.
+    /// Polls a node until the sender is dropped. Each node has its own thread, in case it hangs.
     fn watch(&self, node: Endpoint, mut gauge: Box<dyn Gauge>) -> Result<Sender<()>, Error> {
         let (sender, receiver) = mpsc::channel();
         let account = Arc::clone(&self.account);
         let watch = move || {
             let mut seen = 0;
             while receiver.recv_timeout(MEASURE_EVERY.into()) == Err(RecvTimeoutError::Timeout) {
-                // Clients that have ended keep their permit until the next command, and that may take hours.
+                // Skip polling while idle: finished clients keep their permit until the next command.
                 let requests = locked(&account).requests;
                 if std::mem::replace(&mut seen, requests) == requests {
                     continue;
                 }
-                // A node that is down must not end the load: the owner may be testing a failover. The charges still count.
+                // Ignore a down node: the owner may be testing a failover. Writes are still charged.
                 if let Ok(space) = gauge.measure(&node) {
                     locked(&account).on_measured(&node, space);
                 }
@@ -160,16 +160,16 @@ impl Permit {
 struct Account {
     footprint: &'static Footprint,
     granted: Option<u64>,
-    /// The latest report of each node that has ever given one.
+    /// The latest measurement per node.
     spaces: BTreeMap<String, Space>,
     /// The estimate for all writes so far, and for the connections of the latest clients.
     taken: u64,
     buffers: u64,
     left: u64,
-    /// The charge for each key so far, by its hash, if a write replaces the old value. The session's share bounds it.
+    /// The charge so far per key hash, for stores that overwrite in place. The quota bounds its size.
     charges: HashMap<u64, u64>,
     requests: u64,
-    /// The reason why the running loads must end.
+    /// The error that stops running workloads.
     alarm: Option<Diagnostic>,
 }
 
@@ -214,7 +214,7 @@ impl Account {
         Ok(())
     }
 
-    /// Charges a request. If it is a write, its value has `written` bytes.
+    /// Charges a request. `written` is the value size of a write.
     fn charge(&mut self, key: &[u8], written: Option<usize>) -> Result<(), Error> {
         self.requests += 1;
         if let Some(alarm) = &self.alarm {
@@ -252,12 +252,12 @@ impl Account {
         self.alarm.get_or_insert(alarm);
     }
 
-    /// Returns the estimate for `keys` with so many `bytes`. Allocators and pages round up, at worst to twice the size.
+    /// Estimates the space for `keys` keys totalling `bytes`, doubled for allocator and page rounding.
     fn cost(&self, keys: u64, bytes: u64) -> u64 {
         keys.saturating_mul(self.footprint.per_key).saturating_add(bytes.saturating_mul(2))
     }
 
-    /// Returns the bytes that the whole session may take.
+    /// Returns the session's total quota in bytes.
     fn share(&self) -> u64 {
         self.granted.unwrap_or_else(|| (self.headroom(100) / 10).min(MAX_SHARE))
     }
@@ -266,7 +266,7 @@ impl Account {
         if self.granted.is_some() { GRANTED_CEILING } else { CEILING }
     }
 
-    /// Returns the bytes until the first node has used so many `percent` of its limit.
+    /// Returns the bytes left until any node reaches `percent` of its limit.
     fn headroom(&self, percent: u64) -> u64 {
         self.spaces.values().map(|space| headroom(space, percent)).min().unwrap_or(u64::MAX)
     }
@@ -305,10 +305,10 @@ fn size(bytes: u64) -> String {
     }
 }
 
-/// The percentage of its limit up to which kvsim fills a node: unasked, and with `--room`.
+/// The maximum fill level in percent: by default, and with `--room`.
 const CEILING: u64 = 50;
 const GRANTED_CEILING: u64 = 90;
-/// The most bytes that a session takes unasked. A server without a limit shares its machine with other programs.
+/// The cap on the default quota, because a server without a limit shares its machine's memory.
 const MAX_SHARE: u64 = 250_000_000;
 /// The bytes of a client's key with its prefix, and of the shortest value.
 const CLIENT_KEY_BYTES: u64 = 48;

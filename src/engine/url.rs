@@ -13,7 +13,7 @@ use crate::engine::live::{NodeAddr, parse_peer};
 #[derive(Clone, PartialEq, Eq)]
 pub struct EngineUrl {
     pub(super) kind: EngineKind,
-    /// `HOST:PORT` of one node, or of several of etcd or kvsim.
+    /// `HOST:PORT` of each node. Only etcd and kvsim URLs can list several.
     pub(super) addresses: Vec<String>,
     pub(super) uses_tls: bool,
     pub(super) database: u32,
@@ -38,7 +38,7 @@ impl EngineUrl {
         }
 
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
-        // Otherwise the end of a query could pass for the host.
+        // Otherwise part of a query could be mistaken for the host.
         if login.contains('?') {
             return Err("write ? as %3F in a password, and @ as %40 in a query");
         }
@@ -106,8 +106,8 @@ fn address(text: &str, usual_port: u16) -> Result<String, &'static str> {
     if is_host && port > 0 { Ok(format!("{host}:{port}")) } else { Err(FORM) }
 }
 
-/// Returns the value of `db`. It passes over the options that only tune another client, and refuses the rest: to ignore
-/// `ssl=true` would send the password in the clear.
+/// Returns the `db` option. Skips client tuning options and rejects all others, because ignoring `ssl=true` would send
+/// the password in the clear.
 fn database_in(query: &str) -> Result<Option<&str>, &'static str> {
     let mut database = None;
     for option in query.split('&').filter(|option| !option.is_empty()) {
@@ -120,7 +120,7 @@ fn database_in(query: &str) -> Result<Option<&str>, &'static str> {
     Ok(database)
 }
 
-/// Returns a user or a password, unless it is empty.
+/// Percent-decodes a user or password; `None` if empty.
 fn decoded(text: &str) -> Result<Option<String>, &'static str> {
     let text = percent_decode_str(text).decode_utf8().map_err(|_| "the user and the password must be UTF-8")?;
     Ok(Some(text.into_owned()).filter(|text| !text.is_empty()))

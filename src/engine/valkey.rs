@@ -76,7 +76,7 @@ impl Engine for Valkey {
     }
 
     fn prepare(&self, Launch { node, settings, .. }: &Launch) -> io::Result<Command> {
-        // The server would draw its id, but the proxies must know it before the node sends anything.
+        // Preassign the normally random node id, because the proxies need it before the node sends anything.
         let own_line = format!("{} :0@0 myself,master - 0 0 0 connected", id(node));
         fs::write(node.directory.join("nodes.conf"), own_line + "\nvars currentEpoch 0 lastVoteEpoch 0\n")?;
 
@@ -91,7 +91,7 @@ impl Engine for Valkey {
         set("cluster-announce-bus-port", &node.peer.advertised.to_string());
         // The default is 15 s. With 2 s, load alone can cause a failover on a small machine.
         set("cluster-node-timeout", "5000");
-        // A killed node then recovers from a log, as those of the other engines do.
+        // Lets a killed node recover from its log, as in the other engines.
         set("appendonly", "yes");
         set("repl-diskless-sync-delay", "0");
         for (name, value) in *settings {
@@ -110,7 +110,7 @@ impl Engine for Valkey {
         vec![id(node), format!("listening-port\r\n${}\r\n{port}\r\n", port.len())]
     }
 
-    /// The first nodes are the primaries, and the others replicate them in turn.
+    /// The first nodes become primaries; the rest are assigned to them round-robin.
     fn form(&self, nodes: &[Site], replicas: usize, retry: &Retry) -> Result<(), Error> {
         let (primaries, others) = nodes.split_at(nodes.len() / replicas);
         let boundary = |nth: usize| nth * usize::from(SLOTS) / primaries.len();
@@ -137,14 +137,14 @@ impl Engine for Valkey {
     }
 
     fn replicate(&self, node: &Site, primary: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
-        // A handshake with a node that does not listen yet would be given up.
+        // Wait until the primary listens, or the handshake would be abandoned.
         retry.until(|| open(primary)?.ask(&["PING"]))?;
         retry.until(|| meet(node, members))?;
         retry.until(|| cluster_command(node, &["REPLICATE", &id(primary)]))
     }
 
     fn replicas_of(&self, primary: &Site, others: &[Site]) -> Result<Vec<Site>, Error> {
-        // The slots would not do: a primary whose join has failed has replicas, but no slots.
+        // The slot map omits a primary whose join failed, which has replicas but no slots.
         let lines = open(&others[0])?.text(&["CLUSTER", "NODES"])?;
         let follows = |node: &&Site| {
             lines.lines().any(|line| line.starts_with(&id(node)) && line.split(' ').nth(3) == Some(&id(primary)))
@@ -180,7 +180,7 @@ impl Engine for Valkey {
             if is_down {
                 return stuck("wait failover first, or restart it");
             }
-            // This comes first: where kvsim cannot move slots, it cannot add a primary either.
+            // Check this first: the `addnode` hint below is useless without slot migration.
             check_can_move_slots(node)?;
             if heirs.is_empty() {
                 return stuck("add another primary first: addnode NAME");
@@ -229,8 +229,8 @@ fn meet(node: &Site, others: &[Site]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses servers without `MIGRATESLOTS`. Moving slot by slot and key by key takes minutes, and kvsim does not speak the
-/// command that newer versions of Redis have for it.
+/// Rejects servers without `MIGRATESLOTS`. Key-by-key migration takes minutes, and kvsim does not support the
+/// equivalent command in newer Redis versions.
 fn check_can_move_slots(node: &Site) -> Result<(), Error> {
     let info = open(node)?.text(&["INFO"])?;
     let major = field(&info, "valkey_version").and_then(|version| version.split('.').next()?.parse::<u32>().ok());
@@ -251,7 +251,7 @@ fn move_slots(donor: &Site, receiver: &Site, slots: &[u16], retry: &Retry) -> Re
     let receiver_id = id(receiver);
     let words = [&["MIGRATESLOTS", "SLOTSRANGE"], &bounds[..], &["NODE", &receiver_id]].concat();
 
-    // The donor refuses this while it does not know the receiver, and while it moves these slots already.
+    // The donor rejects this until it knows the receiver, and while the migration is running.
     retry.until(|| {
         if !slot_map(donor, std::slice::from_ref(donor))?.slots_of(&donor.name).contains(first) {
             return Ok(());

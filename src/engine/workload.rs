@@ -96,7 +96,7 @@ pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Erro
     finish(client, request, report, clock.elapsed())
 }
 
-/// Gives a report its duration. Fails if a put has found another value that it must keep.
+/// Sets the report's duration. Fails if an `only_if_absent` put found a conflicting value.
 fn finish(client: &mut dyn Client, request: &Request, mut report: OpReport, took: Duration) -> Result<OpReport, Error> {
     if let (KeyAction::Put(value), OpReport::Written(written)) = (request.action, &report)
         && request.only_if_absent
@@ -113,9 +113,9 @@ fn finish(client: &mut dyn Client, request: &Request, mut report: OpReport, took
     Ok(report)
 }
 
-/// Returns E138, unless the key that has refused a `put` has its `value` already, and a TTL exactly if the put has one.
+/// Returns E138 unless the existing key matches `put`: the same `value`, and both or neither have a TTL.
 ///
-/// That is no conflict, so a load that was stopped can be repeated.
+/// Accepting a match lets an interrupted load be repeated.
 fn check_same(client: &mut dyn Client, put: &Request, value: &Value) -> Result<(), Error> {
     let read = Request { reads_ttl: true, ..Request::new(put.key, &KeyAction::Get, put.level) };
     let same = client.call(&read).ok().map(OpReport::into_read).filter(|found| found.value.as_ref() == Some(value));
@@ -137,7 +137,7 @@ pub struct ClientsPlan {
     pub levels: Levels,
     /// The key prefix.
     pub prefix: String,
-    /// The number of requests after which all clients end, even if they have time left.
+    /// The total request limit across all clients.
     pub max_requests: u64,
     /// A guest's permit. The clients stop when its quota runs out or the store is too full.
     pub permit: Option<Permit>,
@@ -165,7 +165,7 @@ struct RunState {
     workload: Workload,
     rng: Rng,
     requests: u64,
-    /// The time at which the last client so far has ended.
+    /// The latest time at which a client finished.
     ended: Duration,
 }
 
@@ -232,7 +232,7 @@ impl BackgroundClients {
         self.shared.stop();
         for thread in self.threads.drain(..) {
             thread.thread().unpark();
-            // A client that has panicked has printed why.
+            // A client's panic has already been printed.
             let _ = thread.join();
         }
     }
@@ -278,7 +278,7 @@ impl SharedRun {
         Some((workload.begin(arrival, rng), arrival))
     }
 
-    /// Sends one attempt. Unless the request has ended, returns it with the time to wait before the next.
+    /// Sends one attempt. If another is needed, returns the request and the delay before it.
     fn send_attempt(&self, client: &mut dyn Client, request: WorkloadRequest) -> Option<(WorkloadRequest, Duration)> {
         let ClientsPlan { options, levels, prefix, .. } = &self.plan;
         let (key, action) = self.with_workload(|workload, _, _| workload.attempt(&request));
@@ -288,14 +288,14 @@ impl SharedRun {
             .and_then(|key| self.call(client, &Request::new(&key, &action, level)));
 
         let next = self.with_workload(|workload, now, rng| workload.on_answer(request, result.as_ref(), now, rng));
-        // Errors that come at once would fill the history of a closed loop, and take the cores from the nodes.
+        // Back off, or instant errors in a closed loop would flood the history and starve the nodes of CPU.
         if result.is_err() && matches!(options.load, Load::Clients(_)) {
             Retry::default().pause();
         }
         next
     }
 
-    /// Sends a request. A guest stops all its clients at the first one for which there is no room.
+    /// Sends a request. A guest stops all its clients on the first out-of-space error.
     fn call(&self, client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
         let Some(permit) = &self.plan.permit else { return self.plan.history.call(client, request) };
         let result = permit.charge(request).and_then(|()| self.plan.history.call(client, request));
@@ -310,12 +310,12 @@ impl SharedRun {
 
     fn stop(&self) {
         self.must_stop.store(true, Ordering::Relaxed);
-        // No interval is ended here: the clients may have ended long ago, and the run with them.
+        // Do not close intervals here: the clients may have finished long ago.
         let mut state = locked(&self.state);
         state.workload.stop_at(self.clock.elapsed());
     }
 
-    /// Calls `act` with the workload and the time. The clock is read under the lock, so the workload sees it only rise.
+    /// Calls `act` with the workload and the time. Reading the clock under the lock keeps times monotonic.
     fn with_workload<T>(&self, act: impl FnOnce(&mut Workload, Duration, &mut Rng) -> T) -> T {
         let RunState { workload, rng, .. } = &mut *locked(&self.state);
         let now = self.clock.elapsed();
@@ -323,7 +323,7 @@ impl SharedRun {
         act(workload, now, rng)
     }
 
-    /// Sleeps until a time of the run, or until the clients are stopped.
+    /// Sleeps until `time` after the start, or until the clients are stopped.
     fn wait_until(&self, time: Duration) {
         while self.clock.elapsed() < time && !self.must_stop.load(Ordering::Relaxed) {
             thread::park_timeout(time.minus(self.clock.elapsed()).min(MAX_SLEEP).into());
@@ -345,7 +345,7 @@ fn end_intervals(workload: &mut Workload, now: Duration) {
     }
 }
 
-/// The most requests that an open loop has under way. Each client takes several file descriptors for each node.
+/// The maximum number of open-loop requests in flight. Each client needs several file descriptors per node.
 const OPEN_LOOP_CLIENTS: usize = 64;
-/// A client that stops the others cannot wake them, so they look this often.
+/// The interval at which sleeping clients check whether another client has stopped the run.
 const MAX_SLEEP: Duration = Duration::from_millis(100);

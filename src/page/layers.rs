@@ -57,7 +57,7 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
             Some(Layer::Dots { svg: dial(ring)?.dots(&sample) })
         }
         ["walk", ring, text] => {
-            // The text of a long key is cut, so only its event knows it.
+            // Long keys are abbreviated, so look up the full key in the events.
             let known = events().filter_map(key_of).find(|key| key.to_string() == text).map(|key| key.0.clone());
             Some(Layer::Walk(walk::draw(&dial(ring)?, &known.or_else(|| typed_key(text))?)))
         }
@@ -105,7 +105,7 @@ struct LayerNames {
     moved: Vec<String>,
     /// The walks of the keys that playback shows.
     shown_walks: Vec<String>,
-    /// Those that a viewer may look for. The most likely come last.
+    /// The walks that a viewer may search for, most likely last.
     other_walks: Vec<String>,
 }
 
@@ -125,7 +125,7 @@ impl LayerNames {
         names
     }
 
-    /// Among many dots nobody misses a few, so small changes are left out. The page then shows the previous drawing.
+    /// Skips small changes when there are many dots. The page then reuses the previous drawing.
     fn add_dots(&mut self, recording: &Recording) {
         let (mut ring, mut keys) = ("", None);
         let (mut sample, mut drawn) = (KeySample::default(), 0);
@@ -193,7 +193,7 @@ impl LayerNames {
     }
 }
 
-/// Returns true for a command of which playback shows no request.
+/// Returns true for a command whose requests playback hides.
 fn is_bulk(command: &str) -> bool {
     let word = command.split_whitespace().next().unwrap_or_default();
     ["fill", "load"].iter().any(|name| word.eq_ignore_ascii_case(name))
@@ -207,7 +207,7 @@ fn key_of(event: &RecordedEvent) -> Option<&ShortKey> {
     }
 }
 
-/// Reads a key that is escaped as between double quotes at the prompt, except that a quote needs no escape.
+/// Parses a key with the prompt's double-quoted escapes. Quotes need no escaping.
 fn typed_key(text: &str) -> Option<Key> {
     let quoted = format!("{}\"", text.replace('"', "\\x22"));
     Key::new(escape::unquote(b'"', quoted.as_bytes())?.0).ok()

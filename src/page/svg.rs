@@ -15,7 +15,7 @@ pub use plots::{findings, plot};
 pub use ring::file::{last_movement, ring};
 pub use timeline::timeline;
 
-/// Draws the messages of an `operation`, such as a put of the value `put`. Time runs downwards, one row for each moment.
+/// Draws an operation's messages as a sequence diagram. `put` is the written value, if any.
 pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {
     let nodes = participants(trace);
     let messages = without_retries(&trace.messages);
@@ -25,8 +25,8 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
         MessageEnd::InFlight => answered,
     };
 
-    // A row is a time and a number. The end of each message has a row of its own, so that no labels overlap. A message
-    // starts in the first row of its time, which is added with the number 0 if no message ends then.
+    // A row is (time, message number). Each message ends in its own row, so that labels do not overlap. It starts in
+    // the first row with its send time; row (time, 0) is added if there is none.
     let ends = messages.iter().enumerate().map(|(nth, message)| (end(message), nth + 1));
     let mut rows: Vec<(Time, usize)> = ends.collect();
     for message in &messages {

@@ -34,15 +34,15 @@
 //! Large request and response bodies share [`HttpLimits::memory`]. If a body does not fit, the request gets 503 and has
 //! no effect.
 //!
-//! A web page can make a browser send requests here, but it cannot choose `Host`, `Origin` and `Sec-Fetch-Site`. `Host` must
-//! name this machine, and the other two this server; only a link to `/` may come from elsewhere. For browsers that send
-//! neither, every response forbids other origins to embed it.
+//! A web page can make a browser send requests here, but cannot forge `Host`, `Origin` or `Sec-Fetch-Site`. `Host` must
+//! name this machine, and the other two must be same-origin, except for a link to `/`. For browsers that send neither,
+//! responses forbid cross-origin embedding.
 //!
 //! # Caveats
 //!
-//! There is neither encryption nor authentication, so listen on the loopback only. A body is held in memory until it is
-//! complete: for each connection at most [`HttpLimits::max_value`] bytes, or [`MAX_PEER_BODY`] from a node. The connection is
-//! closed after a chunked body.
+//! There is no encryption or authentication, so listen on loopback only. Request bodies are buffered in memory, up to
+//! [`HttpLimits::max_value`] bytes for a value and [`MAX_PEER_BODY`] from a peer. The connection is closed after a
+//! chunked body.
 //!
 //! Tests: `http/tests.rs`, `http/tests/hostile.rs`, `tests/integration/processes/http.rs` and
 //! `tests/integration/cli/ui.rs`.
@@ -82,7 +82,7 @@ use crate::engine::live::Identity;
 pub struct HttpLimits {
     /// The largest value, in bytes.
     pub max_value: usize,
-    /// The memory budget for all request and response bodies, in bytes. Peers have a separate budget of this size.
+    /// The memory budget for large request and response bodies, in bytes. Peers have a separate one of this size.
     pub memory: usize,
     /// The maximum number of concurrent connections. Further ones get 503.
     pub connections: usize,
@@ -183,7 +183,7 @@ impl HttpServer {
         let mut turned_away = JoinSet::new();
 
         loop {
-            // Finished tasks are removed here; otherwise they would count for ever.
+            // Reap finished tasks, so that they stop counting towards the limits.
             let accepted = tokio::select! {
                 biased;
                 () = &mut stop => break,
@@ -197,7 +197,7 @@ impl HttpServer {
                     clients.spawn(connection::serve(self.clone(), stream, None, watching.clone()));
                 }
                 Ok((stream, _)) => {
-                    // Clients hold all their connections, but this one may be from another node.
+                    // The client limit is reached, but this connection may be from a peer.
                     if self.identity.is_some() && reserve.make_room(self.limits.peer_connections).await {
                         reserve
                             .spawn(|is_peer| connection::serve(self.clone(), stream, Some(is_peer), watching.clone()));
@@ -228,14 +228,14 @@ impl HttpServer {
 #[derive(Default)]
 struct PeerReserve {
     tasks: JoinSet<()>,
-    /// The tasks, oldest first, each with a flag that is set once a node has spoken on its connection.
+    /// The tasks, oldest first, each with a flag that is set by its first peer request.
     by_age: VecDeque<(AbortHandle, Arc<AtomicBool>)>,
 }
 
 impl PeerReserve {
     /// Makes room for a connection. Returns false if nodes hold all `limit` connections.
     async fn make_room(&mut self, limit: usize) -> bool {
-        // A node sends its request at once, so the newest connections get a chance to be read first.
+        // Peers send immediately, so let new connections identify themselves before evicting one.
         tokio::task::yield_now().await;
         self.by_age.retain(|(task, _)| !task.is_finished());
         if self.by_age.len() < limit {

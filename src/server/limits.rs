@@ -17,7 +17,7 @@ impl ByteBudget {
         ByteBudget { free: Arc::new(Semaphore::new(limit)), limit }
     }
 
-    /// Reserves `bytes` until the permit is dropped. An item above the limit gets a permit only if it is alone.
+    /// Reserves `bytes` until the permit is dropped. An oversized item needs the whole budget.
     pub fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.free).try_acquire_many_owned(bytes.min(self.limit) as u32).ok()
     }
@@ -58,5 +58,5 @@ fn raise_file_limit(_needed: u64) -> Option<u64> {
     None
 }
 
-/// The descriptors that are asked for besides those of connections: enough for 64 logs with all their files open.
+/// The descriptors requested beyond those for connections: enough for 64 WALs with all files open.
 const SPARE_DESCRIPTORS: usize = 4_096;

@@ -70,7 +70,7 @@ fn label(text: &str) -> Result<String, String> {
     check_label(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
 }
 
-/// Parses a host of the loopback and a port.
+/// Parses a loopback `HOST:PORT`.
 fn address(text: &str) -> Result<String, &'static str> {
     match text.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>())) {
         Some(("127.0.0.1" | "localhost" | "[::1]", Ok(1..))) => Ok(text.to_owned()),
@@ -104,7 +104,7 @@ impl NodeSettings {
         self.flags.id.clone().unwrap_or_else(|| self.flags.port.to_string())
     }
 
-    /// Returns the data directory as messages name it.
+    /// Returns the data directory's name for messages.
     fn place(&self) -> String {
         self.data_dir.as_ref().map_or("memory".to_owned(), |path| path.display().to_string())
     }
@@ -155,7 +155,7 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     Ok(())
 }
 
-/// Starts the node and serves until it ends. If it `rejoins`, the number in its log is no longer in the ring.
+/// Starts the node and serves until it exits. If it `rejoins`, the ID in its WAL is obsolete.
 fn serve(
     settings: &NodeSettings,
     runtime: &Runtime,
@@ -214,7 +214,7 @@ fn serve(
     Ok(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
 }
 
-/// The exit code after a signal that comes before the node serves: 128 plus the number of SIGINT.
+/// The exit code for a signal during startup: 128 + SIGINT.
 const INTERRUPTED_EXIT_CODE: i32 = 130;
 
 #[cfg(test)]

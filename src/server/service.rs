@@ -12,8 +12,8 @@ use crate::engine::live::messages::{MembersPage, RingPage, RpcResponse, StatusPa
 pub use kvsim_core::storage::store::KeyListing;
 use kvsim_core::types::{Duration, Key};
 
-/// Handles client, admin and peer requests. A service is cheap to clone, can be called from any task, and responds to
-/// each call by its deadline. It starts no write or ring change after the `client` has disconnected.
+/// Handles client, admin and peer requests. A service is cheap to clone and can be called from any task. It starts no
+/// write or ring change once it sees that the `client` has disconnected.
 pub(crate) trait Service: Clone + Send + Sync + 'static {
     /// Executes a key request or a transaction. Without a `timeout`, the server's default applies.
     fn request(
@@ -57,7 +57,7 @@ pub(crate) trait Service: Clone + Send + Sync + 'static {
     /// Takes frames from another node of the cluster. Returns false if they cannot be decoded.
     fn receive_frames(&self, frames: Vec<u8>) -> impl Future<Output = bool> + Send;
 
-    /// Handles another process's request, such as one to join. Request and response are in the nodes' own encoding.
+    /// Handles a peer RPC, such as a join. The request and the response are JSON.
     fn admit(&self, joiner: Vec<u8>, client: ClientConnection) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
 }
 

@@ -97,7 +97,7 @@ impl Action {
         !matches!(self, Action::Read(_) | Action::Initial(_))
     }
 
-    /// Returns the value that it has found, if it is done and tells. An increment that found 0 may have found no value.
+    /// Returns the value observed on success, if any. For an increment, 0 may also mean no value.
     fn found(&self) -> Option<Option<Value>> {
         match self {
             Action::Read(value) | Action::CompareAndSet { expected: value, .. } => Some(value.clone()),
@@ -106,7 +106,7 @@ impl Action {
         }
     }
 
-    /// Returns the value that it writes, if it writes one that is known.
+    /// Returns the value written, if known.
     fn written(&self) -> Option<Option<Value>> {
         match self {
             Action::Read(_) => None,
@@ -155,9 +155,9 @@ impl Moment {
     }
 }
 
-/// The field `f` of the nemesis's events that kvsim writes. Their value is the name of the fault.
+/// The `f` field of kvsim's nemesis events. Their `value` is the fault's name.
 const START_FAULT: &str = "start-fault";
 const STOP_FAULT: &str = "stop-fault";
-/// Their `f` if they say that a key, or the end of the session, is missing. Such a history must not pass.
+/// The `f` field of events that mark an omitted key or a truncated history. Such a history must not pass.
 const LEFT_OUT: &str = "left-out";
 const FULL: &str = "history-full";

@@ -16,7 +16,7 @@ use crate::engine::EngineKind;
 use crate::engine::adapter::{self, error};
 use crate::engine::workload::BackgroundClients;
 
-/// It blocks in `start`.
+/// Requests complete synchronously in `start`.
 impl Backend for EngineCluster {
     type Pending = OpReport;
 
@@ -51,7 +51,7 @@ impl Backend for EngineCluster {
         Ok(reply)
     }
 
-    /// Leaves out the keys with the session's prefix, and those that kvsim cannot name.
+    /// Skips the session's scratch keys, and keys that are invalid in kvsim.
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let mut scanned = self.client.scan("")?;
         let is_scratch = |key: &[u8]| self.is_prefix_used && key.starts_with(self.prefix.as_bytes());
@@ -102,7 +102,7 @@ impl Administration for EngineCluster {
                     Some(own) => own.clear(),
                     None => self.delete_all("").map(AdminResult::Cleared),
                 };
-                // Also after an error: the history lacks the deletes that were done.
+                // Reset even on error, because the deletes were not recorded.
                 self.history.recorder().restart();
                 cleared
             }
@@ -163,7 +163,7 @@ impl Servers for EngineCluster {
     }
 
     fn start_clients(&mut self, mut options: ClientsOptions) -> Result<ClientsOptions, Error> {
-        // A guest adds no keys unasked, and a workload of YCSB must stay as it is defined.
+        // Probes write extra keys, which neither a guest nor a YCSB workload may do.
         options.has_probes = !self.is_guest() && options.ycsb.is_none() && options.reads < 1.0;
         let plan = self.plan(options, Arc::clone(&self.history), "", u64::MAX)?;
         self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);

@@ -15,13 +15,13 @@ impl EngineCluster {
             ..Request::new(&put.key, &put.action, put.options.level.unwrap_or(self.levels.write))
         }));
         let has_via = puts.iter().any(|put| put.options.via.is_some());
-        // Only a single put moves its key under the guest's prefix.
+        // Only `send` adds the guest's key prefix.
         let needs_prefix = self.put_mode == PutMode::Scratch && self.is_guest();
         if has_via || needs_prefix || requests.iter().any(|request| self.engine.check(request).is_err()) {
             return self.send_each(puts);
         }
 
-        // The batch ends before the first put for which there is no room.
+        // Truncate the batch at the first put that exceeds the quota.
         let charge = |(at, request)| Some((at, self.permit.as_ref()?.charge(request).err()?));
         let refused = requests.iter().enumerate().find_map(charge);
         requests.truncate(refused.as_ref().map_or(puts.len(), |(at, _)| *at));

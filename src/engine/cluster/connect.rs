@@ -45,7 +45,7 @@ impl EngineCluster {
         };
 
         let mut members = merged_members(&views)?;
-        // A member of the URL that is down now may be the only one that is up later.
+        // Trust unreachable members listed in the URL too: they may be needed later.
         for (address, _) in silent {
             if let Some(member) = members.iter_mut().find(|member| member.address == *address) {
                 member.is_named = true;
@@ -61,7 +61,7 @@ impl EngineCluster {
         Ok(cluster)
     }
 
-    /// Asks the server at an address of the URL. A new replica gets some time to learn the id of its primary.
+    /// Fetches the view at a URL address. Retries while a new replica does not know its primary's id.
     fn first_view(&mut self, address: &str) -> Result<NodeView, Error> {
         let clock = MonotonicClock::start();
         loop {
@@ -92,7 +92,7 @@ impl EngineCluster {
     /// Must be called before the first write under the session's prefix.
     pub(super) fn use_prefix(&mut self) -> Result<(), Error> {
         let Some(url) = self.url.as_ref().filter(|_| !self.is_prefix_used) else { return Ok(()) };
-        // Other errors pass: a cluster that is down now can serve again before the session ends.
+        // Only a permission error is fatal: an unavailable cluster may recover before cleanup.
         let (unused, level) = (Key::new(&self.prefix)?, self.engine.default_levels().write);
         let can_scan = self.client.check_can_scan(&self.prefix);
         if let Err(failure) =
@@ -107,13 +107,13 @@ impl EngineCluster {
         let arguments = ["--connect", &url.to_string(), "--timeout", &timeout, "--remove-prefix", &self.prefix];
         let login = [("KVSIM_USER", &self.access.user), ("KVSIM_PASSWORD", &self.access.password)];
         let variables = login.map(|(name, value)| (name, value.as_deref().unwrap_or_default()));
-        // Windows has no such shell. There, only an orderly end removes the keys.
+        // Windows has no `/bin/sh`, so only a clean exit removes the keys there.
         self.key_cleaner = KeyCleaner::schedule(&arguments, &variables).ok();
         Ok(())
     }
 }
 
-/// Returns the members in the first of the `views`, each at its address in the URL if it has one.
+/// Returns the first view's members, preferring their addresses from the URL.
 fn merged_members(views: &[NodeView]) -> Result<Vec<Endpoint>, Error> {
     let mut members = views.first().map(|view| view.members.clone()).unwrap_or_default();
     for named in views.iter().skip(1).flat_map(|view| &view.members).filter(|member| member.is_named) {
@@ -129,7 +129,7 @@ fn merged_members(views: &[NodeView]) -> Result<Vec<Endpoint>, Error> {
     Ok(members)
 }
 
-/// Adds the hint to the failure of a first request.
+/// Adds a connection hint to the first request's error.
 fn with_advice(failure: Error, url: &EngineUrl) -> Error {
     if !matches!(failure.code(), ErrorCode::NoAnswer | ErrorCode::Timeout | ErrorCode::Unavailable) {
         return failure;

@@ -16,7 +16,7 @@ impl EngineCluster {
     /// Connects to external kvsim nodes.
     pub(super) fn connect_as_operator(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, Error> {
         let mut client = LiveClient::new(ClientSettings {
-            // The URL has only valid addresses.
+            // The addresses were validated when the URL was parsed.
             peers: url.addresses.iter().filter_map(|address| parse_peer(address).ok()).collect(),
             is_static: settings.static_vnodes.is_some(),
             vnodes: settings.static_vnodes.unwrap_or(ClusterSettings::default().vnodes),
@@ -27,7 +27,7 @@ impl EngineCluster {
 
         let mut cluster = EngineCluster::new(url.kind, Access::new(settings.timeout), settings)?;
         cluster.client = Box::new(client);
-        // No command judges it here, and a long session would fill the memory.
+        // Record no history: operators cannot check it, and it would keep growing.
         cluster.history = SharedHistory::new(HistoryRecorder::default());
         cluster.refresh();
         Ok(cluster)
@@ -90,7 +90,7 @@ impl EngineCluster {
             let report = self.own_cluster("removenode")?.change_report(labels, None, Vec::new(), clock.elapsed());
             return Ok(AdminResult::Removed(report));
         }
-        // The leader refuses the change while it takes a node that has just restarted for dead.
+        // The leader rejects the change while it still considers a restarted node dead.
         if !is_down {
             self.wait_until_settled()?;
         }
@@ -99,7 +99,7 @@ impl EngineCluster {
 
     /// Removes nodes in one ring change. Also deletes the files of local nodes.
     pub(super) fn remove_own_nodes(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
-        // A command that is refused here is no fault of the history.
+        // Check first, so that an unsupported command is not recorded as a fault.
         self.own_cluster("removenode")?;
         self.note_faults(true);
         let removed = self.own_cluster("removenode")?.remove(labels.clone(), force)?;

@@ -70,7 +70,7 @@ impl Call<'_> {
     }
 }
 
-/// Reads `key`, or the keys from it up to `range_end`.
+/// Reads `key`, or the range `key..range_end`.
 #[derive(Default, Serialize)]
 pub struct Range<'a> {
     pub key: Bytes<'a>,

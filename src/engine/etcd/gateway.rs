@@ -45,7 +45,7 @@ impl Gateway {
         let Some(password) = &self.access.password else { return self.send(node, call, None) };
         if let Some(token) = &self.token {
             match self.send(node, call, Some(token)) {
-                // A token expires. The request was refused, so it can be sent again.
+                // The token may have expired. A rejected request is safe to resend.
                 Err(error) if error.code() == ErrorCode::AccessDenied => self.token = None,
                 result => return result,
             }
@@ -98,7 +98,7 @@ impl Gateway {
             return Ok(reply);
         }
         let why = reply["message"].as_str().unwrap_or("not a valid etcd response");
-        // These gRPC codes rule out an effect. After any other, even after "database space exceeded", it may be stored.
+        // Only these gRPC codes rule out an effect. Even "database space exceeded" may follow a stored write.
         Err(match reply["code"].as_u64() {
             Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
             Some(INVALID_ARGUMENT) if matches!(call, Call::LogIn { .. }) || why.ends_with("user name is empty") => {
@@ -111,7 +111,7 @@ impl Gateway {
     }
 }
 
-/// Returns the id of a `member` of the cluster that the `header` of a reply names.
+/// Returns `member`'s id, qualified by the cluster id in `header`.
 pub fn member_id(header: &Json, member: &Json) -> String {
     format!("{:x} of {:x}", number(member), number(&header["cluster_id"]))
 }
@@ -119,5 +119,5 @@ pub fn member_id(header: &Json, member: &Json) -> String {
 const INVALID_ARGUMENT: u64 = 3;
 const PERMISSION_DENIED: u64 = 7;
 const UNAUTHENTICATED: u64 = 16;
-/// The limit of a response: room for the largest value, or for a page of keys.
+/// The maximum response size: enough for the largest value or a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;

@@ -45,7 +45,7 @@ impl Gauge for QuotaGauge {
             quota => quota,
         };
         let has_alarm = items(&status["errors"]).iter().any(|it| it.as_str().is_some_and(|it| it.contains("NOSPACE")));
-        // etcd compares the whole file with the quota, also the pages that a compaction has freed.
+        // The quota applies to the whole file, including pages freed by compaction.
         Ok(Space { used: number(&status["dbSize"]), limit, leap: 0, evictions: 0, has_alarm })
     }
 }

@@ -16,7 +16,7 @@ impl LiveClient {
     /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.
     pub(crate) fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
         let started = self.http.now();
-        // An unknown name fails here, before anything is sent. But the client's ring lacks a joiner, which may have died.
+        // Reject unknown names early, unless the target may be a dead joiner, which the client's ring lacks.
         let follows_change = force && self.is_ring_changing()?;
         for label in labels.iter().filter(|_| !follows_change) {
             self.select(Some(label.as_str()))?;
@@ -27,7 +27,7 @@ impl LiveClient {
             _ => {}
         }
 
-        // A count from before the end of another change would mislead.
+        // A baseline taken during another ring change would be wrong.
         let baseline = if follows_change { None } else { self.baseline() };
         let encoded: Vec<String> = labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
         let path = format!("/members/{}/remove?force={force}", encoded.join(","));
@@ -44,8 +44,8 @@ impl LiveClient {
         Ok(AdminResult::Removed(report))
     }
 
-    /// Waits for a while until the other nodes have declared the silent nodes `labels` dead. The leader judges a removal by
-    /// its gossip, and would take a node that has just died for one that can hand over its data.
+    /// Waits, up to a timeout, until gossip declares the nodes `labels` dead. Until then, the leader would expect them
+    /// to hand over their data.
     #[expect(clippy::disallowed_methods, reason = "only asking again can find out what another program knows")]
     fn await_detection(&mut self, labels: &[String]) -> Result<(), Error> {
         let deadline = self.http.now().plus(DETECTION_TIMEOUT);
@@ -74,7 +74,7 @@ impl LiveClient {
     pub(crate) fn repair(&mut self) -> Result<AdminResult, Error> {
         let started = self.http.now();
         let response = self.post_to_any("/repair", None)?;
-        // A repair that left nodes out has a report beside its error. Every prompt shows that, and names the nodes.
+        // A partial repair returns a report along with its error. Prefer the report, which names the skipped nodes.
         let RepairReply { pairs, left_out, digests, tombstones, dropped, .. } = match response.parse() {
             Err(_) if !response.is_success() => return Err(response.error()),
             report => report?,
@@ -93,7 +93,7 @@ impl LiveClient {
             return Ok(cleared);
         }
 
-        // All or nothing, as far as that can be known beforehand.
+        // Check that all peers are up, to make a partial clear unlikely.
         if let Some((peer, _)) = self.all_pages::<StatusPage>("/status")?.iter().find(|(_, page)| page.is_none()) {
             return Err(undelivered(format!("{peer} does not answer"), "start it again"));
         }
@@ -114,7 +114,7 @@ impl LiveClient {
         Ok(pages.into_iter().filter(|(_, page)| page.is_some()).map(|(node, _)| node).collect())
     }
 
-    /// Posts a command to a node that answers now; to the `leaving` node only if no other does.
+    /// Posts a command to a reachable node, avoiding `leaving` if possible.
     fn post_to_any(&mut self, path: &str, leaving: Option<&str>) -> Result<NodeResponse, Error> {
         let node = self.reachable()?.into_iter().min_by_key(|node| Some(&*node.label) == leaving);
         self.post(&node.ok_or(Error::NoNodes)?, path)
@@ -135,7 +135,7 @@ impl LiveClient {
     }
 }
 
-/// Adds to an error the nodes for which the command was `done` before it.
+/// Adds the nodes that were already `done` to an error.
 fn after(done: &[String], error: Error) -> Error {
     if done.is_empty() {
         return error;
@@ -143,7 +143,7 @@ fn after(done: &[String], error: Error) -> Error {
 
     let cause = error.diagnostic();
     let message = format!("{} (already done: {})", cause.message, done.join(" and "));
-    // Some nodes have changed, whatever the cause says about its own request.
+    // Earlier nodes were changed, even if this request had no effect.
     Error::Relayed(Diagnostic { message, says_unchanged: false, is_indeterminate: true, ..cause })
 }
 
@@ -151,9 +151,9 @@ fn confirm_cleared(response: NodeResponse) -> Result<ClearReply, Error> {
     response.into_success()?.parse()
 }
 
-/// The longest wait for gossip to report a death: about twice what it takes.
+/// The timeout for gossip to detect a failure: about twice the usual time.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time between two looks at the gossip: one of its rounds.
+/// The polling interval: one gossip round.
 const DETECTION_POLL: Duration = Duration::from_millis(100);
 /// The longest wait for a ring change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(125);

@@ -32,7 +32,7 @@ impl LiveClient {
     }
 }
 
-/// A running ring change is not reported by itself: `nodes` mentions it in a note.
+/// A running ring change appears only as a note under `nodes`.
 impl Inspection for LiveClient {
     fn ring_report(&mut self) -> RingReport {
         RingReport::of(&self.routing.members, &self.routing.ring, self.routing.epoch)
@@ -96,7 +96,7 @@ impl Inspection for LiveClient {
             }
         }
 
-        // A node that is down names no cluster, but its host ID needs one.
+        // Host IDs depend on the cluster id, which a down node cannot report.
         let any_cluster = pages.iter().find_map(|(_, status)| Some(status.as_ref()?.cluster.0));
         let reports = pages.iter().filter_map(|(node, status)| {
             // Each peer of a static ring is a cluster of its own.
@@ -140,7 +140,7 @@ impl Inspection for LiveClient {
         Ok(MembersReport { members, leaders, seen_by: seen_by.map(str::to_owned), notes })
     }
 
-    /// Reports the leader of the newest term that any node knows a leader of.
+    /// Reports the known leader with the highest term.
     fn leader_report(&mut self) -> Result<LeaderReport, Error> {
         self.check_is_cluster("leader")?;
         let pages = self.all_pages::<StatusPage>("/status")?;
@@ -180,7 +180,7 @@ impl LiveClient {
         Ok(StoredKeys { copies, keys: merged.keys })
     }
 
-    /// Returns the report of a node from its page `/status`. Without the page it is down.
+    /// Builds a node's report from `/status`. No page means that the node is down.
     fn node_report(&self, node: &NodeAddr, status: Option<&StatusPage>) -> NodeReport {
         let Some(status) = status else { return self.bare_report(&node.label, NodeState::Down) };
         let StatusPage { state, log_bytes, tombstones, .. } = *status;

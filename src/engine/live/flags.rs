@@ -30,7 +30,7 @@ impl ClientFlags {
 
 /// Parses a host and a port. A node on this machine is named after its port, as it names itself by default.
 pub(crate) fn parse_peer(text: &str) -> Result<NodeAddr, &'static str> {
-    // The port is behind the last colon: an IPv6 address has colons of its own.
+    // Split at the last colon, because IPv6 addresses contain colons.
     let parts = text.rsplit_once(':').filter(|(host, _)| is_host(host)).map(|(host, port)| (host, port.parse::<u16>()));
     let Some((host, Ok(port @ 1..))) = parts else { return Err("expected HOST:PORT, such as 127.0.0.1:8081") };
 
@@ -50,7 +50,7 @@ fn is_host(host: &str) -> bool {
     }
 }
 
-/// The nodes of the guide.
+/// The addresses used in the guide.
 const DEFAULT_PEERS: &str = "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083";
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! HTTP requests to nodes, from a client or from another node. All go through [`NodeRequest::send`], and so through ureq.
+//! HTTP requests from clients and nodes to a node. All use ureq, through [`NodeRequest::send`].
 //!
 //! [`HttpClient`] sends each request on another thread, so that Ctrl-C or a timeout ends the wait, whatever the node
 //! does. Closing the connection then ends the thread, and tells a slow node not to start the request.
@@ -36,9 +36,9 @@ pub(crate) struct NodeRequest {
     pub condition: Option<(&'static str, String)>,
     /// True if the request is read-only. Only these may be retried after a node may have received them.
     pub is_repeatable: bool,
-    /// The limit of connecting, in place of the agent's.
+    /// Overrides the agent's connect timeout.
     pub connect_timeout: Option<Duration>,
-    /// The limit of each later step of the request, in place of the agent's.
+    /// Overrides the agent's timeout for each step after connecting.
     pub step_timeout: Option<Duration>,
 }
 
@@ -57,13 +57,13 @@ impl NodeRequest {
         }
     }
 
-    /// Lets connecting fail well within the client's `wait`. The client then knows that nothing was sent, and has time
-    /// for another node. Windows takes two seconds to refuse a connection, even on the loopback.
+    /// Limits connecting to half of `wait`, so that the client knows that nothing was sent and has time to try another
+    /// node. Windows takes two seconds to refuse a connection, even on loopback.
     fn connecting_within(self, wait: Duration) -> NodeRequest {
         NodeRequest { connect_timeout: Some(wait.divided_by(2)), ..self }
     }
 
-    /// Sends the request for `node` to `address`, and blocks until the response is there.
+    /// Sends the request for `node` to `address`, and waits for the response.
     pub(crate) fn send(
         &self,
         agent: &Agent,
@@ -105,7 +105,7 @@ impl NodeRequest {
 }
 
 pub(crate) struct NodeResponse {
-    /// The node, as errors name it.
+    /// The node's name in error messages.
     pub sender: String,
     /// True if the request may have changed something.
     is_to_write: bool,
@@ -165,7 +165,7 @@ pub enum NoResponse {
 }
 
 impl NoResponse {
-    /// Returns a clause about the failure of `node`.
+    /// Describes the failure for an error message.
     pub fn describe(&self, node: &NodeAddr) -> String {
         format!("{node} does not answer: {self}")
     }
@@ -174,7 +174,7 @@ impl NoResponse {
 /// Sends requests, and waits for them until a timeout or Ctrl-C.
 #[derive(Debug)]
 pub struct HttpClient {
-    /// They are replaced when the client gives up on a request.
+    /// Replaced whenever the client abandons a request.
     workers: RefCell<Workers>,
     clock: MonotonicClock,
     pub interrupt: Arc<AtomicBool>,
@@ -240,7 +240,7 @@ impl HttpClient {
             }
         }
 
-        // The caller must not go on while a connection is open: its request could still begin after the next ones.
+        // Close abandoned connections first, or their requests could start after later ones.
         if waiting.iter().any(|(_, result)| result.is_none()) {
             std::mem::replace(&mut *workers, Workers::new()).agent.shutdown();
         }
@@ -257,7 +257,7 @@ impl HttpClient {
 struct Workers {
     /// The connection pool. It checks connections before reuse, and closes idle ones before the node would.
     agent: Agent,
-    /// The queue of each thread, with one job at most. The thread ends when it is dropped.
+    /// Each thread's queue, holding at most one job. Dropping it ends the thread.
     threads: Vec<Sender<Job>>,
 }
 
@@ -276,7 +276,7 @@ impl Workers {
             thread::spawn(move || jobs.iter().for_each(|job| job(&agent)));
             self.threads.push(queue);
         }
-        // Only a thread that has panicked takes no job. The request then times out, and the threads are replaced.
+        // Fails only if the thread panicked. The request then times out, and the threads are replaced.
         let _ = self.threads[index].send(Box::new(job));
     }
 }
@@ -333,10 +333,10 @@ pub(crate) fn peer_config(timeout: std::time::Duration) -> ConfigBuilder<AgentSc
         .timeout_recv_body(Some(timeout))
 }
 
-/// Returns the settings of every HTTP client. It goes straight to the node: a proxy from the environment would not reach
-/// this machine's loopback, and must not see the data.
+/// Returns the settings shared by all HTTP clients. Proxy variables are ignored, because a proxy could not reach this
+/// machine's loopback and must not see the data.
 ///
-/// ureq never repeats a request. That is left to the caller, which knows whether a second one can do harm.
+/// ureq never retries. Only the caller knows whether a retry is safe.
 fn agent_config() -> ConfigBuilder<AgentScope> {
     Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None)
 }
@@ -346,9 +346,9 @@ const TOO_LATE: &str = "timed out";
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
 /// The threads that a client keeps between requests. Only reports ask several nodes at once, and they are rare.
 const MAX_IDLE_THREADS: usize = 1;
-/// The limit of each step of a request: more than a ring change may take.
+/// The timeout per request step: longer than the ring change timeout.
 const MAX_DURATION: std::time::Duration = std::time::Duration::from_secs(130);
-/// The limit of a response: room for the largest value, or for a page of keys.
+/// The maximum response size: enough for the largest value or a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 
 #[cfg(test)]

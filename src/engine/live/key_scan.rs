@@ -30,7 +30,7 @@ impl MergedKeys {
         let mut pages = Vec::new();
         let mut with_intents = BTreeSet::new();
         for (label, mut listing) in listings {
-            // The merge depends on the order, so it is not taken on trust from another process.
+            // The merge needs sorted input, so do not trust the node's order.
             listing.sort_unstable();
             let values = listing.iter().filter(|listed| listed.visible).count();
             copies.insert(label.to_owned(), values as u64);
@@ -58,7 +58,7 @@ impl LiveClient {
         let mut listings = BTreeMap::<&str, Vec<KeyListing>>::new();
         let mut failures = Vec::new();
 
-        // Each node that has more to list, with the key after which it goes on.
+        // The nodes with more pages, each with its cursor.
         let mut cursors: Vec<(_, Option<Value>)> = nodes.iter().map(|node| (node, None)).collect();
         while !cursors.is_empty() {
             let requests = cursors.iter().map(|(node, after)| {

@@ -41,7 +41,7 @@ impl NodeRequest {
     }
 }
 
-/// Carries out a change by HTTP. Returns the successful response, and the value that was written.
+/// Sends a conditional write or an increment. Returns the response and the written value.
 ///
 /// A condition on a value takes two requests: a get, and a write on the condition that its version is unchanged.
 fn send_change(
@@ -86,7 +86,7 @@ fn send_change(
     Err(Error::Contended { may_have_written: false })
 }
 
-/// The most times that a condition on a value is checked, while other clients go on writing that value.
+/// The maximum number of attempts for a value condition under contention.
 const MAX_COMPARISONS: usize = 16;
 
 impl NodeResponse {
@@ -138,7 +138,7 @@ impl LiveClient {
         action: &KeyAction,
         options: &RequestOptions,
     ) -> Result<OpReport, Error> {
-        // A client that runs no commands, or a long one, learns of a new ring only here.
+        // Refresh here too, for workload clients and long-running commands.
         if self.refresh_at == Time(0) {
             self.refresh();
         }
@@ -165,7 +165,7 @@ impl LiveClient {
         Ok(ReadReport { key, version, value, expires, ttl, replicas, acks, needed, took, ..ReadReport::default() })
     }
 
-    /// Puts a value, or deletes the key if there is none.
+    /// Puts `value`, or deletes the key if it is `None`.
     pub(super) fn write(
         &mut self,
         key: &Key,
@@ -321,7 +321,7 @@ impl LiveClient {
     /// Returns the nodes to ask for a key, in order.
     fn route(&self, key: &Key, via: Option<&str>, is_write: bool) -> Result<Vec<NodeAddr>, Error> {
         let owners: Vec<NodeAddr> = self.routing.owners(key).filter_map(|owner| self.routing.node(owner)).collect();
-        // In a static ring, a value that another node stored would not be found again.
+        // In a static ring, reads would never find a value stored on a non-owner.
         if self.config.is_static {
             return Ok(owners);
         }
@@ -329,7 +329,7 @@ impl LiveClient {
         let mut route = self.select(via)?;
         // Any node can coordinate, so the nodes that hold no replica are asked too, after the owners.
         let rank = |node: &NodeAddr| owners.iter().position(|owner| owner == node).unwrap_or(usize::MAX);
-        // A write cannot go on from a node that hangs. So only a read finds out whether a silent node is back.
+        // A write cannot fail over from a hung node, so leave it to reads to probe silent nodes.
         let is_silent = |node: &NodeAddr| self.is_silent(node) || (is_write && self.silent.contains_key(&node.address));
         let now = self.http.now();
         let failing_until = |node: &NodeAddr| self.failing.get(&node.address).copied().filter(|until| now < *until);
@@ -356,7 +356,7 @@ impl LiveClient {
     }
 }
 
-/// Returns true if the node is about to stop, is busy or has yet to join. It has changed nothing, and another may do better.
+/// Returns true if the node declined without effect, because it is stopping, busy or still joining.
 fn is_declined(response: &NodeResponse, is_write: bool) -> bool {
     if response.status < 500 {
         return false;

@@ -130,7 +130,7 @@ pub(crate) struct GossipMember {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct KeysPage {
     keys: Vec<ListedKey>,
-    /// The key after which the next page begins; null on the last page. Only `next_base64` may take its place.
+    /// The next page's cursor; null on the last page. Absent only if `next_base64` is set.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     next: Option<Option<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -162,7 +162,7 @@ impl KeysPage {
         KeysPage { keys, next: next_base64.is_none().then_some(next), next_base64 }
     }
 
-    /// Returns the keys, and the one after which the next page begins.
+    /// Returns the keys and the next page's cursor.
     pub(crate) fn into_listing(self) -> Result<(Vec<KeyListing>, Option<Value>), BadField> {
         let listed = |listed: ListedKey| {
             let bytes = bytes_of(listed.key, listed.key_base64).map_err(|_| BadField::invalid("key"))?;
@@ -182,7 +182,7 @@ impl KeysPage {
 /// The body of the response to a write of one key.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WriteReply {
-    /// The sum of an increment.
+    /// The result of an increment.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// Whether a delete has found a value.
@@ -273,7 +273,7 @@ impl ErrorReply {
     }
 }
 
-/// `POST /peer/join`: a request of a node, or of a process that wants to become one.
+/// `POST /peer/join`: a request from a member or a joining node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Rpc {
     /// The number of times it was forwarded to the leader: at most once.
@@ -386,7 +386,7 @@ mod own_state {
     const SERVING: &str = "serving";
 }
 
-/// Tells a field that is null from one that is missing.
+/// Distinguishes a null field from a missing one.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<String>>, D::Error> {
     Option::deserialize(deserializer).map(Some)
 }
@@ -411,7 +411,7 @@ impl BadField {
             return BadField(problem);
         }
 
-        // For a wrong value, serde names only its place. The field's name is the last one before that place.
+        // serde reports only the position of an invalid value, so find the preceding field name.
         let lines = body.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
         let end = lines.map(<[u8]>::len).sum::<usize>() + error.column();
         let before = String::from_utf8_lossy(body.get(..end).unwrap_or(body));
@@ -427,7 +427,7 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, BadField> {
     serde_json::from_slice(body).map_err(|error| BadField::in_json(body, &error))
 }
 
-/// Returns a body as a tree, which can be sorted and printed.
+/// Converts a message to a JSON value.
 pub(crate) fn encode(message: &impl Serialize) -> serde_json::Value {
     // Only a map whose keys are not text could fail, and no message has one.
     serde_json::to_value(message).unwrap_or_default()
@@ -460,7 +460,7 @@ pub(super) fn bytes_of(text: Option<String>, base64: Option<String>) -> Result<O
     }
 }
 
-/// The parser's message may quote a whole field.
+/// Limits parser messages, which may quote a whole field.
 pub(super) const MAX_PROBLEM_CHARS: usize = 200;
 const REPLICAS: HeaderName = HeaderName::from_static("kvsim-replicas");
 const ACKS: HeaderName = HeaderName::from_static("kvsim-acks");

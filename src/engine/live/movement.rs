@@ -64,7 +64,7 @@ impl LiveClient {
         let topology = Topology::new(TopologyRecord { members: after, epoch, ..empty.record().clone() });
         let mut report = tracker.report(&topology, pairs, &[], took);
 
-        // The leader tells how many copies were sent, but not which. So it is unknown whether they were needed.
+        // The leader reports counts, not keys, so it is unknown whether these transfers were needed.
         if report.pairs.iter().any(|pair| !nodes.contains(&pair.from) && !nodes.contains(&pair.to)) {
             report.between_others = None;
         }

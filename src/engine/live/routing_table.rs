@@ -95,7 +95,7 @@ impl RoutingTable {
     pub(crate) fn locate(&self, key: &Key) -> Placement {
         let hash = key.token();
         let tokens = || self.ring.tokens().map(|(token, _)| token);
-        // Behind the last token, the ring wraps around to the first.
+        // Past the last token, the ring wraps around to the first.
         let token = tokens().find(|token| *token >= hash).or_else(|| tokens().next()).unwrap_or(hash).0;
         Placement { hash: hash.0, token, replicas: self.owners(key).map(|member| member.label.to_string()).collect() }
     }

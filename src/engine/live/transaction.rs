@@ -8,8 +8,8 @@
 //! ```
 //!
 //! The response has a list `values`, with a key, a value and a version for each `get`. Bytes that are not UTF-8 go into
-//! `key_base64` and `value_base64`. A request also uses those fields wherever they are shorter: JSON needs six bytes for a
-//! control character.
+//! `key_base64` and `value_base64`. Requests also use those fields where they are shorter, because JSON needs up to six
+//! bytes per control character.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kvsim_core::types::{
@@ -205,7 +205,7 @@ pub(crate) fn decode_response(body: &[u8]) -> Result<Vec<Found>, BadField> {
     values.into_iter().map(found).collect()
 }
 
-/// Returns true if the escapes of `text` in JSON cost more than Base64 and the longer name of its field.
+/// Returns true if Base64, with its longer field name, is shorter than JSON-escaped `text`.
 fn is_shorter_in_base64(text: &str) -> bool {
     let escaped_len = |byte: u8| match byte {
         b'"' | b'\\' | b'\x08' | b'\x0c' | b'\n' | b'\r' | b'\t' => 2,

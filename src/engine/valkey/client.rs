@@ -20,9 +20,9 @@ use crate::engine::adapter::{
 
 pub struct ValkeyClient {
     access: Arc<Access>,
-    /// The idle connections, by the name and the address of their node, and by whether it is named.
+    /// Idle connections, keyed by the endpoint's name, address and `is_named`.
     connections: BTreeMap<(String, String, bool), Connection>,
-    /// The slots, until a request fails or is redirected.
+    /// The cached slot map, dropped on an error or a redirection.
     map: Option<SlotMap>,
     /// The index of the node that is asked for the slots first.
     contact: usize,
@@ -55,7 +55,7 @@ impl ValkeyClient {
         Ok(result)
     }
 
-    /// Returns the slots. They come from a node that serves requests, if any does.
+    /// Returns the slot map, fetching it from a healthy node if possible.
     fn map(&mut self) -> Result<&SlotMap, Error> {
         let access = Arc::clone(&self.access);
         let mut fetched = self.map.take().ok_or(Error::NoNodes);
@@ -64,7 +64,7 @@ impl ValkeyClient {
                 match self.with(&node, |connection| SlotMap::fetch(connection, &access)) {
                     Ok(map) if map.is_ok => return Ok(self.map.insert(map)),
                     Ok(map) => fetched = fetched.or(Ok(map)),
-                    // The error of a named node says more than that of an address which may be wrong.
+                    // Report only errors from named nodes: advertised addresses may be wrong.
                     Err(failure) if node.is_named => fetched = fetched.or(Err(failure)),
                     Err(_) => {}
                 }
@@ -74,7 +74,7 @@ impl ValkeyClient {
         Ok(self.map.insert(fetched?))
     }
 
-    /// Returns the node to ask first, and the answer as far as it is known beforehand.
+    /// Returns the node to try first, and a response with the routing fields filled in.
     fn route(&mut self, request: &Request) -> Result<(Endpoint, Answer), Error> {
         let access = Arc::clone(&self.access);
         let map = self.map()?;
@@ -97,14 +97,14 @@ impl ValkeyClient {
         Ok((node, Answer { replicas: shard.names(), needed, ..Answer::default() }))
     }
 
-    /// Returns the figures of a node, and its picture of the cluster.
+    /// Returns a node's server info, key count and slot map.
     fn look_at(&mut self, node: &Endpoint) -> Result<(Server, Option<Reply>, SlotMap), Error> {
         let access = Arc::clone(&self.access);
         self.with(node, |connection| {
             let server = Server::ask(connection)?;
             let keys = connection.ask_if_allowed(&["DBSIZE"])?;
             let map = match SlotMap::fetch(connection, &access) {
-                // A replica that the session knows has answered, even if its primary does not.
+                // A known replica counts as responding even if its primary is unreachable.
                 Err(_) if node.id.is_some() && !server.is_cluster => SlotMap { is_ok: false, ..SlotMap::alone(node) },
                 fetched => fetched?,
             };
@@ -146,10 +146,10 @@ impl Client for ValkeyClient {
         batch::write(self, requests)
     }
 
-    /// Finds only keys with a string, because no other type can be read with `get`.
+    /// Lists only string keys, because `get` cannot read other types.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         self.map = None;
-        // The keys that such a user has written are on this node. Of all keys, a part would pass for the whole.
+        // This user sees only one node. That suffices for the session's own keys, but a full scan would be incomplete.
         if prefix.is_empty() && self.map()?.copies.is_none() {
             let node = self.map()?.members[0].clone();
             if self.with(&node, Server::ask)?.is_cluster {
@@ -212,15 +212,15 @@ impl Client for ValkeyClient {
     }
 }
 
-/// Returns the reply to a GET, and the TTL of that value. One transaction reads both: a write in between would give the
-/// old value the new one's TTL, or none.
+/// Returns the reply to a GET and the value's TTL. Uses a transaction, because an intervening write would pair the old
+/// value with the new TTL.
 fn get_with_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Duration>), Error> {
     if connection.ask_if_allowed(&["MULTI"])?.is_none() {
         return get_around_ttl(connection, key);
     }
     let queued = [connection.send(&[b"GET", key], false)?, connection.send(&[b"PTTL", key], false)?];
     let executed = connection.send(&["EXEC"], false)?;
-    // A redirection or a refusal counts for the whole request: the value must not pass as permanent.
+    // Any error fails the whole request, or the value would appear to have no TTL.
     if let Some(error) = queued.iter().chain([&executed]).find(|reply| matches!(reply, Reply::Error(_))) {
         return Ok((error.clone(), None));
     }
@@ -232,8 +232,8 @@ fn get_with_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Optio
     }
 }
 
-/// Like [`get_with_ttl`], for a user who may not run a transaction. The value must be the same before and after the TTL
-/// is read. Only two writes in between, of which the second restores the value, pass unseen.
+/// Like [`get_with_ttl`], for users who may not run transactions. Retries until the value is the same before and after
+/// reading the TTL, so it misses writes that leave the same value.
 fn get_around_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Duration>), Error> {
     let mut value = connection.send(&[b"GET", key], false)?;
     for _ in 0..MAX_READS {
@@ -248,12 +248,12 @@ fn get_around_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Opt
     Err(Error::Contended { may_have_written: false })
 }
 
-/// Converts the reply to PTTL. A negative number stands for a key without a TTL, or without a value.
+/// Converts a PTTL reply, which is negative if the key is missing or has no TTL.
 fn ttl_of(milliseconds: i64) -> Option<Duration> {
     u64::try_from(milliseconds).ok().map(|milliseconds| Duration::from_millis(milliseconds.max(1)))
 }
 
-/// Returns the node to which a redirection leads. The address in a redirection has no id, so the same node is asked again.
+/// Resolves a redirection through the node's slot map, because the redirection itself carries no node id.
 fn redirection(connection: &mut Connection, access: &Access, request: &Request) -> Result<Attempt, Error> {
     let map = SlotMap::fetch(connection, access)?;
     if map.copies.is_none() {
@@ -266,7 +266,7 @@ fn redirection(connection: &mut Connection, access: &Access, request: &Request) 
     Ok(Attempt::Redirected { to: shard.nodes[0].clone(), is_temporary: false })
 }
 
-/// Returns E122 for a user of a cluster who knows only the node in the URL.
+/// Returns E122 for a user who may not list the cluster's nodes.
 fn hidden_nodes(purpose: &str) -> Error {
     let message = format!("this user may not see the other nodes of the cluster, so kvsim cannot {purpose}");
     error(ErrorCode::AccessDenied, message, "grant the user +cluster|nodes")
@@ -280,7 +280,7 @@ fn attempt(
     needed: usize,
     is_asking: bool,
 ) -> Result<Attempt, Error> {
-    // A replica serves reads only after READONLY. A server outside a cluster answers that with an error, and needs none.
+    // A cluster replica serves reads only after READONLY. A standalone server's error is harmless.
     let reads_any_copy = request.via.is_some() && !request.is_write();
     if reads_any_copy {
         connection.send(&["READONLY"], false)?;
@@ -303,7 +303,7 @@ fn attempt(
         }
         Reply::Error(why) if is_redirection(why) => return redirection(connection, access, request),
         Reply::Error(why) => return Err(connection.refusal(why)),
-        // Only the script answers with a list: the value that it has found, if any.
+        // Only `WRITE_IF` returns a list: the value that failed the condition.
         Reply::Array(found) => {
             let found = found.first().and_then(bulk).map(|value| (value.into(), Version::ZERO));
             return Err(Error::unchanged(request.key, Unchanged::Condition(found)));
@@ -356,16 +356,16 @@ fn command(request: &Request) -> Result<Vec<Vec<u8>>, Error> {
     })
 }
 
-/// Runs the command from the third argument on, if the key passes the test. Otherwise it returns a list of the key's value.
-/// `SET IFEQ` would need Valkey 8.1, and Redis 7 has none.
+/// Runs the command in `ARGV[3..]` if the condition holds, or else returns the current value in a list.
+/// `SET IFEQ` needs Valkey 8.1, and Redis 7 lacks it.
 const WRITE_IF: &str = "local old = redis.call('GET', KEYS[1]) \
     local holds = { absent = not old, present = old, equal = old == ARGV[2] } \
     if holds[ARGV[1]] then return redis.call(unpack(ARGV, 3)) end \
     return { old }";
 
-/// Sends WAIT, which covers the earlier writes of the same connection. If it fails, they stay written on the primary.
+/// Sends WAIT for this connection's earlier writes. A failure does not undo them.
 fn wait_for_replicas(connection: &mut Connection, access: &Access, needed: usize) -> Result<(), Error> {
-    // The reply must come before the timeout of the socket. Zero would mean for ever.
+    // Stay below the socket timeout. Zero would wait forever.
     let milliseconds = (access.timeout.as_micros() * 3 / 4).div_ceil(1_000).max(1);
     let why = match connection.send(&["WAIT", &(needed - 1).to_string(), &milliseconds.to_string()], true)? {
         Reply::Integer(replicas) if replicas + 1 >= needed as i64 => return Ok(()),
@@ -385,5 +385,5 @@ fn bulk(reply: &Reply) -> Option<&[u8]> {
 }
 
 const MAX_REDIRECTIONS: usize = 5;
-/// The most times that a value is read again, while other clients write its key.
+/// The maximum number of rereads under contention.
 const MAX_READS: usize = 100;

@@ -27,7 +27,7 @@ impl Connection {
         let stream = connect(&node.address, access).map_err(|failure| unreachable(node, describe(&failure)))?;
         let mut connection = Connection { node: node.clone(), stream };
 
-        // A server that tells its id to anybody is checked before it gets the password. Any other tells it only after.
+        // Verify the id before sending the password, unless the server reveals it only after login.
         let is_proven = node.is_named || connection.prove()?;
         if let Some(password) = &access.password {
             let login = ["AUTH", access.user.as_deref().unwrap_or("default"), password];
@@ -57,10 +57,10 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Returns true if the server has the node's id, and false if it does not tell its id. Any other id is an error.
+    /// Returns true if the server has the expected id, or false if it reports none. Fails on a different id.
     fn prove(&mut self) -> Result<bool, Error> {
         let text = |reply| if let Reply::BulkString(text) = reply { String::from_utf8(text).ok() } else { None };
-        // Cluster clients need the right to CLUSTER NODES anyway, but not that to CLUSTER MYID.
+        // Cluster clients always have permission for CLUSTER NODES, but may lack it for CLUSTER MYID.
         let nodes = self.send(&["CLUSTER", "NODES"], false)?;
         let id = match text(nodes) {
             Some(nodes) => {
@@ -86,7 +86,7 @@ impl Connection {
         tcp.set_nonblocking(false).is_ok() && is_idle
     }
 
-    /// Sends a command, and returns any reply.
+    /// Sends a command and returns its reply, even an error reply.
     pub fn send(&mut self, words: &[impl AsRef<[u8]>], is_write: bool) -> Result<Reply, Error> {
         let mut replies = Vec::new();
         self.pipeline(&[words], is_write, &mut replies)?;
@@ -169,7 +169,7 @@ impl Connection {
             match self.stream.read(&mut chunk) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(length) => bytes.extend_from_slice(&chunk[..length]),
-                // A socket with a timeout reports every signal, such as that of a resized window.
+                // With a read timeout, any handled signal interrupts the read, even SIGWINCH.
                 Err(failure) if failure.kind() == ErrorKind::Interrupted => continue,
                 Err(failure) => return Err(failure),
             }
@@ -215,5 +215,5 @@ fn connect(address: &str, access: &Access) -> io::Result<Box<dyn Socket>> {
 }
 
 pub const UNEXPECTED: &str = "not a valid Valkey or Redis reply";
-/// The limit of a reply: room for the largest value, or for a page of keys.
+/// The maximum reply size: enough for the largest value or a page of keys.
 const MAX_REPLY_BYTES: usize = 64 << 20;

@@ -87,14 +87,14 @@ impl SlotMap {
         // A client that only fetches a backup has no port.
         for (host, port) in (0..).map_while(replica).filter(|(_, port)| *port != "0") {
             let address = join(host, port);
-            // Replicas share their id, so of those at one address only the first can be told from the others.
+            // Replicas share an id, so trust only the first one at each address.
             let id = replication_id(info, "slave").filter(|_| nodes[1..].iter().all(|node| node.address != address));
             nodes.push(advertised(address, id, &nodes));
         }
         SlotMap::of_shard(nodes)
     }
 
-    /// A replica takes no writes, and does not know the other replicas. So its primary is asked.
+    /// Builds the map from the replica's primary, because a replica does not know its siblings.
     fn of_replica(info: &str, replica: &Endpoint, access: &Access) -> Result<SlotMap, Error> {
         let [host, port, own_port] =
             ["master_host", "master_port", "tcp_port"].map(|name| field(info, name).unwrap_or(""));
@@ -132,13 +132,13 @@ impl SlotMap {
                 nodes[at] = Endpoint { name: nodes[at].name.clone(), ..itself };
             }
             _ if field(info, "master_link_status") != Some("up") => nodes.push(itself),
-            // It is one of those listed. It stays a member, because the URL must remain the session's first contact.
+            // Its entry is ambiguous. Keep it as an extra member, because the URL must remain the first contact.
             _ => return Ok(SlotMap { members: [&nodes[..], &[itself]].concat(), ..SlotMap::of_shard(nodes) }),
         }
         Ok(SlotMap::of_shard(nodes))
     }
 
-    /// Parses the reply of the node `asked` to `CLUSTER NODES`. The `known` nodes keep their names.
+    /// Parses `asked`'s reply to `CLUSTER NODES`. The `known` nodes keep their names.
     fn parse(text: &str, asked: &Endpoint, known: &[Endpoint]) -> SlotMap {
         let mut taken = [known, std::slice::from_ref(asked)].concat();
         let mut lines = Vec::new();
@@ -159,7 +159,7 @@ impl SlotMap {
         let mut shards: Vec<Shard> = lines.iter().filter(|line| !line.slots.is_empty()).map(shard).collect();
         shards.sort_by_key(|shard| *shard.slots[0].start());
 
-        // A primary that has been replaced is listed without its shard. It still counts, or a level would shrink.
+        // A replaced primary is listed without a shard. Count it anyway, or the quorum would shrink.
         let replaced = lines.iter().filter(|line| line.is_down && line.primary == "-" && line.slots.is_empty()).count();
         let sizes = || shards.iter().map(|shard| shard.nodes.len());
         let mean = (sizes().sum::<usize>() + replaced).div_ceil(shards.len().max(1));
@@ -217,8 +217,8 @@ impl<'a> NodeLine<'a> {
         }
 
         let address = normalized(address.split('@').next()?, asked);
-        // The nodes that kvsim has started are known by their addresses. Behind a load balancer, the URL can lead to
-        // another node than before, so the name of the `asked` one is not given twice.
+        // Local nodes are matched by address. Behind a load balancer, the URL may reach a different node each time, so
+        // `asked`'s name is reserved for the node that replied.
         let is_it = |node: &&Endpoint| match &node.id {
             Some(known_id) => known_id == id,
             None => node.address == address,
@@ -244,7 +244,7 @@ impl<'a> NodeLine<'a> {
     }
 }
 
-/// Returns a node that must prove its `id`. It is named after its address, with a number if one of the `others` is too.
+/// Returns an unverified endpoint named after its address, with a numeric suffix if that name is taken.
 fn advertised(address: String, id: Option<String>, others: &[Endpoint]) -> Endpoint {
     let mut name = address.clone();
     let mut number = 1;
@@ -255,7 +255,7 @@ fn advertised(address: String, id: Option<String>, others: &[Endpoint]) -> Endpo
     Endpoint { name, address, id, is_named: false }
 }
 
-/// Returns an address that the node `asked` has named, as `HOST:PORT`. An empty host stands for its own.
+/// Normalizes a reported address to `HOST:PORT`. An empty host means `asked`'s host.
 fn normalized(address: &str, asked: &Endpoint) -> String {
     match (address.rsplit_once(':'), asked.address.rsplit_once(':')) {
         (Some(("", port)), Some((own_host, _))) => format!("{own_host}:{port}"),

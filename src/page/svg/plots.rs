@@ -143,7 +143,7 @@ impl Sheet {
         self.y = bottom;
     }
 
-    /// Shades a span from the next row down to `bottom`. Its label begins with it, unless it would leave the picture.
+    /// Shades a span from the next row down to `bottom`. The label is left-aligned with it if it fits.
     fn band(&mut self, (from, to): (f64, f64), bottom: f64, label: &str) {
         let y = self.row(ROW);
         let top = y - ROW / 2.0;
@@ -173,7 +173,7 @@ impl Sheet {
         }
     }
 
-    /// Takes a row of the free space, and returns its middle.
+    /// Allocates a row and returns its vertical centre.
     fn row(&mut self, height: f64) -> f64 {
         self.y += height;
         self.y - height / 2.0
@@ -196,13 +196,13 @@ const RIGHT: f64 = 732.0;
 const GAP: f64 = 10.0;
 const ROW: f64 = 22.0;
 const CURVES_HEIGHT: f64 = 270.0;
-/// The points of a curve are drawn as dots up to this number.
+/// Curves with at most this many points also get dots.
 const MAX_DOTS: usize = 12;
 const AXIS: &str = "#8c959f";
 const GRID: &str = "#e1e4e8";
 const TRACK: &str = "#f1f3f5";
 const SOLID: &str = "none";
-/// Colours and dashes. Dashes tell curves apart in print, and where one lies on another.
+/// Colours and dashes. Dashes distinguish curves in print and where they overlap.
 const PENS: [(&str, &str); 8] = [
     (COLORS[0], SOLID),
     (COLORS[1], "13 4"),

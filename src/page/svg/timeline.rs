@@ -42,12 +42,12 @@ pub fn timeline(history: &RecordedHistory, violations: &[Proof]) -> Option<PlotI
     Some(PlotImage { title: title.to_owned(), svg: svg.finish().into() })
 }
 
-/// Places moments by their time, or in a history without times by their order.
+/// Maps moments to x-coordinates by time, or by order if the history has no times.
 struct TimeAxis {
     has_times: bool,
     /// The first and the last moment, in microseconds or in ticks.
     ends: (u64, u64),
-    /// Their places in the picture.
+    /// Their x-coordinates.
     edges: (f64, f64),
     ticks: Vec<(f64, String)>,
     label: String,
@@ -79,7 +79,7 @@ impl TimeAxis {
         Some(TimeAxis { has_times, ends: (first, last), edges: (x(*left), x(*right)), ticks, label })
     }
 
-    /// Returns the place of a moment in the picture. An initial value, and a fault without a time, lie at the start.
+    /// Returns a moment's x-coordinate. Initial values and faults without a time go at the start.
     fn x(&self, moment: Moment) -> f64 {
         let (first, last) = self.ends;
         let share =
@@ -87,7 +87,7 @@ impl TimeAxis {
         self.edges.0 + share * (self.edges.1 - self.edges.0)
     }
 
-    /// Returns the left and right edges of faults, from the left. Those that touch in the picture become one.
+    /// Returns the faults' horizontal spans, sorted, with overlapping ones merged.
     fn spans<'a>(&self, faults: impl IntoIterator<Item = &'a HistoryFault>) -> Vec<(f64, f64)> {
         let edges = |fault: &HistoryFault| {
             let from = self.x(fault.from);
@@ -114,7 +114,7 @@ fn number(moment: Moment, has_times: bool) -> Option<u64> {
     if has_times { moment.time.map(|time| time.0) } else { Some(moment.tick) }
 }
 
-/// Returns the faults by name, in the order of their first starts. Those that find no room share the last row.
+/// Groups faults into rows by name, in order of first occurrence. Any overflow shares the last row.
 fn fault_rows(faults: &[HistoryFault]) -> Vec<(String, Vec<&HistoryFault>)> {
     let mut rows: Vec<(String, Vec<&HistoryFault>)> = Vec::new();
     let mut others = Vec::new();
@@ -142,7 +142,7 @@ struct Lane {
 /// Returns a lane for each node, and one for the requests that have none.
 fn lanes(history: &RecordedHistory, axis: &TimeAxis) -> Vec<Lane> {
     let has_nodes = requests(history).any(|operation| operation.node.is_some());
-    // The length comes before the name, so that node10 follows node9.
+    // Sort by length first, so that node10 follows node9.
     let mut lanes: BTreeMap<(usize, &str), Lane> = BTreeMap::new();
     for operation in requests(history) {
         let key = match operation.node.as_deref() {
@@ -188,7 +188,7 @@ impl Sheet {
         self.y += 16.0;
     }
 
-    /// Draws bars for the requests that were done. The others are often too few for a bar to show, so they get marks.
+    /// Draws successful requests as bars. The others get fixed-size marks, because they are often rare.
     fn lane(&mut self, lane: &Lane, most_done: u64) {
         let [done, failed, indeterminate] =
             [lane.done, lane.failed, lane.indeterminate].map(|counts| grouped(counts.iter().sum::<u64>()));
@@ -204,7 +204,7 @@ impl Sheet {
         self.y = base + 15.0;
     }
 
-    /// Fills each column that has requests, between the top and the bottom that `extent` gives for their number.
+    /// Fills each non-empty column. `extent` maps its count to (top, bottom).
     fn columns(&mut self, counts: &[u64], color: &str, extent: impl Fn(u64) -> (f64, f64)) {
         let column = |(index, count): (usize, &u64)| {
             let left = LEFT + COLUMN_WIDTH * index as f64;
@@ -266,11 +266,11 @@ const TOP: f64 = 54.0;
 const COLUMNS: usize = 128;
 const COLUMN_WIDTH: f64 = (RIGHT - LEFT) / COLUMNS as f64;
 const BAR_HEIGHT: f64 = 32.0;
-/// The least width of a fault, and the least height of a bar: less is easy to miss.
+/// The minimum fault width and bar height, to keep them visible.
 const MIN_WIDTH: f64 = 2.0;
-/// The most faults with a row of their own.
+/// The maximum number of named fault rows.
 const MAX_FAULT_ROWS: usize = 16;
-/// The most nodes with a lane of their own.
+/// The maximum number of per-node lanes.
 const MAX_LANES: usize = 12;
 const DONE: &str = COLORS[0];
 const FAILED: &str = COLORS[5];

@@ -37,7 +37,7 @@ pub async fn serve(
     is_peer: Option<Arc<AtomicBool>>,
     mut stopping: watch::Receiver<bool>,
 ) {
-    // This fails only for lack of file descriptors. The client then sees a closed connection, as after a failed `accept`.
+    // Fails only when out of file descriptors. The client then sees a closed connection.
     let Ok((mut socket, connection)) = with_second_handle(socket) else { return };
     // If this fails, small responses are only delayed.
     _ = socket.set_nodelay(true);
@@ -46,7 +46,7 @@ pub async fn serve(
 
     let result = {
         let service = service_fn(|request| {
-            // Not inside the future: hyper may read the body before it polls that.
+            // Set this outside the future: hyper may read the body before polling it.
             *client.phase.lock() = Phase::Request;
             client.respond(request)
         });
@@ -86,7 +86,7 @@ pub async fn serve(
     stream::reject(socket, &rejection, server.limits.answer).await;
 }
 
-/// Returns the socket, and a handle of it for the node's thread.
+/// Returns the socket and a duplicate handle for the node's thread.
 fn with_second_handle(socket: TcpStream) -> io::Result<(TcpStream, ClientConnection)> {
     let socket = socket.into_std()?;
     let second = socket.try_clone()?;
@@ -106,9 +106,9 @@ fn too_many_connections(limits: &HttpLimits) -> HttpError {
 
 fn hyper_settings() -> http1::Builder {
     let mut settings = http1::Builder::new();
-    // A client that has shut down its sending side still gets a response: that of its read, or the refusal of its write.
+    // A half-closed client still gets a response: its read result, or an error for a write.
     settings.half_close(true);
-    // The stream has the deadlines.
+    // `TimedStream` enforces the timeouts.
     settings.header_read_timeout(None);
     settings.max_header_size(MAX_HEAD_BYTES);
     settings.max_buf_size(MAX_BUFFER_BYTES);
@@ -117,7 +117,7 @@ fn hyper_settings() -> http1::Builder {
     settings
 }
 
-/// Counts the response that hyper has sent by itself to a head that it could not parse.
+/// Counts hyper's own response to an unparsable request head.
 fn count_invalid_head(server: &HttpServer, error: &hyper::Error) {
     let (status, kind) = if error.is_parse_too_large() {
         (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, HostileKind::TooLarge)
@@ -149,7 +149,7 @@ impl Client<'_> {
             let wants_body = matches!(*request.method(), Method::PUT | Method::POST);
             request.extensions_mut().insert(self.connection.clone());
             let response = route(self.server, request).await?;
-            // A body that no handler has read, or a chunked one, may be meant to hide another request.
+            // An unread or chunked body could smuggle another request, so close the connection.
             let is_read = wants_body && response.status().is_success() && body_length.is_some();
             (response, version == Version::HTTP_11 && (is_read || body_length == Some(0)))
         };
@@ -181,7 +181,7 @@ impl Client<'_> {
 /// Runs the handler of a request, unless it is from another origin or for another node. Counts the response.
 async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Response, Infallible> {
     let guarded = request::check_origin(request.method(), request.uri(), request.headers());
-    // A page of another site does not learn the node's identity.
+    // Do not reveal the node's identity to cross-origin pages.
     let identity = if guarded.is_ok() { server.identity_headers.as_slice() } else { &[] };
     let checked = guarded.and_then(|()| server.identity.map_or(Ok(()), |own| identity::check(own, request.headers())));
     let (uri, mut response) = match checked {
@@ -195,7 +195,7 @@ async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Respon
     Ok(response)
 }
 
-/// Runs the handler of a request, if its body fits into the memory that is left. The response to a read must fit too.
+/// Runs a request's handler within the memory budget, which covers its body and the response to a GET.
 async fn call_within_memory(server: &HttpServer, request: Request<Incoming>) -> Result<Response, Infallible> {
     let (memory, max_body) = if request.uri().path().starts_with("/peer/") && server.identity.is_some() {
         (&server.peer_memory, MAX_PEER_BODY)
@@ -244,5 +244,5 @@ impl AsRef<[u8]> for ReservedBytes {
 /// Bodies up to this size bypass the memory budget, because the connection limit already bounds their total.
 const SMALL_BODY: usize = 16 << 10;
 
-/// The most bytes that hyper reads ahead on a connection. They are outside the memory budget.
+/// The size limit of hyper's per-connection buffer, which is outside the memory budget.
 const MAX_BUFFER_BYTES: usize = 32 << 10;

@@ -25,7 +25,7 @@ named_enum! {
         Malformed = "malformed",
         /// The connection closed mid-request.
         Truncated = "truncated",
-        /// It is for another host, as when a web page points its own name at this machine (DNS rebinding).
+        /// `Host` names another machine, as in a DNS rebinding attack.
         ForeignHost = "foreign_host",
         /// The request is cross-origin.
         ForeignOrigin = "foreign_origin",

@@ -115,7 +115,7 @@ impl From<Error> for HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        // The extension is not sent. It tells the connection which count of hostile requests to add to.
+        // The extension is not sent. It selects the hostile-request counter to increment.
         (self.status, [(CONTENT_TYPE, JSON)], self.kind.map(Extension), self.body()).into_response()
     }
 }

@@ -1,8 +1,8 @@
 //! Validates a parsed request head against the rules that hyper leaves to the server.
 //!
-//! hyper accepts three forms that RFC 9112 tolerates: lines that end in a bare line feed, a `Content-Length` that is repeated
-//! with the same number, and one beside `Transfer-Encoding`. In the last case, hyper ignores `Content-Length` and
-//! closes the connection after the request.
+//! hyper accepts three forms that RFC 9112 tolerates: bare LF line endings, a repeated identical `Content-Length`, and
+//! `Content-Length` with `Transfer-Encoding`. In the last case, hyper ignores `Content-Length` and closes the
+//! connection after the request.
 
 use axum::http::header::{HOST, TRANSFER_ENCODING};
 use axum::http::{Method, Request};

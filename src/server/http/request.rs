@@ -18,15 +18,15 @@ use crate::engine::live::transaction::{MAX_TRANSACTION_BODY, body_too_large};
 
 /// Rejects cross-origin requests.
 pub fn check_origin(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
-    // A link may lead to the page itself. It changes nothing, and the page that links to it cannot look into it.
+    // Allow links to the page: loading it changes nothing, and the linking site cannot read it.
     let is_link = *method == Method::GET
         && uri.path() == "/"
         && headers.get("sec-fetch-dest").is_some_and(|destination| destination == "document");
     if is_link || is_own_origin(headers) { Ok(()) } else { Err(HttpError::foreign_origin()) }
 }
 
-/// Returns true for a request of a program, of the address bar, or of a page that this server has sent. Another port
-/// of this machine is another origin.
+/// Returns true for a request from a program, the address bar, or this server's own page. A different port is a
+/// different origin.
 fn is_own_origin(headers: &HeaderMap) -> bool {
     let is_own =
         |origin: &[u8]| headers.get(HOST).is_some_and(|host| origin.strip_prefix(b"http://") == Some(host.as_bytes()));
@@ -88,7 +88,7 @@ impl Parameters {
     }
 
     fn set(&mut self, name: &str, value: &[u8]) -> Result<(), HttpError> {
-        // Only `after` may hold any bytes. For the others, invalid UTF-8 becomes the empty text, which none accepts.
+        // Only `after` may be binary. Elsewhere, invalid UTF-8 becomes an empty string, which is rejected.
         let text = str::from_utf8(value).unwrap_or_default();
         let invalid = |expected: &str| {
             let what = format!("{name}: '{}' is not {expected}", escape::abbreviated(value));
@@ -124,7 +124,7 @@ impl Parameters {
 const TIMEOUTS: &str = "a duration above zero, at most 1h (10ms, 5s, 2m, 500us, 1.5h)";
 /// The longest timeout, the same as for the flag.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// The most keys of a page.
+/// The maximum number of keys per page.
 const MAX_KEYS: usize = 10_000;
 
 fn allowed(known: &[&str]) -> String {
@@ -152,7 +152,7 @@ pub fn condition(headers: &HeaderMap) -> Result<Option<Condition>, HttpError> {
         ([], [b"*"]) => Condition::Absent,
         ([b"*"], []) => Condition::Present,
         ([[b'"', tag @ .., b'"']], []) => {
-            // A tag that this server has not given matches nothing.
+            // An unparsable ETag matches no version.
             let version = str::from_utf8(tag).ok().and_then(|tag| tag.parse().ok());
             Condition::Version(version.unwrap_or(Version::MAX))
         }
@@ -197,7 +197,7 @@ pub async fn body(body: Body, max: usize, within: std::time::Duration) -> Result
     .await
 }
 
-/// Reads a body of at most `max` bytes, or fails with `too_large` of its length, if the request announces one.
+/// Reads a body of at most `max` bytes, or fails with `too_large`, which gets the announced length if any.
 ///
 /// Memory grows only with the bytes received, and an announced length that is too large is rejected before any is read.
 async fn limited_body(

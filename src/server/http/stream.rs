@@ -20,13 +20,13 @@ use super::error::HttpError;
 /// The read state of a connection, which determines its deadline.
 #[derive(Clone, Copy, Debug)]
 pub enum Phase {
-    /// Another request may come. The idle time starts when hyper reads again, which it does once the last response is sent.
+    /// Ready for another request. The idle timer starts at hyper's next read, after the response is sent.
     Ready,
     /// The first byte of a request is due by this time.
     Idle(Instant),
     /// The rest of the head is due by this time.
     Head(Instant),
-    /// A request is being served, or was the last. Its handler limits the time for the body.
+    /// A request is being served, or the connection is closing. The handler enforces the body timeout.
     Request,
 }
 
@@ -51,7 +51,7 @@ pub struct TimedStream<'a> {
     /// Holds the bytes of one read, because only unsafe code could read into hyper's buffer.
     received: Vec<u8>,
     read_timer: Pin<Box<Sleep>>,
-    /// Runs from the first time that the client does not take a response.
+    /// Starts when writing a response first blocks.
     write_timer: Option<Pin<Box<Sleep>>>,
     /// Set once a deadline has passed.
     pub timed_out: Option<HostileKind>,
@@ -100,7 +100,7 @@ impl hyper::rt::Read for TimedStream<'_> {
             stream.read_timer.as_mut().reset(deadline);
         }
         ready!(stream.read_timer.as_mut().poll(cx));
-        // If hyper holds no part of a head, it takes this error for the normal end of the connection.
+        // Between requests, hyper treats this error as a normal close.
         Poll::Ready(Err(stream.time_out(HostileKind::SlowHead)))
     }
 }
@@ -120,13 +120,13 @@ impl hyper::rt::Write for TimedStream<'_> {
             return Poll::Ready(written);
         }
 
-        // The client does not take the response. It has until the deadline to read all of it.
+        // The write blocked. The client must read the whole response by the deadline.
         let timer = stream.write_timer.get_or_insert_with(|| Box::pin(sleep(stream.limits.answer)));
         ready!(timer.as_mut().poll(cx));
         Poll::Ready(Err(stream.time_out(HostileKind::SlowReader)))
     }
 
-    /// hyper flushes only when it has written all that it holds, so the next response gets a deadline of its own.
+    /// hyper flushes only after draining its buffer, so the next response gets a fresh deadline.
     fn poll_flush(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.write_timer = None;
         Poll::Ready(Ok(()))
@@ -152,8 +152,8 @@ pub async fn close(mut socket: TcpStream) {
     }
 }
 
-/// The most bytes of one read.
+/// The read buffer size.
 const READ_BYTES: usize = 16 << 10;
 
-/// The time for which a client may go on sending after its last response.
+/// How long a lingering close discards input.
 const LINGER: Duration = Duration::from_secs(1);

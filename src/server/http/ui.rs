@@ -119,7 +119,7 @@ struct UiState {
     html: Bytes,
     inputs: SyncSender<PageInput>,
     refused: Mutex<Option<RefusedLines>>,
-    /// The state, and the number of states before it.
+    /// The state, with its sequence number.
     state: watch::Sender<(u64, Arc<LiveState>)>,
     complete: Completer,
     interrupt: Arc<AtomicBool>,
@@ -191,7 +191,7 @@ impl UiServer {
 
     /// Shows a state on all pages. A slow page skips states.
     pub fn publish(&self, state: LiveState) {
-        // This comes first, so that a state follows every `running`, and ends it.
+        // Clear this first, so that every `running` event is followed by a state.
         self.shared.is_running.store(false, Ordering::Relaxed);
         self.shared.state.send_modify(|(number, shown)| (*number, *shown) = (*number + 1, Arc::new(state)));
     }
@@ -205,7 +205,7 @@ impl UiServer {
 impl UiState {
     async fn end(&self) {
         self.is_ending.store(true, Ordering::Relaxed);
-        // The interrupt is repeated, because a line that begins just now clears the flag.
+        // Keep interrupting, because each new command clears the flag.
         loop {
             self.stop();
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -242,7 +242,7 @@ impl UiState {
         self.state.borrow().clone()
     }
 
-    /// Returns the server-sent event for a page that has the present state.
+    /// Returns the server-sent event for a page that is up to date.
     fn heartbeat(&self) -> &'static str {
         if self.is_running.load(Ordering::Relaxed) { "event: running\ndata:\n\n" } else { ":\n\n" }
     }
@@ -255,10 +255,10 @@ impl UiState {
 
 async fn authorize(ui: Ui, request: Request, next: Next) -> Result<Response, HttpError> {
     let query = request.uri().query().unwrap_or_default();
-    // The comparison does not stop at the first difference, so its time does not tell how much of a guess is right.
+    // Compare in constant time, so that timing does not leak the token.
     let difference = query.bytes().zip(ui.query.bytes()).fold(0, |all, (given, own)| all | (given ^ own));
     if query.len() != ui.query.len() || difference != 0 {
-        // A person reads the answer to this path, and a program the others.
+        // People open `/`, so respond with HTML instead of JSON.
         if request.uri().path() == "/" {
             return Ok((StatusCode::FORBIDDEN, page(Bytes::from_static(NO_TOKEN_PAGE.as_bytes()))).into_response());
         }
@@ -286,7 +286,7 @@ pub(super) async fn layer(recording: &Recording, body: Body) -> Result<Response,
 
 async fn save(ui: Ui) -> Result<Response, HttpError> {
     let (_, state) = ui.present();
-    // Its drawings take a while, and this thread serves all pages.
+    // Rendering is slow, so keep it off the server's only worker thread.
     let html = tokio::task::spawn_blocking(move || html(&PageData::saved(slice::from_ref(&state.recording)))).await;
     let html = html.map_err(|_| HttpError::busy("the file could not be created", "try again"))?;
     Ok(page(html.into()))
@@ -299,7 +299,7 @@ async fn preview(ui: Ui, body: Body) -> Result<Response, HttpError> {
 }
 
 async fn updates(ui: Ui, headers: HeaderMap) -> Response {
-    // A browser opens only six connections to a server, for all its tabs. So further tabs get one update, and ask again.
+    // Browsers allow only six connections per server across all tabs, so extra tabs poll instead.
     if ui.state.receiver_count() >= MAX_STREAMS {
         let (number, state) = ui.present();
         let is_known = headers.get("last-event-id").is_some_and(|known| *known == number.to_string());
@@ -316,7 +316,7 @@ async fn updates(ui: Ui, headers: HeaderMap) -> Response {
         let mut known = Arc::default();
         while let Ok(permit) = sender.reserve().await {
             let event = match tokio::time::timeout(HEARTBEAT, states.changed()).await {
-                // This also finds out that the page is closed.
+                // The heartbeat also detects a closed page.
                 Err(_) => ui.heartbeat().to_owned(),
                 Ok(Err(_)) => return,
                 Ok(Ok(())) => {
@@ -376,9 +376,9 @@ const NO_TOKEN_PAGE: &str = "<!doctype html><html lang=en><meta name=viewport co
     <title>kvsim</title><p style='max-width:32em;margin:20vh auto;padding:1em;font:1.2em/1.5 system-ui'>\
     This address lacks the token of the session: open the whole address that <code>kvsim ui</code> printed in its \
     terminal.";
-/// The time without a new state after which a page hears whether an input is running.
+/// The interval between heartbeats while the state is unchanged.
 const HEARTBEAT: Duration = Duration::from_millis(400);
-/// The number of pages that keep a connection for their updates.
+/// The maximum number of open update streams.
 const MAX_STREAMS: usize = 3;
 const MAX_WAITING_INPUTS: usize = 64;
 const MAX_LINE_BYTES: usize = 1 << 20;

@@ -17,7 +17,7 @@ use crate::engine::live::is_node_address;
 pub struct AddressBook(pub BTreeMap<NodeId, PeerAddr>);
 
 impl AddressBook {
-    /// Merges addresses from another node or from a file, and ignores invalid ones. Returns the nodes whose address is new.
+    /// Merges addresses from a peer or a file, ignoring invalid ones. Returns the nodes whose entry changed.
     pub fn merge(&mut self, heard: &[PeerAddr]) -> Vec<NodeId> {
         let mut changed = Vec::new();
         for peer in heard {

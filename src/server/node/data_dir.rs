@@ -43,7 +43,7 @@ pub struct NodeDir {
     /// The node's ID according to its WAL; `None` before it has joined.
     pub number: Option<NodeId>,
     pub has_wal: bool,
-    /// The last topology in its log; an empty one if there is none.
+    /// The last topology in the WAL, or an empty one.
     topology: Topology,
     /// A note on any corruption or torn write that WAL recovery found.
     pub recovery_note: Option<String>,
@@ -99,7 +99,7 @@ impl NodeDir {
         Ok(dir)
     }
 
-    /// Returns the number of a member whose last topology does not name it, if its log has lost the one that did.
+    /// Recovers a member's ID from the address book, if a WAL rollback lost the topology that named it.
     fn number_from_addresses(&self, is_rolled_back: bool) -> Result<NodeId, NodeError> {
         let label = self.label.to_string();
         let directory = self.settings.place();
@@ -128,7 +128,7 @@ impl NodeDir {
         self.directory.set_has_nodes(true)
     }
 
-    /// Returns the last topology in the log, and `true` if the log says that it has lost synced records.
+    /// Returns the WAL's last topology, and whether the WAL is marked as rolled back.
     fn read_wal(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
         let identity = self.directory.wal_identity(&self.label);
         let wal = WalSummary::read(Arc::clone(&self.directory.disk), identity, self.wal_options())?;
@@ -186,7 +186,7 @@ impl NodeDir {
             witness: Witness::from_text(&self.directory.read_note(Note::Marks)?),
             boot: boot_id::id(),
             is_first: self.directory.is_new,
-            // Every start has its own randomness.
+            // Use a fresh seed on every start.
             rng: RngStreams::new(boot_id::random()).stream(&format!("node {}", id.0)),
         };
 
@@ -204,7 +204,7 @@ impl NodeDir {
         Ok(node)
     }
 
-    /// Returns the topology that the node adopts unless its log has a newer one: a ring of itself, or an empty one.
+    /// Returns the initial topology: a one-node ring for a founder, otherwise empty. A newer one in the WAL wins.
     fn first_topology(&self, id: NodeId, is_founder: bool) -> TopologyRecord {
         let Manifest { copies, vnodes, .. } = self.directory.format;
         let empty = Topology::empty(copies, vnodes).record().clone();
@@ -218,8 +218,8 @@ impl NodeDir {
 
 /// The shards of the node's table. Only one thread uses it.
 const SHARDS: usize = 16;
-/// The silence after which a ring change is aborted, or goes on without that node. It is long, because the processes
-/// share one machine and its disk.
+/// How long a ring change waits for a silent node before aborting or skipping it. Generous, because the processes share
+/// one machine and disk.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

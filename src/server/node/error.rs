@@ -4,7 +4,7 @@ use kvsim_core::storage::StorageError;
 use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 use kvsim_sim::api::Error;
 
-/// An error from `kvsim node`. All variants except `Cluster` mean that nothing was changed.
+/// An error from `kvsim node`.
 #[derive(Debug)]
 pub enum NodeError {
     /// An error that clients can get too.
@@ -17,7 +17,7 @@ pub enum NodeError {
     OwnAddress { address: String },
     /// The cluster refuses the join.
     Refused(Diagnostic),
-    /// A process without files has the name of a member. It may be that member, after the loss of its directory.
+    /// A process without data has a member's name. It may be that member, having lost its directory.
     NameTaken { label: String, address: String },
     /// The directory belongs to a node that was removed.
     HasLeft { label: String, directory: String },
@@ -27,7 +27,7 @@ pub enum NodeError {
     NothingToRecover { directory: String },
     /// The directory belongs to an embedded store, or has foreign contents.
     SeveralNodes { labels: String, directory: String },
-    /// `--join` names a node of another cluster than the directory's.
+    /// `--join` names a node in a different cluster from the directory's.
     OtherCluster { address: String, directory: String },
     /// `--recover alone` was given, and another node of the cluster answers.
     NotAlone { address: String },

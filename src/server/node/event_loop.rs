@@ -81,7 +81,7 @@ pub struct NodeLoop {
 }
 
 impl NodeLoop {
-    /// Opens the node `number`, which listens at `address`. Without a number it is the first of a new cluster.
+    /// Opens node `number`, which advertises `address`. Without a number, it founds a new cluster.
     ///
     /// Also returns the sending end of its queue. The node stops when all senders are dropped.
     pub fn open(
@@ -205,7 +205,7 @@ impl NodeLoop {
         }
     }
 
-    /// Returns the reason to end, once there is one and the node's work is done.
+    /// Returns the exit reason once the node is ready to exit.
     fn exit(&mut self, now: Time) -> Option<NodeExit> {
         let me = self.me();
         let agent = self.node.agent();
@@ -218,7 +218,7 @@ impl NodeLoop {
         }
 
         if self.left_at.is_none() {
-            // The node may know of its removal only from gossip. Its next start needs the topology that says so.
+            // It may know of its removal only from gossip. Fetch the topology, so that its next start knows too.
             for &to in self.addresses.0.keys().filter(|node| **node != me) {
                 let body = Body::Agent(AgentMessage::Fetch);
                 self.send_all(&[Envelope {
@@ -233,7 +233,7 @@ impl NodeLoop {
             }
         }
 
-        // Others may still ask it, and it may lead the change that removes it.
+        // Linger, because peers may still send requests, and it may be leading its own removal.
         let linger = if agent.change().is_some() { MAX_LINGER } else { LINGER };
         let left_at = *self.left_at.get_or_insert(now);
         (now >= left_at.plus(linger) && is_idle).then_some(NodeExit::Left)
@@ -248,12 +248,12 @@ impl NodeLoop {
     fn update_membership(&mut self) {
         self.is_member |= self.node.is_member();
         if self.is_member {
-            // After a failure the next topology tries again.
+            // On failure, the next committed topology triggers a retry.
             let _ = self.dir.directory.set_has_nodes(true);
         }
     }
 
-    /// Waits for an input or for the node's next timer, then handles the inputs that are there.
+    /// Waits for an input or the node's next timer, then handles a batch of queued inputs.
     fn receive_inputs(&mut self) {
         let wait = self.node.wake_at().min(self.announce_at).since(self.now().monotonic);
         let max_wait = if self.changes.queued.is_empty() { MAX_WAIT } else { RPC_RETRY };
@@ -263,7 +263,7 @@ impl NodeLoop {
             Err(RecvTimeoutError::Disconnected) => return self.stop(),
         }
 
-        // Further inputs share the commit of the first. The limit keeps a flood from delaying that commit for ever.
+        // Batch further inputs into one group commit. The limit keeps a flood from starving it.
         for _ in 0..MAX_INPUTS_PER_COMMIT {
             let Ok(input) = self.inputs.try_recv() else { return };
             self.on_input(input);
@@ -305,7 +305,7 @@ impl NodeLoop {
         }
         if !changed.is_empty() {
             let _ = self.dir.save_addresses(&self.addresses);
-            // The peers hear of the change in this turn of the loop.
+            // Announce the change in this loop iteration.
             self.announce_at = Time(0);
         }
     }
@@ -332,7 +332,7 @@ impl NodeLoop {
         }
     }
 
-    /// Handles the node's outputs and commits, until it has no more. Then sends its messages.
+    /// Alternates between handling outputs and committing until both are done, then sends the messages.
     fn flush_outputs(&mut self) {
         let mut envelopes = Vec::new();
         let mut outputs = Vec::new();
@@ -380,11 +380,11 @@ impl NodeLoop {
         }
     }
 
-    /// Records a clean stop in the log, and closes it.
+    /// Records a clean shutdown in the WAL, and closes it.
     fn close(self) -> Result<(), Error> {
         let store = self.node.replica().store();
-        // The closing record says that all before it was synced, so a sync comes first.
-        // A failed log reports its error in the last sync.
+        // The close record asserts that all earlier records are durable, so fsync first.
+        // The final fsync reports any WAL failure.
         let _ = store.sync();
         let _ = store.log_close(self.now().wall);
         let _ = store.log_boot(None);
@@ -425,7 +425,7 @@ impl NodeFacts for NodeLoop {
 const MAX_INPUTS: usize = 65_536;
 const MAX_INPUTS_PER_COMMIT: usize = 1_024;
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
-/// The time for which a removed node still listens, unless it leads the change that removes it.
+/// How long a removed node keeps listening, unless it leads its own removal.
 const LINGER: Duration = Duration::from_secs(2);
 /// The interval at which queued RPCs are tried again.
 const RPC_RETRY: Duration = Duration::from_millis(20);

@@ -66,14 +66,14 @@ impl NodeHandle {
         let leader = match answer.await.map_err(|_| unanswered("the node has stopped"))?? {
             RpcReply::Done(response) => return Ok(response),
             RpcReply::Redirect(leader) if rpc.forwards == 0 => leader,
-            // Two nodes that take each other for the leader would otherwise forward it for ever.
+            // Two nodes that each consider the other the leader would otherwise loop.
             RpcReply::Redirect(_) => return Err(failed("the leader changed during the request")),
         };
 
         let identity = Identity { node: Some(leader.node), ..self.identity };
         let address = leader.address.clone();
         let forwarded = tokio::task::spawn_blocking(move || rpc.forward(&address, identity));
-        // A change may take minutes, so its timeout says little about a leader that hangs.
+        // The RPC timeout is minutes long, so use gossip to detect a hung leader.
         let answer = tokio::select! {
             answer = forwarded => answer.map_err(|_| unanswered("forwarding to the leader was interrupted"))?,
             () = self.await_down(leader.node) => {
@@ -128,7 +128,7 @@ impl Service for NodeHandle {
 
         match outcome.await {
             Ok(result) => result,
-            // Only a node that has crashed does not answer. Then the outcome is unknown.
+            // The event loop exited without responding, so the outcome is unknown.
             Err(_) if is_read => {
                 Err(Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), remedy: None })
             }
@@ -177,7 +177,7 @@ impl Service for NodeHandle {
 
     async fn receive_frames(&self, bytes: Vec<u8>) -> bool {
         let Ok(frames) = Frames::new(&bytes).collect() else { return false };
-        // Frames are lost while the queue is full or after the node has ended, as any message may be.
+        // Drop frames if the queue is full or closed. The protocol tolerates message loss.
         if let Some(permit) = self.budget.reserve(bytes.len()) {
             let _ = self.inputs.try_send(NodeInput::Frames(frames, permit));
         }

@@ -30,7 +30,7 @@ pub fn find_identity(
     let mut exists = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
     if !exists && settings.config.recover_prefix {
         let Some(contact) = &settings.flags.join else {
-            // The operator means to rebuild a member, and would get a second cluster that acknowledges writes.
+            // Founding a cluster here would accidentally create a second one that acknowledges writes.
             return Err(NodeError::NothingToRecover { directory: settings.place() });
         };
         exists = reclaim_identity(settings, contact, address)?;
@@ -59,7 +59,7 @@ pub fn find_identity(
 
         let joined = join(settings, &contacts, Some(&dir), address)?;
         if dir.has_wal {
-            // The log is from a join that did not finish. The node has a new number now, and starts empty.
+            // The WAL is from an unfinished join. The node has a new ID, and starts empty.
             dir.directory.remove_node(&dir.label)?;
         }
         (dir, joined)
@@ -71,7 +71,7 @@ pub fn find_identity(
     Ok((dir, Some(joined.number)))
 }
 
-/// Creates the directory of a member that has lost its own. Returns false if the cluster has no member of its name.
+/// Recreates a member's lost directory. Returns false if the cluster has no member with that name.
 fn reclaim_identity(settings: &NodeSettings, contact: &str, address: &str) -> Result<bool, NodeError> {
     let no_contact = |why: String| NodeError::NoContact { address: contact.to_owned(), why };
     let member = find_member(contact, &settings.label()).map_err(|error| no_contact(error.to_string()))?;
@@ -79,7 +79,7 @@ fn reclaim_identity(settings: &NodeSettings, contact: &str, address: &str) -> Re
 
     let mut addresses = AddressBook::default();
     addresses.merge(&member.book);
-    // The address that the cluster knows wins, so that a process which still runs there is found.
+    // Prefer the address known to the cluster, to detect a process still running there.
     let own = PeerAddr { node: member.number, label: settings.label(), address: address.to_owned(), since: Time(0) };
     addresses.merge(&[own]);
     NodeDir::open(settings, Some(&member))?.become_lost_member(&addresses)?;
@@ -91,7 +91,7 @@ fn find_member(contact: &str, label: &str) -> Result<Option<JoinResponse>, RpcEr
     Rpc::new(RpcRequest::Identify { label: label.to_owned() }).send(contact, None)
 }
 
-/// Asks the `contacts` of a returning node for the present addresses, and checks that no other process is this node.
+/// Fetches current addresses for a restarting node, and checks that it is not already running elsewhere.
 #[expect(clippy::disallowed_methods, reason = "only trying again can find a process that is starting")]
 fn find_peers(
     dir: &NodeDir,
@@ -176,7 +176,7 @@ pub fn keep_asking(contact: &str, node: &NodeHandle) {
     _ = node.inputs.send(NodeInput::Run(Box::new(move |node| node.merge_addresses(&peers))));
 }
 
-/// Asks the contacts to add this node to the ring, until one has begun that, refuses for good, or none answers.
+/// Asks the contacts to add this node, retrying until the join starts, is rejected, or times out.
 ///
 /// A node that has a directory already joins only that directory's cluster.
 #[expect(clippy::disallowed_methods, reason = "only trying again can find out when the cluster is ready")]
@@ -200,7 +200,7 @@ fn join(
                 Err(RpcError::Refused(refusal)) => {
                     // A joining node has no data that could have changed.
                     let refusal = refusal.unchanged_if(false);
-                    // Only a new directory can become that of a member, and only under the member's exact name.
+                    // Rebuilding a member requires a new directory and the member's exact name.
                     let can_rebuild = dir.is_none() && settings.data_dir.is_some();
                     if can_rebuild
                         && refusal.code == Some(ErrorCode::NodeExists)
@@ -233,10 +233,10 @@ fn join(
 /// Transient errors: there is no leader yet, or the ring is changing.
 const TRANSIENT_CODES: [ErrorCode; 4] =
     [ErrorCode::NodeState, ErrorCode::Unavailable, ErrorCode::NoLeader, ErrorCode::ChangeInProgress];
-/// The longest wait of a joining node for an election or another ring change.
+/// How long a joining node waits for an election or another ring change.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// The longest wait for a contact that does not answer.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(250);
-/// The number of tries at the address where the node ran last.
+/// The number of probes for a duplicate process at the node's previous address.
 const DUPLICATE_TRIES: usize = 5;

@@ -36,7 +36,7 @@ pub struct PeerLink {
     address: String,
     queue: SyncSender<QueuedFrames>,
     budget: ByteBudget,
-    /// Set once the user knows that a message to this peer could not be encoded.
+    /// True once an encoding error for this peer has been reported.
     has_reported_unsent: Cell<bool>,
     thread: JoinHandle<()>,
 }
@@ -72,7 +72,7 @@ impl Peers {
         let _ = link.queue.try_send((frames, permit));
     }
 
-    /// Tells the user that a message to a node could not be encoded. It does so once, because the message is repeated.
+    /// Reports an encoding error, once per peer, because the message will be resent.
     pub fn report_unsent(&self, to: NodeId, label: &str, error: FrameError) {
         if let Some(link) = self.links.get(&to)
             && !link.has_reported_unsent.get()
@@ -92,7 +92,7 @@ impl Peers {
     }
 }
 
-/// Posts the queued frames to a peer until the queue is closed. A lasting refusal is printed once.
+/// Posts queued frames to a peer until the queue is closed. Repeated rejections are printed once.
 fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, identity: Identity, print: fn(&str)) {
     let mut last_status = ACCEPTED;
     while let Ok((mut batch, _)) = queue.recv() {
@@ -103,7 +103,7 @@ fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, ident
         }
 
         let Ok(status) = post(agent, &peer.address, identity, batch) else {
-            // The frames that have waited meanwhile would come too late as well.
+            // Drop the backlog too, because it is stale by now.
             queue.try_iter().for_each(drop);
             continue;
         };
@@ -126,7 +126,7 @@ fn post(agent: &Agent, address: &str, identity: Identity, batch: Vec<u8>) -> Res
     let request = NodeRequest { body: batch, ..NodeRequest::new("POST", "/peer/frames") };
     let send = || request.send(agent, address, Some(identity));
     let response = match send() {
-        // The peer may close a kept connection just as the batch leaves. Frames that arrive twice do no harm.
+        // The peer may have just closed the idle connection. Retry, since duplicate frames are harmless.
         Err(ureq::Error::Io(error)) if CLOSED.contains(&error.kind()) => send()?,
         result => result?,
     };

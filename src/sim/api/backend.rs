@@ -81,7 +81,7 @@ pub trait Backend: Any {
         Err(unsupported("a transaction"))
     }
 
-    /// Returns false if the backend rejects `begin`, and only tracks the spoiled transactions that this leaves.
+    /// Returns false if the backend rejects `begin`, and only tracks the resulting spoiled transactions.
     fn runs_transactions(&mut self) -> bool {
         true
     }

@@ -15,7 +15,7 @@
 //! Partial Quorums", 2012). [`Latency::measured`] samples from measured times.
 //!
 //! No sample exceeds [`MAX_LATENCY`]. Logarithms and powers come from `libm`, whose results do not depend on the
-//! platform. A sample takes one random number, a sample of a mixture two.
+//! platform.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -27,7 +27,7 @@ use kvsim_core::types::rng::Rng;
 /// A distribution of times.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Latency {
-    /// `least` plus an exponentially distributed rest, whose mean is `tail_us` microseconds.
+    /// `least` plus an exponential tail with a mean of `tail_us` microseconds.
     Tailed { least: Duration, tail_us: f64 },
     /// `const:MS`: always `ms` milliseconds.
     Constant { ms: f64 },
@@ -53,7 +53,7 @@ pub struct LatencyParseError {
 }
 
 impl Latency {
-    /// One way through the network: 0.5 ms on average.
+    /// One-way network latency: 0.5 ms on average.
     pub const NETWORK: Latency = Latency::Tailed { least: Duration::from_micros(300), tail_us: 200.0 };
     /// Handing a batch to the operating system: 75 us on average.
     pub(crate) const WRITE: Latency = Latency::Tailed { least: Duration::from_micros(50), tail_us: 25.0 };
@@ -73,7 +73,7 @@ impl Latency {
         })
     }
 
-    /// Parses measured times in milliseconds, one a line. Empty lines and comments after `#` are skipped.
+    /// Parses measured times in milliseconds, one per line. Skips empty lines and `#` comments.
     ///
     /// # Errors
     /// The position in the error is a line number.
@@ -124,7 +124,7 @@ impl Latency {
     }
 }
 
-/// Writes the description that [`Latency::parse`] reads. [`Latency::Tailed`] has none, and is put into words.
+/// Formats the description that the user would type. [`Latency::Tailed`] has none, so it is written as prose.
 impl fmt::Display for Latency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -149,7 +149,7 @@ impl fmt::Display for Latency {
     }
 }
 
-/// The error is the wrong part, a slice of the whole description, and the text expected in its place.
+/// The error holds the offending slice of the input, and what was expected there.
 type LatencyResult<'a, T> = Result<T, (&'a str, &'static str)>;
 
 fn parse_mix(text: &str) -> LatencyResult<'_, Latency> {

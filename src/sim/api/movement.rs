@@ -20,9 +20,9 @@ use crate::api::{
     RingPlan, StoredKeys,
 };
 
-/// With fewer keys, chance decides how many get a new primary, and not the placement.
+/// With fewer keys, the share that gets a new primary is mostly noise.
 const MIN_KEYS: usize = 100;
-/// The most lost or moved keys that a report names.
+/// The maximum number of lost or moved keys listed in a report.
 const NAMED_KEYS: usize = 10;
 
 /// Compares the transfers of a ring change with the ones that are necessary.
@@ -32,7 +32,7 @@ pub struct MoveTracker {
     after: MemberSet,
     /// The nodes that join or leave.
     pub members: Vec<Member>,
-    /// The figures that are known at the start. The others are empty.
+    /// The report, with only the fields known at the start filled in.
     expected: RingChangeReport,
     /// The keys of the [report](MoveTracker::report), by their old and new primary.
     pub primaries: PrimaryMoves,
@@ -40,11 +40,11 @@ pub struct MoveTracker {
     between_others: BTreeSet<(Key, NodeId)>,
     /// Copies sent to a node that already was a replica, and so had missed the write.
     caught_up: BTreeSet<(Key, NodeId)>,
-    /// Copies that had expired when they were sent. They are no longer among the copies of the cluster.
+    /// Copies that had expired when they were sent, and so do not count as moved.
     expired: BTreeSet<(Key, NodeId)>,
 }
 
-/// The number of keys for each pair of an old and a new primary. The keys that stay have a pair of equal nodes.
+/// Key counts per (old primary, new primary). Keys that stay have the same node twice.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct PrimaryMoves {
     pub on_ring: BTreeMap<(NodeId, NodeId), u64>,
@@ -129,7 +129,7 @@ impl MoveTracker {
     /// Observes a request that the change sends to the node `to`.
     pub(crate) fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
         let Request::Absorb { entries, .. } = request else { return };
-        // The entries come in the order of their tokens, so most have the same owners as the one before.
+        // Entries arrive in token order, so most have the same owners as the previous one.
         let mut necessary = None;
         for (key, entry) in entries.iter().filter(|(_, entry)| entry.value.is_some()) {
             let token = key.token();
@@ -165,7 +165,7 @@ impl MoveTracker {
     pub fn recount(&mut self, stored: &StoredKeys) {
         let copies = stored.copies.values().sum();
         if self.has_grown(copies) {
-            // The figures stand side by side, so all of them must count the same keys.
+            // These numbers are compared, so they must cover the same keys.
             let KeyMoves { modulo_moved, primaries, .. } = self.before.moves_to(&self.after, &stored.keys);
             self.expected.copies = copies;
             self.expected.modulo_moved = modulo_moved;
@@ -278,8 +278,8 @@ impl MemberSet {
 
     /// Counts the moves of `keys` from these members to those `after`.
     ///
-    /// Keys that lie between the same tokens of both rings move alike. So do keys with the same remainders under `hash mod
-    /// N`. Therefore the keys are only sorted into such groups, and one of each group is placed.
+    /// Keys between the same tokens on both rings move together, as do keys with the same remainders under `hash mod
+    /// N`. So it suffices to group the keys and place one per group.
     fn moves_to(&self, after: &MemberSet, keys: &[Key]) -> KeyMoves {
         let mut moves = KeyMoves::default();
         let count = |pairs: &mut BTreeMap<_, u64>, old: Replicas, new: Replicas, keys| {
@@ -288,7 +288,7 @@ impl MemberSet {
             }
         };
 
-        // Both positions grow with the token, so their sum tells the pair.
+        // Both positions are monotonic in the token, so their sum identifies the pair.
         let arc = |token| self.ring.position(token) + after.ring.position(token);
         for (key, keys) in groups(keys, arc) {
             let (old, new) = (self.ring.owners(key.token()), after.ring.owners(key.token()));
@@ -308,7 +308,7 @@ impl MemberSet {
     }
 }
 
-/// Groups `keys` by the small number that `group_of` gives their tokens. Returns one key of each group, and its size.
+/// Groups `keys` by `group_of(token)`, a small index. Returns one key and the size of each group.
 fn groups(keys: &[Key], group_of: impl Fn(Token) -> usize) -> impl Iterator<Item = (&Key, u64)> {
     let mut groups = Vec::new();
     for key in keys {
@@ -445,7 +445,7 @@ impl RingPlan {
 /// Returns the donor and the receiver of each new copy of a key.
 ///
 /// A new owner copies from the replica that it replaces. Otherwise it merges the old replicas that are up, and the
-/// first of them counts as the donor.
+/// one with the lowest ID counts as the donor.
 pub fn transfers(old: &Replicas, new: &Replicas, is_up: &dyn Fn(NodeId) -> bool) -> Vec<(NodeId, NodeId)> {
     let losers = old.without(new);
     let gainers = new.without(old);

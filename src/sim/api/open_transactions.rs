@@ -7,16 +7,16 @@ use kvsim_core::types::{ErrorCode, Transaction, TransactionDraft};
 /// A backend keeps them, so that going back in time rewinds them too.
 #[derive(Debug, Default)]
 pub struct OpenTransactions {
-    /// The oldest is first.
+    /// Oldest first.
     open: Vec<OpenTransaction>,
-    /// The name of the one that commands on keys belong to.
+    /// The name of the transaction that key commands apply to.
     current: Option<String>,
-    /// The commits that were indeterminate, each with its name, the oldest first. They are not open: a further step would
-    /// make the repeat another transaction.
+    /// The indeterminate commits by name, oldest first. They accept no more steps, because a retry must send the same
+    /// transaction.
     indeterminate: Vec<(String, Transaction)>,
-    /// The commits that `goto` has left in flight, each with its name and whether it is a repeat.
+    /// The commits that `goto` left in flight, as (name, is a retry).
     in_flight: Vec<(String, bool)>,
-    /// The number of those that were begun without a name.
+    /// The counter for generated names.
     unnamed: u64,
     changes: u64,
 }
@@ -28,7 +28,7 @@ pub struct OpenTransaction {
     pub draft: TransactionDraft,
     /// The first step that has failed. After one, the transaction can only be aborted.
     pub failed_step: Option<FailedStep>,
-    /// True if it only stands in for one whose `begin` has failed.
+    /// True for a placeholder created by a failed `begin`.
     is_stand_in: bool,
 }
 
@@ -86,7 +86,7 @@ impl OpenTransactions {
         }
         // From now on `commit NAME` means the new one.
         self.take_indeterminate(&name);
-        // The user has corrected the `begin`, and should not find its stand-in again after the commit.
+        // A successful `begin` replaces the placeholders of failed ones.
         self.open.retain(|open| !open.is_stand_in);
         let draft = TransactionDraft::default();
         self.open.push(OpenTransaction { name: name.clone(), draft, failed_step: None, is_stand_in: false });
@@ -94,7 +94,7 @@ impl OpenTransactions {
         Some(self.current.insert(name).clone())
     }
 
-    /// Makes a transaction the current one, or none. Returns `false` if it is not open.
+    /// Sets or clears the current transaction. Returns `false` if `name` is not open.
     pub fn switch(&mut self, name: Option<&str>) -> bool {
         let is_open = name.is_none_or(|name| self.position(name).is_some());
         if is_open {
@@ -109,7 +109,7 @@ impl OpenTransactions {
         Some(&self.open[self.position(self.current()?)?].draft)
     }
 
-    /// Like [`OpenTransactions::draft`], to add a read or a write.
+    /// Mutable version of [`OpenTransactions::draft`].
     pub fn draft_mut(&mut self) -> Option<&mut TransactionDraft> {
         let position = self.position(self.current()?)?;
         self.changes += 1;
@@ -188,5 +188,5 @@ impl OpenTransactions {
     }
 }
 
-/// The most indeterminate commits that are kept. A script that never repeats them must not fill the memory.
+/// The maximum number of indeterminate commits kept, to bound memory if a script never retries.
 const MAX_INDETERMINATE: usize = 16;

@@ -2,7 +2,7 @@
 //!
 //! Nodes appear by their labels. Times are virtual, unless the report comes from live nodes.
 //!
-//! A type that derives `Serialize` is the JSON that users see: the names and the order of its fields must stay.
+//! Types that derive `Serialize` define the user-visible JSON, so keep their field names and order stable.
 
 mod clients;
 mod faults;
@@ -51,7 +51,7 @@ pub struct WriteReport {
     pub key: Vec<u8>,
     /// The key's preference list.
     pub replicas: Vec<String>,
-    /// The replicas that acknowledged before the answer, in order of arrival. A real engine may name fewer than `needed`.
+    /// The replicas that acknowledged before the response, in arrival order. Real engines may list fewer than `needed`.
     pub acks: Vec<String>,
     /// The other replicas that stored the write before its command ended. Only a simulated session knows them.
     pub late: Vec<String>,
@@ -59,7 +59,7 @@ pub struct WriteReport {
     pub unreachable: Vec<(String, Absence)>,
     /// The number of acknowledgements needed.
     pub needed: usize,
-    /// The version written; zero on a real engine.
+    /// The version written; zero if the engine does not report one.
     pub version: Version,
     /// The value that an update wrote, if any. For an increment, this is the sum.
     pub value: Option<Value>,
@@ -93,7 +93,7 @@ impl WriteReport {
         }
     }
 
-    /// Applies the `effect` of an update of `key` to the report of the entry that it has stored.
+    /// Merges an update's `effect` into the report of its write.
     ///
     /// # Errors
     /// E137 or E139: the update has written nothing.
@@ -109,7 +109,7 @@ impl WriteReport {
     /// Returns the nodes that are known to have stored the write, in preference order.
     pub fn stored_on(&self) -> Vec<&str> {
         let replicas = self.replicas.iter().filter(|node| self.acks.contains(node) || self.late.contains(node));
-        // While the ring changes, a new owner as well.
+        // During a ring change, a new owner may acknowledge too.
         let others = self.acks.iter().filter(|node| !self.replicas.contains(node));
         replicas.chain(others).map(String::as_str).collect()
     }
@@ -150,8 +150,8 @@ pub struct ReadReport {
 pub struct MissedWrite {
     /// The write.
     pub write: WriteSummary,
-    /// The time from its acknowledgement to the start of the read. `None` if it was found in a data directory, which does
-    /// not tell whether it was acknowledged.
+    /// The time from its acknowledgement to the start of the read. `None` if it was loaded from a data directory, which
+    /// does not record acknowledgements.
     pub before: Option<std::time::Duration>,
 }
 
@@ -169,7 +169,7 @@ pub enum OpReport {
 /// The result of a transaction that has committed.
 #[derive(Clone, Debug, Default)]
 pub struct TransactionReport {
-    /// The results of its reads, in their order.
+    /// The read results, in request order.
     pub values: Vec<Found>,
     /// The latency, including retries.
     pub took: std::time::Duration,
@@ -263,7 +263,7 @@ impl RingChangeReport {
 /// The number of keys that get a new primary (first replica) in a ring change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct NewPrimaries {
-    /// The keys that had a value when the change began.
+    /// The number of keys compared.
     pub keys: u64,
     /// The keys that get a new primary on the ring.
     pub on_ring: u64,
@@ -311,7 +311,7 @@ pub struct Explanation {
     pub took: Duration,
     /// The messages that are still in the trace, in the order of sending. Some may still be in flight.
     pub messages: Vec<TracedMessage>,
-    /// The phases of a transaction, or of a request that has met an intent.
+    /// The phases of a transaction, or of a request that encountered an intent.
     pub phases: Vec<TracedPhase>,
     /// The replicas that the coordinator skipped because it considers them dead.
     pub taken_for_dead: Vec<String>,
@@ -449,7 +449,7 @@ pub struct RingReport {
 }
 
 impl RingReport {
-    /// Returns the index of the token that owns a key: the first at or after its hash, or else the very first.
+    /// Returns the index of the token that owns a key: the first at or after its hash, wrapping around.
     pub fn owner_index(&self, key: &Key) -> usize {
         self.tokens.partition_point(|token| token.token < key.token().0) % self.tokens.len().max(1)
     }
@@ -529,7 +529,7 @@ pub struct RepairReport {
     pub pairs: Vec<PairReport>,
     /// The nodes that did not answer.
     pub left_out: Vec<String>,
-    /// The commands of the prompt that bring those nodes back, in a simulated cluster.
+    /// The prompt commands that bring those nodes back, in a simulated cluster.
     pub remedy: Option<String>,
     /// The cost of comparing the replicas, and the number of tombstones that may now be dropped.
     pub compared: RepairStats,
@@ -647,7 +647,7 @@ pub struct StatsReport {
     pub copies: u64,
     /// The nodes, sorted by label.
     pub nodes: Vec<NodeReport>,
-    /// The standard deviation of the loads from 1. A load is a node's copies divided by its fair share of them.
+    /// The RMS deviation of the loads from 1. A node's load is its copy count divided by its fair share.
     pub cv: f64,
     /// The highest load among the nodes that are up.
     pub max_over_mean: f64,
@@ -665,7 +665,7 @@ pub struct OperationCounts {
     pub issued: u64,
     /// Successful.
     pub ok: u64,
-    /// Failed without effect (E201).
+    /// Failed without effect, such as with E201.
     pub failed: u64,
     /// Ended with an unknown effect: after a timeout (E202), or refused by disks (E120, E121).
     pub indeterminate: u64,
@@ -680,7 +680,7 @@ pub struct CheckReport {
     pub checked: Vec<(&'static str, u64)>,
     /// The invariants that only campaigns check, each with a short description.
     pub unchecked: Vec<(&'static str, &'static str)>,
-    /// The violations. Those that were found as they happened come first.
+    /// The violations, starting with those detected while running.
     pub violations: Vec<Violation>,
     /// Limits of the check, such as nodes that are down or writes in flight.
     pub notes: Vec<String>,

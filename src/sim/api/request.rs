@@ -25,13 +25,13 @@ impl KeyRequest {
         Ok(KeyRequest { key: Key::new(key)?, action, options: options.clone() })
     }
 
-    /// Returns the request that commits a transaction, or `None` if that names no key.
+    /// Returns the request that commits a transaction, or `None` if it has no keys.
     pub fn transaction(transaction: Transaction, options: &RequestOptions) -> Option<KeyRequest> {
         let key = transaction.first_key()?.clone();
         Some(KeyRequest { key, action: KeyAction::Transaction(Arc::new(transaction)), options: options.clone() })
     }
 
-    /// Returns the bytes of its keys, and of the values that it writes.
+    /// Returns the total size of its keys and written values, in bytes.
     pub fn size(&self) -> usize {
         let KeyAction::Transaction(transaction) = &self.action else {
             return self.key.bytes().len() + self.action.value().map_or(0, |value| value.len());

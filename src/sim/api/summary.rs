@@ -140,7 +140,7 @@ impl Placement {
     /// Locates `key` in the ring of `topology`. Returns E135 if the ring is empty. O(tokens).
     pub(crate) fn of(key: &Key, topology: &Topology) -> Result<Placement, Error> {
         let ring = topology.ring();
-        // The ring is a circle: a key behind the last token belongs to the first.
+        // The ring wraps around: a key past the last token belongs to the first.
         let owner = ring.tokens().find(|(token, _)| *token >= key.token()).or_else(|| ring.tokens().next());
         let (token, _) = owner.ok_or(Error::NoNodes)?;
 
@@ -217,7 +217,7 @@ pub fn fair_shares(weights: &[f64], replicas: usize) -> Vec<f64> {
 
 /// Returns the spread and the maximum of the nodes' loads. A load is a node's copies divided by its fair share of them.
 ///
-/// `members` has the tokens and the copies of each node. A node that is down has no count, and so no load.
+/// `members` yields each node's token and copy counts. Down nodes have no copy count and are skipped.
 pub(super) fn balance(members: impl Iterator<Item = (u16, Option<u64>)>, replicas: usize) -> (f64, f64) {
     let (weights, copies): (Vec<f64>, Vec<_>) = members.map(|(tokens, copies)| (f64::from(tokens), copies)).unzip();
     let nodes = copies.into_iter().zip(fair_shares(&weights, replicas));

@@ -4,8 +4,8 @@
 //! [reply](Workload::on_answer), which decides whether to retry. All times are durations since the start of the run.
 //!
 //! Clients write only under [`KEY_PREFIX`]: to the keys `0`, `1` and so on, and their
-//! [probes](ClientsOptions::has_probes) to `once:..` and `counter:..`. Every attempt to write has a new value, so each
-//! key of their history can be judged by the fast check for unique values.
+//! [probes](ClientsOptions::has_probes) to `once:..` and `counter:..`. Every put attempt writes a unique value, so all
+//! keys but the counters qualify for the fast linearizability check.
 //!
 //! A request's latency includes all its attempts, and no samples are synthesized. In a closed loop, a timeout counts
 //! with the time that its client waited. A waiting client sends nothing, so a long pause shows up as only one slow
@@ -74,7 +74,7 @@ pub struct WorkloadRequest {
     retries: usize,
     /// True if one of its attempts may have had an effect.
     is_indeterminate: bool,
-    /// True if one of its attempts has waited in vain.
+    /// True if an attempt got no response.
     was_unanswered: bool,
 }
 
@@ -99,7 +99,7 @@ enum Probe {
 }
 
 impl Probe {
-    /// Draws the probe that takes the place of a write, if one does.
+    /// Randomly picks a probe to replace a write, or `None`.
     fn draw(rng: &mut Rng) -> Option<Probe> {
         match rng.below(16) {
             0 | 1 => Some(Probe::NewKey),
@@ -214,7 +214,7 @@ impl Workload {
             Some(Probe::Counter(nth)) => {
                 (format!("{KEY_PREFIX}counter:{nth}"), KeyAction::Change(KeyChange::Increment(1)))
             }
-            // These keys add up, so their values stay short.
+            // These keys accumulate, so keep their values short.
             Some(Probe::NewKey) => (format!("{KEY_PREFIX}once:{unique}"), KeyAction::Put(unique.as_bytes().into())),
             None => {
                 let mut value = unique.into_bytes();
@@ -258,7 +258,7 @@ impl Workload {
             request.retries += 1;
             return Some((request, Duration::from_micros(rng.below(limit.as_micros()))));
         }
-        // Only its last error counts, so that the report has one number for one outage.
+        // Count only the last error, so that retries do not inflate the tally.
         self.errors.add(error);
         self.end(&request, status, now);
         None
@@ -301,8 +301,7 @@ impl Workload {
         self.timeline.interval_end()
     }
 
-    /// Ends an interval of the report at the time `now`. That is [`Workload::interval_end`], or else the early end of
-    /// the run.
+    /// Closes a reporting interval at `now`: either [`Workload::interval_end`] or the run's early end.
     pub fn end_interval(&mut self, now: Duration, busiest: Option<NodeUtilisation>) {
         self.timeline.end_interval(now, busiest);
     }
@@ -344,16 +343,16 @@ impl Workload {
     }
 }
 
-/// The number of counters. Increments of one counter sometimes overlap, but hardly ever hold each other up.
+/// The number of counters: increments sometimes overlap, but rarely contend.
 const COUNTERS: u64 = 8;
 /// More keys could not be written in a day.
 const MAX_KEYS: usize = 1_000_000_000;
-/// The values of requests that wait must fit into memory.
+/// Bounds the memory used by the values of queued requests.
 const MAX_BYTES_PER_SECOND: usize = 1_000_000_000;
 const MAX_RETRIES: usize = 100;
 /// The backoff stops growing here.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// The retries that all clients together can save up, as in gRPC's retry throttling.
+/// The capacity of the shared retry token bucket, as in gRPC's retry throttling.
 const MAX_RETRY_TOKENS: f64 = 10.0;
 /// Each interval is a row of the report.
 const MAX_INTERVALS: usize = 1_000;

@@ -47,7 +47,7 @@ impl Anomalies {
     ///
     /// Returns `None` if the key has no anomalies.
     pub(super) fn add_key(&mut self, operations: &[&RecordedOp], accesses: &[Access]) -> Option<Evidence> {
-        // If the last read has no answer, the one before it may only have been stale.
+        // Do not fall back to an earlier read if the last one failed: it may merely have been stale.
         let tries = operations.iter().enumerate().filter(|(_, it)| matches!(it.action, Action::Read(_)));
         let last_try = tries.max_by_key(|(_, read)| read.start).map(|(index, _)| index);
         let last_read = accesses.iter().find(|access| Some(access.index) == last_try);
@@ -80,7 +80,7 @@ impl Anomalies {
     }
 }
 
-/// The anomalies of one key. Each index is that of an operation.
+/// The anomalies of one key, as operation indices.
 #[derive(Default)]
 struct KeyFindings {
     /// Each stale read, with the first write that it has missed.
@@ -136,7 +136,7 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
 struct Read {
     access: Access,
     value: ValueId,
-    /// The tick by which the value had been stored. It is 0 if the key never had one, and `None` if nobody had written it.
+    /// The tick by which the value was stored: 0 for the initial nil, or `None` if no write could have stored it.
     stored_by: Option<u64>,
 }
 

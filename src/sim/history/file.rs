@@ -72,7 +72,7 @@ struct Event {
 }
 
 impl Event {
-    /// Refuses the event of a client, if a field that the verdict needs is unreadable.
+    /// Rejects a client event if a field needed for the verdict is unreadable.
     fn check_readable(&self) -> Result<(), String> {
         let has_no_result = matches!(&self.kind, Datum::Text(kind) if ["fail", "info"].contains(&&**kind));
         let value = if has_no_result { &Datum::Missing } else { &self.value };
@@ -98,7 +98,7 @@ enum Datum {
     /// A string or the name of a keyword. Anything else is its printed form.
     Text(Box<str>),
     List(Vec<Datum>),
-    /// Content that the parser refuses, and why. That is an error only where the verdict needs it.
+    /// Unparsable content, with the reason. It is an error only if the verdict needs the field.
     Unreadable(&'static str),
 }
 
@@ -123,7 +123,7 @@ impl Datum {
         !matches!(self, Datum::Missing | Datum::Nil | Datum::Unreadable(_))
     }
 
-    /// Returns true for the process of which Jepsen records the faults as operations.
+    /// Returns true for Jepsen's fault-injection process.
     fn is_nemesis(&self) -> bool {
         matches!(self, Datum::Text(name) if &**name == "nemesis")
     }
@@ -138,7 +138,7 @@ impl Datum {
         Some((first, second))
     }
 
-    /// Returns the one of `choices` that this datum names. `field` is for the error.
+    /// Looks this datum up in `choices`. `field` is for the error message.
     fn one_of<T: Copy>(&self, field: &str, choices: &[(&str, T)]) -> Result<T, String> {
         let is_named = |name: &str| matches!(self, Datum::Text(text) if **text == *name);
         match choices.iter().find(|(name, _)| is_named(name)) {
@@ -200,7 +200,7 @@ struct Place {
 #[derive(Default)]
 struct Requests {
     all: Vec<Request>,
-    /// The index of the request that each client waits for.
+    /// The index of each client's outstanding request.
     open: BTreeMap<u64, usize>,
     last: Option<Place>,
     /// The place of the event with the latest time, or of the last one.
@@ -231,7 +231,7 @@ impl Requests {
             Some(outcome) => {
                 let index =
                     self.open.remove(&client).ok_or_else(|| format!("process {client} has no operation to end"))?;
-                // A client that follows redirections knows its node only in the end.
+                // A client that follows redirections knows its node only on completion.
                 if let Some(node) = self.node_of(&event) {
                     self.all[index].node = Some(node);
                 }
@@ -302,7 +302,7 @@ impl Requests {
             }
         }
 
-        // A file that was put together from the logs of several clients is not in the order of time.
+        // A file concatenated from several clients' logs is unsorted, so order it by timestamp.
         let moment = |Place { number, nanoseconds, .. }| Moment {
             tick: if self.is_unsorted { nanoseconds.unwrap_or(0) + 1 } else { number },
             time: nanoseconds.map(|nanoseconds| Time(nanoseconds / 1_000)),
@@ -311,7 +311,7 @@ impl Requests {
 
         let mut operations = Vec::with_capacity(self.all.len());
         for request in self.all {
-            // To guess here could mix the keys up, and accuse a correct store.
+            // Guessing could mix up keys and report a false violation.
             if let Some(line) = first_key_pair
                 && !request.has_key_pair()
             {
@@ -337,7 +337,7 @@ impl Requests {
 }
 
 impl Request {
-    /// Takes the event that ends the request.
+    /// Applies the request's completion event.
     fn finish(&mut self, outcome: OpStatus, function: Function, event: Event, place: Place) -> Result<(), String> {
         let line = self.start.line;
         let differs =
@@ -429,9 +429,9 @@ const FUNCTIONS: &[(&str, Function)] = &[
     ("incr", Function::Increment),
     ("initial", Function::Initial),
 ];
-/// The latest time: the largest integer of EDN. It leaves room for a tick that means "never".
+/// The maximum timestamp: EDN's largest 64-bit integer. It leaves room for a "never" tick.
 const MAX_NANOSECONDS: u64 = i64::MAX as u64;
-/// The number of lines between two reports of progress.
+/// The number of lines between progress reports.
 const REPORT_EVERY: usize = 10_000;
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ pub(super) fn longest_outage(history: &[RecordedOp], is_of_kind: fn(&Action) -> 
     BTreeMap::from_iter(parts).into_iter().filter_map(outage).min_by_key(|outage| Reverse(outage.length))
 }
 
-/// Returns the start of each failure among the `measured` requests that ends a calm time.
+/// Returns the start of each `measured` failure that ends a calm period.
 fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
     let mut successes = Vec::from_iter(history.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end));
     successes.sort_unstable();
@@ -66,12 +66,12 @@ fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
     ends
 }
 
-/// Returns the longest outage that these operations show together. They are in the order of their ends.
+/// Returns the longest outage among operations sorted by end.
 ///
-/// An outage lies between two successes. It lacks the time before the first request, and if no client is waiting at the
-/// last failure, the time after that: nobody has seen the store then.
+/// An outage lies between two successes. It excludes unobserved time: before the first request, and after the last
+/// failure if no client was waiting then.
 fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
-    // A request that is answered after the outage may have been waiting during it. So the walk goes back in time.
+    // Iterate backwards, because a request that ends after an outage may have been waiting during it.
     let mut longest: Option<Outage> = None;
     let mut first_request: Option<Moment> = None;
     let mut periods = by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok).rev().peekable();

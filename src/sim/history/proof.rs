@@ -43,21 +43,21 @@ impl KeyAccesses<'_> {
     }
 }
 
-/// Leaves `chosen` accesses out while the rest fails. Returns the rest with its sources.
+/// Removes `chosen` accesses as long as the rest still fails. Returns the rest with its sources.
 fn shrink(mut chosen: Vec<Access>, key: &KeyAccesses, budget: &mut Budget) -> Vec<Access> {
     chosen.sort_by_key(|access| access.start);
     let mut proof = with_sources(&chosen, key);
     let mut run = chosen.len();
     while run > 1 {
         run = run.min(chosen.len()).div_ceil(2);
-        // From the end, so that the first violation stays.
+        // Remove from the end, to keep the earliest violation.
         for first in (0..chosen.len()).step_by(run).rev() {
             if budget.0 == 0 {
                 return proof;
             }
             let rest = [&chosen[..first], &chosen[chosen.len().min(first + run)..]].concat();
             let attempt = with_sources(&rest, key);
-            // Without a write that replaces them, many older writes may become sources.
+            // Removing a write can turn many older ones into sources, which enlarges the proof.
             if fails(&attempt, budget) && attempt.len() <= proof.len() {
                 chosen = rest;
                 proof = attempt;
@@ -69,7 +69,7 @@ fn shrink(mut chosen: Vec<Access>, key: &KeyAccesses, budget: &mut Budget) -> Ve
 
 /// Returns true if `accesses` are certain not to be linearizable.
 fn fails(accesses: &[Access], budget: &mut Budget) -> bool {
-    // One hard attempt must not use up the budget of all.
+    // One hard attempt must not exhaust the whole budget.
     let allowed = budget.0 / ATTEMPT_SHARE;
     let mut attempt = Budget(allowed);
     let decision = decide(accesses, &mut attempt);
@@ -114,7 +114,7 @@ fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
     all
 }
 
-/// One attempt may spend this part of the budget that is left.
+/// One attempt may spend the remaining budget divided by this.
 const ATTEMPT_SHARE: usize = 8;
-/// The units that an attempt costs for each access, beside its search.
+/// An attempt's cost per access, in addition to its search.
 const ACCESS_COST: usize = 10;

@@ -21,21 +21,21 @@ pub struct HistoryRecorder {
     faults: Vec<HistoryFault>,
     nodes: NodeNames,
     last: Option<Moment>,
-    /// The clients that are not waiting, and the number of all clients so far.
+    /// The idle clients, and the total number of clients.
     idle: BTreeSet<u64>,
     clients: u64,
     /// Interned keys. Sharing them makes a pass over a long history much faster.
     keys: KeyMap<Value>,
-    /// The keys with a write that a history cannot express: a TTL, a transaction, or a condition on any value.
+    /// The keys with a write that a history cannot express: a TTL, a transaction, or an if-exists condition.
     inexpressible: BTreeSet<Value>,
     /// For each operation, the version of the value that it has read or written, or zero.
     versions: Vec<Version>,
-    /// The version that each write with such a condition expects, by its index.
+    /// The expected version of each version-conditional write, by operation index.
     expected_versions: BTreeMap<usize, Version>,
     ownership: Ownership,
     /// True after a restart. Clients may have written a key again since it was deleted.
     begins_late: bool,
-    /// The bytes of memory that the operations take, and that they may take.
+    /// The estimated memory use and its limit, in bytes.
     bytes: usize,
     max_bytes: usize,
 }
@@ -52,7 +52,7 @@ pub struct Ticket {
 /// The checkable part of a session's history, or a history read from a file.
 #[derive(Debug, Default)]
 pub struct RecordedHistory {
-    /// The operations, with the lines that they have in a [saved file](super::write).
+    /// The operations, with their line numbers in a [saved file](super::write).
     pub operations: Vec<RecordedOp>,
     /// The faults, sorted by start.
     pub faults: Vec<HistoryFault>,
@@ -77,7 +77,7 @@ impl HistoryRecorder {
     /// Clears the history after all keys were deleted, keeping only the writes that may still take effect.
     pub fn restart(&mut self) {
         let faults = self.faults.extract_if(.., |fault| fault.to.is_none()).collect();
-        // The ticks go on, so that an old ticket cannot stand for a new request.
+        // Keep counting ticks, so that an old ticket cannot match a new request.
         let new = HistoryRecorder::new(self.max_bytes, self.ownership.clone());
         let new = HistoryRecorder { last: self.last, clients: self.clients, faults, begins_late: true, ..new };
         let old = std::mem::replace(self, new);
@@ -86,9 +86,9 @@ impl HistoryRecorder {
             if operation.outcome != OpStatus::Indeterminate || !operation.action.is_write() {
                 continue;
             }
-            // Without the successes around it, its time would pass for an outage.
+            // Reset its times, or without the surrounding successes it would look like an outage.
             (operation.start, operation.end) = (self.next_moment(now), self.next_moment(now));
-            // The value of that version is forgotten.
+            // The expected version's value is no longer known, so drop the condition.
             if old.expected_versions.contains_key(&index) {
                 operation.action = Action::Write(operation.action.written().flatten());
             }
@@ -159,7 +159,7 @@ impl HistoryRecorder {
         self.versions.push(Version::ZERO);
     }
 
-    /// Returns the index of a ticket's operation, unless that has its answer or is forgotten.
+    /// Returns the index of a ticket's operation, unless it has ended or predates a restart.
     fn unanswered(&self, ticket: Option<Ticket>) -> Option<usize> {
         let Ticket { index, tick } = ticket?;
         let operation = self.operations.get(index)?;
@@ -168,7 +168,7 @@ impl HistoryRecorder {
 
     /// Records the response to a request. Call it after the response arrives.
     pub fn end(&mut self, ticket: Option<Ticket>, answer: Result<&OpReport, &Error>, now: Time) {
-        // In a full history, a read may have found a write that was not recorded. So it stays without an answer.
+        // Once the history is full, a read may return an unrecorded write, so leave it unanswered.
         if self.is_full() {
             return;
         }
@@ -186,7 +186,7 @@ impl HistoryRecorder {
             Ok(OpReport::Written(written)) => {
                 if let Action::Increment { sum, .. } = &mut operation.action {
                     *sum = written.value.as_deref().and_then(parse_integer);
-                    // Without its sum, a history can only say that it may have taken effect.
+                    // Without its sum, the increment stays indeterminate.
                     if sum.is_none() {
                         return;
                     }
@@ -195,7 +195,7 @@ impl HistoryRecorder {
                 self.versions[index] = written.version;
             }
             Ok(OpReport::Committed(_)) => operation.outcome = OpStatus::Ok,
-            // It has read the key, and no more.
+            // A failed condition counts as a read.
             Err(Error::ConditionFailed { found, .. }) => {
                 self.bytes += found.as_ref().map_or(0, |(value, _)| value.len());
                 operation.outcome = OpStatus::Ok;
@@ -232,7 +232,7 @@ impl HistoryRecorder {
         }
     }
 
-    /// Lets each condition on a version expect the value of that version. Returns the keys on which no answer has named it.
+    /// Rewrites version conditions as value conditions. Returns the keys where the version's value is unknown.
     fn replace_versions(&self, operations: &mut [RecordedOp]) -> Vec<Value> {
         if self.expected_versions.is_empty() {
             return Vec::new();
@@ -254,7 +254,7 @@ impl HistoryRecorder {
         unknown
     }
 
-    /// Lets the operations without an answer end last, and gives each the line of its request.
+    /// Makes unanswered operations end last, and assigns line numbers.
     fn number_lines(&self, operations: &mut [RecordedOp]) {
         let Some(last) = self.last else { return };
         for operation in operations.iter_mut().filter(|operation| operation.end == operation.start) {
@@ -280,7 +280,7 @@ impl HistoryRecorder {
     pub fn note_faults(&mut self, faults: Vec<String>, now: Time) {
         let last = self.last;
         let moment = self.next_moment(now);
-        // Requests without an answer end at the last moment. A command that changes nothing must not prolong them.
+        // Unanswered requests end at the last moment, so do not advance it if nothing changed.
         if self.is_full() || !HistoryFault::update(&mut self.faults, moment, faults) {
             self.last = last;
         }
@@ -296,7 +296,7 @@ impl HistoryRecorder {
     }
 }
 
-/// About the memory of an operation and of a key, beside their texts. A history must be full at the same point everywhere.
+/// The approximate overhead per operation and per key. Fixed, so that the limit is platform-independent.
 const OPERATION_BYTES: usize = 160;
 const KEY_BYTES: usize = 48;
 /// The ticks before this one are for initial values.

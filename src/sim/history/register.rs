@@ -134,9 +134,9 @@ impl WritesByValue {
 /// The acknowledged writes of a key. Each replaces the values that were written before it began.
 #[derive(Debug)]
 pub struct DoneWrites {
-    /// The writes, in the order of their ends.
+    /// The writes, sorted by end.
     by_end: Vec<Access>,
-    /// For each of them, the latest start among it and the earlier ones.
+    /// The running maximum of their starts.
     latest_starts: Vec<u64>,
 }
 

@@ -52,12 +52,11 @@ pub fn decide(accesses: &[Access], budget: &mut Budget) -> Decision {
 
 /// The accesses of a key, arranged for the search.
 struct Search {
-    /// The done accesses, in the order of their starts.
+    /// The completed accesses, sorted by start.
     done: Vec<Access>,
-    /// The indeterminate writes, by the value that they write and then by the value that they need. Each list is in
-    /// the order of the starts.
+    /// The indeterminate writes, keyed by written value and then by expected value. Each list is sorted by start.
     indeterminate: BTreeMap<ValueId, BTreeMap<Option<ValueId>, Vec<Access>>>,
-    /// The indeterminate increments, by their amount, and in the same order.
+    /// The indeterminate increments, keyed by amount and sorted by start.
     increments: BTreeMap<i64, Vec<Access>>,
 }
 
@@ -75,14 +74,14 @@ struct Position {
     value: ValueId,
     /// The number of done accesses that have taken effect or are `open`.
     admitted: usize,
-    /// The places in [`Search::done`] of the accesses that may be next, ascending. All of them overlap in time.
+    /// The sorted indices into [`Search::done`] of the accesses that may be next. They all overlap in time.
     open: Vec<usize>,
 }
 
 /// The access that takes effect next.
 #[derive(Clone, Copy)]
 enum Step {
-    /// The one at this place in [`Search::done`].
+    /// The access at this index in [`Search::done`].
     Done(usize),
     /// The indeterminate write with this index.
     Indeterminate { index: usize, writes: ValueId },
@@ -112,7 +111,7 @@ impl Search {
         self.admit(&mut first.position);
 
         let mut seen: HashMap<Position, Vec<Vec<usize>>> = HashMap::new();
-        // The way to the present state, with the steps that are still to be tried at each point.
+        // The DFS stack: each state with its untried steps.
         let mut path: Vec<(State, Vec<Step>)> = Vec::new();
         let mut next = Some(first);
         while let Some(state) = next {
@@ -234,17 +233,17 @@ impl Search {
     }
 }
 
-/// Returns true if each of `some` is in `all`. Both are ascending.
+/// Returns true if `some` is a subset of `all`. Both must be sorted.
 fn is_subset(some: &[usize], all: &[usize]) -> bool {
     let mut rest = all.iter();
     some.iter().all(|item| rest.any(|other| other == item))
 }
 
-/// The units of a search on a short history. They take up to about 500 MB.
+/// The minimum budget, which uses up to about 500 MB.
 const BASE_BUDGET: usize = 60_000_000;
 /// Enough to visit a few states for each access, so that a long and easy history is decided.
 const BUDGET_PER_ACCESS: usize = 200;
-/// The units of a state, beside its lists.
+/// The fixed cost of a state, excluding its lists.
 const STATE_COST: usize = 30;
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ pub struct Omissions {
     pub inexpressible_keys: Vec<Value>,
     /// The shared keys that had a value which the session cannot account for.
     pub shared_keys: Vec<Value>,
-    /// True if later requests were not recorded for lack of memory.
+    /// True if the history reached its size limit, so later requests were not recorded.
     pub is_full: bool,
 }
 
@@ -62,7 +62,7 @@ pub struct Proof {
 }
 
 impl Verdict {
-    /// Returns `Some(false)` on any violation, and otherwise `None` if part is undecided or nothing was read.
+    /// Returns `Some(false)` on any violation; otherwise `None` if a part is undecided or omitted, or nothing was read.
     pub fn is_linearizable(&self) -> Option<bool> {
         if !self.violated.is_empty() {
             return Some(false);
@@ -73,7 +73,7 @@ impl Verdict {
 
 /// Checks a history. After each key, calls `progress` with the number of operations checked so far.
 ///
-/// A key takes O(n log n) if its written values are unique. Any other key may take several seconds.
+/// Takes O(n log n) for a key with unique, unconditional writes. Other keys may take several seconds.
 pub fn judge(history: &[RecordedOp], progress: &mut dyn FnMut(usize)) -> Verdict {
     let requests = || history.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)));
     let writes = || requests().filter(|operation| operation.action.is_write());
@@ -110,7 +110,7 @@ fn judge_key(key: &Option<Value>, operations: &[&RecordedOp], verdict: &mut Verd
     let evidence = verdict.anomalies.add_key(operations, &accesses);
     verdict.keys += 1;
 
-    // An anomaly decides the key, however hard the search would be.
+    // An anomaly already proves a violation, so skip the search.
     let decision = match evidence {
         None => decide(&accesses, &mut Budget::for_accesses(accesses.len())),
         Some(_) => Decision::NotLinearizable,
@@ -168,7 +168,7 @@ fn with_origins(mut proof: BTreeSet<usize>, operations: &[&RecordedOp]) -> BTree
     proof
 }
 
-/// The number of keys that get a proof. Nobody reads more, and each takes many searches.
+/// The maximum number of keys that get a proof, because each takes many searches.
 const MAX_PROOFS: usize = 3;
 /// The maximum origin lookups per proof. Each scans the key's operations.
 const MAX_ORIGINS: usize = 20;

@@ -24,14 +24,14 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
         events.push((fault.from, Subject::Nemesis(START_FAULT, &fault.fault)));
         events.extend(fault.to.map(|moment| (moment, Subject::Nemesis(STOP_FAULT, &fault.fault))));
     }
-    // At the end, so that the operations keep their lines.
+    // Omissions go last, so that operations keep their line numbers.
     let Omissions { inexpressible_keys, shared_keys, is_full } = &history.omissions;
     let left_out = Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| escape::word(key)));
     if let Some(last) = events.iter().map(|(moment, _)| *moment).max() {
         events.extend(left_out.iter().map(|key| (last, Subject::Nemesis(LEFT_OUT, key))));
         events.extend(is_full.then_some((last, Subject::Nemesis(FULL, "later requests are missing"))));
     }
-    // The sort is stable, so a fault that replaces another begins after the end of that one.
+    // The sort is stable, so a replaced fault ends before its successor begins.
     events.sort_by_key(|(moment, _)| *moment);
 
     let line = |(moment, subject)| match subject {
@@ -66,10 +66,10 @@ impl Action {
     }
 }
 
-/// The thing that begins or ends on a line.
+/// The operation or fault that a line describes.
 enum Subject<'a> {
     RecordedOp(&'a RecordedOp),
-    /// The fields `f` and `value` of an event that no client has made.
+    /// The `f` and `value` fields of a nemesis event.
     Nemesis(&'static str, &'a str),
 }
 

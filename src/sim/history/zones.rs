@@ -15,7 +15,7 @@ use super::register::{Access, ValueId};
 /// Returns whether the accesses are linearizable, or `None` unless all writes are unconditional and their values
 /// unique.
 pub fn is_linearizable(accesses: &[Access]) -> Option<bool> {
-    // "No value" is written before all time.
+    // Model the initial nil as a write at tick 0.
     let mut zones = BTreeMap::from([(ValueId::Nil, ValueZone::default())]);
     for write in accesses.iter().filter(|access| access.writes.is_some() || access.adds.is_some()) {
         let value = write.writes.filter(|_| write.reads.is_none())?;

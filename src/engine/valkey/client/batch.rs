@@ -12,7 +12,7 @@ use crate::engine::valkey::connection::{Connection, Reply};
 /// The requests for one primary.
 struct Pipeline {
     node: Endpoint,
-    /// The part of each answer that is known beforehand.
+    /// The routing fields shared by all responses.
     routed: Answer,
     /// The indices of the requests in the batch, and their commands.
     indices: Vec<usize>,
@@ -22,7 +22,7 @@ struct Pipeline {
 /// Implements [`Client::write_batch`](crate::engine::adapter::Client::write_batch).
 pub fn write(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
     let mut results: BatchResults = requests.iter().map(|_| None).collect();
-    // Without a result, each request is sent alone. That finds the error again, or a way around it.
+    // On error, fall back to single requests, which report it or recover.
     let Ok(pipelines) = pipelines(client, requests) else { return results };
     if !pipelines.iter().all(|pipeline| are_absent(client, pipeline, requests)) {
         return results;
@@ -52,7 +52,7 @@ fn pipelines(client: &mut ValkeyClient, requests: &[Request]) -> Result<Vec<Pipe
     Ok(pipelines.into_values().collect())
 }
 
-/// Returns true if no key that must not be overwritten has a value. One that gets a value later is kept by `SET NX`.
+/// Returns true if all `only_if_absent` keys are absent. `SET NX` protects keys created after this check.
 fn are_absent(client: &mut ValkeyClient, pipeline: &Pipeline, requests: &[Request]) -> bool {
     let guarded = pipeline.indices.iter().map(|index| &requests[*index]).filter(|request| request.only_if_absent);
     let commands = Vec::from_iter(guarded.map(|request| [b"EXISTS", request.key.bytes()]));
@@ -64,7 +64,7 @@ fn are_absent(client: &mut ValkeyClient, pipeline: &Pipeline, requests: &[Reques
     asked.is_ok() && replies.iter().all(|reply| *reply == Reply::Integer(0))
 }
 
-/// Sends a pipeline, and enters its `results`. Returns an error if the connection must be closed.
+/// Sends a pipeline and fills in `results`. Returns an error if the connection must be closed.
 fn send(
     connection: &mut Connection,
     access: &Access,
@@ -84,7 +84,7 @@ fn send(
         results[index] = match (replies.get(at), &ended) {
             (Some(Reply::Error(why)), _) if is_redirection(why) => None,
             (Some(Reply::Error(why)), _) => Some(Err(connection.refusal(why))),
-            // Its reply is missing, or that of the replicas.
+            // The reply is missing, or WAIT did not confirm the write.
             (reply, Err(error)) if reply.is_none() || needed > 1 => Some(Err(Error::Relayed(error.diagnostic()))),
             (reply, _) => {
                 let was_kept = requests[index].only_if_absent && reply == Some(&Reply::Null);

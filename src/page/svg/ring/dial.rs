@@ -53,7 +53,7 @@ impl Dial {
         self.ring.owners(token).as_slice().first().copied()
     }
 
-    /// Returns the turns between which the token at `index` is the primary. The first range begins below zero.
+    /// Returns the range that ends at token `index`, in turns. The first range starts below zero.
     pub(super) fn range(&self, index: usize) -> (f64, f64) {
         let count = self.tokens.len();
         let from = turn(self.tokens[(index + count - 1) % count].0);
@@ -137,7 +137,7 @@ impl Dial {
     }
 }
 
-/// Writes names along the ring, in two lanes. A name that has no room is left out.
+/// Writes key names along the ring in two lanes, skipping those that do not fit.
 fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
     // The radius of each name, its turn, and half its length.
     let mut taken: Vec<(f64, f64, f64)> = Vec::new();
@@ -150,7 +150,7 @@ fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
         let Some(radius) = [OUTER_DOTS - 14.0, OUTER_DOTS - 29.0].into_iter().find(is_free) else { continue };
         taken.push((radius, at, half));
 
-        // In the lower half the text would stand on its head.
+        // Flip text in the lower half, where it would be upside down.
         let (angle, y) = if (0.25..0.75).contains(&at) { (at - 0.5, radius) } else { (at, -radius) };
         drawing.add(&format!(r#"<g transform="rotate({:.1})">"#, 360.0 * angle));
         drawing.text((0.0, y), "minor centred dim", &name);
@@ -183,7 +183,7 @@ pub(super) fn dot_size(dots: usize) -> f64 {
 
 /// Returns the turns of the beads for tokens at ascending `turns`. Crowded beads move apart, and keep their order.
 pub(super) fn bead_places(turns: &[f64]) -> Vec<f64> {
-    // The circle is cut open in its widest gap.
+    // Unroll the circle at its widest gap.
     let gap_before = |index: &usize| (turns[*index] - turns[(index + turns.len() - 1) % turns.len()]).rem_euclid(1.0);
     let Some(first) = (0..turns.len()).max_by(|a, b| gap_before(a).total_cmp(&gap_before(b))) else {
         return Vec::new();

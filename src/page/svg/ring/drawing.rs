@@ -58,7 +58,7 @@ pub fn hue_class(hue: Option<u8>) -> String {
     format!("h{}", hue.unwrap_or(0))
 }
 
-/// Returns the number at the end of a node's name, or its first letters.
+/// Returns up to three trailing digits of a node's name, or else its first two characters.
 pub fn initials(name: &str) -> &str {
     match name.bytes().rev().take(3).take_while(u8::is_ascii_digit).count() {
         0 => name.get(..2).unwrap_or(name),
@@ -83,7 +83,7 @@ pub fn line(points: &[Point]) -> String {
 
 /// Returns the data of a path that goes clockwise from one turn to a larger one.
 pub fn arc(from: f64, to: f64, radius: f64) -> String {
-    // A short arc looks straight. One arc of SVG cannot be a whole circle, so a long one has parts.
+    // Draw short arcs as lines. Split long ones, because an SVG arc cannot be a full circle.
     if to - from < 0.01 {
         return line(&[polar(from, radius), polar(to, radius)]);
     }

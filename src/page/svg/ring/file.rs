@@ -61,7 +61,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     sheet((840.0, f64::max(530.0, y + 20.0)), &title, &drawing)
 }
 
-/// Draws a node with its number of copies; `most` of them fill the bar.
+/// Draws a node's card with its copy count. A full bar represents `most` copies.
 fn card(node: &NodeReport, hue: Option<u8>, rank: Option<usize>, value: Option<&[u8]>, most: u64) -> Drawing {
     let mut card = Drawing::default();
     card.rectangle((0.0, 0.0), (310.0, 54.0), 8.0, if rank.is_some() { "outline ink" } else { "outline rule" });
@@ -115,7 +115,7 @@ pub fn last_movement(recording: &Recording) -> Option<String> {
 }
 
 fn heading(drawing: &mut Drawing, left: f64, title: &str, subtitle: &str) {
-    // A long line gets smaller letters, since SVG cannot break it.
+    // Shrink long lines, because SVG does not wrap text.
     let scale = |text: &str, most: f64| (most / text.chars().count() as f64).min(1.0);
     for (y, class, text, most) in [(34.0, "major bold ink", title, 37.0), (60.0, "dim", subtitle, 62.0)] {
         let mut line = Drawing::default();
@@ -138,7 +138,7 @@ fn sheet((width, height): Point, title: &str, Drawing(elements): &Drawing) -> St
 {elements}</svg>
 "#,
         xml(title),
-        // A checkout on Windows may have changed the ends of its lines.
+        // A Windows checkout may have CRLF line endings.
         include_str!("ring.css").replace('\r', "")
     )
 }

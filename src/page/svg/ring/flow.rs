@@ -68,7 +68,7 @@ impl<'a> Flow<'a> {
         };
         let mut drawing = Drawing::default();
         self.draw_ribbons(&mut drawing, (CARD_HEIGHT - 8.0) / most(|_, (gone, come)| gone + come));
-        // The bars get the room that the longest counts leave.
+        // The bars use the width left by the longest count label.
         let fullest = most(|stayed, (gone, come)| gone + stayed + come);
         let bar_scale = (CARD_WIDTH - 52.0 - 20.0 * grouped(fullest as u64).len() as f64).max(40.0) / fullest;
         for card in 0..self.cards.len() {
@@ -82,7 +82,7 @@ impl<'a> Flow<'a> {
             drawing.rectangle((x, y - 5.0), (16.0, 10.0), 0.0, class);
             drawing.text((x + 21.0, y), "minor dim", word);
         }
-        // The answer of `addnode` lists the same pairs of nodes with larger numbers: those of the copies.
+        // `addnode` prints larger numbers for the same node pairs, because it counts copies.
         if !has_one_replica {
             drawing.text((CARD_WIDTH, y), "minor bold ink", "arrows count primaries");
         }
@@ -113,7 +113,7 @@ impl<'a> Flow<'a> {
         drawing.add("</g>");
     }
 
-    /// Returns the heights at which each ribbon begins and ends. At a card they are stacked so that few cross.
+    /// Returns each ribbon's start and end y-coordinates, stacked to reduce crossings.
     fn ends(&self, scale: f64) -> BTreeMap<(usize, usize), [f64; 2]> {
         let mut ends: BTreeMap<(usize, usize), [f64; 2]> = BTreeMap::new();
         for card in 0..self.cards.len() {
@@ -122,7 +122,7 @@ impl<'a> Flow<'a> {
                 .iter()
                 .flat_map(|(&(from, to), keys)| [(from, to, 0), (to, from, 1)].map(|end| (end, (from, to), *keys)));
             let mut own: Vec<_> = own.filter(|((at, ..), ..)| *at == card).collect();
-            // First those to the cards above, the nearest at the top. The two ribbons of a pair lie inside each other.
+            // Ribbons to the cards above come first, nearest on top. Opposite ribbons are nested.
             own.sort_by_key(|&((_, other, end), ..)| (other > card, usize::MAX - other, end));
 
             let (gone, come) = self.traffic(card);
@@ -153,7 +153,7 @@ impl<'a> Flow<'a> {
             drawing.add(&format!(r#"<path class="stroke ribbon" pathLength="1" stroke-width="{width}" d="{data}"/>"#));
             let half = (width / 2.0).max(2.5);
             drawing.polygon("tip", &[(edge, end), (x + 0.3, end - half), (x + 0.3, end + half)]);
-            // The page sends these dots along the ribbon. Here they have arrived, and cannot be seen.
+            // The page animates these dots along the ribbon. They are invisible otherwise.
             let dots = (width / 1.5).ceil() as usize;
             let dashes = format!("0 {:.3} ", 0.6 / dots as f64).repeat(dots) + "0 9";
             let style = format!(r#"stroke-width="7" stroke-dasharray="{dashes}" opacity="0""#);
@@ -171,7 +171,7 @@ impl<'a> Flow<'a> {
     }
 }
 
-/// Returns the height of the middle of a card.
+/// Returns the y-coordinate of a card's centre.
 fn middle(card: usize) -> f64 {
     PITCH * (card as f64 + 0.5)
 }

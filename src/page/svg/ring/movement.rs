@@ -107,7 +107,7 @@ impl Change<'_> {
         own.or(Some(if self.has_changed(node) { 5 } else { 1 }))
     }
 
-    /// Returns a card for each node, or in a large cluster for each of those two groups; and the card of each node.
+    /// Returns the cards and each node's card index. A large cluster has two: unchanged and changed nodes.
     fn cards(&self) -> (Vec<Card>, BTreeMap<NodeId, usize>) {
         let groups: Vec<Vec<&RingMember>> = if self.is_large() {
             let others = self.everyone.iter().copied().filter(|it| !self.has_changed(it.member.id));
@@ -191,7 +191,7 @@ impl Change<'_> {
         let mut paths: [BTreeMap<Option<u8>, String>; 2] = Default::default();
         for index in indices.iter().step_by(indices.len().div_ceil(MAX_ARCS).max(1)) {
             let (from, to) = larger.range(*index);
-            // A range that is thinner than a line would not be seen.
+            // Widen tiny ranges to keep them visible.
             let from = from.min(to - 0.0006);
             for ((dial, radius), paths) in [(old, RADIUS - 6.0), (new, RADIUS + 4.0)].into_iter().zip(&mut paths) {
                 let hue = dial.primary(larger.tokens[*index].0).and_then(|node| self.hue(node));
@@ -228,7 +228,7 @@ impl Change<'_> {
 
         drawing.stroke("round keys h0", dot_size(dots.len()) - 0.6, &staying);
         for ([old, new], data) in moving {
-            // Until the keys have arrived, the page gives them the hue of the group.
+            // The page uses the group's (old) hue until the animation ends.
             drawing.add(&format!(r#"<g class="{}">"#, hue_class(old)));
             drawing.stroke(&format!("round keys moves {}", hue_class(new)), dot_size(dots.len()) + 0.9, &data);
             drawing.add("</g>");

@@ -27,7 +27,7 @@ struct Stop {
     node: NodeId,
     /// Its distance from the key, in turns.
     distance: f64,
-    /// Its place among the replicas, from 0; `None` if its node has been met before.
+    /// Its zero-based replica rank; `None` if its node was already visited.
     rank: Option<usize>,
 }
 
@@ -64,7 +64,7 @@ pub fn draw(dial: &Dial, key: &Key) -> Walk {
     Walk { svg: walker.drawing.0, hash: format!("{:016x}", key.token().0), replicas }
 }
 
-/// Returns the tokens from `start` up to the first one of the last replica.
+/// Returns the tokens from `start` until all replicas are found.
 fn stops(dial: &Dial, start: Token, replicas: &[NodeId]) -> Vec<Stop> {
     let first = dial.tokens.partition_point(|(token, _)| *token < start);
     let mut stops = Vec::new();
@@ -100,7 +100,7 @@ impl Walker<'_> {
     fn along_ring(&mut self) {
         let (dial, start) = (self.dial, turn(self.key.token()));
         let stops = std::mem::take(&mut self.stops);
-        // If all tokens have beads, those of the walk cover them.
+        // If every token has a bead, draw the walk's beads on top of them.
         let places = if dial.has_beads() {
             let all = bead_places(&Vec::from_iter(dial.tokens.iter().map(|(token, _)| turn(*token))));
             stops.iter().map(|stop| all[stop.index]).collect()
@@ -192,7 +192,7 @@ const ARROW_RADIUS: f64 = 142.0;
 const LENS: f64 = 97.0;
 const LENS_START: f64 = -62.0;
 const LENS_END: f64 = 62.0;
-/// The farthest that a bead in the lens is from its middle.
+/// The maximum offset of a bead from the lens's centre.
 const LENS_BEADS: f64 = 70.0;
 /// A longer walk has beads only for the replicas.
 const MAX_WALK_BEADS: usize = 12;

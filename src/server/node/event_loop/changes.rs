@@ -33,7 +33,7 @@ type RpcResponder = oneshot::Sender<Result<RpcReply, Error>>;
 /// The RPCs awaiting a response.
 #[derive(Default)]
 pub struct PendingChanges {
-    /// The RPCs whose ring changes have begun. The next may begin before the event that ends the last one is handled.
+    /// The RPCs with a running change. One change may start before the previous one's end event is handled.
     running: BTreeMap<ChangeId, RunningRpc>,
     /// The RPCs that wait for an election, or for the leader to finish a task of its own.
     pub queued: Vec<QueuedRpc>,
@@ -88,8 +88,8 @@ impl NodeLoop {
                 Ok(member.map_or(RpcResponse::Joined(None), |member| self.join_response(member.id)))
             }
             RpcRequest::Join { address, .. } if !is_node_address(address) => Err(Error::NoNodeAddress),
-            // A process that asks a second time has to wait until its first join has ended: it may have lost its state,
-            // and the promises made under its number must not be forgotten.
+            // A repeated join must wait for the first to end. The process may have lost its state, including promises
+            // made under its old ID.
             RpcRequest::Join { label, .. } => {
                 return self.administer(AdminCommand::AddNode { label: label.clone(), weight: 1.0, via: None }, rpc);
             }
@@ -129,7 +129,7 @@ impl NodeLoop {
         match admitted.and_then(Admitted::started) {
             Ok((id, change)) => {
                 if let (Change::Add(member), RpcRequest::Join { label, address }) = (&change, rpc.request) {
-                    // The others need its address before they hear of it, since they ask it at once.
+                    // Peers contact the joiner as soon as they learn of it, so publish its address first.
                     self.merge_addresses(&[PeerAddr { node: member.id, label, address, since: now.wall }]);
                     self.changes.last_join = Some((id, JoinStatus { number: member.id, pairs: None }));
                 }
@@ -214,7 +214,7 @@ impl NodeLoop {
         }
     }
 
-    /// Tells the user of a restore that had too few intact replicas. Only the leader knows that.
+    /// Warns that a restore had too few intact replicas, which only the leader knows.
     fn print_possible_loss(&mut self, event: &AgentEvent) {
         match (event, self.changes.restore) {
             (&AgentEvent::ChangeBegun { change, task: LeaderTask::Restore(node) }, _) => {
@@ -234,7 +234,7 @@ impl NodeLoop {
         }
     }
 
-    /// Returns the answer to the RPC whose change has this `id`, if the event decides it.
+    /// Returns the response to the RPC for change `id`, if `event` completes it.
     fn answer(&self, event: &AgentEvent, id: ChangeId, rpc: &RunningRpc) -> Option<Result<RpcResponse, Error>> {
         match (event, &rpc.change) {
             // A joining node starts only after this answer, so the answer cannot wait for the end of the change.
@@ -262,7 +262,7 @@ impl NodeLoop {
         }
     }
 
-    /// Returns the error for a change that aborted for lack of the node `id`, by what the gossip says of that node.
+    /// Returns the error for a change aborted because node `id` was silent, using its gossip state.
     fn aborted(&self, change: &Change, id: NodeId) -> Error {
         let is_alive = self.is_alive(id);
         let silent = SilentNode {
@@ -331,6 +331,6 @@ const FORCED_REMOVAL_NOTES: [&str; 2] = [
     "writes that only a dead node still had are lost; no other node can list them",
     "never start a removed node again: until it reaches a member, it may acknowledge writes that are then lost",
 ];
-/// The longest wait of an RPC for an election, or for the leader's own task to end.
+/// How long an RPC may wait for an election or for the leader's own task.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_QUEUED: usize = 16;

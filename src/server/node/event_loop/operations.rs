@@ -38,8 +38,8 @@ pub struct PendingOperations {
 
 impl NodeLoop {
     pub fn on_request(&mut self, QueuedRequest { request, timeout, client, reply }: QueuedRequest) {
-        // The time is taken before the look at the connection. So the version of a put is older than the client's next
-        // request, and the deadline is at most one timeout after the client gave up, wherever the process is paused.
+        // Read the clock before checking the connection. Wherever the process pauses, a put's version then predates the
+        // client's next request, and the deadline is at most one timeout after the client gave up.
         let now = self.now();
         if request.action.is_write()
             && let Err(error) = client.check_open()

@@ -27,9 +27,9 @@ pub struct ClientsOptions {
     pub limits_keys: bool,
     /// Key number i gets a share of 1/i^`zipf` of the requests. With 0, all keys are equally popular.
     pub zipf: f64,
-    /// The size of a value in bytes. A value is longer if it could not be unique otherwise.
+    /// The value size in bytes. Values are longer if needed to stay unique.
     pub value_size: usize,
-    /// The number of times that a request is repeated after an error.
+    /// The maximum number of retries per request.
     pub retries: usize,
     /// The maximum delay before the first retry. It doubles with each retry, up to a minute, with full jitter.
     pub backoff: Duration,
@@ -113,7 +113,7 @@ pub struct ClientsReport {
     /// Their workload.
     #[serde(skip)]
     pub options: ClientsOptions,
-    /// `put`, with probes `incr`, and `get`; for [`Ycsb::F`] `get+put` and `get`.
+    /// The metrics for `put` (`get+put` under [`Ycsb::F`]), `incr` (only with probes) and `get`.
     /// Under [`Load::Rate`] only successes have a latency.
     pub operations: Vec<OperationMetrics>,
     /// The requests of a closed loop that took far longer than the median, if there were any.
@@ -124,7 +124,7 @@ pub struct ClientsReport {
     /// The number of read repair write-backs, if simulated nodes have a capacity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write_backs: Option<u64>,
-    /// The number of keys, if the clients have read those of the cluster instead of their own.
+    /// The number of keys, if the clients read the cluster's existing keys instead of their own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub existing_keys: Option<u64>,
     /// The time until the last request had ended.
@@ -132,7 +132,7 @@ pub struct ClientsReport {
     pub took: Duration,
     /// The number of reads that found no value.
     pub empty_reads: u64,
-    /// The number of requests that failed unsent, because all connections to a real engine were in use until their timeout.
+    /// The number of requests that timed out unsent, waiting for a free connection to a real engine.
     pub unsent: u64,
     /// The totals of all requests. The interval is the arrival period under [`Load::Rate`], and otherwise
     /// [`ClientsReport::took`].
@@ -172,7 +172,7 @@ pub struct FrequentError {
     /// The first error of this kind. The others may name other nodes and keys.
     #[serde(flatten)]
     pub error: Diagnostic,
-    /// The number of requests that have ended with one.
+    /// The number of requests that ended with this kind of error.
     pub count: u64,
 }
 
@@ -187,7 +187,7 @@ pub struct LoadInterval {
     pub to: Duration,
     /// The requests that began.
     pub offered: u64,
-    /// The gets and puts that were sent, including retries.
+    /// The attempts sent, including retries.
     pub attempts: u64,
     /// The requests that succeeded.
     pub successes: u64,
@@ -214,7 +214,7 @@ impl LoadInterval {
         self.per_second(self.successes)
     }
 
-    /// Returns true if simulated clients have sent nearly as many requests as they can, whatever the nodes could serve.
+    /// Returns true if the offered load is near the simulated clients' limit, [`MAX_RATE`].
     pub fn is_at_client_limit(&self) -> bool {
         self.per_second(self.offered) >= 0.95 * MAX_RATE as f64
     }

@@ -13,8 +13,7 @@ use serde::{Serialize, Serializer};
 
 use super::node_state::stage_name;
 
-/// An object with one field: these bytes as text under this name, or null. Bytes that are not UTF-8 go into
-/// `NAME_base64`.
+/// Serializes (name, bytes) as a one-field object with a string or null. Non-UTF-8 bytes go into `NAME_base64`.
 pub struct NamedBytes<'a>(pub &'a str, pub Option<&'a [u8]>);
 
 impl Serialize for NamedBytes<'_> {
@@ -95,7 +94,7 @@ pub(crate) fn micros<S: Serializer>(duration: &std::time::Duration, serializer: 
     Duration::from(*duration).serialize(serializer)
 }
 
-/// Rounds as the text does: more digits would only be noise.
+/// Rounds to one decimal, like the text output.
 pub(crate) fn one_decimal<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_f64((number * 10.0).round() / 10.0)
 }

@@ -11,7 +11,7 @@ use crate::api::KeyAction;
 pub struct StoppedRequest {
     /// The kind of request.
     pub operation: OperationKind,
-    /// Its key. For a transaction it has only chosen the coordinator.
+    /// The key. For a transaction, it only selects the coordinator.
     pub key: Key,
     /// The action.
     pub action: KeyAction,
@@ -39,14 +39,14 @@ pub enum RequestSender {
 pub struct InFlightReport {
     /// The kind of request.
     pub operation: OperationKind,
-    /// Its key. For a transaction it has only chosen the coordinator.
+    /// The key. For a transaction, it only selects the coordinator.
     #[serde(flatten, serialize_with = "fields::key")]
     pub key: Vec<u8>,
     /// The name of the transaction that it commits.
     pub transaction: Option<String>,
     /// The node that the client has sent it to.
     pub coordinator: String,
-    /// True if that node has died since, so that the client will only time out.
+    /// True if the coordinator has since died, so the request will time out.
     #[serde(rename = "coordinator_died")]
     pub is_orphan: bool,
     /// The last phase that a transaction has begun.

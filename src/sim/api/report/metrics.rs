@@ -18,7 +18,7 @@ pub struct MetricsReport {
     pub in_flight: u64,
     /// The messages between nodes, by fate.
     pub messages: MessageCounts,
-    /// Replies that were dropped, because a node must not accept those meant for its earlier process (ID-1).
+    /// Replies dropped because a node must not accept those meant for its earlier process (ID-1).
     #[serde(skip)]
     pub late_answers: u64,
     /// Replicas that read repair updated, before or after the answer.
@@ -49,17 +49,17 @@ pub struct MetricsReport {
 pub struct QueueCounts {
     /// All requests.
     pub arrived: u64,
-    /// Those that their node has handled.
+    /// Requests that were served.
     pub served: u64,
     /// Re-sends that were dropped, because the same request was queued or in service.
     pub copies: u64,
-    /// Those that found the queue full.
+    /// Requests that found the queue full.
     pub overflowed: u64,
-    /// Those that were dropped because their operation was too old.
+    /// Requests dropped because their operation was too old.
     pub shed: u64,
-    /// Those that were queued when their node's process ended.
+    /// Requests that were queued when their node died.
     pub lost_by_kill: u64,
-    /// Those that are still queued.
+    /// Requests still queued.
     pub queued: u64,
 }
 
@@ -102,7 +102,7 @@ pub struct LostWrite {
     /// The time from the winner's acknowledgement to the start of the lost write; zero if they overlapped.
     #[serde(rename = "before_us", serialize_with = "fields::micros")]
     pub before: std::time::Duration,
-    /// The time by which the winner's timestamp is later.
+    /// How far the winner's timestamp is ahead.
     #[serde(rename = "ahead_us", serialize_with = "fields::micros")]
     pub ahead: std::time::Duration,
 }
@@ -143,9 +143,9 @@ pub struct OperationMetrics {
     pub kind: OperationKind,
     /// Successful operations.
     pub ok: u64,
-    /// Operations that failed without effect (E201).
+    /// Operations that failed without effect, such as with E201.
     pub failed: u64,
-    /// Operations that timed out with an unknown effect (E202).
+    /// Operations with an unknown effect, such as timed-out writes (E202).
     pub indeterminate: u64,
     /// The mean.
     #[serde(rename = "mean_us")]

@@ -57,7 +57,7 @@ impl NodeState {
         matches!(self, NodeState::ReadOnly | NodeState::Stopped)
     }
 
-    /// Returns true if the node refuses requests, although gossip rightly calls it up.
+    /// Returns true if the node is up according to gossip, but refuses requests.
     pub fn is_outage(self) -> bool {
         self == NodeState::Recovering || self.has_failed_log()
     }

@@ -42,7 +42,7 @@ named_enum! {
         Follower = "follower",
         /// It takes the writes of some keys.
         Primary = "primary",
-        /// It copies a primary.
+        /// It replicates a primary.
         Replica = "replica",
     }
 }
@@ -65,9 +65,9 @@ pub struct ServerChangeReport {
     pub node: String,
     /// Its address if it has joined; `None` if it has left.
     pub address: Option<String>,
-    /// The number of all keys.
+    /// The total number of keys.
     pub keys: u64,
-    /// The keys whose replica set changed, also by losing a replica.
+    /// The keys whose replica set changed, including those that only lost a replica.
     pub changed: u64,
     /// The copies that had to be transferred.
     pub minimum: u64,

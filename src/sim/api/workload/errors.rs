@@ -9,7 +9,7 @@ use crate::api::report::FrequentError;
 #[derive(Debug, Default)]
 pub(super) struct ErrorTally(Vec<ErrorKind>);
 
-/// Errors with the same variant, code and cause. Digits do not count in a message: they only tell keys and nodes apart.
+/// Errors with the same variant, code and cause. Digits in messages are ignored, since they vary by key and node.
 #[derive(Debug)]
 struct ErrorKind {
     variant: Discriminant<Error>,
@@ -53,13 +53,13 @@ fn first_absence(error: &Error) -> Option<Discriminant<Absence>> {
     }
 }
 
-/// Returns the words of another process, without digits. They are all that is known of the cause.
+/// Returns a relayed error's message without digits, as a stand-in for its cause.
 fn relayed_message(error: &Error) -> impl Iterator<Item = u8> {
     let message = if let Error::Relayed(relayed) = error { relayed.message.as_str() } else { "" };
     message.bytes().filter(|byte| !byte.is_ascii_digit())
 }
 
-/// Later kinds are not counted. It takes a server that words each refusal differently to have so many.
+/// The maximum number of error kinds tracked, in case a server words every error differently.
 const MAX_KINDS: usize = 64;
 
 #[cfg(test)]

@@ -28,8 +28,8 @@ impl KeyChooser {
             None if self.zipf == 0.0 => rng.below(self.count),
             None => zipf_rank(self.count, self.zipf, rng) - 1,
             Some(Ycsb::D) => self.count - zipf_rank(self.count, self.zipf, rng),
-            // YCSB draws from a fixed number of ranks, and hashes them to the keys. So its hottest key gets 3.8 % of the
-            // requests, however many keys there are.
+            // YCSB hashes a fixed number of ranks to the keys, so its hottest key gets at least 3.8 % of the requests,
+            // however many keys there are.
             Some(_) => xxh3_64(&zipf_rank(YCSB_RANKS, self.zipf, rng).to_le_bytes()) % self.count,
         }
     }
@@ -44,7 +44,7 @@ impl KeyChooser {
         self.count = self.count.max(key + 1);
     }
 
-    /// Returns true if [`Ycsb::Load`] has come to its last key.
+    /// Returns true once [`Ycsb::Load`] has issued its last key.
     pub fn is_loaded(&self) -> bool {
         self.ycsb == Some(Ycsb::Load) && self.next_new >= self.count
     }
@@ -52,8 +52,8 @@ impl KeyChooser {
 
 /// Draws a rank from 1 to `ranks`, where rank i has a weight of 1/i^`exponent`.
 ///
-/// It draws from a continuous curve that lies above the weights, and rejects the excess (Devroye, "Non-Uniform Random
-/// Variate Generation", 1986, chapter 2). That needs no table. The curve is 1 up to x = 1, and 1/x^`exponent` from there.
+/// Uses rejection sampling, which needs no table (Devroye, "Non-Uniform Random Variate Generation", 1986, chapter 2).
+/// The envelope is 1 up to x = 1, and 1/x^`exponent` from there.
 fn zipf_rank(ranks: u64, exponent: f64, rng: &mut Rng) -> u64 {
     let power = 1.0 - exponent;
     // The general formulas divide by `power`. Near 0 they tend to the logarithm and its inverse.

@@ -30,7 +30,7 @@ impl Timeline {
         }
     }
 
-    /// Counts a request in the interval of its arrival. A driver whose connections are all in use learns of it later.
+    /// Counts a request in its arrival interval, which may have ended if the driver had no free connection.
     pub fn on_arrival(&mut self, at: Duration) {
         let index = self.ended.partition_point(|interval| interval.to <= at);
         self.ended.get_mut(index).unwrap_or(&mut self.current).offered += 1;
@@ -71,7 +71,7 @@ impl Timeline {
         &self.ended
     }
 
-    /// Returns the counts of all requests, and the time of the ended intervals. It names no busiest node.
+    /// Returns the totals of all requests, over the span of the ended intervals. `busiest` is unset.
     pub fn total(&self) -> LoadInterval {
         let mut total = LoadInterval { to: self.current.from, ..LoadInterval::default() };
         for interval in self.ended.iter().chain([&self.current]) {

@@ -26,7 +26,7 @@ pub(super) fn findings(accesses: &[Access], last_read: Option<&Access>) -> Optio
     Some(found)
 }
 
-/// A done read or increment, with the counter's number before it and after it.
+/// A successful read or increment, with the counter's value before and after.
 #[derive(Clone, Copy)]
 struct Step {
     access: Access,
@@ -41,7 +41,7 @@ impl Step {
     }
 }
 
-/// Adds the stale reads. Returns the first operation that found less than an earlier one had left, after that one.
+/// Records stale reads. Returns the first [earlier, later] pair between which the counter decreased.
 fn find_falls(steps: &mut [Step], found: &mut KeyFindings) -> Option<[Access; 2]> {
     steps.sort_by_key(|step| step.access.end);
     let first_above = |steps: &[Step], highest: &[i64], later: &Step| {
@@ -59,10 +59,10 @@ fn find_falls(steps: &mut [Step], found: &mut KeyFindings) -> Option<[Access; 2]
     steps.iter().find_map(|step| first_above(steps, &highest, step))
 }
 
-/// Sorts the increments into lost and kept ones. Returns two that have passed the same number, if there are any.
+/// Classifies increments as lost or kept. Returns two whose ranges overlap, if any.
 fn find_losses(steps: &mut [Step], last_read: Option<&Access>, found: &mut KeyFindings) -> Option<[Access; 2]> {
     let last_read = last_read.and_then(Step::of);
-    // In this order, the most increments are kept that can be. So the losses are certain, but may not be all.
+    // This greedy order keeps as many increments as possible, so the loss count is a lower bound.
     steps.sort_by_key(|step| (step.to, std::cmp::Reverse(step.access.start)));
 
     let mut repetition = None;

@@ -86,7 +86,7 @@ fn next_form(text: &str) -> &str {
 /// Skips one form, without recursion. Returns `None` if the text ends first, or if its brackets do not match.
 fn after_form(mut text: &str) -> Option<&str> {
     let mut closers = Vec::new();
-    // The forms that are still to be skipped outside all brackets.
+    // The number of top-level forms left to skip.
     let mut missing = 1_usize;
     while missing > 0 {
         text = after_blanks(text);
@@ -174,7 +174,7 @@ fn datum(form: &Edn) -> Datum {
     }
 }
 
-/// Returns true if `form` has at most so many `levels`.
+/// Returns true if `form` is nested at most `levels` deep.
 fn is_shallow(form: &Edn, levels: usize) -> bool {
     let Some(below) = levels.checked_sub(1) else { return false };
     match form {
@@ -186,5 +186,5 @@ fn is_shallow(form: &Edn, levels: usize) -> bool {
     }
 }
 
-/// The deepest nesting of a field. Converting and printing it are recursive, and could overflow the stack.
+/// The maximum nesting depth, because recursive conversion and printing could overflow the stack.
 const MAX_LEVELS: usize = 100;

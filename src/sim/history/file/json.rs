@@ -14,7 +14,7 @@ pub fn read(
     on_event: &mut dyn FnMut(Event) -> Result<(), MalformedHistory>,
 ) -> Result<(), MalformedHistory> {
     let objects = if text.trim_start().starts_with('[') { items(text)? } else { lines(text) };
-    // Parsing takes longer than judging, so all cores do it.
+    // Parsing takes longer than checking, so it runs in parallel.
     for batch in objects.chunks(BATCH_EVENTS) {
         let events: Vec<_> = batch.par_iter().map(event).collect();
         events.into_iter().try_for_each(|event| on_event(event?))?;
@@ -27,7 +27,7 @@ fn lines(text: &str) -> Vec<Cursor<'_>> {
     lines.map(|(line, rest)| Cursor { rest, line, column: 0 }).collect()
 }
 
-/// Cuts an array into its items, so that each has its line, and a long history needs no tree in memory.
+/// Splits an array into items, to track line numbers and avoid building a whole syntax tree.
 fn items(text: &str) -> Result<Vec<Cursor<'_>>, MalformedHistory> {
     let mut cursor = Cursor::new(text);
     let mut items = Vec::new();
@@ -68,7 +68,7 @@ fn event(object: &Cursor) -> Result<Event, MalformedHistory> {
         Err(error) => error,
     };
 
-    // The parser can skip numbers and nestings that it cannot read, and a fault needs no value.
+    // Retry as a nemesis event, whose value may be unparsable but is not needed.
     match serde_json::from_str(object.rest) {
         Ok(FaultFields { process, f, time }) if process.0.is_nemesis() => {
             Ok(Event { line, process: process.0, function: f.0, time: time.0, ..Event::default() })
@@ -77,7 +77,7 @@ fn event(object: &Cursor) -> Result<Event, MalformedHistory> {
     }
 }
 
-/// Places an error in the file. The parser counts from the `start` of the text that it was given.
+/// Converts a parser error, whose position is relative to `start`, to a file position.
 fn invalid(start: &Cursor, error: &serde_json::Error) -> MalformedHistory {
     let problem = if error.is_data() { "a field is repeated" } else { "invalid JSON" };
     let later_lines = error.line().saturating_sub(1);
@@ -99,7 +99,7 @@ struct Fields {
     node: Field,
 }
 
-/// The fields that are enough for an event of the nemesis.
+/// The minimal fields of a nemesis event.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct FaultFields {

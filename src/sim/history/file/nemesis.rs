@@ -40,7 +40,7 @@ pub(super) fn take_omissions(events: &mut Vec<NemesisEvent>) -> Omissions {
 pub(super) fn faults(events: &[NemesisEvent]) -> Vec<HistoryFault> {
     let functions: BTreeSet<&str> = events.iter().map(|event| &*event.function).collect();
     let mut faults: Vec<HistoryFault> = Vec::new();
-    // The indices of the faults that are on, under each event that would end them.
+    // The indices of the active faults, keyed by each event that would end them.
     let mut open: BTreeMap<String, Vec<usize>> = BTreeMap::new();
 
     for step in steps(events) {
@@ -88,7 +88,7 @@ fn is_remedy(function: &str, functions: &BTreeSet<&str>) -> bool {
     function.starts_with("stop-") || REMEDIES.iter().any(|(_, remedies)| remedies.contains(&function))
 }
 
-/// Returns those of a history's `functions` that end the fault `function`. Without any, it may have ended by itself.
+/// Returns the `functions` that end the fault `function`. With none, the fault counts as instantaneous.
 fn remedies(function: &str, functions: &BTreeSet<&str>) -> Vec<String> {
     let known = REMEDIES.iter().filter(|(fault, _)| *fault == function).flat_map(|(_, remedies)| *remedies);
     let restart = function.strip_prefix("kill-").map(|kind| format!("start-{kind}"));

@@ -54,7 +54,7 @@ impl Ownership {
             }
         }
 
-        // They all overlap, so any of a key's values may be the one that stays. Each needs a client of its own for that.
+        // The initial writes overlap, so that any of them may win. That requires one client each.
         let count = initial.len() as u64;
         let first_client = operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
         let moment = |tick| Moment { tick, time: Some(Time(0)) };
@@ -73,7 +73,7 @@ impl Ownership {
         changed.into_iter().collect()
     }
 
-    /// Returns the values that a key may have had at first: those found by an operation that may be its first.
+    /// Returns a key's possible initial values: those observed by any operation that could have been first.
     fn initial_values(&self, operations: &[&RecordedOp]) -> BTreeSet<Option<Value>> {
         let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
         let first_end = done().map(|operation| operation.end).min();
@@ -85,7 +85,7 @@ impl Ownership {
         done().filter(|operation| Some(operation.start) <= first_end).filter_map(found).collect()
     }
 
-    /// Returns true if an operation has found a value that is not an `initial` one, and that no other has tried to write.
+    /// Returns true if an operation observed a value that neither `initial` nor an attempted write explains.
     fn has_foreign_value(&self, operations: &[&RecordedOp], initial: &BTreeSet<Option<Value>>) -> bool {
         let written: HashSet<Option<Value>> = operations.iter().filter_map(|it| it.action.written()).collect();
         let has_unknown_sum = operations.iter().any(|it| matches!(it.action, Action::Increment { sum: None, .. }));
@@ -98,7 +98,7 @@ impl Ownership {
             None if matches!(self, Ownership::Guest(_)) => {
                 initial.contains(&None) && first_written.is_none_or(|end| operation.start < end)
             }
-            // If the first operation is a write, to find no value means that the store has lost it.
+            // If the first operation was a write, a missing value is a loss for the checker to report.
             None => initial.is_empty() || initial.contains(&None),
         };
         let is_explained = |it: &RecordedOp| {
