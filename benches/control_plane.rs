@@ -18,7 +18,7 @@ fn idle(nodes: usize) -> Cluster {
 }
 
 fn sent(cluster: &Cluster) -> u64 {
-    cluster.metrics().messages.sent
+    cluster.inspect().metrics().messages.sent
 }
 
 fn control_plane(criterion: &mut Criterion) {

@@ -266,7 +266,7 @@ impl Repl {
 
     /// Plays a chapter up to its first question or exercise.
     fn open_lesson(&mut self, chapters: Vec<lessons::Chapter>, chapter: usize) -> Result<(), CommandError> {
-        let records = self.session.simulation().is_some_and(|simulation| simulation.cluster().is_recording());
+        let records = self.session.simulation().is_some_and(|simulation| simulation.cluster().inspect().is_recording());
         // Close the old lesson first, so that Ctrl-C returns to the user's own cluster.
         self.lesson = None;
         self.lesson = Some(Lesson::open(chapters, chapter, records, &mut self.console)?);

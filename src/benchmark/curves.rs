@@ -140,7 +140,7 @@ impl Experiment<'_> {
     fn run(&self, nodes: usize, load: Load, duration: Duration) -> Result<LoadInterval, Error> {
         let (mut cluster, _) =
             Cluster::open(ClusterConfig { nodes, ..self.settings.cluster.clone() }, Backing::Memory)?;
-        cluster.keep_only_counts();
+        cluster.records().keep_only_counts();
         let keys = self.settings.keys.into();
         let value_size = self.settings.value_bytes;
 
@@ -161,9 +161,9 @@ impl Experiment<'_> {
     }
 
     fn play(&self, cluster: &mut Cluster, options: ClientsOptions) -> Result<LoadInterval, Error> {
-        cluster.start_clients(options)?;
+        cluster.clients().start_workload(options)?;
         while !self.stop.load(Ordering::Relaxed) && cluster.step() {
-            if let Some(report) = cluster.take_clients() {
+            if let Some(report) = cluster.clients().take_report() {
                 return Ok(report.without_late_successes());
             }
         }

@@ -52,7 +52,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
 fn measure_join(client: &mut Client, run: &WorkloadRun<'_>) -> Measurement {
     run.begin("measuring");
     client.cluster.finish_operations();
-    client.cluster.set_interrupt(Arc::clone(run.stop));
+    client.cluster.session().set_interrupt(Arc::clone(run.stop));
 
     let mut measured = Measurement::default();
     let begin = workers::now();
@@ -81,7 +81,7 @@ struct Client<'a> {
 
 impl Client<'_> {
     fn cache_counts(&self) -> CacheCounts {
-        let metrics = self.cluster.metrics();
+        let metrics = self.cluster.inspect().metrics();
         CacheCounts { hits: metrics.cache_hits, misses: metrics.cache_misses }
     }
 

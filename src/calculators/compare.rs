@@ -97,7 +97,7 @@ fn ignored_settings(cluster: &Cluster, rows: &[QuorumTimes<'_>]) -> Vec<String> 
     }
 
     // The model already accounts for latency.
-    let faults = cluster.faults().into_iter().filter(|fault| !matches!(fault, Fault::Latency(_)));
+    let faults = cluster.inspect().faults().into_iter().filter(|fault| !matches!(fault, Fault::Latency(_)));
     ignored.extend(faults.map(|fault| fault.to_string()));
     ignored.extend(cluster.world_view().down_nodes().into_iter().map(|node| format!("dead node {node}")));
     ignored

@@ -75,14 +75,14 @@ pub(crate) fn repeat_dump(backend: &mut impl Backend, options: &RequestOptions) 
 /// Records which command sent the requests that `goto` has left in flight, so that their replies render correctly.
 fn name_sender(backend: &mut impl Backend, sender: Option<RequestSender>) {
     if let (Some(sender), Some(cluster)) = (sender, Cluster::downcast(backend)) {
-        cluster.set_sender_of_left_requests(&sender);
+        cluster.session().set_sender_of_left_requests(&sender);
     }
 }
 
 /// Takes a finished request that `goto` had left in flight, and returns its command's name and result. Each request of
 /// a multi-key command is reported separately.
 pub(crate) fn take_ended(cluster: &mut Cluster) -> Option<(&'static str, Result<Response, CommandError>)> {
-    let (StoppedRequest { operation, key, action, ttl, sender }, reply) = cluster.take_ended_request()?;
+    let (StoppedRequest { operation, key, action, ttl, sender }, reply) = cluster.session().take_ended_request()?;
     if let (KeyAction::Transaction(sent), Some(RequestSender::Commit(name))) = (&action, &sender) {
         let concluded = transaction::conclude_stopped(cluster, name.clone(), (**sent).clone(), reply);
         return Some((operation.name(), concluded));
@@ -167,11 +167,11 @@ fn operate(
         OperatorCommand::PlanAddNode { id, weight } => {
             check_weight(backend, weight)?;
             let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
-            Ok(Response::Planned(cluster.plan_add_node(&id, weight).map_err(reword_for_plan)?))
+            Ok(Response::Planned(cluster.inspect().plan_add_node(&id, weight).map_err(reword_for_plan)?))
         }
         OperatorCommand::PlanRemoveNode { ids } => {
             let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
-            Ok(Response::Planned(cluster.plan_remove_nodes(&ids).map_err(reword_for_plan)?))
+            Ok(Response::Planned(cluster.inspect().plan_remove_nodes(&ids).map_err(reword_for_plan)?))
         }
         OperatorCommand::Consistency { read, write } => Ok(set_consistency(backend, read, write)?),
     }
@@ -222,7 +222,7 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
         }
         InspectCommand::Nodes => Response::Nodes {
             nodes: backend.inspection()?.status_reports()?,
-            change: Cluster::downcast(backend).and_then(|cluster| cluster.change_under_way()),
+            change: Cluster::downcast(backend).and_then(|cluster| cluster.inspect().change_under_way()),
         },
         InspectCommand::Show => Response::Show(backend.inspection()?.stats_report()?),
         InspectCommand::ShowNamed { name, is_key, verbose } => {
@@ -288,24 +288,26 @@ fn simulate(cluster: &mut Cluster, command: TimeCommand, progress: ProgressFn<'_
         TimeCommand::GoTo { time } => advance(cluster, time.max(now).since(now), progress)?,
         TimeCommand::Step { count } => {
             let events = cluster.step_events(count);
-            Response::Stepped { events, now: cluster.now(), in_flight: cluster.requests_in_flight() }
+            Response::Stepped { events, now: cluster.now(), in_flight: cluster.inspect().requests_in_flight() }
         }
         TimeCommand::Clients(options) => {
-            cluster.start_clients(options)?;
+            cluster.clients().start_workload(options)?;
             Response::ClientsStarted { options, until: cluster.now().plus(options.duration) }
         }
         TimeCommand::StopClients => stop_clients(cluster)?,
         TimeCommand::ShowSettings { name } => {
             let names = SettingName::ALL.into_iter().filter(|known| name.is_none_or(|name| name == *known));
-            Response::Settings(names.map(|name| cluster.setting(name)).collect())
+            Response::Settings(names.map(|name| cluster.config().setting(name)).collect())
         }
         TimeCommand::Configure(setting) => configure(cluster, setting)?,
-        TimeCommand::Clock => Response::Clock { now, event_hash: cluster.event_hash() },
+        TimeCommand::Clock => Response::Clock { now, event_hash: cluster.inspect().event_hash() },
         TimeCommand::Events { limit, node, kind } => {
-            Response::Events(cluster.last_events(limit, node.as_deref(), kind.as_deref())?)
+            Response::Events(cluster.inspect().last_events(limit, node.as_deref(), kind.as_deref())?)
         }
-        TimeCommand::Log { node, limit, all } => Response::Log(Box::new(cluster.log_report(&node, limit, all)?)),
-        TimeCommand::Cache { node, limit } => Response::Cache(cluster.cache_report(&node, limit)?),
+        TimeCommand::Log { node, limit, all } => {
+            Response::Log(Box::new(cluster.inspect().log_report(&node, limit, all)?))
+        }
+        TimeCommand::Cache { node, limit } => Response::Cache(cluster.inspect().cache_report(&node, limit)?),
         TimeCommand::Check { lists } => check_invariants(cluster, lists, progress)?,
         TimeCommand::Explain { operation, key, action, options, verbose } => {
             let explanation = Box::new(explain(cluster, &key, &action, &options)?);
@@ -325,19 +327,19 @@ fn stop_clients(cluster: &mut Cluster) -> Result<Response, CommandError> {
         return Err(UsageError::NoClients.into());
     }
     let holds = ": their last requests end as virtual time advances".to_owned();
-    let report = cluster.take_clients().ok_or(CommandError::Stopped { command: "clients", holds })?;
+    let report = cluster.clients().take_report().ok_or(CommandError::Stopped { command: "clients", holds })?;
     Ok(Response::ClientsEnded(Box::new(report)))
 }
 
 /// Changes a setting. Queue settings require a capacity.
 fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, CommandError> {
-    let has_queues = cluster.setting(SettingName::Capacity) != Setting::Capacity(None);
+    let has_queues = cluster.config().setting(SettingName::Capacity) != Setting::Capacity(None);
     if matches!(setting, Setting::Queue(_) | Setting::Shed(Some(_))) && !has_queues {
         let problem = format!("{} requires a capacity: without one, no request waits", setting.name().name());
         let hint = "set one first, such as config capacity 1000".to_owned();
         return Err(UsageError::BadQuery { command: "config", problem, hint }.into());
     }
-    Ok(Response::Configured(cluster.configure(setting)?))
+    Ok(Response::Configured(cluster.session().configure(setting)?))
 }
 
 /// Turns a fault on or off.
@@ -375,7 +377,8 @@ fn resume(backend: &mut impl Backend, node: String) -> Result<Response, Error> {
 }
 
 fn kill(backend: &mut impl Backend, node: String, power_loss: bool) -> Result<Response, Error> {
-    let mut orphans = Cluster::downcast(backend).map(|cluster| cluster.requests_in_flight()).unwrap_or_default();
+    let mut orphans =
+        Cluster::downcast(backend).map(|cluster| cluster.inspect().requests_in_flight()).unwrap_or_default();
     orphans.retain(|request| request.coordinator == node && !request.is_orphan);
     orphans.iter_mut().for_each(|request| request.is_orphan = true);
     if power_loss {
@@ -491,9 +494,9 @@ fn explain(
     let started = cluster.now();
     let with_hint = |error: Error| action.with_own_hint(error);
     let id = cluster.start(KeyRequest::new(key, action.clone(), options)?).map_err(with_hint)?;
-    cluster.trace_storage(id, Key::new(key)?);
+    cluster.records().trace_storage(id, Key::new(key)?);
     let reply = cluster.wait_for(id).map_err(with_hint);
-    cluster.explain_request(id, key, started, reply)
+    cluster.records().explain_request(id, key, started, reply)
 }
 
 fn advance(cluster: &mut Cluster, duration: Duration, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
@@ -511,12 +514,12 @@ fn advance(cluster: &mut Cluster, duration: Duration, progress: ProgressFn<'_>) 
         let holds = format!(" at virtual time {}: all earlier events have run", clock(now));
         return Err(CommandError::Stopped { command: "advance", holds });
     }
-    let in_flight = cluster.requests_in_flight();
-    Ok(Response::Advanced { now, in_flight, change: cluster.change_under_way() })
+    let in_flight = cluster.inspect().requests_in_flight();
+    Ok(Response::Advanced { now, in_flight, change: cluster.inspect().change_under_way() })
 }
 
 fn check_invariants(cluster: &mut Cluster, lists: bool, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
-    match cluster.check_with_progress(&mut |percent| progress(Milestone::Percent(percent))) {
+    match cluster.session().check_with_progress(&mut |percent| progress(Milestone::Percent(percent))) {
         Some(report) => Ok(Response::Checked { report, lists }),
         None => Err(CommandError::Stopped { command: "check", holds: ": it has no result".to_owned() }),
     }

@@ -177,7 +177,7 @@ fn explain(
     let started = cluster.now();
     let id = cluster.start(request).map_err(|error| sent.on_error(cluster, &error))?;
     let reply = cluster.wait_for(id).map_err(|error| sent.on_error(cluster, &error));
-    let explanation = Box::new(cluster.explain_request(id, &key, started, reply)?);
+    let explanation = Box::new(cluster.records().explain_request(id, &key, started, reply)?);
     let operation = OperationKind::Transaction;
     Ok(Response::Explained { operation, key: sent.name.into_bytes(), put: None, explanation, verbose })
 }
@@ -189,7 +189,7 @@ impl Commit {
         if error.is_interrupt()
             && let Some(cluster) = Cluster::downcast(backend)
         {
-            cluster.set_sender_of_left_requests(&RequestSender::Commit(name.clone()));
+            cluster.session().set_sender_of_left_requests(&RequestSender::Commit(name.clone()));
             if let Ok(open) = backend.open_transactions() {
                 open.keep_in_flight(name.clone(), self.is_repeat);
             }

@@ -107,7 +107,7 @@ fn place(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> St
     match directory.map(escape::path) {
         None => "in memory".to_owned(),
         Some(path) if opened.is_new => format!("{path} (new)"),
-        Some(path) => format!("{path} (recovered: {})", counted(cluster.count(), "key")),
+        Some(path) => format!("{path} (recovered: {})", counted(cluster.inspect().count(), "key")),
     }
 }
 

@@ -85,7 +85,7 @@ pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Resul
     let target = SaveTarget::of_flag(path, None)?;
     let cluster =
         record().ok_or_else(|| not_written(path, "the seed's cluster does not start", "run it without --save"))?;
-    let recordings = vec![cluster.recording(&format!("Seed {} of a campaign", cluster.config().seed))];
+    let recordings = vec![cluster.inspect().recording(&format!("Seed {} of a campaign", cluster.config().seed))];
     let script = Err("a script cannot express the concurrent clients of a seed");
     let saved = target.write(SessionExport { recordings, script, svg: svg::ring(&cluster, None) })?;
     Printer::standard(OutputFormat::Text, false).answer_as_note(&saved);

@@ -93,7 +93,7 @@ impl Session {
             // In a transaction the command is refused anyway.
             (Command::Operator(OperatorCommand::ClearData { confirmed: false }), session) if !is_in_transaction => {
                 let keys = match session {
-                    Session::Simulated(simulation) => simulation.cluster().count(),
+                    Session::Simulated(simulation) => simulation.cluster().inspect().count(),
                     Session::Real { cluster, .. } => {
                         cluster.check_not_guest()?;
                         cluster.key_count()?.found

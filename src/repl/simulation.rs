@@ -116,8 +116,8 @@ impl Simulation {
             Command::Time(TimeCommand::GoTo { time }) if time < now => self.go_back_to(time, progress),
             // Repeating a `goto` must not discard what it has undone.
             Command::Time(TimeCommand::GoTo { time }) if time == now => {
-                let in_flight = self.cluster().requests_in_flight();
-                Ok(Response::Advanced { now, in_flight, change: self.cluster().change_under_way() })
+                let in_flight = self.cluster().inspect().requests_in_flight();
+                Ok(Response::Advanced { now, in_flight, change: self.cluster().inspect().change_under_way() })
             }
             Command::Session(SessionCommand::Replay { vnodes }) => self.set_vnodes(vnodes, progress),
             Command::Session(SessionCommand::Reset { confirmed }) => self.reset(confirmed, progress),
@@ -146,10 +146,10 @@ impl Simulation {
         let files = files.into_iter().map(InputFile::new).collect();
 
         let mut entry = Entry::new(typed, Action::Nothing);
-        let hash = self.cluster().event_hash();
+        let hash = self.cluster().inspect().event_hash();
         let mut on_progress = |milestone| progress.show(milestone);
         let result = self.player.play_command(&mut entry, &command, effect, &mut on_progress);
-        let has_played = self.cluster().event_hash() != hash || entry.outcome.ended != entry.outcome.began;
+        let has_played = self.cluster().inspect().event_hash() != hash || entry.outcome.ended != entry.outcome.began;
 
         // Do not replay a command that never started, because its file error or Ctrl-C may not recur.
         let never_started = |error: &CommandError| match error {
@@ -208,7 +208,7 @@ impl Simulation {
         let duration = cluster.now().since(entry.outcome.began);
         entry.typed = Some(format!("advance {}", duration_literal(duration)).into());
         entry.action = Action::Execute(Command::Time(TimeCommand::Advance { duration }), Effect::Waits);
-        cluster.amend_narration(narration::command(entry.text()));
+        cluster.records().amend_narration(narration::command(entry.text()));
         self.running = Some(entry);
 
         let ended = self.player.take_ended();
@@ -229,13 +229,13 @@ impl Simulation {
 
     /// Returns the live recording.
     pub fn recording(&self) -> Recording {
-        self.cluster().recording(&self.title)
+        self.cluster().inspect().recording(&self.title)
     }
 
     pub fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {
         self.stop_time();
         if target.is_history() {
-            target.write_history(&self.cluster().history().history(), "a simulated cluster")
+            target.write_history(&self.cluster().inspect().history().history(), "a simulated cluster")
         } else if target.is_script() {
             target.write_script(script::write(self))
         } else {
@@ -245,7 +245,8 @@ impl Simulation {
 
     /// Returns the session in every form. Without a live recording, this replays it on a scratch cluster.
     pub fn export(&mut self, progress: &mut dyn Progress) -> Result<SessionExport, CommandError> {
-        let scratch = (!self.cluster().is_recording()).then(|| self.record(progress)).transpose().map_err(|error| {
+        let is_recording = self.cluster().inspect().is_recording();
+        let scratch = (!is_recording).then(|| self.record(progress)).transpose().map_err(|error| {
             let error = match error {
                 ReplayError::Impossible { why, .. } => {
                     ReplayError::impossible(why, "start kvsim with --save FILE, which records as the session runs")
@@ -256,7 +257,7 @@ impl Simulation {
         })?;
 
         let Player { cluster, picture, .. } = scratch.as_ref().unwrap_or(&self.player);
-        let recording = cluster.recording(&self.title);
+        let recording = cluster.inspect().recording(&self.title);
         let svg = match picture {
             Picture::Ring(key) => svg::ring(cluster, key.as_deref()),
             Picture::Movement => svg::last_movement(&recording).unwrap_or_else(|| svg::ring(cluster, None)),
@@ -268,7 +269,7 @@ impl Simulation {
     /// Fsyncs the data directory, if there is one.
     pub fn sync(&mut self) -> Result<(), Error> {
         let is_usable = self.directory.as_ref().is_some_and(|directory| directory.check_usable().is_ok());
-        if is_usable { self.player.cluster.sync_host() } else { Ok(()) }
+        if is_usable { self.player.cluster.session().sync_host() } else { Ok(()) }
     }
 
     /// Applies the sync policy to the directory's timer, and returns the error of a background sync.
@@ -287,7 +288,7 @@ impl Simulation {
         let ended = self.player.take_ended();
         self.player.report(ended);
 
-        if let Some(change) = self.cluster().change_under_way() {
+        if let Some(change) = self.cluster().inspect().change_under_way() {
             let rest = if change.stage.is_some() { "; the next start continues or rolls it back" } else { "" };
             self.note(format!("unfinished at {} %: {}{rest}", change.percent, change.what));
         }
@@ -307,7 +308,7 @@ impl Simulation {
 
     /// Starts again with a new cluster and an empty journal.
     fn reset(&mut self, confirmed: bool, progress: &mut dyn Progress) -> CommandResult {
-        let records = self.cluster().is_recording();
+        let records = self.cluster().inspect().is_recording();
         let mut build = |backing| replay(self.fresh.clone(), backing, records, &mut [], &self.interrupt, progress);
         let built = match &mut self.directory {
             Some(_) if !confirmed => return Err(UsageError::NotConfirmed { command: "reset" }.into()),
@@ -328,7 +329,7 @@ impl Simulation {
         mut past: Vec<Entry>,
         progress: &mut dyn Progress,
     ) -> Result<(), ReplayError> {
-        let records = self.cluster().is_recording();
+        let records = self.cluster().inspect().is_recording();
         self.player = match &mut self.directory {
             None => replay(config, Backing::Memory, records, &mut past, &self.interrupt, progress)?,
             Some(directory) => {

@@ -17,7 +17,9 @@
 //! | `InterruptState` | the point at which the running command stops |
 //!
 //! No part calls back into [`Cluster`]. `dispatch.rs` routes each event, and each output of a node, to the right part.
-//! `session.rs` has the methods that the prompt calls around a command, and `rig.rs` those that only tests need.
+//! Only the cluster runs events. Other work belongs to types that borrow its parts: [`Clients`] tracks requests,
+//! [`Inspector`] builds reports, [`Records`] controls recording, [`SessionControl`] serves the prompt, and [`Rig`]
+//! injects the faults that only tests use.
 //!
 //! Caveats: a client is co-located with its coordinator, so its request and the reply take no network time. A killed
 //! node is silent. All nodes share one real machine, so simulated replicas do not protect against losing its disk.
@@ -30,7 +32,6 @@ mod backend;
 mod builder;
 mod change;
 pub mod check;
-mod checking;
 mod data_dir;
 mod dispatch;
 mod effects;
@@ -39,7 +40,6 @@ mod history;
 mod inspect;
 mod interrupt;
 mod lifecycle;
-mod membership_view;
 pub mod observers;
 pub mod record;
 mod recording;
@@ -47,34 +47,41 @@ mod replies;
 mod requests;
 mod rig;
 mod session;
-mod settings;
-mod storage_view;
+mod stepping;
 pub mod view;
 mod workload;
 pub mod world;
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::task::Poll;
 
-use kvsim_core::node::NodeOutput;
-use kvsim_core::types::{Duration, Time};
+use kvsim_core::node::{ClientOp, NodeOutput};
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::types::{Duration, Key, LimitError, Time, Value};
 
 use self::interrupt::InterruptState;
 use self::observers::Observers;
+use self::view::WorldView;
 use self::world::World;
 use self::world::event::SimEvent;
 use self::world::observation::{LossCause, Observation, Sink};
 use crate::api::{
-    AdminCommand, AdminResult, Error, OpReport, OpenReport, ReadReport, RequestOptions, RingChangeReport, WriteReport,
+    AdminCommand, AdminResult, Backend, CheckReport, Error, OpReport, OpenReport, OpenTransactions, Placement,
+    ReadReport, RequestOptions, RingChangeReport, WriteReport,
 };
 
 pub use crate::api::workload::MAX_CLIENTS;
 pub use admin::job::AdminJob;
 pub use builder::ClusterBuilder;
+pub use inspect::Inspector;
 pub use interrupt::ReplayPoint;
 pub use record::trace::EventKind;
+pub use recording::Records;
+pub use requests::Clients;
+pub use rig::Rig;
+pub use session::SessionControl;
 pub use workload::WorkloadState;
 pub use world::capacity::{Capacity, ServiceTime};
 pub use world::clients::MAX_IN_FLIGHT;
@@ -128,7 +135,7 @@ pub struct Cluster {
     changes: change::ChangeLog,
     replies: replies::Replies,
     workload: WorkloadState,
-    transactions: crate::api::OpenTransactions,
+    transactions: OpenTransactions,
     interrupt: InterruptState,
     /// An empty buffer for the outputs of nodes, kept to avoid allocations.
     outputs: Vec<NodeOutput>,
@@ -149,7 +156,7 @@ impl Cluster {
         Cluster::open_with(config, TestOptions::default(), backing, Arc::default())
     }
 
-    /// Like [`Cluster::open`], with test options and an [interrupt flag](Cluster::set_interrupt).
+    /// Like [`Cluster::open`], with test options and an [interrupt flag](SessionControl::set_interrupt).
     #[doc(hidden)]
     pub fn open_with(
         mut config: ClusterConfig,
@@ -237,61 +244,114 @@ impl Cluster {
         self.advance_with_progress(Duration::from(duration.into()), |_| {});
     }
 
-    /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event. An interrupt stops both.
+    /// Starts a put without waiting. It proceeds as virtual time passes; [`Cluster::take_answer`] returns its result.
+    pub fn start_put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
+        if value.len() > self.world.config.max_value {
+            return Err(LimitError::Value { len: value.len(), max: self.world.config.max_value }.into());
+        }
+        self.start_op(Key::new(key)?, ClientOp::Put { value: Some(value.into()), expires: None }, options)
+    }
+
+    /// Starts a get without waiting, like [`Cluster::start_put`].
+    pub fn start_get(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
+        self.start_op(Key::new(key)?, ClientOp::Get, options)
+    }
+
+    /// Starts a delete without waiting.
     #[doc(hidden)]
-    pub fn advance_with_progress(&mut self, duration: Duration, mut progress: impl FnMut(Time)) {
-        let end = self.world.now.plus(duration);
-        let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned { end.min(at) } else { end };
-        while self.world.has_event_by(until) {
-            if self.is_interrupted() {
-                self.log_clock();
-                return;
-            }
-            self.step();
-            progress(self.world.now);
-        }
-
-        // No event is left before `until`, but the clock has yet to get there.
-        self.advance_part(until);
-        self.log_clock();
+    pub fn start_delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
+        self.start_op(Key::new(key)?, ClientOp::Delete, options)
     }
 
-    /// Advances virtual time to `until`, ignoring interrupts. Any number of parts followed by `advance(Duration::ZERO)`
-    /// give the same event hash as one [`advance`](Cluster::advance). A time in the past changes nothing.
+    /// Takes the result of a started operation, if it has finished.
+    pub fn take_answer(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
+        self.replies.take(id)
+    }
+
+    /// Returns the virtual time.
+    pub fn now(&self) -> Time {
+        self.world.now
+    }
+
+    /// Returns the labels of all nodes, sorted.
+    pub fn members(&self) -> Vec<String> {
+        self.world.members()
+    }
+
+    /// Returns the hash, the token and the preference list of a key.
+    pub fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
+        self.world.locate(key)
+    }
+
+    /// Returns the value of `key` on one node, without side effects. Returns `Some(None)` if the node has no value, and
+    /// `None` if the node is not running or is still writing the value.
+    pub fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
+        self.world.peek(node, key)
+    }
+
+    /// Checks every invariant against the current state. `kvsim guide testing` lists them.
+    pub fn check(&mut self) -> CheckReport {
+        let report = session::check_state(&self.world, &self.changes, &mut self.observers, &mut |_| true);
+        let Some(report) = report else { unreachable!("nothing stops it") };
+        report
+    }
+
+    /// Fsyncs and closes every healthy WAL, and returns how many there were.
     #[doc(hidden)]
-    pub fn advance_part(&mut self, until: Time) {
-        while self.world.has_event_by(until) {
-            self.step();
-        }
-        self.observers.observe(&self.world, Observation::Stepping);
-        self.world.now = self.world.now.max(until);
+    pub fn close(self) -> Result<usize, Error> {
+        let closed = self.world.seal_logs();
+        self.world.save_marks();
+        self.world.note_closed();
+        closed
+    }
+}
+
+/// Access for the program and the tests.
+#[doc(hidden)]
+impl Cluster {
+    /// Returns `backend` as a simulated cluster, if it is one.
+    pub fn downcast(backend: &mut impl Backend) -> Option<&mut Cluster> {
+        (backend as &mut dyn Any).downcast_mut()
     }
 
-    /// Runs the next event, unless the command must stop earlier, in which case the clock moves to the stop time.
-    /// Returns true if an event ran.
-    fn step_until_stop(&mut self) -> bool {
-        if let Some(ReplayPoint::Time(at)) = self.interrupt.planned
-            && !self.world.has_event_by(at)
-        {
-            self.advance_part(at);
-            return false;
-        }
-        self.step()
+    /// Returns the configuration. In a recovered cluster, `replicas` and `vnodes` come from the directory.
+    pub fn config(&self) -> &ClusterConfig {
+        &self.world.config
     }
 
-    /// Returns true if the running command should stop: the flag is set, or its [`ReplayPoint`] is reached.
-    pub(crate) fn is_interrupted(&self) -> bool {
-        self.interrupt.poll(&self.world)
+    /// Returns the prompt's open transactions.
+    pub fn transactions(&self) -> &OpenTransactions {
+        &self.transactions
     }
 
-    /// Runs events until `poll` is ready.
-    fn run_until<T>(&mut self, mut poll: impl FnMut(&mut Cluster) -> Poll<T>) -> T {
-        loop {
-            match poll(self) {
-                Poll::Ready(result) => return result,
-                Poll::Pending => assert!(self.step(), "a pending request has a timer or a message in the queue"),
-            }
-        }
+    /// Returns a read-only view of the hosts, the network and the disks.
+    pub fn world_view(&self) -> WorldView<'_> {
+        WorldView::new(&self.world, &self.observers.checkers, &self.observers.metrics)
+    }
+
+    pub fn inspect(&self) -> Inspector<'_> {
+        let Cluster { world, observers, changes, replies, workload, .. } = self;
+        Inspector { world, observers, changes, replies, workload }
+    }
+
+    pub fn clients(&mut self) -> Clients<'_> {
+        let Cluster { world, observers, changes, replies, workload, .. } = self;
+        Clients { world, observers, changes, replies, workload }
+    }
+
+    pub fn records(&mut self) -> Records<'_> {
+        let Cluster { world, observers, .. } = self;
+        Records { world, observers }
+    }
+
+    pub fn session(&mut self) -> SessionControl<'_> {
+        let Cluster { world, observers, changes, replies, interrupt, .. } = self;
+        SessionControl { world, observers, changes, replies, interrupt }
+    }
+
+    pub fn rig(&mut self) -> Rig<'_> {
+        let Cluster { world, observers, changes, .. } = self;
+        Rig { world, observers, changes }
     }
 }
 

@@ -77,7 +77,7 @@ impl PlanClients {
     pub fn collect(&mut self, cluster: &mut Cluster) -> Option<Violation> {
         let now = cluster.now();
         let period = cluster.linearizable_since();
-        for (id, answer) in cluster.take_answers() {
+        for (id, answer) in cluster.clients().take_answers() {
             let Some((request, start)) = self.open.remove(&id) else { continue };
             self.history.end(id, &answer, (now, period));
             self.hot.end(id, &answer, (now, period));
@@ -121,7 +121,7 @@ impl PlanClients {
     /// Shrinking leaves only the keys that a violation needs, and that is mostly one.
     pub fn last_used_key(&self, cluster: &Cluster, until: Time) -> Option<(String, Vec<TracedMessage>)> {
         let used = self.keys.iter().filter_map(|key| {
-            let mut messages = cluster.messages_about(key.as_bytes());
+            let mut messages = cluster.inspect().messages_about(key.as_bytes());
             messages.retain(|message| message.sent <= until);
             Some((messages.last()?.sent, key, messages))
         });

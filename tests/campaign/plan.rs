@@ -285,8 +285,8 @@ impl NemesisOp {
     pub(super) fn apply(&self, cluster: &mut Cluster) -> Result<(), Error> {
         match self {
             NemesisOp::Fault(fault) => _ = cluster.inject(fault.clone())?,
-            NemesisOp::SkewAll(us) => cluster.skew_all(*us),
-            NemesisOp::Corrupt(percent) => cluster.corrupt_gossip(*percent),
+            NemesisOp::SkewAll(us) => cluster.rig().skew_all(*us),
+            NemesisOp::Corrupt(percent) => cluster.rig().corrupt_gossip(*percent),
             NemesisOp::Kill { node, power_loss: false } => cluster.kill(node)?,
             NemesisOp::Kill { node, power_loss: true } => cluster.power_loss(node)?,
             // With an older topology the node would act on that until it meets a witness, which no contract covers.
@@ -295,16 +295,16 @@ impl NemesisOp {
             {
                 cluster.kill(node)?
             }
-            NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage)?,
-            NemesisOp::FailDisk(node, failure) => cluster.fail_disk(node, *failure)?,
-            NemesisOp::RotRecord(node) => cluster.rot_record(node)?,
-            NemesisOp::VolatileNames => cluster.make_names_volatile(),
-            NemesisOp::BackUp(node) => cluster.back_up(node)?,
+            NemesisOp::Damage { node, damage } => cluster.rig().damage_disk(node, *damage)?,
+            NemesisOp::FailDisk(node, failure) => cluster.rig().fail_disk(node, *failure)?,
+            NemesisOp::RotRecord(node) => cluster.rig().rot_record(node)?,
+            NemesisOp::VolatileNames => cluster.rig().make_names_volatile(),
+            NemesisOp::BackUp(node) => cluster.rig().back_up(node)?,
             NemesisOp::Restart(node) => _ = cluster.restart(node)?,
             NemesisOp::Resume(node) => cluster.resume(node)?,
             NemesisOp::Heal(scope) => cluster.heal(*scope),
             NemesisOp::Join(node, weight) => cluster.start_add_node(node, *weight)?,
-            NemesisOp::Trap(trap) => cluster.set_trap(trap.clone())?,
+            NemesisOp::Trap(trap) => cluster.rig().set_trap(trap.clone())?,
             NemesisOp::Clear => AdminJob::launch(cluster, AdminCommand::ClearData)?,
             NemesisOp::Leave { nodes, force } => {
                 AdminJob::launch(cluster, AdminCommand::RemoveNodes { labels: nodes.clone(), force: *force })?

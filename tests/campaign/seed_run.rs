@@ -65,7 +65,7 @@ pub struct SeedOutcome {
 
 /// Plays a plan to its end, or to the first violation. A panic counts as a violation.
 pub fn play(plan: &SeedPlan) -> SeedOutcome {
-    play_prepared(plan, Cluster::keep_only_counts)
+    play_prepared(plan, |cluster| cluster.records().keep_only_counts())
 }
 
 /// Plays a plan like [`play`], but keeps a trace for [`SeedOutcome::messages_about`]. That is slower.
@@ -93,13 +93,13 @@ fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
 /// Plays a plan with a recorder, and returns its cluster; `None` if that does not start.
 pub fn record(plan: &SeedPlan) -> Option<Cluster> {
     let mut run = SeedRun::new(plan).ok()?;
-    run.cluster.start_recording();
+    run.cluster.records().start_recording();
     let (text, ok) = match run.play() {
         Some(violation) => (violation.to_string(), false),
         None if run.outcome.is_undecided => ("undecided: the history of a key is unchecked".to_owned(), false),
         None => ("every invariant holds".to_owned(), true),
     };
-    run.cluster.narrate(|| RecordedEvent::Answer { text, ok, plots: Vec::new() });
+    run.cluster.records().narrate(|| RecordedEvent::Answer { text, ok, plots: Vec::new() });
     Some(run.cluster)
 }
 
@@ -161,7 +161,7 @@ impl<'a> SeedRun<'a> {
         for step in &self.plan.steps {
             self.outcome.step_times.push(self.cluster.now());
             if !matches!(step, PlanStep::Advance(_)) {
-                self.cluster.narrate(|| RecordedEvent::Command { text: step.to_string() });
+                self.cluster.records().narrate(|| RecordedEvent::Command { text: step.to_string() });
             }
             match step {
                 PlanStep::Request(request) => self.clients.start(&mut self.cluster, request),
@@ -246,7 +246,7 @@ impl<'a> SeedRun<'a> {
             latency: clients.latency,
             terms: cluster.world_view().terms_led(),
             took: cluster.now(),
-            hash: cluster.event_hash(),
+            hash: cluster.inspect().event_hash(),
             steps: outcome.step_times.len(),
             messages_about,
             ..outcome

@@ -99,7 +99,7 @@ pub trait Watch {
 impl Watch for Cluster {
     fn watch(&mut self, on: bool) {
         let watcher = on.then(|| Box::new(Watcher::new(&self.world_view())) as Box<dyn Observer>);
-        self.replace_observer(watcher);
+        self.rig().replace_observer(watcher);
     }
 
     fn first_violation(&self) -> Option<&Violation> {
@@ -124,7 +124,7 @@ impl Watch for Cluster {
 }
 
 fn watcher_of(cluster: &Cluster) -> Option<&Watcher> {
-    let observer: &dyn Any = cluster.observer()?;
+    let observer: &dyn Any = cluster.inspect().observer()?;
     observer.downcast_ref()
 }
 

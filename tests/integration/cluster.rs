@@ -92,20 +92,21 @@ fn fill(cluster: &mut Cluster, keys: u64) {
 fn clear_unknown_to(cluster: &mut Cluster, node: &str) {
     cluster.advance(Duration::SECOND);
     let proposal = TrapEvent::Message(MessageKind::Propose);
-    let is_leader = cluster.leader().leader.as_deref() == Some(node);
+    let is_leader = cluster.inspect().leader().leader.as_deref() == Some(node);
     if !is_leader {
-        cluster.set_trap(Trap { node: node.to_owned(), event: proposal, nth: 1, effect: TrapEffect::Lose }).unwrap();
+        let trap = Trap { node: node.to_owned(), event: proposal, nth: 1, effect: TrapEffect::Lose };
+        cluster.rig().set_trap(trap).unwrap();
     }
 
     let before = cluster.world_view().topology.epoch();
     let mut job = cluster.start_admin(AdminCommand::ClearData).unwrap();
     while cluster.world_view().topology.epoch() == before {
-        assert!(cluster.poll_admin(&mut job).is_none());
+        assert!(job.poll(cluster).is_pending());
         cluster.advance(Duration::from_micros(20));
     }
     cluster.kill(node).unwrap();
     cluster.advance(Duration::from_secs(3));
-    let error = cluster.poll_admin(&mut job).unwrap().err().unwrap();
+    let std::task::Poll::Ready(Err(error)) = job.poll(cluster) else { panic!("the job has not failed") };
     assert!(matches!(&error, Error::ClearUnconfirmed { label } if label == node), "{error}");
     assert!(error.is_indeterminate());
 }

@@ -120,7 +120,7 @@ fn rots_running(context: &str, disk: &MemoryDisk, name: &str, rot: impl Fn(&mut 
         }
     }
     // A node stops its log if it reads the damage. Otherwise `check` has to find it.
-    let has_stopped = cluster.nodes().iter().any(|node| node.id == "node2" && node.state.has_failed_log());
+    let has_stopped = cluster.inspect().nodes().iter().any(|node| node.id == "node2" && node.state.has_failed_log());
     let found = cluster.check().violations;
     let is_found = found.iter().any(|it| it.to_string().starts_with("WAL-3 node2: rereads its log: found an error"));
     assert!(has_stopped || is_found, "{context}: {found:?}");
@@ -132,7 +132,7 @@ fn is_whole(context: &str, mut cluster: Cluster) {
         let read = cluster.get(format!("key{key}").as_bytes(), &RequestOptions::default()).unwrap();
         assert_eq!(read.value, Some(value(key).into()), "{context}: key{key}");
     }
-    assert_eq!(cluster.keys(Some("node2")).unwrap().len() as u64, KEYS, "{context}: it has everything again");
+    assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len() as u64, KEYS, "{context}: it has everything again");
     assert_eq!(cluster.check().violations, [], "{context}");
 }
 

@@ -37,7 +37,7 @@ fn dies(before: usize, after: usize, change: fn(&mut Cluster)) -> Points {
         let Ok((mut cluster, _)) = open(Arc::clone(&disk) as Arc<dyn Disk>) else { return 0 };
         change(&mut cluster);
         let (mut acknowledged, mut asked) = (0, None::<OperationId>);
-        while !disk.crashed() && (cluster.ring_change().is_some() || acknowledged < KEYS) {
+        while !disk.crashed() && (cluster.inspect().ring_change().is_some() || acknowledged < KEYS) {
             // One after the other: what is acknowledged is the first so many.
             if asked.is_none() {
                 asked = cluster.start_put(put_key(acknowledged).as_bytes(), b"put", &USUAL).ok();
@@ -67,7 +67,7 @@ fn dies(before: usize, after: usize, change: fn(&mut Cluster)) -> Points {
             assert_eq!(read.value.as_deref(), Some(value.as_bytes()), "{story}, {key}");
         }
         assert_eq!(cluster.check().violations, [], "{story}");
-        assert_eq!(cluster.ring_change(), None, "{story}");
+        assert_eq!(cluster.inspect().ring_change(), None, "{story}");
     };
     let points = everywhere(&start, scenario, again, judge, is_hour());
     assert_eq!(rings.into_inner().unwrap(), BTreeSet::from([before.max(3), after]), "both rings are met");

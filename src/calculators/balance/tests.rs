@@ -90,7 +90,7 @@ fn large_ring_has_no_interval() {
 #[test]
 fn balance_agrees_with_show() {
     let mut cluster = session();
-    let (stats, findings) = (cluster.stats(), ask_about(&cluster, "balance --vnodes 8 --keys session"));
+    let (stats, findings) = (cluster.inspect().stats(), ask_about(&cluster, "balance --vnodes 8 --keys session"));
     for (member, share) in cluster.world_view().ring_members().iter().zip(&shares(&findings)[0]) {
         let node = stats.nodes.iter().find(|node| *node.id == *member.label).unwrap();
         assert_eq!(*share, node.keys as f64 / stats.copies as f64);
@@ -124,7 +124,7 @@ fn file_and_session_keys_match_primaries() {
     let line = format!("balance --replicas 1 --vnodes 8 --keys 'file:{}'", file.path().display());
     let lines = (0..200).map(|number| format!("k{number}{}", ["\n\n", "\r\n", "\tvalue\n"][number % 3]));
     std::fs::write(&file, lines.collect::<String>().trim_end()).unwrap();
-    let nodes = cluster.nodes();
+    let nodes = cluster.inspect().nodes();
     let primaries = |label: &str| nodes.iter().find(|node| node.id == label).unwrap().primaries as f64 / 200.0;
     let expected: Vec<f64> =
         cluster.world_view().ring_members().iter().map(|member| primaries(&member.label)).collect();

@@ -82,9 +82,9 @@ fn compare_agrees_with_clients() {
         cluster.inject(Fault::Latency(latency::read(PAUSES).unwrap())).unwrap();
         let predicted = ask_about(&cluster, "compare --trials 20k").tables.remove(0);
         let options = ClientsOptions { reads: 0.9, level: Some(level), ..ClientsOptions::new(Load::Clients(20)) };
-        cluster.start_clients(options).unwrap();
+        cluster.clients().start_workload(options).unwrap();
         cluster.advance(Duration::SECOND);
-        let metrics = cluster.metrics().operations;
+        let metrics = cluster.inspect().metrics().operations;
         let [get, put] = ["get", "put"].map(|name| metrics.iter().find(|metrics| metrics.kind.name() == name).unwrap());
         let mut measured = vec![("read_p50_ms", get.p50), ("read_p99_ms", get.p99), ("write_p50_ms", put.p50)];
         // At ALL, 0.5 % of the reads wait out a pause. So small a sample cannot tell that from 1 %.
@@ -104,9 +104,9 @@ fn write_p99(spec: &str, level: Level, row: usize) -> (f64, f64, String) {
     cluster.inject(Fault::Latency(latency::read(spec).unwrap())).unwrap();
     let findings = ask_about(&cluster, "compare --trials 20k");
     let options = ClientsOptions { reads: 0.0, level: Some(level), ..ClientsOptions::new(Load::Clients(20)) };
-    cluster.start_clients(options).unwrap();
+    cluster.clients().start_workload(options).unwrap();
     cluster.advance(Duration::SECOND);
-    let metrics = cluster.metrics().operations;
+    let metrics = cluster.inspect().metrics().operations;
     let measured =
         metrics.iter().find(|metrics| metrics.kind == OperationKind::Put).unwrap().p99.as_micros() as f64 / 1_000.0;
     (numbers(&findings.tables[0], "write_p99_ms")[row], measured, findings.headline)

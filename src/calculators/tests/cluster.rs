@@ -153,11 +153,11 @@ impl Experiment<'_> {
         };
         let test_options = TestOptions { asks_all_once: self.asks_all_once, ..TestOptions::default() };
         let (mut cluster, _) = Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
-        cluster.keep_only_counts();
+        cluster.records().keep_only_counts();
 
         // The labels are N coordinators and then N replicas, so each data centre gets one of each.
         let centres: Vec<_> = labels.iter().map(String::as_str).zip((0..n).cycle()).collect();
-        cluster.set_delays(self.model.delays.clone(), &centres).unwrap();
+        cluster.rig().set_delays(self.model.delays.clone(), &centres).unwrap();
         cluster
     }
 
@@ -186,7 +186,7 @@ impl Experiment<'_> {
             }
 
             cluster.step();
-            for (id, answer) in cluster.take_answers() {
+            for (id, answer) in cluster.clients().take_answers() {
                 let Some(trial) = open.remove(&id) else { continue };
                 match answer {
                     Ok(OpReport::Written(report)) => {

@@ -36,7 +36,7 @@ fn read(cluster: &mut Cluster, key: &[u8]) -> ReadReport {
 fn assert_refused(content: &[u8], problem: &str) {
     let (cluster, result) = loaded(content);
     let error = result.unwrap_err().to_string();
-    assert!(error.contains(problem) && cluster.count() == 0, "{}: {error}", content.escape_ascii());
+    assert!(error.contains(problem) && cluster.inspect().count() == 0, "{}: {error}", content.escape_ascii());
 }
 
 /// Returns bytes that are rich in those which mean something in a file.
@@ -104,7 +104,7 @@ proptest! {
         dump(&mut source, &path, None, &RequestOptions::default(), &mut |_| {}).unwrap();
 
         let (mut target, result) = loaded(&fs::read(path).unwrap());
-        prop_assert_eq!((result.unwrap().keys, target.count()), (keys.len() as u64, keys.len() as u64));
+        prop_assert_eq!((result.unwrap().keys, target.inspect().count()), (keys.len() as u64, keys.len() as u64));
         for (key, (value, ttl)) in &keys {
             let found = read(&mut target, key);
             prop_assert_eq!((found.value.as_deref(), found.ttl.is_some()), (Some(&value[..]), ttl.is_some()));
@@ -208,6 +208,7 @@ fn bad_row_is_reported_with_its_line() {
     for (row, problem) in rows {
         let (cluster, result) = loaded_as(Some(FileFormat::Csv), &[b"k,v\r\n\r\na,\"one\r\ntwo\"\r\n", row].concat());
         let error = result.unwrap_err().to_string();
-        assert!(error.contains(problem) && error.contains("first 4 lines are") && cluster.count() == 1, "{error}");
+        assert!(error.contains(problem) && error.contains("first 4 lines are"), "{error}");
+        assert_eq!(cluster.inspect().count(), 1, "{error}");
     }
 }

@@ -96,8 +96,8 @@ impl<B: Backend> PutWindow<B> {
 
         // Pipeline only on simulated nodes with unlimited capacity. Other backends block in `start`, and limited nodes
         // might shed queued puts or let them time out.
-        let overlaps =
-            Cluster::downcast(backend).is_some_and(|it| it.setting(SettingName::Capacity) == Setting::Capacity(None));
+        let overlaps = Cluster::downcast(backend)
+            .is_some_and(|it| it.config().setting(SettingName::Capacity) == Setting::Capacity(None));
         let max_puts = if overlaps { MAX_PUTS } else { 1 };
         while self.in_flight.len() >= max_puts || self.bytes >= MAX_BYTES {
             self.wait_for_oldest(backend)?;

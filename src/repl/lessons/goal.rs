@@ -52,15 +52,15 @@ const COUNTERS: [NamedCounter; 11] = [
         let counts = cluster.world_view().operation_counts();
         counts.failed + counts.indeterminate
     }),
-    ("stale_reads", "stale reads", Cluster::stale_reads),
+    ("stale_reads", "stale reads", |cluster| cluster.world_view().stale_reads()),
     ("lost_writes", "lost writes", |cluster| {
-        cluster.metrics().lost_to_conflict.count + cluster.metrics().lost_to_skew.count
+        cluster.inspect().metrics().lost_to_conflict.count + cluster.inspect().metrics().lost_to_skew.count
     }),
-    ("lost_to_skew", "writes lost to clock skew", |cluster| cluster.metrics().lost_to_skew.count),
-    ("hints_delivered", "delivered hints", |cluster| cluster.metrics().hints.ended(HintOutcome::Delivered)),
-    ("read_repairs", "read repairs", |cluster| cluster.metrics().read_repairs),
-    ("cache_misses", "cache misses", |cluster| cluster.nodes().iter().map(|node| node.cache_misses).sum()),
-    ("terms", "new election terms", |cluster| cluster.leader().term),
+    ("lost_to_skew", "writes lost to clock skew", |cluster| cluster.inspect().metrics().lost_to_skew.count),
+    ("hints_delivered", "delivered hints", |cluster| cluster.inspect().metrics().hints.ended(HintOutcome::Delivered)),
+    ("read_repairs", "read repairs", |cluster| cluster.inspect().metrics().read_repairs),
+    ("cache_misses", "cache misses", |cluster| cluster.inspect().nodes().iter().map(|node| node.cache_misses).sum()),
+    ("terms", "new election terms", |cluster| cluster.inspect().leader().term),
 ];
 
 /// The state of the cluster when an exercise began.
@@ -78,7 +78,7 @@ impl Baseline {
         Baseline {
             counters: COUNTERS.map(|(.., count)| count(cluster)),
             copies: copies(cluster),
-            client_runs: cluster.workload().runs(),
+            client_runs: cluster.inspect().workload().runs(),
             time: cluster.now(),
         }
     }
@@ -112,9 +112,9 @@ impl ExerciseGoal {
             [name] if let Some(at) = COUNTERS.iter().position(|(known, ..)| *known == name) => {
                 (Measure::Counter(at), format!("number of {}", COUNTERS[at].1))
             }
-            ["nodes"] => gauge("nodes", |cluster| cluster.ring().owners.len()),
+            ["nodes"] => gauge("nodes", |cluster| cluster.inspect().ring().owners.len()),
             ["nodes_down"] => gauge("nodes that are down", |cluster| cluster.world_view().down_nodes().len()),
-            ["faults"] => gauge("active faults", |cluster| cluster.faults().len()),
+            ["faults"] => gauge("active faults", |cluster| cluster.inspect().faults().len()),
             ["orphaned_commits"] => gauge("commits that have an intent and a dead coordinator", orphaned_commits),
             ["seconds"] => (Measure::Seconds, "number of virtual seconds that have passed".to_owned()),
             ["sync"] => (Measure::Sync, "sync policy".to_owned()),
@@ -199,16 +199,16 @@ impl Measure {
             Measure::Seconds => format!("{:.3}", cluster.now().since(baseline.time).as_micros() as f64 / 1e6),
             Measure::Sync => cluster.config().sync.name().to_owned(),
             Measure::Cached(key, node) => {
-                let values = cluster.cache_report(node, usize::MAX).ok()?.newest;
+                let values = cluster.inspect().cache_report(node, usize::MAX).ok()?.newest;
                 if values.iter().any(|cached| cached.key.bytes() == key.as_bytes()) { "yes" } else { "no" }.to_owned()
             }
             Measure::Moved => format!("{:.1}%", baseline.moved(cluster)),
             Measure::LargestShare => {
-                let largest = cluster.ring().owners.iter().map(|owner| owner.primary).reduce(f64::max)?;
+                let largest = cluster.inspect().ring().owners.iter().map(|owner| owner.primary).reduce(f64::max)?;
                 format!("{:.1}%", 100.0 * largest)
             }
-            Measure::Goodput => format!("{:.0}", cluster.workload().goodput_after(baseline.client_runs)?),
-            Measure::Leader => cluster.leader().leader?,
+            Measure::Goodput => format!("{:.0}", cluster.inspect().workload().goodput_after(baseline.client_runs)?),
+            Measure::Leader => cluster.inspect().leader().leader?,
             Measure::Primary(key) => cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?,
             Measure::Value(key, node) => {
                 cluster.peek(node, key.as_bytes())?.map_or("(nil)".to_owned(), |value| escape::abbreviated(&value))
@@ -222,13 +222,13 @@ fn number(text: &str) -> Option<f64> {
 }
 
 fn succeeded(cluster: &Cluster, kinds: &[OperationKind]) -> u64 {
-    cluster.metrics().operations.iter().filter(|it| kinds.contains(&it.kind)).map(|it| it.ok).sum()
+    cluster.inspect().metrics().operations.iter().filter(|it| kinds.contains(&it.kind)).map(|it| it.ok).sum()
 }
 
 /// Counts the commits in flight whose coordinator has died after a replica stored one of their intents.
 fn orphaned_commits(cluster: &Cluster) -> usize {
     let has_intent = |request: &InFlightReport| request.intents.iter().any(|intent| !intent.nodes.is_empty());
-    cluster.requests_in_flight().iter().filter(|request| request.is_orphan && has_intent(request)).count()
+    cluster.inspect().requests_in_flight().iter().filter(|request| request.is_orphan && has_intent(request)).count()
 }
 
 /// Returns each key with each of its replicas.
@@ -237,7 +237,7 @@ fn copies(cluster: &Cluster) -> BTreeSet<(Vec<u8>, String)> {
         let replicas = cluster.locate(&key).map(|placement| placement.replicas).unwrap_or_default();
         replicas.into_iter().map(move |node| (key.clone(), node))
     };
-    // Avoid `Cluster::keys`, because an interrupt would leave the key list incomplete.
+    // Avoid `Inspector::keys`, because an interrupt would leave the key list incomplete.
     let keys = cluster.world_view().stored_keys().keys;
     keys.iter().map(|key| key.bytes().to_vec()).flat_map(with_replicas).collect()
 }
@@ -260,7 +260,7 @@ mod tests {
         let baseline = Baseline::of(&cluster);
         cluster.add_node("node2", 1.0).unwrap();
 
-        cluster.set_interrupt(Arc::new(true.into()));
+        cluster.session().set_interrupt(Arc::new(true.into()));
         assert!(ExerciseGoal::parse("moved < 20%").unwrap().unmet(&cluster, &baseline).is_some());
     }
 }

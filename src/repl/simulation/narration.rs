@@ -64,7 +64,7 @@ fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
             (text, plots.iter().map(svg::plot).collect())
         }
         Ok(Response::Judged { verdict, notes, .. }) => {
-            let (text, pictures) = page::verdict_with_pictures(&cluster.history().history(), verdict, notes);
+            let (text, pictures) = page::verdict_with_pictures(&cluster.inspect().history().history(), verdict, notes);
             (text.into_bytes(), pictures)
         }
         Ok(response) => (text::render(response, style), Vec::new()),

@@ -37,9 +37,9 @@ impl Player {
     ) -> Result<(Player, OpenReport), Error> {
         let (mut cluster, opened) = Cluster::open_with(config, TestOptions::default(), backing, interrupt.flag())?;
         cluster.await_effects();
-        cluster.start_history();
+        cluster.records().start_history();
         if records {
-            cluster.start_recording();
+            cluster.records().start_recording();
         }
         Ok((Player { cluster, picture: Picture::Ring(None), reports: Vec::new() }, opened))
     }
@@ -88,7 +88,7 @@ impl Player {
         // Never stop a transaction step halfway, or the commit could apply a partial transaction.
         let is_step = matches!(command, Command::Data(_)) && self.cluster.transactions().current().is_some();
         self.begin(entry, !is_step);
-        let hash = self.cluster.event_hash();
+        let hash = self.cluster.inspect().event_hash();
         let changes = self.cluster.transactions().changes();
         let was_spoiled = self.cluster.transactions().failed_step().is_some();
 
@@ -99,14 +99,14 @@ impl Player {
         let is_cut_off = entry.stop == Some(Stop::After(self.cluster.now().since(entry.outcome.began)));
         self.cluster.await_effects();
         if let Ok(Response::Put(PutResponse { report, .. }) | Response::Deleted(report)) = &mut result {
-            self.cluster.add_late_replicas(report);
+            self.cluster.inspect().add_late_replicas(report);
         }
 
         let lost = result.as_ref().err().and_then(|error| LostStep::of_command(command, entry.text(), error));
         entry.outcome.spoiled = lost.and_then(|step| self.spoil(&step));
         entry.outcome.result = digest(&result);
 
-        let has_played = self.cluster.now() != entry.outcome.began || self.cluster.event_hash() != hash;
+        let has_played = self.cluster.now() != entry.outcome.began || self.cluster.inspect().event_hash() != hash;
         entry.outcome.impact = impact(effect, &result, has_played);
         if self.cluster.transactions().changes() != changes {
             entry.outcome.impact = entry.outcome.impact.max(Impact::Attempt);
@@ -117,7 +117,7 @@ impl Player {
         }
 
         // A file error may have cut the dump short, so record where the replay must stop.
-        let (stopped, polls) = self.cluster.stopped();
+        let (stopped, polls) = self.cluster.session().stopped();
         let last_poll = if matches!(command, Command::Bulk(BulkCommand::Dump { .. })) { Some(polls) } else { stopped };
         entry.stop = entry.stop.or(last_poll.map(Stop::Poll));
         self.end(entry, (!is_cut_off).then_some(&result));
@@ -127,11 +127,11 @@ impl Player {
     /// Starts an entry. It runs to completion unless `may_stop` is set.
     pub fn begin(&mut self, entry: &mut Entry, may_stop: bool) {
         if let Some(typed) = &entry.typed {
-            self.cluster.narrate(|| narration::command(&typed.text));
+            self.cluster.records().narrate(|| narration::command(&typed.text));
         }
         let now = self.cluster.now();
         entry.outcome.began = now;
-        self.cluster.begin_command(entry.stop.filter(|_| may_stop).map(|stop| match stop {
+        self.cluster.session().begin_command(entry.stop.filter(|_| may_stop).map(|stop| match stop {
             Stop::Poll(poll) => ReplayPoint::Poll(poll),
             Stop::After(duration) => ReplayPoint::Time(now.plus(duration)),
         }));
@@ -139,9 +139,9 @@ impl Player {
 
     /// Completes the outcome of an entry, and records its response.
     pub fn end(&mut self, entry: &mut Entry, result: Option<&CommandResult>) {
-        self.cluster.begin_command(None);
+        self.cluster.session().begin_command(None);
         entry.outcome.ended = self.cluster.now();
-        entry.outcome.proof = Some((self.ring(), self.cluster.event_hash()));
+        entry.outcome.proof = Some((self.ring(), self.cluster.inspect().event_hash()));
 
         let ended = self.take_ended();
         if entry.typed.as_ref().is_some_and(|typed| typed.is_quiet) {
@@ -161,16 +161,16 @@ impl Player {
         let mut ended = Vec::from_iter(iter::from_fn(|| command::take_ended(&mut self.cluster)));
         // A stopped `fill` or `load` leaves many puts in flight, so summarise them.
         let more = Vec::from_iter(ended.extract_if(MAX_SHOWN_REQUESTS.min(ended.len()).., |(name, _)| *name == "put"));
-        let mut notes = self.cluster.take_restores();
+        let mut notes = self.cluster.session().take_restores();
         if !more.is_empty() {
             let acknowledged = more.iter().filter(|(_, result)| result.is_ok()).count();
             notes.push(format!("{} ended, {acknowledged} acknowledged", plural(more.len(), "more put")));
         }
 
-        if let Some((command, result)) = self.cluster.take_ring_change() {
+        if let Some((command, result)) = self.cluster.session().take_ring_change() {
             ended.push((command::admin_name(&command), result.map(Response::Admin).map_err(CommandError::from)));
         }
-        if let Some(report) = self.cluster.take_clients() {
+        if let Some(report) = self.cluster.clients().take_report() {
             ended.push(("clients", Ok(Response::ClientsEnded(Box::new(report)))));
         }
         let ended = ended.into_iter().map(|(name, result)| Report::Ended(name, Box::new(result)));
@@ -188,12 +188,12 @@ impl Player {
     }
 
     fn narrate(&mut self, narration: impl FnOnce(&Cluster) -> Narration) {
-        if !self.cluster.is_recording() {
+        if !self.cluster.inspect().is_recording() {
             return;
         }
         let Narration { events, picture } = narration(&self.cluster);
         for event in events {
-            self.cluster.narrate(|| event);
+            self.cluster.records().narrate(|| event);
         }
         if let Some(picture) = picture {
             self.picture = picture;
@@ -210,7 +210,7 @@ impl Player {
             let instead = "commit or abort first, or leave it open with switch".to_owned();
             return Err(UsageError::NotHere { command: "check --history", place: "a transaction", instead }.into());
         }
-        let keys = self.cluster.history().keys().iter().map(|key| key.to_vec()).collect();
+        let keys = self.cluster.inspect().history().keys().iter().map(|key| key.to_vec()).collect();
         // A write at level one may be on a single replica.
         let options = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
         let reads = Command::Data(DataCommand::GetMany { keys, options });
@@ -218,7 +218,7 @@ impl Player {
             Response::GetMany(reads) => reads.iter().filter(|read| read.result.is_err()).count(),
             _ => 0,
         };
-        Ok(verdict::judge(&self.cluster.history().history(), unread))
+        Ok(verdict::judge(&self.cluster.inspect().history().history(), unread))
     }
 }
 

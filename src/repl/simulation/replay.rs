@@ -60,7 +60,8 @@ pub fn replay(
         }
         // A stopped admin command continues only if it started a ring change. Otherwise it would be lost.
         let is_operator = matches!(entry.action, Action::Execute(Command::Operator(_), _));
-        let vanishes = || is_operator && entry.outcome.result.has_failed && player.cluster.change_under_way().is_none();
+        let vanishes =
+            || is_operator && entry.outcome.result.has_failed && player.cluster.inspect().change_under_way().is_none();
         let is_new_stop = proof.is_none() && entry.stop.is_some();
         if is_new_stop && (entry.stopped_at().is_none() || vanishes()) {
             return Err(ReplayError::CannotStop);

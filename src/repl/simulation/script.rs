@@ -49,7 +49,7 @@ pub fn write(simulation: &Simulation) -> SavedScript {
     }
 
     text.extend(caveats.iter().map(|caveat| format!("# note: {caveat}\n")));
-    text += &format!("# event hash {:016x}\n", player.cluster.event_hash());
+    text += &format!("# event hash {:016x}\n", player.cluster.inspect().event_hash());
     SavedScript { text, caveats: caveats.into_iter().collect() }
 }
 

@@ -111,14 +111,14 @@ fn session_start() -> u64 {
 fn redo_reproduces_every_prefix() {
     let mut world = World::new();
     world.run_all(&LINES);
-    let hash = world.cluster().event_hash();
+    let hash = world.cluster().inspect().event_hash();
     assert_eq!(world.go_to(session_start()), LINES);
     let mut redone = Vec::new();
     while world.simulation.can_redo() {
         redone.extend(world.travel("redo 1"));
     }
     assert_eq!(redone, LINES);
-    assert_eq!(world.cluster().event_hash(), hash);
+    assert_eq!(world.cluster().inspect().event_hash(), hash);
 }
 
 #[test]
@@ -132,12 +132,12 @@ fn back_restores_state_for_new_commands() {
         ["removenode node4", "get apple"],
         "reads are not counted, and what changed nothing not kept"
     );
-    assert_eq!(world.cluster().event_hash(), before);
+    assert_eq!(world.cluster().inspect().event_hash(), before);
     assert_eq!(world.cluster().members().len(), 4);
     world.run("removenode node1").unwrap();
     assert_eq!(world.cluster().members(), ["node2", "node3", "node4"]);
     assert_eq!(world.back(2), ["put apple 1", "removenode node1"]);
-    assert_eq!(world.cluster().event_hash(), World::new().cluster().event_hash());
+    assert_eq!(world.cluster().inspect().event_hash(), World::new().cluster().inspect().event_hash());
     let error = world.run("back").unwrap_err();
     assert!(error.to_string().starts_with("KV-E401 there is nothing to undo"), "{error}");
 }
@@ -157,9 +157,9 @@ fn goto_restores_past_state() {
     let rest = Time(13_000_000).since(world.cluster().now());
     world.cluster().advance(rest);
     other.cluster().advance(rest);
-    assert_eq!(world.cluster().event_hash(), other.cluster().event_hash());
+    assert_eq!(world.cluster().inspect().event_hash(), other.cluster().inspect().event_hash());
     assert_eq!(world.go_to(session_start()), ["put apple 1", "kill node2", "clients 5 --for 1s", "advance 10s"]);
-    assert_eq!(world.cluster().event_hash(), World::new().cluster().event_hash());
+    assert_eq!(world.cluster().inspect().event_hash(), World::new().cluster().inspect().event_hash());
 }
 
 #[test]
@@ -182,14 +182,14 @@ fn stopped_request_goes_on_as_it_did() {
         let mut world = World::new();
         world.run_all(&["put a 1", line]);
         let (began, ended) = (world.outcome(1).began, world.cluster().now());
-        let hash = world.cluster().event_hash();
+        let hash = world.cluster().inspect().event_hash();
 
         world.go_to(began.0.midpoint(ended.0));
-        assert_eq!(world.cluster().requests_in_flight().len(), 1, "{line}");
-        while world.cluster().now() < ended || !world.cluster().requests_in_flight().is_empty() {
+        assert_eq!(world.cluster().inspect().requests_in_flight().len(), 1, "{line}");
+        while world.cluster().now() < ended || !world.cluster().inspect().requests_in_flight().is_empty() {
             assert!(world.cluster().step());
         }
-        assert_eq!((world.cluster().now(), world.cluster().event_hash()), (ended, hash), "{line}");
+        assert_eq!((world.cluster().now(), world.cluster().inspect().event_hash()), (ended, hash), "{line}");
         assert!(take_ended(world.cluster()).is_some_and(|(_, answer)| answer.is_ok()), "{line}");
     }
 }
@@ -235,10 +235,10 @@ fn join_goes_on_after_goto() {
 
     assert_eq!(world.go_to(middle), [""; 0]);
     assert_eq!(world.cluster().now(), Time(middle));
-    assert!(world.cluster().change_under_way().is_some());
+    assert!(world.cluster().inspect().change_under_way().is_some());
     world.run("advance 1s").unwrap();
-    assert!(world.cluster().change_under_way().is_none());
-    assert_eq!(world.cluster().ring().owners.len(), 5);
+    assert!(world.cluster().inspect().change_under_way().is_none());
+    assert_eq!(world.cluster().inspect().ring().owners.len(), 5);
     assert!(matches!(world.run("keys node5"), Ok(Response::Keys { keys, .. }) if !keys.is_empty()));
 }
 
@@ -272,7 +272,7 @@ fn sum_holds_wherever_the_coordinator_dies() {
         let mut world = World::new();
         world.run_all(&TRANSFER);
         world.go_to(time);
-        let coordinator = world.cluster().requests_in_flight().remove(0).coordinator;
+        let coordinator = world.cluster().inspect().requests_in_flight().remove(0).coordinator;
         assert!(world.run("commit t1").is_err_and(|error| error.to_string().contains("still in flight")));
         world.run_all(&[&format!("kill {coordinator}"), "advance 3s"]);
         assert!(matches!(&world.ended[..], [Err(CommandError::Cluster(error))] if error.is_indeterminate()));
@@ -290,7 +290,7 @@ fn sum_holds_wherever_the_coordinator_dies() {
 fn commands_that_look_change_nothing() {
     let mut world = World::new();
     world.run("put apple 1").unwrap();
-    let state = |world: &mut World| (world.cluster().now(), world.cluster().event_hash());
+    let state = |world: &mut World| (world.cluster().now(), world.cluster().inspect().event_hash());
     for spec in SPECS.iter().filter(|spec| spec.effect == Effect::Looks) {
         let before = state(&mut world);
         let command = spec.example.rsplit("; ").next().unwrap();
@@ -323,10 +323,10 @@ fn interrupted_command_replays_identically() {
     interrupt.set(false);
     world.run("advance 3s").unwrap();
     assert_eq!(world.cluster().members().len(), 5);
-    let hash = world.cluster().event_hash();
+    let hash = world.cluster().inspect().event_hash();
     world.back(2);
     world.travel("redo");
-    assert_eq!(world.cluster().event_hash(), hash);
+    assert_eq!(world.cluster().inspect().event_hash(), hash);
 }
 
 #[test]
@@ -340,7 +340,7 @@ fn replay_rereads_loads_and_skips_dumps() {
     world.run("put c 3").unwrap();
     fs::remove_file(&dumped).unwrap();
     assert_eq!(world.back(1), ["put c 3"]);
-    assert_eq!((world.cluster().event_hash(), dumped.exists()), (world.outcome(1).proof.unwrap().1, false));
+    assert_eq!((world.cluster().inspect().event_hash(), dumped.exists()), (world.outcome(1).proof.unwrap().1, false));
     fs::write(&loaded, "a\t1\nb\t3\n").unwrap();
     world.run("put c 4").unwrap();
     let error = world.run("back").unwrap_err().to_string();
@@ -398,7 +398,7 @@ fn every_explain_names_a_moment_inside_its_request() {
         let printed = String::from_utf8(text::render(&explained, TextStyle::default())).unwrap();
         let goto = printed.lines().find_map(|line| line.split_once(" goes back")).unwrap().0;
         assert_eq!(world.travel(goto), [""; 0]);
-        assert_eq!(world.cluster().requests_in_flight().len(), 1, "{lines}");
+        assert_eq!(world.cluster().inspect().requests_in_flight().len(), 1, "{lines}");
     }
 }
 
@@ -406,13 +406,13 @@ fn every_explain_names_a_moment_inside_its_request() {
 fn goto_keeps_the_ring() {
     let mut world = World::new();
     world.run_all(&["advance 50ms", "put a 1", "config vnodes 4"]);
-    let hash = world.cluster().event_hash();
+    let hash = world.cluster().inspect().event_hash();
     assert_eq!(world.go_to(20_000), ["put a 1"]);
     assert_eq!(world.cluster().config().vnodes, 4);
     assert_eq!(world.back(1), ["config vnodes 4"]);
     assert_eq!((world.cluster().config().vnodes, world.cluster().now()), (16, Time(20_000)));
     world.travel("redo");
-    assert_eq!((world.cluster().config().vnodes, world.cluster().event_hash()), (4, hash));
+    assert_eq!((world.cluster().config().vnodes, world.cluster().inspect().event_hash()), (4, hash));
 }
 
 #[test]
@@ -423,5 +423,5 @@ fn inexact_replay_is_refused() {
     world.cluster().kill("node1").unwrap();
     world.run_all(&["put b 2", "put c 3"]);
     assert!(world.error("back").contains("'put b 2' has a different result"));
-    assert_eq!(world.cluster().count(), 3);
+    assert_eq!(world.cluster().inspect().count(), 3);
 }

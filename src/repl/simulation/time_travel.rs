@@ -267,13 +267,13 @@ impl Simulation {
             }
             notes.push(format!("redo brings back {undone}, until the next change"));
         }
-        let in_flight = cluster.requests_in_flight();
+        let in_flight = cluster.inspect().requests_in_flight();
         Response::Travelled {
             direction,
             commands,
             now: cluster.now(),
             in_flight,
-            change: cluster.change_under_way(),
+            change: cluster.inspect().change_under_way(),
             notes,
         }
     }
@@ -303,7 +303,7 @@ fn difference(entry: &Entry, old: ResultDigest) -> Option<String> {
 }
 
 fn largest_share(cluster: &Cluster) -> f64 {
-    cluster.ring().owners.iter().map(|owner| owner.primary).fold(0.0, f64::max)
+    cluster.inspect().ring().owners.iter().map(|owner| owner.primary).fold(0.0, f64::max)
 }
 
 fn cannot_go_back(error: ReplayError) -> CommandError {

@@ -6,24 +6,17 @@
 
 pub(super) mod job;
 pub(super) mod settle;
-mod validate;
+pub(super) mod validate;
 mod voters;
 pub(super) mod wait;
 
-use std::task::Poll;
-
-use kvsim_core::protocol::ring_change::{Change, ChangeOutcome};
-use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::ErrorCode;
 
 use self::job::AdminJob;
-use self::validate::{joiner, removal};
 use super::Cluster;
 use super::change::ChangeLog;
 use super::world::World;
-use crate::api::{
-    AdminCommand, AdminResult, ChangeUnderWay, Error, RepairReport, RestartReport, RingChangeReport, RingPlan,
-};
+use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport};
 
 impl Cluster {
     /// Removes nodes in one change and waits for it.
@@ -79,50 +72,16 @@ impl Cluster {
         AdminJob::start(self, command)
     }
 
-    /// Advances a job, and returns its result once it is done.
+    /// Like [`Cluster::add_node`], but returns as soon as the leader has begun the change.
     #[doc(hidden)]
-    pub fn poll_admin(&mut self, job: &mut AdminJob) -> Option<Result<AdminResult, Error>> {
-        if let Poll::Ready(result) = job.poll(self) { Some(result) } else { None }
+    pub fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
+        AdminJob::launch(self, AdminCommand::AddNode { label: label.to_owned(), weight, via: None })
     }
 
-    /// Takes the last change that finished in the background, with its result.
+    /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.
     #[doc(hidden)]
-    pub fn take_ring_change(&mut self) -> Option<(AdminCommand, Result<AdminResult, Error>)> {
-        self.changes.take_unclaimed()
-    }
-
-    /// Returns the stage and the percent done of the change in progress.
-    #[doc(hidden)]
-    pub fn ring_change(&self) -> Option<(Option<Stage>, u8)> {
-        self.changes.progress(&self.world)
-    }
-
-    /// Returns the progress and the purpose of the change in progress.
-    #[doc(hidden)]
-    pub fn change_under_way(&self) -> Option<ChangeUnderWay> {
-        self.changes.describe(&self.world)
-    }
-
-    /// Takes one note for each node that the leader has restored in the background.
-    #[doc(hidden)]
-    pub fn take_restores(&mut self) -> Vec<String> {
-        let tasks = self.changes.take_tasks().into_iter();
-        let complete = tasks.filter(|(_, outcome)| matches!(outcome, ChangeOutcome::Complete(_)));
-        complete.filter_map(|(task, outcome)| settle::task_note(&self.world, task, &outcome)).collect()
-    }
-
-    /// Does a dry run of [`Cluster::add_node`], with the same errors. It reads the values that would move. O(keys).
-    #[doc(hidden)]
-    pub fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
-        let member = joiner(&self.world, &self.changes, label, weight)?;
-        plan(&self.world, &Change::Add(member))
-    }
-
-    /// Does a dry run of [`Cluster::remove_nodes`] with `force`.
-    #[doc(hidden)]
-    pub fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
-        let (_, change) = removal(&self.world, &self.changes, labels, true)?;
-        plan(&self.world, &change)
+    pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
+        AdminJob::launch(self, AdminCommand::RemoveNodes { labels: vec![label.to_owned()], force })
     }
 }
 
@@ -142,12 +101,6 @@ pub(super) fn with_admin_remedy(world: &World, changes: &ChangeLog, command: &Ad
         _ => return error,
     };
     Error::Relayed(error.diagnostic().hint(hint))
-}
-
-fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
-    let is_up = |node| !world.is_down(node);
-    let value_of = |node, key: &_| world.check_interrupt().and_then(|()| world.stored_value(node, key));
-    RingPlan::of(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
 }
 
 #[cfg(test)]

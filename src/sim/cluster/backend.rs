@@ -1,19 +1,18 @@
 //! The simulated cluster as a [`Backend`].
 
-use std::any::Any;
+use std::task::Poll;
 
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{Key, Levels, Time};
+use kvsim_core::types::Levels;
 
 use super::admin::with_admin_remedy;
-use super::inspect::{copies_of, notes_on_copies, stats_of};
-use super::record::storage::StorageTracer;
+use super::inspect::{notes_on_copies, stats_of};
 use super::replies::STOPPED;
 use super::{Cluster, ReplayPoint};
 use crate::api::{
-    AdminCommand, AdminResult, Administration, Backend, Error, Explanation, FaultInjection, Inspection, KeyRequest,
-    LeaderReport, MembersReport, MetricsView, OpReport, OpenTransactions, Placement, ReplicaCopy, RequestSender,
-    RingReport, Scanned, StatsReport, StatusReport, StoppedRequest,
+    AdminCommand, AdminResult, Administration, Backend, Error, FaultInjection, Inspection, KeyRequest, LeaderReport,
+    MembersReport, MetricsView, OpReport, OpenTransactions, Placement, ReplicaCopy, RingReport, Scanned, StatsReport,
+    StatusReport,
 };
 
 /// The events between two reports of a ring change. They carry whole pages of keys, so they take long.
@@ -44,7 +43,7 @@ impl Backend for Cluster {
 
     fn wait_for(&mut self, id: OperationId) -> Result<OpReport, Error> {
         loop {
-            if let Some(reply) = self.poll(id) {
+            if let Some(reply) = self.clients().poll(id) {
                 return reply;
             }
             if !self.step_until_stop() {
@@ -87,13 +86,17 @@ impl Administration for Cluster {
             .map_err(|error| with_admin_remedy(&self.world, &self.changes, &command, error))?;
         let mut events = 0_u64;
         let result = loop {
-            if let Some(result) = self.poll_admin(&mut job) {
+            if let Poll::Ready(result) = job.poll(self) {
                 break result;
             }
-            self.pass_time();
+            match self.interrupt.planned {
+                // A command that does not stop there is played on, beyond that time.
+                Some(ReplayPoint::Time(at)) if self.world.now < at => _ = self.step_until_stop(),
+                _ => assert!(self.step(), "a request without an answer has a timer or a message in the queue"),
+            }
             events += 1;
             if events.is_multiple_of(EVENTS_PER_REPORT)
-                && let Some(change) = self.change_under_way()
+                && let Some(change) = self.inspect().change_under_way()
             {
                 progress(change.percent);
             }
@@ -126,7 +129,7 @@ impl Inspection for Cluster {
     }
 
     fn replica_copies(&mut self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
-        copies_of(&self.world, key)
+        self.world.copies_of(key)
     }
 
     fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error> {
@@ -147,70 +150,14 @@ impl Inspection for Cluster {
     }
 
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
-        self.member_views(seen_by)
+        self.inspect().member_views(seen_by)
     }
 
     fn leader_report(&mut self) -> Result<LeaderReport, Error> {
-        Ok(self.leader())
+        Ok(self.inspect().leader())
     }
 
     fn metrics_report(&mut self) -> Result<MetricsView, Error> {
-        Ok(MetricsView::Cluster(Box::new(self.metrics())))
-    }
-}
-
-/// Requests as only the simulator can run them: event by event, or with an explanation.
-#[doc(hidden)]
-impl Cluster {
-    /// Returns `backend` as a simulated cluster, if it is one.
-    pub fn downcast(backend: &mut impl Backend) -> Option<&mut Cluster> {
-        (backend as &mut dyn Any).downcast_mut()
-    }
-
-    /// Takes the reply to a request, if it has arrived.
-    pub fn poll(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
-        let answer = self.take_answer(id)?;
-        self.observers.history.on_answer(id, &answer, self.world.now);
-        Some(answer)
-    }
-
-    /// Runs the next event while a request is waiting for its reply.
-    pub fn pass_time(&mut self) {
-        match self.interrupt.planned {
-            // A command that does not stop there is played on, beyond that time.
-            Some(ReplayPoint::Time(at)) if self.world.now < at => _ = self.step_until_stop(),
-            _ => assert!(self.step(), "a request without an answer has a timer or a message in the queue"),
-        }
-    }
-
-    /// Records which command sent the requests that `goto` has just left in flight.
-    pub fn set_sender_of_left_requests(&mut self, sender: &RequestSender) {
-        self.replies.set_sender_of_left_requests(sender);
-    }
-
-    /// Takes the oldest request that `goto` left in flight and that has finished since, with its reply.
-    pub fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)> {
-        self.replies.take_ended()
-    }
-
-    /// Traces the cache lookups and WAL appends of a request that has just started, for its explanation.
-    pub fn trace_storage(&mut self, id: OperationId, key: Key) {
-        self.observers.storage = Some(Box::new(StorageTracer::new(id, key)));
-    }
-
-    /// Explains a request for `key` that began at `started` and ended with `reply`.
-    pub fn explain_request(
-        &mut self,
-        id: OperationId,
-        key: &[u8],
-        started: Time,
-        reply: Result<OpReport, Error>,
-    ) -> Result<Explanation, Error> {
-        if let Some(recorder) = &mut self.observers.recorder {
-            recorder.on_explained(id);
-        }
-        let tracer = self.observers.storage.take_if(|tracer| tracer.operation == id);
-        let storage = tracer.map(|tracer| tracer.finish(&self.world)).unwrap_or_default();
-        Ok(Explanation { storage, ..self.observers.trace.explain(&self.world, id, key, started, reply)? })
+        Ok(MetricsView::Cluster(Box::new(self.inspect().metrics())))
     }
 }

@@ -14,14 +14,13 @@ use std::mem;
 use std::sync::mpsc::{SendError, Sender};
 
 use kvsim_core::error::outcome;
-use kvsim_core::node::{Node, Rejection};
-use kvsim_core::protocol::agent::{ChangeId, LeaderTask};
+use kvsim_core::node::Rejection;
+use kvsim_core::protocol::agent::{Agent, ChangeId, LeaderTask};
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use kvsim_core::types::{Key, NodeId, Time};
 
 use self::progress::aborted;
-use super::Cluster;
 use super::observers::Observers;
 use super::world::World;
 use super::world::observation::{ChangeOrigin, Observation, Sink};
@@ -68,6 +67,15 @@ pub(super) struct ChangeWaiter {
     /// The number of keys that were visible when a clearing was submitted.
     pub(super) cleared_keys: u64,
     pub(super) reply: Sender<Result<AdminResult, Error>>,
+}
+
+/// A complete removal whose nodes have yet to be told that they have left the ring.
+pub(super) struct Removal {
+    pub(super) nodes: Vec<NodeId>,
+    change: ObservedChange,
+    moved: TransferStats,
+    /// The keys whose newest version a forced removal lost, sorted.
+    lost: Vec<Key>,
 }
 
 impl ChangeLog {
@@ -159,14 +167,16 @@ impl ChangeLog {
     }
 
     /// Passes a change to a new leader, which resumes or retries it. Returns the change if it is already complete.
-    fn take_over(
+    pub(super) fn take_over(
         &mut self,
         world: &World,
         observers: &mut Observers,
-        mut change: ObservedChange,
         leader: NodeId,
         resumed: Option<ChangeId>,
     ) -> Option<ObservedChange> {
+        let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeOrigin::Resumed, world.now));
+        // The new leader finds out by itself which tasks are still needed.
+        let mut change = mem::replace(&mut self.running, found).filter(|orphan| !orphan.origin.is_task())?;
         observers.observe(world, Observation::ChangeTakenOver { leader, from: change.leader });
 
         // An old leader that is paused or partitioned has not abandoned the change yet.
@@ -207,6 +217,113 @@ impl ChangeLog {
             && !world.is_topology_durable();
         (!self.has_former_members).then(|| world.remove_former_members(observers))
     }
+
+    /// Finds a node that is about to die, and saves the progress of a change that it leads.
+    pub(super) fn prepare_crash(&mut self, world: &World, label: &str) -> Result<NodeId, Error> {
+        let id = world.find_running(label)?;
+        if let Some((change, machine)) = world.agent(id).and_then(Agent::change) {
+            self.on_abandoned(change, machine.moved().clone(), machine.percent());
+        }
+        Ok(id)
+    }
+
+    /// Takes the repair that was lost with its leader, if the present leader is idle.
+    pub(super) fn take_retry(&mut self, world: &World) -> Option<(NodeId, ChangeWaiter)> {
+        let is_free = self.running.is_none() && world.topology.stage().is_none();
+        let leader = world.ready_leader().filter(|leader| is_free && world.takes_commands(*leader))?;
+        Some((leader, self.retry.take()?))
+    }
+
+    pub(super) fn take_running(&mut self, id: ChangeId) -> Option<ObservedChange> {
+        self.running.take_if(|running| running.id == id)
+    }
+
+    /// Ends a change. A complete removal is returned instead: its nodes must leave before [`ChangeLog::retire`].
+    pub(super) fn end(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+        mut change: ObservedChange,
+        mut outcome: ChangeOutcome,
+    ) -> Option<Removal> {
+        if let ChangeOutcome::Complete(moved) = &mut outcome {
+            moved.add_earlier(mem::take(&mut change.moved_before));
+        }
+        let ObservedChange { leader, started, .. } = change;
+        let origin = &change.origin.clone();
+        observers.observe(world, Observation::ChangeEnded { leader, origin, outcome: &outcome, started });
+
+        match (origin, outcome) {
+            (ChangeOrigin::Task(task), outcome) => _ = self.tasks.insert(*task, outcome),
+            (ChangeOrigin::Resumed, _) => {}
+            (ChangeOrigin::Operator(asked), ChangeOutcome::Aborted { silent }) => {
+                let error = aborted(world, &change, asked, silent);
+                self.deliver(change, Err(error));
+            }
+            (ChangeOrigin::Operator(asked), ChangeOutcome::Complete(moved)) => {
+                let confirmed = outcome::check_confirmed(asked, &moved, &|node| world.label(node));
+                if confirmed.is_ok() && change.tracker.is_some() && !matches!(asked, Change::Add(_)) {
+                    let nodes = change.nodes();
+                    let mut lost = Vec::new();
+                    if matches!(asked, Change::ForceRemove(_)) {
+                        observers.observe(world, Observation::WritingOff(&nodes));
+                        lost = observers.checkers.write_off(world, &nodes);
+                    }
+                    return Some(Removal { nodes, change, moved, lost });
+                }
+                let result = confirmed.map(|()| change.result(world, observers, asked, &moved));
+                self.deliver(change, result);
+            }
+        }
+
+        self.stop_former_members(world, observers);
+        None
+    }
+
+    /// Prepares the report of a removal, which ends only when the leaving nodes have answered their clients.
+    pub(super) fn retire(&mut self, world: &World, observers: &mut Observers, mut removal: Removal) {
+        let Some(tracker) = &mut removal.change.tracker else { return };
+        let mut report = move_report(world, tracker, &removal.moved, &removal.lost, removal.change.started);
+        observers.observe(world, Observation::Moved { tracker, report: &report });
+        for host in world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
+            report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
+        }
+        self.retiring = Some((removal.change, report));
+    }
+
+    /// Stops the nodes that have left the ring, once no client waits for them. Returns true if that ends their removal.
+    pub(super) fn finish_retirement(&mut self, world: &mut World, observers: &mut Observers) -> bool {
+        let Some((change, _)) = &self.retiring else { return false };
+        if change.nodes().into_iter().any(|node| world.clients.of(node).next().is_some()) {
+            return false;
+        }
+
+        let Some(notes) = self.stop_former_members(world, observers) else { return false };
+        if let Some((change, mut report)) = self.retiring.take() {
+            report.notes.extend(notes);
+            report.notes.extend(world.dir.directory.take_notes());
+            report.took = world.now.duration_since(change.started);
+            self.deliver(change, Ok(AdminResult::Removed(report)));
+        }
+        true
+    }
+
+    /// Handles the end of a commit at some node. The nodes that are out of the ring may have waited for it.
+    /// Returns true if that ends a removal.
+    pub(super) fn on_commit(&mut self, world: &mut World, observers: &mut Observers) -> bool {
+        if !self.has_former_members {
+            return false;
+        }
+        self.clean_up(world, observers);
+        self.finish_retirement(world, observers)
+    }
+
+    /// Stops the nodes that are out of the ring, unless a change is in progress.
+    pub(super) fn clean_up(&mut self, world: &mut World, observers: &mut Observers) {
+        if self.current().is_none() {
+            self.stop_former_members(world, observers);
+        }
+    }
 }
 
 impl ObservedChange {
@@ -219,154 +336,27 @@ impl ObservedChange {
     fn nodes(&self) -> Vec<NodeId> {
         self.tracker.iter().flat_map(|tracker| &tracker.members).map(|member| member.id).collect()
     }
-}
 
-/// The steps that may call a node. Its outputs can reach any part of the cluster, including the change log.
-impl Cluster {
-    /// Starts the repair that was lost with its leader, if the present leader is idle.
-    pub(super) fn retry_change(&mut self) {
-        let is_free = self.changes.running.is_none() && self.world.topology.stage().is_none();
-        if is_free
-            && let Some(leader) = self.world.ready_leader()
-            && self.world.takes_commands(leader)
-            && let Some(waiter) = self.changes.retry.take()
-        {
-            self.changes.begin(&mut self.world, &mut self.observers, leader, waiter);
-            self.handle_outputs(leader);
-        }
-    }
-
-    /// Handles a leader that has become ready to propose. `resumed` is the change that it found in the topology.
-    pub(super) fn on_leads(&mut self, leader: NodeId, term: u64, resumed: Option<ChangeId>) {
-        // A deposed leader may learn late that a majority accepted its proposal.
-        if term < self.world.ready_term {
-            return;
-        }
-        self.world.ready_term = term;
-
-        let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeOrigin::Resumed, self.world.now));
-        let orphan = mem::replace(&mut self.changes.running, found);
-        // The new leader finds out by itself which tasks are still needed.
-        if let Some(orphan) = orphan
-            && !orphan.origin.is_task()
-            && let Some(complete) = self.changes.take_over(&self.world, &mut self.observers, orphan, leader, resumed)
-        {
-            self.end_change(complete, ChangeOutcome::Complete(TransferStats::default()));
-        }
-
-        if self.changes.current().is_none() {
-            // The old leader's last proposal may have ended a change.
-            self.changes.stop_former_members(&mut self.world, &mut self.observers);
-        }
-        self.retry_change();
-    }
-
-    pub(super) fn on_change_ended(&mut self, id: ChangeId, outcome: ChangeOutcome) {
-        if let Some(change) = self.changes.running.take_if(|running| running.id == id) {
-            self.end_change(change, outcome);
-        }
-    }
-
-    fn end_change(&mut self, mut change: ObservedChange, mut outcome: ChangeOutcome) {
-        if let ChangeOutcome::Complete(moved) = &mut outcome {
-            moved.add_earlier(mem::take(&mut change.moved_before));
-        }
-        let ObservedChange { leader, started, .. } = change;
-        let origin = &change.origin.clone();
-        self.observers.observe(&self.world, Observation::ChangeEnded { leader, origin, outcome: &outcome, started });
-
-        match (origin, outcome) {
-            (ChangeOrigin::Task(task), outcome) => _ = self.changes.tasks.insert(*task, outcome),
-            (ChangeOrigin::Resumed, _) => {}
-            (ChangeOrigin::Operator(asked), ChangeOutcome::Aborted { silent }) => {
-                let error = aborted(&self.world, &change, asked, silent);
-                self.changes.deliver(change, Err(error));
-            }
-            (ChangeOrigin::Operator(asked), ChangeOutcome::Complete(moved)) => {
-                let confirmed = outcome::check_confirmed(asked, &moved, &|node| self.world.label(node));
-                match confirmed.map(|()| self.complete(&mut change, asked, &moved)) {
-                    // A removal ends only when the leaving nodes have answered their clients.
-                    Ok(AdminResult::Removed(report)) => {
-                        self.changes.retiring = Some((change, report));
-                        return self.finish_retirement();
-                    }
-                    result => self.changes.deliver(change, result),
-                }
-            }
-        }
-
-        self.changes.stop_former_members(&mut self.world, &mut self.observers);
-        self.retry_change();
-    }
-
-    /// Returns the result of the change that the operator has `asked` for, and retires the nodes that have left in it.
-    fn complete(&mut self, change: &mut ObservedChange, asked: &Change, moved: &TransferStats) -> AdminResult {
-        let nodes = change.nodes();
-        let Some(tracker) = &mut change.tracker else {
-            if let (Change::Clear(_), Some(waiter)) = (asked, &change.waiter) {
+    /// Returns the result of a complete join, clear or repair.
+    fn result(
+        &mut self,
+        world: &World,
+        observers: &mut Observers,
+        asked: &Change,
+        moved: &TransferStats,
+    ) -> AdminResult {
+        let Some(tracker) = &mut self.tracker else {
+            if let (Change::Clear(_), Some(waiter)) = (asked, &self.waiter) {
                 return AdminResult::Cleared(waiter.cleared_keys);
             }
-            let took = self.world.now.since(change.started);
-            let report = RepairReport::of(moved, |node| self.world.label(node), took);
-            return AdminResult::Repaired(RepairReport { remedy: self.world.repair_remedy(&moved.left_out), ..report });
+            let took = world.now.since(self.started);
+            let report = RepairReport::of(moved, |node| world.label(node), took);
+            return AdminResult::Repaired(RepairReport { remedy: world.repair_remedy(&moved.left_out), ..report });
         };
 
-        let joins = matches!(asked, Change::Add(_));
-        let lost = if joins { Vec::new() } else { self.retire(&nodes, matches!(asked, Change::ForceRemove(_))) };
-        let mut report = move_report(&self.world, tracker, moved, &lost, change.started);
-        self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
-        if joins {
-            return AdminResult::Added(report);
-        }
-
-        for host in self.world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
-            report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
-        }
-        AdminResult::Removed(report)
-    }
-
-    /// Tells nodes that they have left the ring. Returns the keys whose newest version a forced removal lost, sorted.
-    fn retire(&mut self, nodes: &[NodeId], is_forced: bool) -> Vec<Key> {
-        let mut lost = Vec::new();
-        if is_forced {
-            self.observers.observe(&self.world, Observation::WritingOff(nodes));
-            lost = self.observers.checkers.write_off(&self.world, nodes);
-        }
-
-        for id in nodes {
-            if let Some(host) = self.world.nodes.get_mut(id) {
-                host.is_retiring = true;
-            }
-            self.with_node(*id, Node::leave);
-        }
-        lost
-    }
-
-    /// Handles the end of a commit at some node. The nodes that are out of the ring may have waited for it.
-    pub(super) fn on_commit(&mut self) {
-        if self.changes.has_former_members {
-            if self.changes.current().is_none() {
-                self.changes.stop_former_members(&mut self.world, &mut self.observers);
-            }
-            self.finish_retirement();
-        }
-    }
-
-    /// Stops the nodes that have left the ring, once no client waits for them. That ends their removal.
-    pub(super) fn finish_retirement(&mut self) {
-        let Some((change, _)) = &self.changes.retiring else { return };
-        if change.nodes().into_iter().any(|node| self.world.clients.of(node).next().is_some()) {
-            return;
-        }
-
-        let Some(notes) = self.changes.stop_former_members(&mut self.world, &mut self.observers) else { return };
-        if let Some((change, mut report)) = self.changes.retiring.take() {
-            report.notes.extend(notes);
-            report.notes.extend(self.world.dir.directory.take_notes());
-            report.took = self.world.now.duration_since(change.started);
-            self.changes.deliver(change, Ok(AdminResult::Removed(report)));
-        }
-        self.retry_change();
+        let report = move_report(world, tracker, moved, &[], self.started);
+        observers.observe(world, Observation::Moved { tracker, report: &report });
+        AdminResult::Added(report)
     }
 }
 
@@ -410,7 +400,7 @@ mod tests {
     use super::*;
     use crate::api::DiskCorruption;
     use crate::cluster::admin::wait::await_leader;
-    use crate::cluster::{Backing, ClusterConfig};
+    use crate::cluster::{Backing, Cluster, ClusterConfig};
 
     /// node2 answers, but has lost its vote. The leader learns that only during the removal.
     #[test]
@@ -418,13 +408,13 @@ mod tests {
         let config = ClusterConfig { nodes: 2, vnodes: 16, recover_prefix: true, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         await_leader(&mut cluster).unwrap();
-        cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
+        cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
         let removal = AdminCommand::RemoveNodes { labels: vec!["node1".to_owned()], force: false };
         let mut job = cluster.start_admin(removal).unwrap();
-        assert!(cluster.poll_admin(&mut job).is_none());
+        assert!(job.poll(&mut cluster).is_pending());
         cluster.restart_process("node2").unwrap();
         cluster.advance(Duration::from_secs(10));
-        let error = cluster.poll_admin(&mut job).unwrap().err().unwrap();
+        let std::task::Poll::Ready(Err(error)) = job.poll(&mut cluster) else { panic!("the job has not failed") };
         assert!(matches!(&error, Error::ReceiverNotRestored { label } if label == "node2"), "{error}");
         cluster.remove_node("node1", false).unwrap();
     }

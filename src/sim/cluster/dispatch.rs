@@ -2,15 +2,19 @@
 //!
 //! Handling an output may call a node again. The order of these nested calls is part of the event hash.
 
-use kvsim_core::node::{Node, NodeEvent, NodeOutput, Now};
-use kvsim_core::protocol::agent::AgentEvent;
-use kvsim_core::types::NodeId;
+use kvsim_core::node::{ClientOp, Node, NodeEvent, NodeOutput, Now};
+use kvsim_core::protocol::agent::{AgentEvent, ChangeId};
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::protocol::ring_change::{ChangeOutcome, TransferStats};
+use kvsim_core::types::{Key, NodeId};
 
-use super::Cluster;
+use super::change::ObservedChange;
 use super::world::event::SimEvent;
 use super::world::host::is_in_own_topology;
 use super::world::observation::{Observation, Sink};
-use crate::api::AdminCommand;
+use super::{Clients, Cluster};
+use crate::api::workload::WorkloadRequest;
+use crate::api::{AdminCommand, Error, KeyAction, RequestOptions};
 
 impl Cluster {
     pub(super) fn play(&mut self, event: SimEvent) {
@@ -31,7 +35,9 @@ impl Cluster {
             SimEvent::Committed { node, generation } => {
                 if self.world.finish_commit(node, generation, &mut self.observers) {
                     self.handle_outputs(node);
-                    self.on_commit();
+                    if self.changes.on_commit(&mut self.world, &mut self.observers) {
+                        self.retry_change();
+                    }
                 }
             }
             SimEvent::Timer { node, generation } => {
@@ -54,7 +60,7 @@ impl Cluster {
             SimEvent::Reboot { node } => {
                 drop(self.start_admin(AdminCommand::Restart { label: self.world.label(node) }))
             }
-            SimEvent::ClientTimeout(id) => self.on_client_timeout(id),
+            SimEvent::ClientTimeout(id) => self.end_request(|clients| clients.on_client_timeout(id)),
             SimEvent::ClientRequest { operation, .. } => self.on_client_request(operation),
             SimEvent::ClientTurn(request) => self.on_client_turn(request),
             SimEvent::ClientInterval => self.workload.on_interval(&mut self.world),
@@ -95,8 +101,10 @@ impl Cluster {
                         self.workload.on_send(&envelope);
                         self.world.send(envelope, &mut self.observers);
                     }
-                    NodeOutput::Answer(answer) => self.on_outcome(id, &answer),
-                    NodeOutput::Conclusion(operation, conclusion) => self.on_conclusion(id, operation, *conclusion),
+                    NodeOutput::Answer(answer) => self.end_request(|clients| clients.on_outcome(id, &answer)),
+                    NodeOutput::Conclusion(operation, conclusion) => {
+                        self.end_request(|clients| clients.on_conclusion(id, operation, *conclusion))
+                    }
                     NodeOutput::Event(event) => self.on_node_event(id, event),
                 }
             }
@@ -130,9 +138,117 @@ impl Cluster {
             AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
             AgentEvent::Committed(topology) => self.world.commit_topology(node, topology, &mut self.observers),
             AgentEvent::ChangeBegun { change, task } => self.changes.on_task_begun(&self.world, node, change, task),
-            AgentEvent::ChangeEnded { change, ended } => self.on_change_ended(change, ended),
+            AgentEvent::ChangeEnded { change, ended } => {
+                if let Some(change) = self.changes.take_running(change) {
+                    self.end_change(change, ended);
+                }
+            }
             AgentEvent::ChangeAbandoned { change, moved, percent } => self.changes.on_abandoned(change, moved, percent),
             AgentEvent::Membership(_) | AgentEvent::Deposed { .. } => {}
+        }
+    }
+
+    /// Handles a leader that has become ready to propose. `resumed` is the change that it found in the topology.
+    fn on_leads(&mut self, leader: NodeId, term: u64, resumed: Option<ChangeId>) {
+        // A deposed leader may learn late that a majority accepted its proposal.
+        if term < self.world.ready_term {
+            return;
+        }
+        self.world.ready_term = term;
+
+        if let Some(complete) = self.changes.take_over(&self.world, &mut self.observers, leader, resumed) {
+            self.end_change(complete, ChangeOutcome::Complete(TransferStats::default()));
+        }
+
+        // The old leader's last proposal may have ended a change.
+        self.changes.clean_up(&mut self.world, &mut self.observers);
+        self.retry_change();
+    }
+
+    fn end_change(&mut self, change: ObservedChange, outcome: ChangeOutcome) {
+        if let Some(removal) = self.changes.end(&mut self.world, &mut self.observers, change, outcome) {
+            for id in &removal.nodes {
+                if let Some(host) = self.world.nodes.get_mut(id) {
+                    host.is_retiring = true;
+                }
+                self.with_node(*id, Node::leave);
+            }
+            self.changes.retire(&self.world, &mut self.observers, removal);
+            if !self.changes.finish_retirement(&mut self.world, &mut self.observers) {
+                return;
+            }
+        }
+        self.retry_change();
+    }
+
+    /// Starts the repair that was lost with its leader, if the present leader is idle.
+    pub(super) fn retry_change(&mut self) {
+        if let Some((leader, waiter)) = self.changes.take_retry(&self.world) {
+            self.changes.begin(&mut self.world, &mut self.observers, leader, waiter);
+            self.handle_outputs(leader);
+        }
+    }
+
+    /// Sends a simulated client's next attempt.
+    fn on_client_turn(&mut self, request: Option<Box<WorkloadRequest>>) {
+        let acks = &self.observers.checkers.acks;
+        if let Some((attempt, request)) = self.workload.next_attempt(&mut self.world, acks, request) {
+            let started =
+                request.and_then(|request| self.start_recorded(request.key, request.action, &request.options));
+            self.workload.on_started(&mut self.world, &mut self.observers, attempt, started);
+        }
+        self.workload.end_if_idle(&mut self.world, &mut self.observers);
+    }
+
+    /// Starts a request and adds it to the history. The caller must pass the reply to the history too.
+    pub(super) fn start_recorded(
+        &mut self,
+        key: Key,
+        action: KeyAction,
+        options: &RequestOptions,
+    ) -> Result<OperationId, Error> {
+        let ticket = self.observers.history.recorder.begin(&key, &action, options.ttl.map(Into::into), self.world.now);
+        // The TTL starts when the coordinator gets the request, so the expiry is not known yet.
+        let started = self.start_op(key, action.into_op(None), options);
+        self.observers.history.on_started(&self.world, ticket, options.via.as_deref(), &started);
+        started
+    }
+
+    /// Hands an operation to its coordinator, without waiting. The size of its value is not checked.
+    pub(crate) fn start_op(&mut self, key: Key, op: ClientOp, options: &RequestOptions) -> Result<OperationId, Error> {
+        let (id, is_paused) = self.clients().admit(key, op, options)?;
+        if !is_paused {
+            self.on_client_request(id);
+        }
+
+        // A coordinator can refuse a request at once. The caller then gets the error instead of an id.
+        self.replies.take_error(id).map_or(Ok(id), Err)
+    }
+
+    /// Gives a request to its coordinator, unless the client has given up.
+    fn on_client_request(&mut self, id: OperationId) {
+        let Some(coordinator) = self.world.clients.open.get(&id).map(|client| client.coordinator) else { return };
+        let now = self.world.now_at(coordinator);
+
+        let Some(client) = self.world.clients.open.get_mut(&id) else { return };
+        // The TTL counts from now, by the coordinator's clock, which may be skewed.
+        if let Some(ttl) = client.ttl
+            && let ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. } = &mut client.request.op
+        {
+            *expires = Some(now.plus(ttl));
+        }
+
+        let request = client.request.clone();
+        if self.with_node(coordinator, |node, now| node.request(now, id, request)).is_none() {
+            self.end_request(|clients| clients.finish(id, Err(Error::NoNodes)));
+        }
+    }
+
+    /// Calls `reply`, which returns true if it has answered a client.
+    fn end_request(&mut self, reply: impl FnOnce(&mut Clients) -> bool) {
+        // This may have been the last client of a node that has left the ring.
+        if reply(&mut self.clients()) && self.changes.finish_retirement(&mut self.world, &mut self.observers) {
+            self.retry_change();
         }
     }
 }

@@ -1,8 +1,5 @@
 //! The commands that inject and end faults. The [world](super::world::faults) carries them out.
 
-use kvsim_core::protocol::agent::Agent;
-use kvsim_core::types::NodeId;
-
 use super::Cluster;
 use super::check::ack_history::loss_reports;
 use super::world::observation::Crash;
@@ -16,7 +13,7 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
     pub fn kill(&mut self, label: &str) -> Result<(), Error> {
-        let id = self.prepare_crash(label)?;
+        let id = self.changes.prepare_crash(&self.world, label)?;
         self.world.crash(id, Crash::Kill, &mut self.observers);
         Ok(())
     }
@@ -27,15 +24,6 @@ impl Cluster {
     /// E133 for an unknown node, E136 for one that is down. A disk error leaves it down, with partly truncated files.
     pub fn power_loss(&mut self, label: &str) -> Result<(), Error> {
         self.cut_power(label).map(drop)
-    }
-
-    /// Finds a node that is about to die, and saves the progress of a change that it leads.
-    pub(super) fn prepare_crash(&mut self, label: &str) -> Result<NodeId, Error> {
-        let id = self.world.find_running(label)?;
-        if let Some((change, machine)) = self.world.agent(id).and_then(Agent::change) {
-            self.changes.on_abandoned(change, machine.moved().clone(), machine.percent());
-        }
-        Ok(id)
     }
 
     /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the second.
@@ -90,7 +78,7 @@ impl FaultInjection for Cluster {
     }
 
     fn cut_power(&mut self, label: &str) -> Result<PowerLossReport, Error> {
-        let id = self.prepare_crash(label)?;
+        let id = self.changes.prepare_crash(&self.world, label)?;
         let syncs_always = self.world.store(id).is_some_and(|store| store.boot().is_none());
         let unsynced_bytes = self.world.cut_power(id, &mut self.observers)?;
         Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes, syncs_always })

@@ -1,6 +1,6 @@
 //! The history of [`Backend`](crate::api::Backend) requests, simulated clients and faults.
 //!
-//! Recording begins with `Cluster::start_history`. The cluster owns the history, so going back in time rewinds it too.
+//! Recording begins with `Records::start_history`. The cluster owns the history, so going back in time rewinds it too.
 
 use std::collections::BTreeMap;
 

@@ -1,106 +1,334 @@
 //! Read-only queries about keys, nodes and the ring. They take no virtual time.
+//!
+//! The simulator knows the truth, but `leader` and `member_views` report what each node has learned from gossip and
+//! heartbeats. Views may differ, and they are wrong for a while after every fault. A node that is down or paused cannot
+//! be asked.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use kvsim_core::error::first_names;
-use kvsim_core::types::{Key, NodeId, Time, Value, Version};
+use kvsim_core::protocol::agent::Agent;
+use kvsim_core::protocol::membership::MemberView;
+use kvsim_core::protocol::ring_change::Change;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::storage::record::{Record, RecordBody};
+use kvsim_core::storage::store::{ObsoleteRecords, Store};
+use kvsim_core::storage::wal::{WalFollower, WalProgress};
+use kvsim_core::types::{Key, NodeId};
 
-use super::view::WorldView;
+use super::admin::validate::{joiner, removal};
+use super::change::ChangeLog;
+use super::observers::{Observer, Observers};
+use super::record::explain::event_report;
+use super::record::recorder::Recorder;
+use super::record::recorder::logs::{describe, describe_loss};
+use super::replies::Replies;
 use super::world::World;
-use super::{Cluster, ClusterConfig};
-use crate::api::summary::copies_by_node;
+use super::{EventKind, WorkloadState};
+use crate::api::recording::Recording;
+use crate::api::summary::{copies_by_node, down_note, outage_note};
 use crate::api::{
-    CopyState, Error, Fault, InFlightReport, NodeReport, OpenTransactions, Placement, ReplicaCopy, RingReport,
-    StatsReport, StoredKeys,
+    CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault, InFlightReport, LeaderReport, LeaderView,
+    LogReport, MemberViewReport, MembersReport, MetricsReport, NodeReport, RingPlan, RingReport, StatsReport,
+    StoredKeys, TracedMessage, VoterReport, WriteReport,
 };
+use crate::history::HistoryRecorder;
+
+/// The most records or values that one answer lists.
+const MAX_ROWS: usize = 5_000;
 
 /// The most nodes that one note names.
 const NAMED_NODES: usize = 3;
 
-impl Cluster {
-    /// Returns the configuration. In a recovered cluster, `replicas` and `vnodes` come from the directory.
-    #[doc(hidden)]
-    pub fn config(&self) -> &ClusterConfig {
-        &self.world.config
-    }
+/// Builds the reports on a cluster. It cannot change the run.
+#[derive(Debug)]
+pub struct Inspector<'a> {
+    pub(super) world: &'a World,
+    pub(super) observers: &'a Observers,
+    pub(super) changes: &'a ChangeLog,
+    pub(super) replies: &'a Replies,
+    pub(super) workload: &'a WorkloadState,
+}
 
-    /// Returns the virtual time.
-    pub fn now(&self) -> Time {
-        self.world.now
-    }
-
-    /// Returns a read-only view of the hosts, the network and the disks.
-    #[doc(hidden)]
-    pub fn world_view(&self) -> WorldView<'_> {
-        WorldView::new(&self.world, &self.observers.checkers, &self.observers.metrics)
-    }
-
-    /// Returns the prompt's open transactions.
-    #[doc(hidden)]
-    pub fn transactions(&self) -> &OpenTransactions {
-        &self.transactions
-    }
-
+impl<'a> Inspector<'a> {
     /// Describes the requests that stopped commands have left in flight, oldest first.
-    #[doc(hidden)]
     pub fn requests_in_flight(&self) -> Vec<InFlightReport> {
-        self.replies.describe_in_flight(&self.world, &self.observers.trace)
-    }
-
-    /// Returns the labels of all nodes, sorted.
-    pub fn members(&self) -> Vec<String> {
-        self.world.members()
+        self.replies.describe_in_flight(self.world, &self.observers.trace)
     }
 
     /// Returns the active faults: network faults first, then each node's.
-    #[doc(hidden)]
     pub fn faults(&self) -> Vec<Fault> {
         self.world.faults()
     }
 
     /// Returns the current ring: each member's share, and every token. O(tokens).
-    #[doc(hidden)]
     pub fn ring(&self) -> RingReport {
         self.world.ring()
-    }
-
-    /// Returns the hash, the token and the preference list of a key.
-    pub fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
-        self.world.locate(key)
     }
 
     /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
     ///
     /// # Errors
-    /// The node is unknown or down, or an [interrupt](Cluster::set_interrupt) has ended the listing.
-    #[doc(hidden)]
+    /// The node is unknown or down, or an [interrupt](super::SessionControl::set_interrupt) has ended the listing.
     pub fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
         self.world.keys(node)
     }
 
     /// Returns the number of distinct keys with a visible value on the nodes that are up.
-    #[doc(hidden)]
     pub fn count(&self) -> u64 {
         self.world.count()
     }
 
-    /// Returns the value of `key` on one node, without side effects. Returns `Some(None)` if the node has no value, and
-    /// `None` if the node is not running or is still writing the value.
-    pub fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
-        self.world.peek(node, key)
-    }
-
     /// Returns the nodes with their states, sorted by label.
-    #[doc(hidden)]
     pub fn nodes(&self) -> Vec<NodeReport> {
         self.stats().nodes
     }
 
     /// Returns balance, cache and WAL statistics. O(keys).
-    #[doc(hidden)]
     pub fn stats(&self) -> StatsReport {
-        stats_of(&self.world, &self.world.stored_keys())
+        stats_of(self.world, &self.world.stored_keys())
+    }
+
+    /// Returns the leader, the voters, and the nodes that know the leader. If two nodes lead, the newer term wins.
+    pub fn leader(&self) -> LeaderReport {
+        let world = self.world;
+        let leaders = observers(world).filter(|(_, agent)| agent.election().is_leader());
+        let leader = leaders.map(|(id, _)| id).max_by_key(|id| world.term_of(*id));
+        let newest = observers(world).map(|(id, _)| world.term_of(id)).max().unwrap_or(world.ready_term);
+        let term = leader.map_or(newest, |id| world.term_of(id));
+
+        // The term must match too, because one node may lead in several terms.
+        let knows = |agent: &Agent| leader.is_some() && (agent.leader(), agent.election().term()) == (leader, term);
+        let (informed, others): (Vec<_>, Vec<_>) = observers(world).partition(|(_, agent)| knows(agent));
+
+        let voters = world.topology.record().voters.iter();
+        let members = world.ring_members().iter().map(|member| &member.id);
+        LeaderReport {
+            leader: leader.map(|id| world.label(id)),
+            is_ready: leader.is_some_and(|leader| world.is_ready_to_lead(leader)),
+            term,
+            epoch: world.topology.epoch(),
+            voters: voters.map(|voter| VoterReport { id: world.label(*voter), state: world.state(*voter) }).collect(),
+            lost_votes: world.labels_of(members.filter(|id| world.has_lost_vote(**id))),
+            known_to: world.labels_of(informed.iter().map(|(id, _)| id)),
+            others: others.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
+            absence: leader.is_none().then(|| self.changes.no_leader_reason(world)),
+        }
+    }
+
+    /// Returns the membership as one node sees it, or as all responsive nodes do. The rows are sorted by the member's
+    /// id, then by the observer's.
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down or paused.
+    pub(crate) fn member_views(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
+        let world = self.world;
+        let only = seen_by.map(|label| find_observer(world, label)).transpose()?;
+        let observers: Vec<_> = match only {
+            Some(only) => vec![only],
+            None => observers(world).collect(),
+        };
+
+        let mut rows = BTreeMap::new();
+        for &(observer, agent) in &observers {
+            for MemberView { node, label, state, phi, incarnation, epoch, .. } in agent.view(world.monotonic()) {
+                let id = label.map_or_else(|| world.label(node), |label| label.to_string());
+                let as_seen_by = world.label(observer);
+                rows.insert((node, observer), MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by });
+            }
+        }
+
+        // The notes name the views that are missing, which matters only if all views were asked for.
+        let mut notes = Vec::new();
+        if seen_by.is_none() {
+            notes = down_note(&world.down_nodes(), "its view is not shown", "their views are not shown");
+            let paused = world.processes().filter(|(id, _)| world.faults.is_paused(*id));
+            notes.extend(paused.map(|(id, _)| format!("{} is paused: its view is not shown", world.label(id))));
+        }
+        notes.extend(observers.iter().filter_map(|(id, _)| outage_note(&world.label(*id), world.state(*id))));
+
+        Ok(MembersReport {
+            members: rows.into_values().collect(),
+            leaders: observers.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
+            seen_by: seen_by.map(str::to_owned),
+            notes,
+        })
+    }
+
+    /// Returns the stage and the percent done of the change in progress.
+    pub fn ring_change(&self) -> Option<(Option<Stage>, u8)> {
+        self.changes.progress(self.world)
+    }
+
+    /// Returns the progress and the purpose of the change in progress.
+    pub fn change_under_way(&self) -> Option<ChangeUnderWay> {
+        self.changes.describe(self.world)
+    }
+
+    /// Returns true if a change is in progress, or is about to be tried again.
+    pub fn is_changing(&self) -> bool {
+        !self.changes.is_idle()
+    }
+
+    /// Does a dry run of `Cluster::add_node`, with the same errors. It reads the values that would move. O(keys).
+    pub fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
+        let member = joiner(self.world, self.changes, label, weight)?;
+        plan(self.world, &Change::Add(member))
+    }
+
+    /// Does a dry run of [`remove_nodes`](super::Cluster::remove_nodes) with `force`.
+    pub fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
+        let (_, change) = removal(self.world, self.changes, labels, true)?;
+        plan(self.world, &change)
+    }
+
+    /// Returns the state of a node's log, with its last `limit` writes, or records of `all` kinds. It reads the whole
+    /// log.
+    ///
+    /// # Errors
+    /// E133 for an unknown node. An [interrupt](super::SessionControl::set_interrupt) ends it.
+    pub fn log_report(&self, label: &str, limit: usize, all: bool) -> Result<LogReport, Error> {
+        let world = self.world;
+        let id = world.find(label)?;
+        let Some(host) = world.nodes.get(&id) else {
+            return Err(Error::UnknownNode { label: label.to_owned(), known: world.members() });
+        };
+        let limit = limit.min(MAX_ROWS);
+
+        let mut obsolete = ObsoleteRecords::default();
+        let mut tail = VecDeque::new();
+        let mut last = 0;
+        let mut position: usize = 0;
+        let mut hidden = 0;
+        let mut add = |record: Record| {
+            obsolete.push(&record.body);
+            last = record.sequence;
+            if all || matches!(&record.body, RecordBody::Version { key, .. } if !key.is_ballot()) {
+                tail.push_back((position, record));
+            } else {
+                hidden += 1;
+            }
+            position += 1;
+            if tail.len() > limit {
+                tail.pop_front();
+            }
+        };
+        let mut follower = WalFollower::default();
+        follower.read_each(&*world.dir.disk(), &world.wal_identity(host), usize::MAX, &mut |record| {
+            add(record);
+            world.check_interrupt().is_ok()
+        });
+        world.check_interrupt()?;
+        let staged = world.store(id).map(Store::staged_records).unwrap_or_default();
+        let unwritten = staged.len() as u64;
+        staged.into_iter().for_each(add);
+
+        let obsolete = obsolete.finish();
+        let written = last - unwritten;
+        Ok(LogReport {
+            node: label.to_owned(),
+            state: world.state(id),
+            sync: world.config.sync,
+            size: follower.size(),
+            progress: WalProgress { appended: last, written, synced: world.synced_sequence(host, &follower) },
+            records: obsolete.len() as u64,
+            obsolete: obsolete.iter().flatten().count() as u64,
+            obsolete_bytes: obsolete.iter().flatten().map(|length| u64::from(*length)).sum(),
+            tail: tail.iter().map(|(at, record)| (describe(world, record), obsolete[*at].is_some())).collect(),
+            hidden,
+            // They share the screen with the tail.
+            loss: describe_loss(world, host, written, limit.div_ceil(2)),
+            torn: host.torn,
+        })
+    }
+
+    /// Returns the state of a node's cache, with its `limit` most recently used values.
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down.
+    pub fn cache_report(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
+        let id = self.world.find(label)?;
+        let store = self.world.store(id).ok_or_else(|| Error::NodeDown { label: label.to_owned() })?;
+        let describe = |key| {
+            let value = store.cached(&key)?;
+            let is_expired = store.expiry(&key).is_some_and(|at| at <= self.world.now);
+            Some(CachedValue { key, value, is_expired })
+        };
+        let newest = store.newest_cached(limit.min(MAX_ROWS)).into_iter().filter_map(describe).collect();
+        let oldest = store.oldest_cached().and_then(describe);
+        Ok(CacheReport { node: label.to_owned(), stats: store.cache_stats(), newest, oldest })
+    }
+
+    /// Adds to `report` the replicas that stored the write after it was acknowledged.
+    pub fn add_late_replicas(&self, report: &mut WriteReport) {
+        let Ok(key) = Key::new(&report.key) else { return };
+        let has_write = |node| match self.world.held_of(node, &key) {
+            Some((version, is_written)) if version == report.version => is_written,
+            // An update that was retried keeps its id under a newer version.
+            _ => self.world.entry_at(node, &key).flatten().is_some_and(|entry| entry.id() == report.version),
+        };
+        let others = report.replicas.iter().filter(|node| !report.acks.contains(node));
+        report.late = others.filter(|node| self.world.find(node).is_ok_and(has_write)).cloned().collect();
+    }
+
+    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
+    pub fn metrics(&self) -> MetricsReport {
+        self.observers.metrics.report(self.world, &self.observers.checkers.acks)
+    }
+
+    /// Returns the hash of all events so far. Runs with the same seed, initial data and commands have the same hash.
+    pub fn event_hash(&self) -> u64 {
+        self.observers.trace.hash()
+    }
+
+    /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
+    pub fn last_events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
+        let node = node.map(|label| self.world.find(label)).transpose()?;
+        let named = |name: &str| EventKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name));
+        let kind = match kind.map(named) {
+            Some(None) => return Ok(Vec::new()),
+            kind => kind.flatten(),
+        };
+        Ok(self
+            .observers
+            .trace
+            .latest(limit, node, kind)
+            .into_iter()
+            .map(|event| event_report(self.world, event))
+            .collect())
+    }
+
+    /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
+    pub fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
+        self.observers.trace.messages_about(self.world, key)
+    }
+
+    /// Returns the history of the recorded requests.
+    pub fn history(&self) -> &'a HistoryRecorder {
+        &self.observers.history.recorder
+    }
+
+    /// Returns true after [`start_recording`](super::Records::start_recording).
+    pub fn is_recording(&self) -> bool {
+        self.observers.recorder.is_some()
+    }
+
+    /// Returns the recording so far. It has no events unless `start_recording` was called.
+    pub fn recording(&self, title: &str) -> Recording {
+        let empty = Recorder::default();
+        let recorder = self.observers.recorder.as_deref().unwrap_or(&empty);
+        recorder.recording(self.world, title, self.event_hash())
+    }
+
+    /// Returns the external observer.
+    pub fn observer(&self) -> Option<&'a dyn Observer> {
+        self.observers.outside.as_deref()
+    }
+
+    /// Returns the simulated clients.
+    pub fn workload(&self) -> &'a WorkloadState {
+        self.workload
     }
 }
 
@@ -153,42 +381,23 @@ fn why_behind(world: &World, id: NodeId) -> String {
     }
 }
 
-/// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.
-///
-/// # Errors
-/// E130 for an invalid key, E135 if there are no nodes.
-pub(super) fn copies_of(world: &World, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
-    world.locate(key)?;
-    let key = Key::new(key)?;
+/// Returns the nodes that can be asked.
+fn observers(world: &World) -> impl Iterator<Item = (NodeId, &Agent)> {
+    world.agents().filter(|(id, _)| !world.faults.is_paused(*id))
+}
 
-    // A replica that a write is about to reach should not be shown as missing the key.
-    let mut writes: Vec<(NodeId, Version)> = Vec::new();
-    for (coordinator, process) in world.processes() {
-        for task in process.node.tasks() {
-            if let Some((written, version)) = task.write()
-                && *written == key
-            {
-                writes.push((coordinator, version));
-            }
-        }
-    }
+fn find_observer<'a>(world: &'a World, label: &str) -> Result<(NodeId, &'a Agent), Error> {
+    let id = world.find_running(label)?;
+    observers(world).find(|(other, _)| *other == id).ok_or_else(|| Error::NodePaused { label: label.to_owned() })
+}
 
-    let copy = |&id: &NodeId| {
-        let node = world.label(id);
-        let held = world.held_of(id, &key);
-        let is_sent = |&(from, version): &(NodeId, Version)| {
-            held.map(|(held, _)| held) < Some(version) && world.is_responsive(id) && !world.are_partitioned(from, id)
-        };
+fn leader_view(world: &World, id: NodeId, agent: &Agent) -> LeaderView {
+    let leader = agent.leader().map(|leader| world.label(leader));
+    LeaderView { node: world.label(id), leader, term: agent.election().term() }
+}
 
-        // A version that is only staged would not survive a kill.
-        let is_arriving = match held {
-            Some((_, is_written)) => !is_written,
-            None => writes.iter().any(is_sent),
-        };
-        if is_arriving {
-            return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None, intent: None };
-        }
-        ReplicaCopy::of(node, world.store(id).and_then(|store| store.peek(&key).ok()), world.now)
-    };
-    Ok(world.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
+fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
+    let is_up = |node| !world.is_down(node);
+    let value_of = |node, key: &_| world.check_interrupt().and_then(|()| world.stored_value(node, key));
+    RingPlan::of(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
 }

@@ -10,7 +10,6 @@ use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Key, KeyChange, KeyWrite};
 
 use super::history::SimHistory;
-use super::inspect::copies_of;
 use super::record::trace::Trace;
 use super::world::World;
 use crate::api::{
@@ -139,7 +138,7 @@ impl Replies {
 
 fn intents_of(world: &World, key: &Key, write: &KeyWrite) -> IntentReport {
     let mut report = IntentReport { key: key.bytes().to_vec(), nodes: Vec::new(), down: Vec::new() };
-    for copy in copies_of(world, key.bytes()).unwrap_or_default() {
+    for copy in world.copies_of(key.bytes()).unwrap_or_default() {
         if copy.state == CopyState::Unknown {
             report.down.push(copy.node);
         } else if copy.intent.as_ref() == Some(&write.value) {

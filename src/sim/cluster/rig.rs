@@ -1,45 +1,26 @@
 //! The commands that only campaigns and tests use.
 
-use std::collections::BTreeMap;
-
-use kvsim_core::protocol::envelope::OperationId;
-
-use super::observers::Observer;
+use super::change::ChangeLog;
+use super::observers::{Observer, Observers};
+use super::world::World;
 use super::world::disk_faults::DiskFailure;
-use super::{AdminJob, Capacity, Cluster, ReplayPoint, Trap};
-use crate::api::{AdminCommand, DiskCorruption, Error, OpReport, TracedMessage};
+use super::{Capacity, Trap};
+use crate::api::{DiskCorruption, Error};
 
-#[doc(hidden)]
-impl Cluster {
-    /// Returns the external observer.
-    pub fn observer(&self) -> Option<&dyn Observer> {
-        self.observers.outside.as_deref()
-    }
+/// Attaches an observer, and injects the faults that no command offers. It cannot run events.
+#[derive(Debug)]
+pub struct Rig<'a> {
+    pub(super) world: &'a mut World,
+    pub(super) observers: &'a mut Observers,
+    pub(super) changes: &'a mut ChangeLog,
+}
 
+impl Rig<'_> {
     /// Replaces the external observer, and returns the previous one.
     pub fn replace_observer(&mut self, observer: Option<Box<dyn Observer>>) -> Option<Box<dyn Observer>> {
         // An observed run is slow anyway, so it can afford the stricter check.
         self.observers.checkers.last_puts.keep_by_key(observer.is_some());
         std::mem::replace(&mut self.observers.outside, observer)
-    }
-
-    /// Like [`Cluster::add_node`], but returns as soon as the leader has begun the change.
-    pub fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
-        AdminJob::launch(self, AdminCommand::AddNode { label: label.to_owned(), weight, via: None })
-    }
-
-    /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.
-    pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
-        AdminJob::launch(self, AdminCommand::RemoveNodes { labels: vec![label.to_owned()], force })
-    }
-
-    /// Runs a command up to its first wait, and lets it continue in the background. Unlike an interrupt, this does not
-    /// cut short the work before that wait, such as WAL replay.
-    pub fn without_waiting<T>(&mut self, command: impl FnOnce(&mut Cluster) -> T) -> T {
-        let planned = self.interrupt.planned.replace(ReplayPoint::Poll(0));
-        let result = command(self);
-        self.interrupt.planned = planned;
-        result
     }
 
     /// Cuts a node's power and corrupts its disk.
@@ -52,8 +33,8 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
     pub fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
-        let id = self.prepare_crash(label)?;
-        self.world.damage_disk(id, damage, &mut self.observers)
+        let id = self.changes.prepare_crash(self.world, label)?;
+        self.world.damage_disk(id, damage, self.observers)
     }
 
     /// Copies the synced part of a running node's files, for [`DiskCorruption::Backup`].
@@ -66,12 +47,12 @@ impl Cluster {
 
     /// Flips a bit in `percent` of all gossip messages; 0 ends the fault.
     pub fn corrupt_gossip(&mut self, percent: f64) {
-        self.world.corrupt_gossip(percent, &mut self.observers);
+        self.world.corrupt_gossip(percent, self.observers);
     }
 
-    /// Sets the clocks of all hosts at once, as if they shared a machine. See [`Cluster::skew`].
+    /// Sets the clocks of all hosts at once, as if they shared a machine. See [`skew`](super::Cluster::skew).
     pub fn skew_all(&mut self, us: i64) {
-        self.world.skew_all(us, &mut self.observers);
+        self.world.skew_all(us, self.observers);
     }
 
     /// Sets a trap. It replaces one that waits for the same type of message at the same node.
@@ -79,9 +60,9 @@ impl Cluster {
         self.world.set_trap(trap)
     }
 
-    /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches, overload and corrupt gossip.
+    /// Ends the faults that `Cluster::heal` leaves on: traps, rare branches, overload and corrupt gossip.
     pub fn end_campaign_faults(&mut self) {
-        self.world.end_campaign_faults(&mut self.observers);
+        self.world.end_campaign_faults(self.observers);
     }
 
     /// Gives the messages of reads and writes their own delays, which replace those of the network and the disks.
@@ -91,16 +72,6 @@ impl Cluster {
         self.world.set_delays(delays, data_centres)
     }
 
-    /// Takes the results of all finished operations.
-    pub fn take_answers(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>> {
-        self.replies.take_all()
-    }
-
-    /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
-    pub fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
-        self.observers.trace.messages_about(&self.world, key)
-    }
-
     /// Gives all nodes this capacity from now on.
     pub fn set_capacity(&mut self, capacity: Capacity) {
         self.world.config.capacity = Some(capacity);
@@ -108,13 +79,13 @@ impl Cluster {
 
     /// Injects a disk failure, which lasts until it is healed or replaced by another fault.
     pub fn fail_disk(&mut self, label: &str, failure: DiskFailure) -> Result<(), Error> {
-        self.world.fail_disk(label, failure, &mut self.observers)
+        self.world.fail_disk(label, failure, self.observers)
     }
 
     /// Flips a bit in a live record of a running node. Picks only a record in which recovery would detect the
     /// corruption, and does nothing if it finds none.
     pub fn rot_record(&mut self, label: &str) -> Result<(), Error> {
-        self.world.rot_record(label, &mut self.observers)
+        self.world.rot_record(label, self.observers)
     }
 
     /// Lets later power losses undo directory changes that were not fsynced. Requires an in-memory disk.
@@ -125,10 +96,5 @@ impl Cluster {
     /// Fsyncs and closes every healthy WAL. The nodes keep running.
     pub fn seal_logs(&mut self) -> Result<(), Error> {
         self.world.seal_logs().map(drop)
-    }
-
-    /// Returns true if a change is in progress, or is about to be tried again.
-    pub fn is_changing(&self) -> bool {
-        !self.changes.is_idle()
     }
 }

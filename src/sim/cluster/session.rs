@@ -1,140 +1,191 @@
-//! Session support: interrupting commands, waiting for their [effects](super::effects), and shutting down.
+//! Session support: interrupting commands, collecting background results, checking the state and changing settings.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use kvsim_core::types::{Duration, ErrorCode, Key, Time};
+use kvsim_core::protocol::ring_change::ChangeOutcome;
+use kvsim_core::storage::wal::SyncPolicy;
 
-use super::Cluster;
-use super::effects::{Effects, find_misjudged, is_electing, is_misjudged};
+use super::Capacity;
+use super::admin::settle;
+use super::change::ChangeLog;
+use super::check::state::StateCheck;
+use super::effects::Effects;
 use super::interrupt::{InterruptState, ReplayPoint};
-use crate::api::{Error, HealScope, WriteReport};
+use super::observers::Observers;
+use super::replies::Replies;
+use super::view::WorldView;
+use super::world::World;
+use crate::api::backend::unsupported;
+use crate::api::{
+    AdminCommand, AdminResult, CheckReport, Error, OpReport, RequestSender, Setting, SettingChange, StoppedRequest,
+};
 
-/// The longest wait. Gossip and an election together need less, unless faults disturb them.
-const MAX_WAIT: Duration = Duration::from_secs(10);
+/// What the prompt needs beyond the library API. It cannot run events.
+#[derive(Debug)]
+pub struct SessionControl<'a> {
+    pub(super) world: &'a mut World,
+    pub(super) observers: &'a mut Observers,
+    pub(super) changes: &'a mut ChangeLog,
+    pub(super) replies: &'a mut Replies,
+    pub(super) interrupt: &'a mut InterruptState,
+}
 
-/// The time between two looks for unfinished work. Each visits all nodes.
-const POLL_EVERY: Duration = Duration::MILLISECOND;
-
-impl Cluster {
-    /// Makes `flag` interrupt [`advance`](Cluster::advance) and admin commands. They stop between two events, so the
-    /// cluster stays consistent. Full key scans, and a restart that is still replaying its WAL, end without a result.
-    #[doc(hidden)]
+impl SessionControl<'_> {
+    /// Makes `flag` interrupt [`advance`](super::Cluster::advance) and admin commands. They stop between two events, so
+    /// the cluster stays consistent. Full key scans, and a restart that is still replaying its WAL, end without a
+    /// result.
     pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
         self.world.interrupt = flag;
     }
 
     /// Marks the start of a command. A replayed command stops at `planned`.
-    #[doc(hidden)]
     pub fn begin_command(&mut self, planned: Option<ReplayPoint>) {
-        self.interrupt = InterruptState::new(planned);
+        *self.interrupt = InterruptState::new(planned);
         self.replies.begin_command();
         self.observers.effects = Some(Effects::default());
         if let Some(recorder) = &mut self.observers.recorder {
-            recorder.between_commands(&self.world);
+            recorder.between_commands(self.world);
         }
     }
 
     /// Returns the poll at which the last command was interrupted, if it was, and its number of polls.
-    #[doc(hidden)]
     pub fn stopped(&self) -> (Option<u64>, u64) {
         self.interrupt.stopped()
     }
 
-    /// Waits up to ten virtual seconds for the direct effects since [`Cluster::begin_command`]. Before the first
-    /// command, waits for the cluster to start up.
-    #[doc(hidden)]
-    pub fn await_effects(&mut self) {
-        let Effects { needs_gossip, needs_leader, .. } =
-            *self.observers.effects.get_or_insert_with(Effects::of_opening);
-        let deadline = self.world.now.plus(MAX_WAIT);
+    /// Records which command sent the requests that `goto` has just left in flight.
+    pub fn set_sender_of_left_requests(&mut self, sender: &RequestSender) {
+        self.replies.set_sender_of_left_requests(sender);
+    }
 
-        let awaits_replica = |Cluster { world, observers, workload, .. }: &Cluster| {
-            observers.effects.as_ref().is_some_and(|effects| effects.awaits_replica(world, workload.is_running()))
-        };
-        // Like the wait for the client's answer, this short one ignores Ctrl-C.
-        while awaits_replica(self) && self.step_before(deadline) {}
-        while needs_leader && is_electing(&self.world) && !self.is_interrupted() && self.step_before(deadline) {}
+    /// Takes the oldest request that `goto` left in flight and that has finished since, with its reply.
+    pub fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)> {
+        self.replies.take_ended()
+    }
 
-        // A search takes O(nodes²), so it is not repeated after each event.
-        while needs_gossip && let Some((observer, node)) = find_misjudged(&self.world) {
-            while is_misjudged(&self.world, observer, node) {
-                if self.is_interrupted() || !self.step_before(deadline) {
-                    return;
-                }
+    /// Takes the last change that finished in the background, with its result.
+    pub fn take_ring_change(&mut self) -> Option<(AdminCommand, Result<AdminResult, Error>)> {
+        self.changes.take_unclaimed()
+    }
+
+    /// Takes one note for each node that the leader has restored in the background.
+    pub fn take_restores(&mut self) -> Vec<String> {
+        let tasks = self.changes.take_tasks().into_iter();
+        let complete = tasks.filter(|(_, outcome)| matches!(outcome, ChangeOutcome::Complete(_)));
+        complete.filter_map(|(task, outcome)| settle::task_note(self.world, task, &outcome)).collect()
+    }
+
+    /// Like [`check`](super::Cluster::check), but returns `None` after an interrupt. If the logs are large, it calls
+    /// `progress` with the percent done.
+    pub fn check_with_progress(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport> {
+        let is_long = self.world.log_bytes() > LONG_CHECK_BYTES;
+        check_state(self.world, self.changes, self.observers, &mut |percent| {
+            if is_long {
+                progress(percent);
             }
-        }
-    }
-
-    fn step_before(&mut self, deadline: Time) -> bool {
-        self.world.has_event_by(deadline) && self.step_until_stop()
-    }
-
-    /// Adds to `report` the replicas that stored the write after it was acknowledged.
-    #[doc(hidden)]
-    pub fn add_late_replicas(&self, report: &mut WriteReport) {
-        let Ok(key) = Key::new(&report.key) else { return };
-        let has_write = |node| match self.world.held_of(node, &key) {
-            Some((version, is_written)) if version == report.version => is_written,
-            // An update that was retried keeps its id under a newer version.
-            _ => self.world.entry_at(node, &key).flatten().is_some_and(|entry| entry.id() == report.version),
-        };
-        let others = report.replicas.iter().filter(|node| !report.acks.contains(node));
-        report.late = others.filter(|node| self.world.find(node).is_ok_and(has_write)).cloned().collect();
+            !self.interrupt.poll(self.world)
+        })
     }
 
     /// Fsyncs the real files, unless the policy is `never`. The REPL calls this before each prompt.
     ///
     /// This fsync is invisible to the nodes, so a simulated power loss still discards their unsynced bytes.
-    #[doc(hidden)]
     pub fn sync_host(&mut self) -> Result<(), Error> {
         self.world.sync_host()
     }
 
-    /// Stops the clients, gives requests, hints and a ring change up to ten virtual seconds to finish, and runs the
-    /// compactions that are due. An interrupt skips the rest. Call [`Cluster::close`] afterwards in any case.
+    /// Changes a setting. Those of the queues have no effect without a capacity.
+    ///
+    /// A change applies at once to every node that is up, even if paused, and to nodes that start later. Requests in
+    /// flight keep their timeout and hedge delay, and queued requests stay queued.
     ///
     /// # Errors
-    /// A real disk has failed meanwhile, so `close` cannot fsync its WAL.
-    #[doc(hidden)]
-    pub fn shut_down(&mut self) -> Result<(), Error> {
-        let healthy = self.world.ids_where(|id, _| self.world.is_responsive(id) && self.world.is_readable(id));
-        let deadline = self.world.now.plus(MAX_WAIT);
-        self.workload.end_arrivals(&mut self.world);
-        while self.has_unfinished_work() && self.world.now < deadline && !self.is_interrupted() {
-            self.advance_part(self.world.now.plus(POLL_EVERY));
+    /// E147 for the virtual nodes, and the error of a real disk that cannot be synced. The setting stays as it was.
+    pub fn configure(&mut self, setting: Setting) -> Result<SettingChange, Error> {
+        let mut change = SettingChange::new(self.world.config.setting(setting.name()), setting);
+        if change.old == setting {
+            return Ok(change);
         }
 
-        // Injected faults end with the session. They must not keep the real files from being synced.
-        self.heal(HealScope::Disk);
-        for store in healthy.iter().filter_map(|id| self.world.store(*id)) {
-            // A failed compaction leaves the log as it was, or stops it.
-            let _ = store.finish_compactions(|| self.is_interrupted());
+        let World { config, nodes, .. } = self.world;
+        match setting {
+            Setting::CacheEntries(entries) => {
+                config.cache_entries = entries;
+                change.evicted = nodes
+                    .values_mut()
+                    .filter_map(|host| host.node_mut())
+                    .map(|node| node.set_cache_entries(entries) as u64)
+                    .sum();
+            }
+            Setting::Sync(policy) => change.notes = set_sync(self.world, policy)?,
+            Setting::Capacity(None) => {
+                if config.capacity.take().is_some_and(|old| old != Capacity::new(old.rate)) {
+                    change.notes.push("the other settings of busy nodes have their defaults again.".to_owned());
+                }
+            }
+            Setting::Capacity(Some(rate)) => config.capacity.get_or_insert(Capacity::new(rate)).rate = rate,
+            Setting::Queue(queue) => config.capacity = config.capacity.map(|old| Capacity { queue, ..old }),
+            Setting::Shed(shed) => config.capacity = config.capacity.map(|old| Capacity { shed, ..old }),
+            Setting::Hedge(hedge) => {
+                config.resends.hedge = hedge;
+                nodes.values_mut().filter_map(|host| host.node_mut()).for_each(|node| node.set_hedge(hedge));
+            }
+            Setting::Timeout(timeout) => config.timeout = timeout,
+            Setting::Vnodes(_) => return Err(unsupported("a change of the virtual nodes")),
         }
 
-        // A log on a full disk has synced what it acknowledged.
-        let failed = healthy.into_iter().filter(|id| self.world.has_real_disk_failure(*id));
-        let error = failed.filter_map(|id| self.world.wal_error(id)).find(|it| it.code() != ErrorCode::DiskFull);
-        error.map_or(Ok(()), |error| Err(error.into()))
-    }
-
-    /// Fsyncs and closes every healthy WAL, and returns how many there were.
-    #[doc(hidden)]
-    pub fn close(self) -> Result<usize, Error> {
-        let closed = self.world.seal_logs();
-        self.world.save_marks();
-        self.world.note_closed();
-        closed
-    }
-
-    fn has_unfinished_work(&self) -> bool {
-        let world = &self.world;
-        let mut running = world.processes().filter(|(id, _)| world.is_responsive(*id));
-        let has_work = running.any(|(id, process)| {
-            let can_take = |to| world.is_responsive(to) && world.is_readable(to) && !world.are_partitioned(id, to);
-            process.node.operations().next().is_some() || process.node.hints().targets().any(can_take)
-        });
-        let is_changing = !self.changes.is_idle() && self.changes.blocked(world).is_none();
-        has_work || is_changing || self.workload.is_running() || !world.clients.open.is_empty()
+        if let Some(recorder) = &mut self.observers.recorder {
+            recorder.on_configured(self.world);
+        }
+        Ok(change)
     }
 }
+
+/// Syncs the log of each node that is up, and changes the policy. Returns a note on the logs that could not be synced.
+fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error> {
+    // Under `never`, nothing would bring the earlier writes to the real disk any more.
+    world.sync_host()?;
+    world.config.sync = policy;
+
+    let mut unsynced = Vec::new();
+    for id in world.ids_where(|_, _| true) {
+        let label = world.label(id);
+        let boot = world.dir.boot_id(&label);
+        if world.process_mut(id).is_none_or(|process| process.node.set_sync(policy, boot).is_err()) {
+            unsynced.push(label);
+        }
+    }
+    if unsynced.is_empty() {
+        return Ok(Vec::new());
+    }
+    let nodes = unsynced.join(", ");
+    Ok(vec![format!("the logs were synced first, except on {nodes}: down or failed. A restart syncs them.")])
+}
+
+/// Runs a [`StateCheck`], and lets the outside observer add to its report.
+pub(super) fn check_state(
+    world: &World,
+    changes: &ChangeLog,
+    observers: &mut Observers,
+    goes_on: &mut dyn FnMut(u8) -> bool,
+) -> Option<CheckReport> {
+    let Observers { checkers, metrics, outside, .. } = observers;
+    let check = StateCheck {
+        world,
+        checkers,
+        is_observed: outside.is_some(),
+        ring_change: changes.progress(world),
+        hints: metrics.hint_counts(world),
+        operations: metrics.sums(),
+    };
+    let mut report = check.run(goes_on)?;
+
+    if let Some(outside) = outside {
+        outside.check(&WorldView::new(world, checkers, metrics), &mut report);
+    }
+    Some(report)
+}
+
+/// Smaller logs are checked within some hundredths of a second.
+const LONG_CHECK_BYTES: u64 = 4 << 20;

@@ -43,7 +43,7 @@ pub(crate) fn long_dead(seed: u64) -> Vec<Violation> {
 /// B15: a hint does not come through until its key was deleted and the tombstone collected.
 pub(crate) fn late_hint(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
-    let leader = cluster.leader().leader.expect("a cluster at peace has a leader");
+    let leader = cluster.inspect().leader().leader.expect("a cluster at peace has a leader");
     let others: Vec<String> =
         ["node1", "node2", "node3"].map(str::to_owned).into_iter().filter(|it| *it != leader).collect();
     drop(cluster.partition(&[vec![others[0].clone()], vec![others[1].clone()]], false));
@@ -96,7 +96,7 @@ pub(crate) fn late_commit(seed: u64) -> Vec<Violation> {
 /// B34: one gossip message in five has a wrong bit.
 pub(crate) fn noise(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
-    cluster.corrupt_gossip(20.0);
+    cluster.rig().corrupt_gossip(20.0);
     cluster.advance(LONGER_THAN_A_DEATH);
     verdict(cluster)
 }

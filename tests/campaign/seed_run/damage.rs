@@ -30,7 +30,7 @@ impl SeedRun<'_> {
 
         let labels: Vec<String> = self.labels().collect();
         // Damage differs from a torn tail only where a later record says that the place was synced.
-        let sealed = self.cluster.seal_logs().map_err(io::Error::other);
+        let sealed = self.cluster.rig().seal_logs().map_err(io::Error::other);
         self.say("stop all nodes, flip a bit in every log, and start them with --recover prefix".to_owned());
         let damaged = sealed.and_then(|()| flip_bits(&*self.disk, &labels, &keys));
         let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
@@ -51,7 +51,7 @@ impl SeedRun<'_> {
         let is_all_damaged = members.iter().all(|member| self.cluster.is_damaged(member.id));
         let has_joiner = world.topology.nodes().len() > members.len();
         // The damage may have taken any value, so none is required.
-        match self.cluster.seal_logs().and_then(|()| self.reopen(&BTreeSet::new())) {
+        match self.cluster.rig().seal_logs().and_then(|()| self.reopen(&BTreeSet::new())) {
             // The recovery aborts the join, and so drops the values that the damage has left only on the joiner.
             Ok(Some(found)) if found.invariant == Invariant::Kv1 && is_all_damaged && has_joiner => Ok(()),
             Ok(found) => ensure_none(found),
@@ -84,7 +84,7 @@ impl SeedRun<'_> {
             }
         }
         // The recovery may have completed the removal of the last node.
-        if !cluster.nodes().is_empty() {
+        if !cluster.inspect().nodes().is_empty() {
             cluster.put(b"recovered", b"", &RequestOptions::default())?;
         }
         let mut violation = cluster.check().violations.into_iter().next();

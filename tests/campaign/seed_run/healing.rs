@@ -27,8 +27,8 @@ impl SeedRun<'_> {
     /// Ends all faults, and checks that the cluster recovers.
     pub(super) fn heal(&mut self) -> RunResult {
         let text = "Now the faults end, and the cluster must recover.";
-        self.cluster.narrate(|| RecordedEvent::Say { text: text.to_owned(), conclusion: false });
-        self.cluster.end_campaign_faults();
+        self.cluster.records().narrate(|| RecordedEvent::Say { text: text.to_owned(), conclusion: false });
+        self.cluster.rig().end_campaign_faults();
         self.operate(NemesisOp::Heal(HealScope::All));
 
         // A trap may wait for a sync that began on a slow disk, which takes seconds.
@@ -99,7 +99,7 @@ impl SeedRun<'_> {
 
     /// Notes a step of the healing.
     pub(super) fn say(&mut self, text: String) {
-        self.cluster.narrate(|| RecordedEvent::Command { text: text.clone() });
+        self.cluster.records().narrate(|| RecordedEvent::Command { text: text.clone() });
         self.outcome.healing.push((self.cluster.now(), text));
     }
 
@@ -136,7 +136,7 @@ impl SeedRun<'_> {
     }
 
     pub(super) fn labels(&self) -> impl Iterator<Item = String> + use<> {
-        self.cluster.nodes().into_iter().map(|node| node.id)
+        self.cluster.inspect().nodes().into_iter().map(|node| node.id)
     }
 
     fn copies(&self) -> usize {
@@ -146,8 +146,8 @@ impl SeedRun<'_> {
     /// Chooses as many nodes as a quorum can do without: first those that are down and the leader, then any.
     fn choose_absent(&self) -> Vec<String> {
         let Some(outage) = self.plan.outage else { return Vec::new() };
-        let mut nodes = self.cluster.nodes();
-        let leader = self.cluster.leader().leader;
+        let mut nodes = self.cluster.inspect().nodes();
+        let leader = self.cluster.inspect().leader().leader;
         let is_dead = |node: &NodeReport| outage == LastingFault::Dead && node.state == NodeState::Down;
         // `false` sorts first.
         nodes.sort_by_key(|node| !is_dead(node) && Some(&node.id) != leader.as_ref());
@@ -160,7 +160,7 @@ impl SeedRun<'_> {
     /// or a forced removal has given them up.
     fn restart_all_but(&mut self, absent: &[String]) -> Vec<String> {
         let mut damaged = Vec::new();
-        for node in self.cluster.nodes() {
+        for node in self.cluster.inspect().nodes() {
             let is_stopped = node.state == NodeState::Down || node.state.has_failed_log();
             if !is_stopped || absent.contains(&node.id) {
                 continue;
@@ -194,7 +194,7 @@ impl SeedRun<'_> {
         self.check()?;
 
         // A node that has lost data needs more than a quorum to get it back, and answers no reads until then.
-        let can_read = self.cluster.nodes().iter().all(|node| node.state != NodeState::Recovering);
+        let can_read = self.cluster.inspect().nodes().iter().all(|node| node.state != NodeState::Recovering);
         // The other half of the keys keeps its values for the removal.
         let mut half: KeySet = self.clients.keys.iter().step_by(2).cloned().collect();
         // A put that meets a ballot has to read too. The keys of transactions are read once more, for their history.
@@ -205,7 +205,7 @@ impl SeedRun<'_> {
     }
 
     fn kill_all(&mut self, labels: &[String]) {
-        for node in self.cluster.nodes() {
+        for node in self.cluster.inspect().nodes() {
             if labels.contains(&node.id) && node.state != NodeState::Down {
                 self.operate(NemesisOp::Kill { node: node.id, power_loss: false });
             }
@@ -221,13 +221,17 @@ impl SeedRun<'_> {
             // noticed that.
             self.wait_until(NOTICE_TIME, |_| false)?;
         }
-        if self.cluster.leader().lost_votes.is_empty() {
+        if self.cluster.inspect().leader().lost_votes.is_empty() {
             return Ok(());
         }
 
         // The other voters may still elect a leader. Then no operator is needed.
-        self.wait_until(TIMEOUT, |run| run.cluster.leader().is_ready && convergence::is_at_rest(&run.cluster))?;
-        let LeaderReport { leader: None, lost_votes: voters, .. } = self.cluster.leader() else { return Ok(()) };
+        self.wait_until(TIMEOUT, |run| {
+            run.cluster.inspect().leader().is_ready && convergence::is_at_rest(&run.cluster)
+        })?;
+        let LeaderReport { leader: None, lost_votes: voters, .. } = self.cluster.inspect().leader() else {
+            return Ok(());
+        };
 
         self.kill_all(&voters);
         if self.labels().count() == 1 {

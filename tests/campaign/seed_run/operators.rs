@@ -1,6 +1,7 @@
 //! Admin commands that overlap, as those of several operators do. Each must get its own result (MOVE-5).
 
 use std::collections::BTreeSet;
+use std::task::Poll;
 
 use kvsim_core::types::{Invariant, Violation};
 use kvsim_sim::api::{AdminResult, Error};
@@ -42,7 +43,7 @@ impl SeedRun<'_> {
     pub(super) fn poll_jobs(&mut self) -> Option<Violation> {
         let mut wrong = None;
         self.jobs.retain_mut(|(op, job)| {
-            let Some(result) = self.cluster.poll_admin(job) else { return true };
+            let Poll::Ready(result) = job.poll(&mut self.cluster) else { return true };
             if result.is_ok_and(|result| !is_result_of(op, &result)) {
                 wrong = Some(Violation::new(
                     Invariant::Move5,

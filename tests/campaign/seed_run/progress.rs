@@ -66,7 +66,7 @@ impl SeedRun<'_> {
         self.await_window(load, Some(&usual))?;
 
         self.say("the load ends".to_owned());
-        self.cluster.end_campaign_faults();
+        self.cluster.rig().end_campaign_faults();
         self.operate(NemesisOp::Heal(HealScope::All));
         self.await_end_of(TIMEOUT, |cluster| convergence::unfinished_tasks(cluster, &[]))?;
         self.outcome.is_undecided |= self.clients.check_history()? > 0;
@@ -89,7 +89,7 @@ impl SeedRun<'_> {
             let percent = pick(&mut load.rng, &[60, 80]);
             load.gap = self.gap_at(&load, percent);
             self.say(format!("nodes now serve {CAPACITY} requests per second, and get up to {percent} % of that"));
-            self.cluster.set_capacity(Capacity::new(CAPACITY));
+            self.cluster.rig().set_capacity(Capacity::new(CAPACITY));
             self.outcome.probes.insert(Probe::LoadNearCapacity, 1);
         } else {
             load.puts = load.rng.below(2) * u64::from(has_puts);

@@ -28,7 +28,7 @@ pub(crate) fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<V
     if !world.ready_leader().is_some_and(|leader| present.contains(&leader)) {
         return Some(Violation::new(Invariant::Av2, "the cluster", "no leader", "one"));
     }
-    if world.topology.stage().is_some() || (absent.is_empty() && cluster.is_changing()) {
+    if world.topology.stage().is_some() || (absent.is_empty() && cluster.inspect().is_changing()) {
         return Some(Violation::new(Invariant::Av2, "the cluster", "an unfinished ring change", "none"));
     }
 
@@ -65,7 +65,7 @@ pub(crate) fn is_at_rest(cluster: &Cluster) -> bool {
     let world = cluster.world_view();
     let all = || world.nodes().copied();
     let is_believed = |node| all().all(|observer| observer == node || world.is_believed_alive(observer, node));
-    let is_quiet = cluster.ring_change().is_none() && !world.has_slow_commit();
+    let is_quiet = cluster.inspect().ring_change().is_none() && !world.has_slow_commit();
     is_quiet && all().all(|node| world.is_settled(node) && is_believed(node))
 }
 

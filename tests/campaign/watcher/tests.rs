@@ -50,7 +50,7 @@ fn cluster_on(backing: Backing) -> Cluster {
 }
 
 fn take_watcher(cluster: &mut Cluster) -> Box<Watcher> {
-    let observer: Box<dyn Any> = cluster.replace_observer(None).unwrap();
+    let observer: Box<dyn Any> = cluster.rig().replace_observer(None).unwrap();
     observer.downcast().unwrap()
 }
 
@@ -58,7 +58,7 @@ fn take_watcher(cluster: &mut Cluster) -> Box<Watcher> {
 fn with_watcher<T>(cluster: &mut Cluster, act: impl FnOnce(&mut Watcher, &WorldView) -> T) -> T {
     let mut watcher = take_watcher(cluster);
     let result = act(&mut watcher, &cluster.world_view());
-    cluster.replace_observer(Some(watcher));
+    cluster.rig().replace_observer(Some(watcher));
     result
 }
 
@@ -184,7 +184,7 @@ fn detects_accepted_corrupt_gossip() {
     let before = with_watcher(&mut cluster, |watcher, world| watcher.before_message(world, B, &gossip, true));
     with_watcher(&mut cluster, |watcher, world| watcher.after_message(world, B, before.unwrap()));
     assert_eq!(caught(&cluster), ["MEM-5"]);
-    cluster.corrupt_gossip(100.0);
+    cluster.rig().corrupt_gossip(100.0);
     cluster.advance(Duration::SECOND);
     assert!(watcher_of(&cluster).unwrap().gossip.damaged > 1);
     assert_eq!(caught(&cluster), ["MEM-5"], "what is dropped is as it should be");
@@ -267,7 +267,7 @@ fn drop_requires_confirmed_or_lost_copies() {
 fn detects_incomplete_copy_stage() {
     let mut cluster = cluster();
     cluster.start_add_node("d", 1.0).unwrap();
-    while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Copying)) {
+    while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Copying)) {
         assert!(cluster.step());
     }
     // As if it were over, for a watcher who has seen nothing of it.
@@ -286,7 +286,7 @@ fn crashed_joiner_copies_count_if_durable() {
     let mut cluster = cluster_on(Backing::Disk(disk.clone()));
     cluster.start_add_node("d", 1.0).unwrap();
     let mut to_copy = Vec::new();
-    while cluster.ring_change().is_none_or(|(stage, _)| stage != Some(Stage::ReadBoth)) {
+    while cluster.inspect().ring_change().is_none_or(|(stage, _)| stage != Some(Stage::ReadBoth)) {
         to_copy.clone_from(&watcher_of(&cluster).unwrap().to_copy);
         assert!(cluster.step());
     }
@@ -402,7 +402,7 @@ fn election_waits_for_incoming_voters() {
     let leader = cluster.world_view().ready_leader().unwrap();
     let label = cluster.world_view().label(leader);
     cluster.start_remove_node(&label, false).unwrap();
-    while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
+    while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
     let others = cluster.world_view().nodes().copied().filter(|node| *node != leader).collect::<Vec<_>>();
@@ -416,7 +416,7 @@ fn election_waits_for_incoming_voters() {
     assert_eq!(caught(&cluster), [""; 0]);
     cluster.restart(&cluster.world_view().label(others[0])).unwrap();
     cluster.advance(ELECTION_BOUND.times(3));
-    assert!(cluster.world_view().ready_leader().is_some() && cluster.ring_change().is_none());
+    assert!(cluster.world_view().ready_leader().is_some() && cluster.inspect().ring_change().is_none());
 }
 
 /// Once every owner has the tombstone, a power loss may leave no trace of the key.

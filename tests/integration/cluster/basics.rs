@@ -22,8 +22,8 @@ fn initial_nodes_start_immediately() {
     for nodes in [0, 1, 3, 40] {
         let (mut cluster, opened) = Cluster::open(ClusterConfig { nodes, ..small(1) }, Backing::Memory).unwrap();
         assert!(opened.is_new);
-        assert_eq!((cluster.nodes().len(), cluster.now()), (nodes, Time(0)));
-        assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up));
+        assert_eq!((cluster.inspect().nodes().len(), cluster.now()), (nodes, Time(0)));
+        assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up));
         assert_sound(&mut cluster);
         let label = format!("node{}", nodes + 1);
         cluster.add_node(&label, 1.0).unwrap();
@@ -99,7 +99,7 @@ fn bad_input_changes_nothing() {
     }
     assert_eq!(cluster.clear_data().unwrap(), 0);
     cluster.add_node("a", 1.0).unwrap();
-    let hash = cluster.event_hash();
+    let hash = cluster.inspect().event_hash();
     assert_eq!(code(cluster.put(b"", b"v", &PLAIN)), "KV-E130");
     assert_eq!(code(cluster.get(&[b'k'; 1_025], &PLAIN)), "KV-E130");
     assert_eq!(code(cluster.put(b"k", &vec![0; (1 << 20) + 1], &PLAIN)), "KV-E131");
@@ -114,14 +114,14 @@ fn bad_input_changes_nothing() {
         cluster.remove_node("b", false).err(),
         cluster.kill("b").err(),
         cluster.restart("b").err(),
-        cluster.keys(Some("b")).err(),
-        cluster.last_events(9, Some("b"), None).err(),
+        cluster.inspect().keys(Some("b")).err(),
+        cluster.inspect().last_events(9, Some("b"), None).err(),
     ] {
         assert_eq!(result.unwrap().code(), "KV-E133");
     }
     assert_eq!(code(cluster.restart("a")), "KV-E136");
-    assert_eq!(cluster.event_hash(), hash);
-    assert_eq!(cluster.nodes().len(), 1);
+    assert_eq!(cluster.inspect().event_hash(), hash);
+    assert_eq!(cluster.inspect().nodes().len(), 1);
     cluster.put(&[b'k'; 1_024], &vec![0; 1 << 20], &PLAIN).unwrap();
 }
 
@@ -147,9 +147,10 @@ fn concurrent_ring_change_is_rejected() {
     assert_eq!(code(cluster.start_add_node("B", 1.0)), "KV-E134");
     assert_eq!(code(cluster.start_remove_node("node1", false)), "KV-E301");
     assert_eq!(code(cluster.clear_data()), "KV-E301");
-    assert_eq!(cluster.nodes().iter().map(|node| node.state).collect::<Vec<_>>(), [NodeState::Joining, NodeState::Up]);
+    let states = cluster.inspect().nodes().iter().map(|node| node.state).collect::<Vec<_>>();
+    assert_eq!(states, [NodeState::Joining, NodeState::Up]);
     let mut stages = Vec::new();
-    while let Some((stage, percent)) = cluster.ring_change() {
+    while let Some((stage, percent)) = cluster.inspect().ring_change() {
         assert!(percent <= 100);
         if stages.last() != Some(&stage) {
             stages.push(stage);
@@ -160,14 +161,14 @@ fn concurrent_ring_change_is_rejected() {
         stages,
         [Some(Stage::Fencing), Some(Stage::Copying), Some(Stage::ReadBoth), Some(Stage::Retiring), None]
     );
-    assert!(cluster.take_ring_change().unwrap().1.is_ok());
-    assert!(cluster.take_ring_change().is_none());
+    assert!(cluster.session().take_ring_change().unwrap().1.is_ok());
+    assert!(cluster.session().take_ring_change().is_none());
     cluster.start_remove_node("node1", false).unwrap();
     assert_eq!(code(cluster.start_add_node("NODE1", 1.0)), "KV-E134");
-    while cluster.nodes()[1].state == NodeState::Up {
+    while cluster.inspect().nodes()[1].state == NodeState::Up {
         assert!(cluster.step());
     }
-    assert_eq!(cluster.nodes()[1].state, NodeState::Leaving);
+    assert_eq!(cluster.inspect().nodes()[1].state, NodeState::Leaving);
 }
 
 #[test]
@@ -176,11 +177,11 @@ fn value_expires_after_ttl() {
     let ttl = RequestOptions { ttl: Some(Duration::from_millis(50).into()), ..PLAIN };
     cluster.put(b"short", b"1", &ttl).unwrap();
     cluster.put(b"long", b"2", &PLAIN).unwrap();
-    assert_eq!(cluster.count(), 2);
+    assert_eq!(cluster.inspect().count(), 2);
     assert_eq!(cluster.get(b"short", &PLAIN).unwrap().value, Some((*b"1").into()));
     cluster.advance(Duration::from_millis(50));
     assert_eq!(cluster.get(b"short", &PLAIN).unwrap().value, None);
-    assert_eq!(cluster.keys(None).unwrap(), [b"long".to_vec()]);
+    assert_eq!(cluster.inspect().keys(None).unwrap(), [b"long".to_vec()]);
     assert!(!cluster.delete(b"short", &PLAIN).unwrap().existed);
     assert_sound(&mut cluster);
 }
@@ -190,7 +191,7 @@ fn clear_deletes_all_keys() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 20);
     assert_eq!(cluster.clear_data().unwrap(), 20);
-    assert_eq!((cluster.count(), cluster.clear_data().unwrap()), (0, 0));
+    assert_eq!((cluster.inspect().count(), cluster.clear_data().unwrap()), (0, 0));
     cluster.put(b"key1", b"new", &PLAIN).unwrap();
     assert_eq!(cluster.get(b"key1", &at(Level::All)).unwrap().value, Some((*b"new").into()));
     assert_eq!(cluster.get(b"key2", &at(Level::All)).unwrap().value, None);
@@ -204,7 +205,7 @@ fn clear_hides_keys_of_a_node_that_has_missed_it() {
     super::clear_unknown_to(&mut cluster, "node3");
     cluster.partition(&[vec!["node1", "node2"], vec!["node3"]], false).unwrap();
     cluster.restart("node3").unwrap();
-    assert_eq!(cluster.count(), 0);
+    assert_eq!(cluster.inspect().count(), 0);
 }
 
 #[test]
@@ -216,7 +217,7 @@ fn merging_keeps_up_with_overwrites() {
         cluster.advance(Duration::from_millis(1));
     }
     // A megabyte was written, of which ten kilobytes are live.
-    let bytes = cluster.stats().nodes[0].log_bytes;
+    let bytes = cluster.inspect().stats().nodes[0].log_bytes;
     assert!(bytes < 300_000, "{bytes}");
 }
 
@@ -224,7 +225,7 @@ fn merging_keeps_up_with_overwrites() {
 fn stats_add_up() {
     let mut cluster = cluster_of(4, ClusterConfig::default());
     fill(&mut cluster, 200);
-    let stats = cluster.stats();
+    let stats = cluster.inspect().stats();
     assert_eq!((stats.keys, stats.copies), (200, 600));
     assert_eq!(stats.nodes.iter().map(|node| node.primaries).sum::<u64>(), 200);
     assert!((stats.nodes.iter().map(|node| node.share).sum::<f64>() - 1.0).abs() < 1e-9);
@@ -232,30 +233,31 @@ fn stats_add_up() {
     assert!(stats.cv < 0.5 && stats.max_over_mean < 2.0);
     assert_eq!((stats.operations.issued, stats.operations.ok), (200, 200));
     let by_node: usize =
-        ["node1", "node2", "node3", "node4"].map(|node| cluster.keys(Some(node)).unwrap().len()).iter().sum();
+        ["node1", "node2", "node3", "node4"].map(|node| cluster.inspect().keys(Some(node)).unwrap().len()).iter().sum();
     assert_eq!(by_node, 600);
     let placed = cluster.locate(b"key7").unwrap();
     assert_eq!(placed.replicas.len(), 3);
-    assert!(placed.replicas.iter().all(|node| cluster.keys(Some(node)).unwrap().contains(&b"key7".to_vec())));
+    assert!(placed.replicas.iter().all(|node| cluster.inspect().keys(Some(node)).unwrap().contains(&b"key7".to_vec())));
     let tokens: Vec<u64> = cluster.ring_report().tokens.iter().map(|token| token.token).collect();
     assert_eq!(placed.token, *tokens.iter().find(|token| **token >= placed.hash).unwrap_or(&tokens[0]));
     cluster.kill("node1").unwrap();
-    let stats = cluster.stats();
+    let stats = cluster.inspect().stats();
     assert_eq!((stats.keys, stats.nodes[0].keys, stats.nodes[0].state), (200, 0, NodeState::Down));
-    assert_eq!(code(cluster.keys(Some("node1"))), "KV-E136");
+    assert_eq!(code(cluster.inspect().keys(Some("node1"))), "KV-E136");
 }
 
 #[test]
 fn events_trace_an_operation() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"apple", b"1", &PLAIN).unwrap();
-    let kinds: Vec<&str> = cluster.last_events(100, None, None).unwrap().iter().map(|event| event.kind).collect();
+    let kinds: Vec<&str> =
+        cluster.inspect().last_events(100, None, None).unwrap().iter().map(|event| event.kind).collect();
     for kind in ["start", "send", "deliver", "local", "commit", "answer", "stage", "change"] {
         assert!(kinds.contains(&kind), "{kind} in {kinds:?}");
     }
-    let last = cluster.last_events(1, None, Some("answer")).unwrap();
+    let last = cluster.inspect().last_events(1, None, Some("answer")).unwrap();
     assert_eq!(last[0].detail, "ok apple #0");
-    let here = cluster.last_events(5, Some("node2"), None).unwrap();
+    let here = cluster.inspect().last_events(5, Some("node2"), None).unwrap();
     assert!(!here.is_empty() && here.iter().all(|event| event.node.as_deref() == Some("node2")));
 }
 
@@ -280,7 +282,7 @@ fn concurrent_puts_use_group_commit() {
     cluster.advance(Duration::SECOND);
     // Agents write their promises down: those commits are for no reply.
     let commits = |cluster: &Cluster| {
-        let commits = cluster.last_events(usize::MAX, None, Some("commit")).unwrap();
+        let commits = cluster.inspect().last_events(usize::MAX, None, Some("commit")).unwrap();
         commits.into_iter().filter(|commit| !commit.detail.ends_with("for 0 replies")).count()
     };
     let before = commits(&cluster);
@@ -290,7 +292,7 @@ fn concurrent_puts_use_group_commit() {
     cluster.advance(Duration::from_secs(3));
     let commits = commits(&cluster) - before;
     assert!(commits <= 2, "{commits} commits for 100 puts at one moment");
-    assert_eq!(cluster.count(), 100);
+    assert_eq!(cluster.inspect().count(), 100);
 }
 
 #[test]

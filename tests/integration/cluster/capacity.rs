@@ -45,14 +45,14 @@ fn puts_at_all(clients: usize, duration: Duration) -> ClientsOptions {
 }
 
 fn run(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
-    cluster.start_clients(options).unwrap();
+    cluster.clients().start_workload(options).unwrap();
     finish(cluster)
 }
 
 fn finish(cluster: &mut Cluster) -> ClientsReport {
     loop {
         cluster.advance(Duration::from_millis(100));
-        if let Some(report) = cluster.take_clients() {
+        if let Some(report) = cluster.clients().take_report() {
             return report;
         }
     }
@@ -179,7 +179,7 @@ fn busy_node_gets_few_resends() {
     let copies = |budget| {
         let mut cluster = open(1, fixed(), ResendOptions { budget, ..ResendOptions::default() });
         assert_near(run(&mut cluster, puts_at_all(120, seconds(5))).total.goodput(), 1_000.0, 1.0);
-        let queues = cluster.metrics().queues.unwrap();
+        let queues = cluster.inspect().metrics().queues.unwrap();
         queues.copies as f64 / queues.served as f64
     };
     assert!(copies(None) > 1.9 && copies(Some(0.1)) < 0.15);
@@ -189,7 +189,7 @@ fn busy_node_gets_few_resends() {
 #[test]
 fn budget_fails_no_read_of_a_dead_replica() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(reads(2_000, Duration::SECOND)).unwrap();
+    cluster.clients().start_workload(reads(2_000, Duration::SECOND)).unwrap();
     cluster.advance(Duration::from_millis(100));
     cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
     let get = finish(&mut cluster).operations[1];
@@ -208,7 +208,7 @@ fn budget_fails_no_read_on_a_slow_network() {
     let slow = Latency::Constant { ms: 100.0 };
     for latency in [slow.clone(), Latency::NETWORK] {
         let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
-        cluster.start_clients(reads(500, seconds(2))).unwrap();
+        cluster.clients().start_workload(reads(500, seconds(2))).unwrap();
         cluster.advance(Duration::from_millis(200));
         cluster.inject(Fault::Latency(slow.clone())).unwrap();
         cluster.advance(Duration::SECOND);
@@ -224,7 +224,7 @@ fn storm(rate: usize, shed: Option<Duration>, retry_budget: Option<f64>, duratio
     let mut cluster = busy(1, Capacity { shed, ..Capacity::new(300) });
     let options =
         ClientsOptions { retries: 1, retry_budget, every: Some(seconds(1)), ..reads(rate, seconds(duration)) };
-    cluster.start_clients(options).unwrap();
+    cluster.clients().start_workload(options).unwrap();
     cluster.advance(seconds(10));
     cluster.slow("node1", 100.0).unwrap();
     cluster.advance(seconds(10));
@@ -262,17 +262,17 @@ fn retry_budget_ends_a_storm_slowly() {
 fn every_request_has_one_fate() {
     let capacity = Some(Capacity { queue: 50, shed: Some(Duration::from_millis(300)), ..Capacity::new(100) });
     let mut cluster = cluster_of(3, ClusterConfig { capacity, ..small(1) });
-    cluster.start_clients(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) }).unwrap();
+    cluster.clients().start_workload(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) }).unwrap();
     cluster.advance(Duration::SECOND);
     cluster.kill("node2").unwrap();
-    let queues = cluster.metrics().queues.unwrap();
+    let queues = cluster.inspect().metrics().queues.unwrap();
     assert!([queues.copies, queues.overflowed, queues.shed].iter().all(|count| *count > 0), "{queues:?}");
     assert!((1..=51).contains(&queues.lost_by_kill) && (1..=102).contains(&queues.queued), "{queues:?}");
     assert_eq!(cluster.check().violations, []);
 
     cluster.restart("node2").unwrap();
     cluster.advance(seconds(10));
-    assert_eq!(cluster.metrics().queues.unwrap().queued, 0);
+    assert_eq!(cluster.inspect().metrics().queues.unwrap().queued, 0);
     assert_sound(&mut cluster);
 }
 
@@ -280,9 +280,10 @@ fn every_request_has_one_fate() {
 #[ignore = "slow"]
 fn queue_is_bounded_by_bytes_too() {
     let mut cluster = busy(1, Capacity::new(1));
-    cluster.start_clients(ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Duration::SECOND) }).unwrap();
+    let options = ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Duration::SECOND) };
+    cluster.clients().start_workload(options).unwrap();
     cluster.advance(Duration::from_millis(1));
-    let queues = cluster.metrics().queues.unwrap();
+    let queues = cluster.inspect().metrics().queues.unwrap();
     assert_eq!((queues.queued, queues.overflowed), (1 + 256, 43));
 }
 
@@ -291,10 +292,11 @@ fn queue_is_bounded_by_bytes_too() {
 fn overload_never_looks_like_death() {
     let mut cluster = busy(3, Capacity::new(100));
     cluster.advance(seconds(3));
-    let term = cluster.leader().term;
+    let term = cluster.inspect().leader().term;
     let total = run(&mut cluster, reads(1_000, seconds(10))).total;
     assert!(total.failures > total.offered * 98 / 100, "those of the last second count too: {total:?}");
-    assert!(cluster.leader().term == term && cluster.last_events(1, None, Some("suspect")).unwrap().is_empty());
+    assert!(cluster.inspect().leader().term == term);
+    assert!(cluster.inspect().last_events(1, None, Some("suspect")).unwrap().is_empty());
 }
 
 #[test]
@@ -341,7 +343,7 @@ fn join_yields_to_clients() {
     let mut cluster = busy(4, Capacity { bandwidth: Some(3_000_000), ..Capacity::new(500) });
     run(&mut cluster, ClientsOptions { keys: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) });
     let load = ClientsOptions::of_ycsb(Load::Rate(690), Ycsb::B);
-    cluster.start_clients(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
+    cluster.clients().start_workload(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
     cluster.advance(Duration::SECOND);
     let before = cluster.now();
     cluster.add_node("node5", 1.0).unwrap();
@@ -386,7 +388,7 @@ fn puts(rate: usize, duration: Duration) -> ClientsOptions {
 #[test]
 fn late_puts_cause_no_hint_storm() {
     let mut cluster = busy(3, Capacity::new(100));
-    cluster.start_clients(ClientsOptions { every: Some(seconds(5)), ..puts(60, seconds(15)) }).unwrap();
+    cluster.clients().start_workload(ClientsOptions { every: Some(seconds(5)), ..puts(60, seconds(15)) }).unwrap();
     cluster.advance(seconds(1));
     for node in ["node2", "node3"] {
         cluster.pause(node).unwrap();
@@ -398,7 +400,7 @@ fn late_puts_cause_no_hint_storm() {
 
     let last = finish(&mut cluster).intervals.pop().unwrap();
     assert!(last.failures == 0 && last.busiest.as_ref().unwrap().utilisation < 0.75, "{last:?}");
-    let hints = cluster.metrics().hints;
+    let hints = cluster.inspect().metrics().hints;
     assert!(hints.created > 200 && hints.pending == 0, "{hints:?}");
 }
 
@@ -408,14 +410,14 @@ fn hints_yield_to_clients_and_end() {
     cluster.kill("node2").unwrap();
     run(&mut cluster, puts(50, seconds(4)));
     cluster.restart("node2").unwrap();
-    while cluster.metrics().hints.ended(HintOutcome::Delivered) == 0 {
+    while cluster.inspect().metrics().hints.ended(HintOutcome::Delivered) == 0 {
         cluster.advance(Duration::from_millis(10));
     }
-    assert!(cluster.metrics().hints.pending > 100);
+    assert!(cluster.inspect().metrics().hints.pending > 100);
 
     let total = run(&mut cluster, ClientsOptions { level: Some(Level::All), ..puts(75, seconds(15)) }).total;
     assert!(total.failures == 0 && total.p99 < Some(Duration::from_millis(250)), "{total:?}");
-    assert_eq!(cluster.metrics().hints.pending, 0);
+    assert_eq!(cluster.inspect().metrics().hints.pending, 0);
 }
 
 /// The restarted node has never seen a quick answer of the others, whose queues have grown while it was down.
@@ -423,7 +425,7 @@ fn hints_yield_to_clients_and_end() {
 #[ignore = "slow"]
 fn restarted_coordinator_prolongs_no_overload() {
     let mut cluster = busy(3, Capacity::new(100));
-    cluster.start_clients(ClientsOptions { every: Some(seconds(10)), ..reads(127, seconds(60)) }).unwrap();
+    cluster.clients().start_workload(ClientsOptions { every: Some(seconds(10)), ..reads(127, seconds(60)) }).unwrap();
     cluster.advance(seconds(5));
     cluster.kill("node2").unwrap();
     cluster.advance(seconds(10));
@@ -437,10 +439,10 @@ fn read_asks_as_many_replicas_as_its_level() {
     let mut cluster = busy(3, fixed());
     cluster.put(b"k", b"v", &at(Level::All)).unwrap();
     let requests = [Level::One, Level::Quorum, Level::All].map(|level| {
-        let before = cluster.metrics().queues.unwrap().arrived;
+        let before = cluster.inspect().metrics().queues.unwrap().arrived;
         cluster.get(b"k", &at(level)).unwrap();
         cluster.advance(Duration::SECOND);
-        cluster.metrics().queues.unwrap().arrived - before
+        cluster.inspect().metrics().queues.unwrap().arrived - before
     });
     assert_eq!(requests, [1, 2, 3]);
 }

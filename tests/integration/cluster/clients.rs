@@ -20,19 +20,19 @@ fn clients(clients: usize, reads: f64) -> ClientsOptions {
 #[ignore = "slow"]
 fn ring_changes_fail_no_client_request() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(clients(100, 0.5)).unwrap();
+    cluster.clients().start_workload(clients(100, 0.5)).unwrap();
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
-    assert!(cluster.take_clients().is_none(), "the changes took less than half a second");
+    assert!(cluster.clients().take_report().is_none(), "the changes took less than half a second");
     cluster.advance(Duration::SECOND);
-    let report = cluster.take_clients().unwrap();
-    assert!(cluster.take_clients().is_none());
+    let report = cluster.clients().take_report().unwrap();
+    assert!(cluster.clients().take_report().is_none());
     assert!((HALF_A_SECOND..HALF_A_SECOND.plus(Duration::from_millis(50))).contains(&report.took), "{report:?}");
     let [put, get] = report.operations[..] else { panic!("{report:?}") };
     assert_eq!((put.failed, put.indeterminate, get.failed, get.indeterminate), (0, 0, 0, 0));
     // Each client has a request under way all the time, and one takes about a millisecond.
     assert!(put.ok > 10_000 && get.ok > 10_000, "{report:?}");
-    let counts = cluster.stats().operations;
+    let counts = cluster.inspect().stats().operations;
     assert_eq!((counts.ok, counts.in_flight), (put.ok + get.ok, 0));
     assert_sound(&mut cluster);
 }
@@ -42,7 +42,7 @@ fn ring_changes_fail_no_client_request() {
 #[test]
 fn modulo_estimate_includes_concurrent_writes() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(clients(50, 0.0)).unwrap();
+    cluster.clients().start_workload(clients(50, 0.0)).unwrap();
     let report = cluster.add_node("node4", 1.0).unwrap();
     assert_eq!(report.minimum, 0, "there were no keys when it began");
     assert!(report.copies > 100, "{report:?}");
@@ -54,44 +54,44 @@ fn modulo_estimate_includes_concurrent_writes() {
 #[test]
 fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(clients(50, 0.0)).unwrap();
+    cluster.clients().start_workload(clients(50, 0.0)).unwrap();
     cluster.advance(Duration::from_millis(20));
-    let keys_before = cluster.count();
+    let keys_before = cluster.inspect().count();
     let report = cluster.add_node("node4", 1.0).unwrap();
     let keys = report.new_primaries.unwrap().keys;
     assert!(keys > keys_before);
-    assert_eq!(keys, cluster.count());
+    assert_eq!(keys, cluster.inspect().count());
 }
 
 #[test]
 fn client_outcomes_are_counted() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(clients(10, 0.0)).unwrap();
+    cluster.clients().start_workload(clients(10, 0.0)).unwrap();
     cluster.advance(Duration::from_millis(100));
     for node in ["node1", "node2", "node3"] {
         cluster.kill(node).unwrap();
     }
     cluster.advance(Duration::from_secs(2));
-    let report = cluster.take_clients().unwrap();
+    let report = cluster.clients().take_report().unwrap();
     let [put, get] = report.operations[..] else { panic!("{report:?}") };
     // What was on its way to a node found none, and was tried again until the time was over.
     assert!((1..10).contains(&put.indeterminate) && put.failed > 100 && put.ok > 300, "{report:?}");
     assert_eq!(get.ok, 0);
-    let counts = cluster.stats().operations;
+    let counts = cluster.inspect().stats().operations;
     assert_eq!((counts.ok, counts.failed, counts.indeterminate), (put.ok, put.failed, put.indeterminate));
 }
 
 #[test]
 fn invalid_client_runs_are_rejected() {
-    assert_eq!(cluster_of(0, small(1)).start_clients(clients(1, 0.5)).unwrap_err().code(), "KV-E135");
+    assert_eq!(cluster_of(0, small(1)).clients().start_workload(clients(1, 0.5)).unwrap_err().code(), "KV-E135");
     let mut cluster = cluster_of(1, small(1));
-    assert_eq!(cluster.start_clients(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
-    assert_eq!(cluster.start_clients(clients(1_001, 0.5)).unwrap_err().code(), "KV-E401");
-    cluster.start_clients(clients(1, 0.5)).unwrap();
-    assert_eq!(cluster.start_clients(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
+    assert_eq!(cluster.clients().start_workload(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
+    assert_eq!(cluster.clients().start_workload(clients(1_001, 0.5)).unwrap_err().code(), "KV-E401");
+    cluster.clients().start_workload(clients(1, 0.5)).unwrap();
+    assert_eq!(cluster.clients().start_workload(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
     cluster.put(b"apple", b"1", &RequestOptions::default()).unwrap();
     cluster.advance(Duration::SECOND);
-    cluster.start_clients(clients(1, 0.5)).unwrap();
+    cluster.clients().start_workload(clients(1, 0.5)).unwrap();
 }
 
 /// Without the cap, a thousand clients would take minutes to simulate.
@@ -99,9 +99,9 @@ fn invalid_client_runs_are_rejected() {
 #[ignore = "slow"]
 fn total_request_rate_is_capped() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(clients(1_000, 0.5)).unwrap();
+    cluster.clients().start_workload(clients(1_000, 0.5)).unwrap();
     cluster.advance(Duration::SECOND);
-    let ok: u64 = cluster.take_clients().unwrap().operations.iter().map(|kind| kind.ok).sum();
+    let ok: u64 = cluster.clients().take_report().unwrap().operations.iter().map(|kind| kind.ok).sum();
     assert!((45_000..51_000).contains(&ok), "{ok} in half a second");
 }
 
@@ -111,13 +111,13 @@ fn total_request_rate_is_capped() {
 fn reads_go_stale_at_one_not_quorum() {
     let stale = |level| {
         let mut cluster = cluster_of(3, small(1));
-        cluster.start_clients(ClientsOptions { level: Some(level), ..clients(50, 0.5) }).unwrap();
+        cluster.clients().start_workload(ClientsOptions { level: Some(level), ..clients(50, 0.5) }).unwrap();
         cluster.advance(Duration::from_millis(100));
         cluster.kill("node2").unwrap();
         cluster.advance(Duration::from_millis(100));
         cluster.restart("node2").unwrap();
         cluster.advance(Duration::from_secs(2));
-        cluster.take_clients().unwrap().stale.unwrap()
+        cluster.clients().take_report().unwrap().stale.unwrap()
     };
     assert!(stale(Level::One) > 0);
     assert_eq!(stale(Level::Quorum), 0);
@@ -130,18 +130,18 @@ fn latency_at_one_includes_client_round_trip() {
     let latency = Latency::Constant { ms: 1.0 };
     let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
     let options = ClientsOptions { level: Some(Level::One), duration: Duration::from_secs(5), ..clients(20, 0.5) };
-    cluster.start_clients(options).unwrap();
+    cluster.clients().start_workload(options).unwrap();
     cluster.advance(Duration::from_secs(6));
-    let report = cluster.take_clients().unwrap();
+    let report = cluster.clients().take_report().unwrap();
     assert!(report.operations.iter().all(|kind| kind.p50 >= Duration::from_micros(1_990)), "{report:?}");
     assert!(report.stale > Some(0), "{report:?}");
 }
 
 /// Runs clients to their end.
 fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
-    cluster.start_clients(options).unwrap();
+    cluster.clients().start_workload(options).unwrap();
     cluster.advance(options.duration.plus(Duration::from_secs(5)));
-    cluster.take_clients().unwrap()
+    cluster.clients().take_report().unwrap()
 }
 
 /// Each client has one slow request among hundreds, which the percentiles hide. The longer pause ends in timeouts.
@@ -150,13 +150,13 @@ fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
 fn pause_is_reported_as_stall() {
     for pause in [Duration::from_millis(300), Duration::from_secs(5)] {
         let mut cluster = cluster_of(3, small(1));
-        cluster.start_clients(ClientsOptions { duration: Duration::SECOND, ..clients(10, 0.5) }).unwrap();
+        cluster.clients().start_workload(ClientsOptions { duration: Duration::SECOND, ..clients(10, 0.5) }).unwrap();
         cluster.advance(Duration::from_millis(100));
         cluster.pause("node2").unwrap();
         cluster.advance(pause);
         cluster.resume("node2").unwrap();
         cluster.advance(Duration::from_secs(5));
-        let report = cluster.take_clients().unwrap();
+        let report = cluster.clients().take_report().unwrap();
         assert!(report.operations.iter().all(|kind| kind.p50 < Duration::from_millis(20)), "{report:?}");
         let stall = report.stall.unwrap();
         assert_eq!((stall.requests, stall.threshold), (10, Duration::from_millis(100)));
@@ -180,7 +180,7 @@ fn clients_and_metrics_agree() {
     let mut cluster = cluster_of(6, small(1));
     cluster.slow("node1", 50.0).unwrap();
     let report = report_of(&mut cluster, ClientsOptions { duration: Duration::from_secs(2), ..clients(20, 0.5) });
-    for (client, coordinator) in report.operations.iter().zip(cluster.metrics().operations) {
+    for (client, coordinator) in report.operations.iter().zip(cluster.inspect().metrics().operations) {
         assert_eq!(client.ok, coordinator.ok);
         // The client also waits for its own round trip, of about a millisecond.
         assert!(
@@ -196,10 +196,10 @@ fn client_runs_are_deterministic() {
     let run = |seed| {
         let mut cluster = cluster_of(3, small(seed));
         for _ in 0..2 {
-            cluster.start_clients(clients(20, 0.5)).unwrap();
+            cluster.clients().start_workload(clients(20, 0.5)).unwrap();
             cluster.advance(Duration::SECOND);
         }
-        cluster.event_hash()
+        cluster.inspect().event_hash()
     };
     assert_eq!(run(1), run(1));
     assert_ne!(run(1), run(2));

@@ -30,7 +30,7 @@ fn write_through_all(cluster: &mut Cluster, key: &str) {
 /// Returns five nodes with ten keys and with floors. Their clocks are `us` microseconds ahead.
 fn ahead_by(us: i64) -> Cluster {
     let mut cluster = cluster_of(5, small(1));
-    cluster.skew_all(us);
+    cluster.rig().skew_all(us);
     fill(&mut cluster, 40);
     (10..40).for_each(|key| drop(cluster.delete(format!("key{key}").as_bytes(), &at(Level::All)).unwrap()));
     assert!(cluster.repair().unwrap().compared.tombstones > 0);
@@ -40,7 +40,7 @@ fn ahead_by(us: i64) -> Cluster {
 #[test]
 fn writes_succeed_after_step_back() {
     let mut cluster = ahead_by(HOUR_US);
-    cluster.skew_all(0);
+    cluster.rig().skew_all(0);
     ["key1", "key11", "new"].into_iter().for_each(|key| write_through_all(&mut cluster, key));
     for label in cluster.members() {
         cluster.kill(&label).unwrap();
@@ -50,14 +50,14 @@ fn writes_succeed_after_step_back() {
     ["key1", "key2", "newer"].into_iter().for_each(|key| write_through_all(&mut cluster, key));
     cluster.delete(b"key3", &at(Level::Quorum)).unwrap();
     assert_eq!(value(&mut cluster, "key3"), None);
-    assert_eq!(cluster.metrics().lost_to_skew.count, 0);
+    assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 0);
     assert_sound(&mut cluster);
 }
 
 #[test]
 fn values_expire_after_step_back() {
     let mut cluster = ahead_by(HOUR_US);
-    cluster.skew_all(0);
+    cluster.rig().skew_all(0);
     cluster.put(b"key1", b"brief", &RequestOptions { ttl: Some(Duration::SECOND.into()), ..at(Level::All) }).unwrap();
     cluster.repair().unwrap();
     assert_eq!(value(&mut cluster, "key1").as_deref(), Some("brief"));
@@ -75,7 +75,7 @@ fn ttl_starts_over_at_a_step_back() {
     let mut cluster = ahead_by(HOUR_US);
     put_for(&mut cluster, "running", 5);
     put_for(&mut cluster, "renewed", 5);
-    cluster.skew_all(0);
+    cluster.rig().skew_all(0);
     put_for(&mut cluster, "renewed", 10);
     cluster.advance(Duration::from_millis(4_900));
     assert!(value(&mut cluster, "running").is_some());
@@ -93,7 +93,7 @@ fn ttl_from_skewed_coordinator_expires() {
         .put(b"apple", b"1", &RequestOptions { ttl: Some(Duration::SECOND.into()), ..via("node1", Level::All) })
         .unwrap();
     cluster.advance(Duration::from_secs(2));
-    assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 0);
+    assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len(), 0);
     assert_sound(&mut cluster);
 }
 
@@ -101,7 +101,7 @@ fn ttl_from_skewed_coordinator_expires() {
 fn ttl_survives_restart_with_earlier_clock() {
     let mut cluster = ahead_by(HOUR_US);
     put_for(&mut cluster, "before", 20);
-    cluster.skew_all(0);
+    cluster.rig().skew_all(0);
     put_for(&mut cluster, "key1", 60);
     for label in cluster.members() {
         cluster.kill(&label).unwrap();
@@ -118,13 +118,13 @@ fn ttl_survives_restart_with_earlier_clock() {
 fn one_clock_jump_expires_nothing() {
     for us in [HOUR_US, -HOUR_US] {
         let mut cluster = cluster_of(3, small(1));
-        cluster.skew_all(2 * HOUR_US);
+        cluster.rig().skew_all(2 * HOUR_US);
         put_for(&mut cluster, "apple", 60);
         for offset in [us, -20_000_000, 0] {
             cluster.skew("node1", 2 * HOUR_US + offset).unwrap();
             cluster.advance(Duration::from_secs(5));
         }
-        assert_eq!(cluster.keys(Some("node1")).unwrap().len(), 1, "{us}");
+        assert_eq!(cluster.inspect().keys(Some("node1")).unwrap().len(), 1, "{us}");
     }
 }
 
@@ -132,20 +132,20 @@ fn one_clock_jump_expires_nothing() {
 #[test]
 fn catching_up_hides_no_write() {
     let mut cluster = ahead_by(2_000_000);
-    cluster.skew_all(0);
+    cluster.rig().skew_all(0);
     cluster.advance(Duration::from_millis(1_600));
     (0..10).for_each(|key| write_through_all(&mut cluster, &format!("key{key}")));
-    assert_eq!(cluster.metrics().lost_to_skew.count, 0);
+    assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 0);
 }
 
 #[test]
 fn read_repairs_a_version_from_the_future() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.skew_all(HOUR_US);
+    cluster.rig().skew_all(HOUR_US);
     cluster.kill("node3").unwrap();
     cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
     cluster.kill("node1").unwrap();
-    cluster.skew_all(0);
+    cluster.rig().skew_all(0);
     cluster.restart("node3").unwrap();
     assert_eq!(cluster.get(b"apple", &via("node3", Level::Quorum)).unwrap().repaired, ["node3"]);
 }
@@ -153,7 +153,7 @@ fn read_repairs_a_version_from_the_future() {
 #[test]
 fn clear_deletes_versions_from_the_future() {
     let mut cluster = ahead_by(HOUR_US);
-    cluster.skew_all(0);
+    cluster.rig().skew_all(0);
     cluster.clear_data().unwrap();
     assert_eq!(value(&mut cluster, "key1"), None);
     write_through_all(&mut cluster, "key1");
@@ -171,7 +171,7 @@ fn large_skew_affects_no_other_key() {
     for label in cluster.members() {
         assert!(cluster.put(b"pear", b"1", &via(&label, Level::All)).unwrap().version.time <= cluster.now());
     }
-    assert_eq!(cluster.metrics().lost_to_skew.count, 0);
+    assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 0);
     assert_sound(&mut cluster);
 }
 
@@ -208,7 +208,7 @@ fn clear_covers_versions_that_the_leader_has_not_seen() {
     for ahead in [300_000, HOUR_US] {
         let mut cluster = cluster_of(5, small(1));
         cluster.advance(Duration::SECOND);
-        let leader = cluster.leader().leader.unwrap();
+        let leader = cluster.inspect().leader().leader.unwrap();
         let mut keys = (0..100_u8).map(|key| ([key], cluster.locate(&[key]).unwrap().replicas));
         let (key, replicas) = keys.find(|(_, replicas)| !replicas.contains(&leader)).unwrap();
 
@@ -229,10 +229,10 @@ fn clear_needs_every_node() {
     cluster.put(b"ahead", b"1", &via("node3", Level::One)).unwrap();
     let error = cluster.clear_data().unwrap_err();
     assert!(error.to_string().contains("a clear needs every node: nothing was changed"), "{error}");
-    assert_eq!(cluster.count(), 11);
+    assert_eq!(cluster.inspect().count(), 11);
 
     cluster.heal(HealScope::Network);
-    assert_eq!((cluster.clear_data().unwrap(), cluster.count()), (11, 0));
+    assert_eq!((cluster.clear_data().unwrap(), cluster.inspect().count()), (11, 0));
     assert_sound(&mut cluster);
 }
 
@@ -260,9 +260,9 @@ fn write_after_a_successful_clear_is_kept() {
 fn clear_that_loses_its_leader_is_indeterminate() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 10);
-    let leader = cluster.leader().leader.unwrap();
+    let leader = cluster.inspect().leader().leader.unwrap();
     clear_unknown_to(&mut cluster, &leader);
-    assert_eq!(cluster.count(), 0);
+    assert_eq!(cluster.inspect().count(), 0);
 }
 
 /// node2 has a version from the future, and node3 a ballot that outvotes the put. That version is no later write.

@@ -44,7 +44,7 @@ fn first_start_is_crash_atomic() {
             for image in [below.after_kill(), below.after_power_loss(), below.after_power_loss_keeping_names()] {
                 let (mut cluster, opened) = reopen(&config, &image);
                 found[usize::from(opened.is_new)] += 1;
-                assert_eq!(cluster.nodes().len(), 3, "step {step}, {effect:?}");
+                assert_eq!(cluster.inspect().nodes().len(), 3, "step {step}, {effect:?}");
                 fill(&mut cluster, 3);
                 cluster.close().unwrap();
                 let (mut cluster, opened) = reopen(&config, &image.after_power_loss());
@@ -87,7 +87,7 @@ fn acknowledged_writes_survive_crash() {
     let mut clients = TestClients::new(2, 5, 30, &[Level::Quorum], none);
     clients.run_answers(&mut cluster, 300);
     clients.finish(&mut cluster);
-    let keys: Vec<_> = cluster.keys(None).unwrap();
+    let keys: Vec<_> = cluster.inspect().keys(None).unwrap();
     let values: Vec<_> = keys.iter().map(|key| cluster.get(key, &PLAIN).unwrap().value).collect();
     drop(cluster);
     let (mut cluster, _) = reopen(&config, &disk);
@@ -112,16 +112,16 @@ fn crash_at_every_event(config: &ClusterConfig, nodes: u32, begin: fn(&mut Clust
         for _ in 0..events {
             cluster.step();
         }
-        let is_over = cluster.ring_change().is_none();
+        let is_over = cluster.inspect().ring_change().is_none();
         // What the process had not handed to the system is gone.
         drop(cluster);
         let (mut cluster, _) = reopen(config, &disk);
-        let members = cluster.nodes().len();
+        let members = cluster.inspect().nodes().len();
         assert!(members == before || members == after, "{members} nodes after {events} events");
         rings[usize::from(members == after)] = true;
         assert_filled(&mut cluster, KEYS);
         assert_sound(&mut cluster);
-        assert_eq!(cluster.ring_change(), None);
+        assert_eq!(cluster.inspect().ring_change(), None);
         let names = disk.list("").unwrap();
         assert_eq!(
             names.iter().filter(|name| name.ends_with('/') && !name.starts_with("_ASIDE.")).count(),
@@ -168,7 +168,7 @@ fn down_node_catches_up_after_crash() {
     let (mut cluster, opened) = reopen(&config, &disk);
     assert_eq!(opened.recovered.len(), 6);
     assert!(opened.notes.is_empty(), "{opened:?}");
-    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up));
+    assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up));
     assert_filled(&mut cluster, 40);
     assert_sound(&mut cluster);
 }
@@ -183,7 +183,7 @@ fn clear_survives_crash() {
     cluster.put(b"after", b"1", &PLAIN).unwrap();
     drop(cluster);
     let (mut cluster, _) = reopen(&config, &disk);
-    assert_eq!(cluster.keys(None).unwrap(), [b"after".to_vec()]);
+    assert_eq!(cluster.inspect().keys(None).unwrap(), [b"after".to_vec()]);
     assert_sound(&mut cluster);
 }
 
@@ -195,7 +195,7 @@ fn crash_without_survivors(
     mut cluster: Cluster,
     stage: Option<Stage>,
 ) -> Cluster {
-    while cluster.ring_change().unwrap().0 != stage {
+    while cluster.inspect().ring_change().unwrap().0 != stage {
         assert!(cluster.step());
     }
     for node in ["node1", "node2", "node3"] {
@@ -282,7 +282,7 @@ fn damaged_log_is_refused_or_restored() {
     assert!(opened.notes.iter().any(|note| note.contains("moved the damaged file")), "{:?}", opened.notes);
     assert!(opened.notes.iter().any(|note| note.contains("restored from the other replicas")), "{:?}", opened.notes);
     assert_filled(&mut cluster, 30);
-    assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 30, "it has everything again");
+    assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len(), 30, "it has everything again");
     assert_sound(&mut cluster);
 }
 
@@ -296,7 +296,7 @@ fn open_detects_missing_node_directory() {
     disk.remove_dir_all("node3").unwrap();
     assert_eq!(Cluster::open(config.clone(), on(&disk)).unwrap_err().code(), "KV-E102");
     let (mut cluster, _) = Cluster::open(ClusterConfig { recover_prefix: true, ..config }, on(&disk)).unwrap();
-    assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 30);
+    assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 30);
     assert_sound(&mut cluster);
 }
 
@@ -320,7 +320,7 @@ fn restart_detects_missing_log() {
             }
             Ok(report) => {
                 assert!(recover_prefix && report.notes[0].contains("its log is missing"), "{:?}", report.notes);
-                assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 30);
+                assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 30);
             }
         }
         assert_filled(&mut cluster, 30);
@@ -339,7 +339,7 @@ fn opening_notices_log_from_backup() {
     disk.plant(&name, &backup);
     let (cluster, opened) = reopen(&config, &disk);
     assert!(opened.notes[0].starts_with("node2: its log was rolled back"), "{:?}", opened.notes);
-    assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 30);
+    assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len(), 30);
     cluster.close().unwrap();
     assert_eq!(reopen(&config, &disk).1.notes, [""; 0]);
 }
@@ -350,11 +350,11 @@ fn restored_voter_votes_again() {
     let mut cluster = cluster_on(3, ClusterConfig { recover_prefix: true, ..small(9) }, on(&MemoryDisk::new()));
     fill(&mut cluster, 30);
     for node in ["node2", "node1", "node3"] {
-        cluster.damage_disk(node, DiskCorruption::Wiped).unwrap();
+        cluster.rig().damage_disk(node, DiskCorruption::Wiped).unwrap();
         let report = cluster.restart(node).unwrap();
         assert!(report.notes.iter().any(|note| note.contains("neither votes nor serves")), "{:?}", report.notes);
         cluster.advance(Duration::from_secs(20));
-        assert_eq!(cluster.leader().lost_votes, [""; 0]);
+        assert_eq!(cluster.inspect().leader().lost_votes, [""; 0]);
         assert_eq!(voters(&cluster), ["node1", "node2", "node3"]);
     }
     assert_filled(&mut cluster, 30);
@@ -366,7 +366,7 @@ fn restored_voter_votes_again() {
 fn only_voter_stays_without_successor() {
     let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, Backing::Memory);
     fill(&mut cluster, 3);
-    cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
+    cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.start_remove_node("node1", false).unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Duration::from_secs(20));
@@ -384,7 +384,7 @@ fn majority_vote_loss_requires_forced_removal() {
     let mut cluster = cluster_on(3, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
     for node in ["node1", "node2"] {
-        cluster.damage_disk(node, DiskCorruption::Wiped).unwrap();
+        cluster.rig().damage_disk(node, DiskCorruption::Wiped).unwrap();
     }
     for node in ["node1", "node2"] {
         cluster.restart(node).unwrap();
@@ -411,7 +411,7 @@ fn single_node_elects_itself_after_vote_loss() {
         let mut cluster = cluster_on(1, config.clone(), on(&disk));
         fill(&mut cluster, 30);
         cluster.advance(Duration::SECOND);
-        cluster.damage_disk("node1", DiskCorruption::Rot).unwrap();
+        cluster.rig().damage_disk("node1", DiskCorruption::Rot).unwrap();
         if close {
             cluster.close().unwrap();
             cluster = Cluster::open(config, on(&disk)).unwrap().0;
@@ -433,7 +433,7 @@ fn sole_voter_loss_requires_forced_removal() {
     let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
     assert_eq!(voters(&cluster), ["node1"]);
-    cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
     cluster.restart("node1").unwrap();
     assert_eq!(cluster.add_node("node3", 1.0).unwrap_err().code(), "KV-E204");
     cluster.kill("node1").unwrap();
@@ -451,10 +451,10 @@ fn last_node_regains_vote_after_restart() {
     fill(&mut cluster, 30);
     cluster.start_remove_node("node1", false).unwrap();
     // Any earlier, the removal would abort.
-    while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::ReadBoth)) {
+    while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::ReadBoth)) {
         cluster.step();
     }
-    cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
+    cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Duration::from_secs(20));
     let error = cluster.add_node("node3", 1.0).unwrap_err();
@@ -467,7 +467,7 @@ fn last_node_regains_vote_after_restart() {
 }
 
 fn voters(cluster: &Cluster) -> Vec<String> {
-    cluster.leader().voters.into_iter().map(|voter| voter.id).collect()
+    cluster.inspect().leader().voters.into_iter().map(|voter| voter.id).collect()
 }
 
 #[test]
@@ -483,7 +483,7 @@ fn directory_keeps_its_settings() {
     let config = ClusterConfig { replicas: 2, vnodes: 8, ..small(1) };
     let mut cluster = cluster_on(3, config, backing(Some(2), Some(8)));
     fill(&mut cluster, 20);
-    cluster.sync_host().unwrap();
+    cluster.session().sync_host().unwrap();
     let other = LockedDir::lock(&path).unwrap_err();
     assert_eq!(other.code(), "KV-E110");
     drop(cluster);
@@ -531,9 +531,9 @@ fn data_on_full_disks_still_counts() {
     disk.set_room(Some(0));
     assert!(cluster.put(b"new", b"1", &PLAIN).is_err());
     cluster.advance(Duration::SECOND);
-    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::ReadOnly));
-    assert!(cluster.count() >= 20);
-    assert!(cluster.stats().copies >= 60);
+    assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::ReadOnly));
+    assert!(cluster.inspect().count() >= 20);
+    assert!(cluster.inspect().stats().copies >= 60);
     let report = cluster.check();
     assert!(report.violations.is_empty(), "{:?}", report.violations);
     assert!(report.notes.iter().any(|note| note.contains("node2 has failed")), "{:?}", report.notes);
@@ -566,7 +566,7 @@ fn partial_clear_completes_on_reopen() {
         copy(&written, &disk, |name| !knows(name) && name != "_CLOSED");
         copy(&cleared, &disk, knows);
         let (mut cluster, _) = reopen(&config, &disk);
-        assert_eq!(cluster.count(), 0, "{knowing:?}");
+        assert_eq!(cluster.inspect().count(), 0, "{knowing:?}");
         assert_sound(&mut cluster);
     }
 }
@@ -594,9 +594,10 @@ mod long {
         let mut cluster = cluster_on(4, config.clone(), on(&disk));
         cluster.start_remove_node("node2", false).unwrap();
         let (mut tried, mut before) = (0, disk.dump());
-        while cluster.ring_change().is_some() {
+        while cluster.inspect().ring_change().is_some() {
             cluster.step();
-            let is_last = cluster.ring_change().is_some_and(|(stage, _)| matches!(stage, Some(Stage::Retiring) | None));
+            let is_last =
+                cluster.inspect().ring_change().is_some_and(|(stage, _)| matches!(stage, Some(Stage::Retiring) | None));
             let start = disk.after_kill();
             if !is_last || std::mem::replace(&mut before, start.dump()) == start.dump() {
                 continue;

@@ -18,12 +18,12 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
     let looking = |cluster: &mut Cluster| {
         if look {
             assert_sound(cluster);
-            cluster.stats();
-            cluster.keys(None).unwrap();
-            cluster.keys(Some("node1")).unwrap();
+            cluster.inspect().stats();
+            cluster.inspect().keys(None).unwrap();
+            cluster.inspect().keys(Some("node1")).unwrap();
             cluster.locate(b"x").unwrap();
-            cluster.last_events(10, None, None).unwrap();
-            cluster.sync_host().unwrap();
+            cluster.inspect().last_events(10, None, None).unwrap();
+            cluster.session().sync_host().unwrap();
         }
     };
     clients.run_answers(&mut cluster, 100);
@@ -31,7 +31,7 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
     cluster.start_add_node("node4", 1.5).unwrap();
     clients.run(&mut cluster, 300, |_| false);
     looking(&mut cluster);
-    clients.run(&mut cluster, 100_000, |cluster| cluster.ring_change().is_none());
+    clients.run(&mut cluster, 100_000, |cluster| cluster.inspect().ring_change().is_none());
     cluster.kill("node2").unwrap();
     clients.run_answers(&mut cluster, 30);
     cluster.restart("node2").unwrap();
@@ -40,7 +40,7 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
     clients.finish(&mut cluster);
     cluster.advance(Duration::SECOND);
     clients.judge();
-    (cluster.event_hash(), cluster.now(), cluster.keys(None).unwrap())
+    (cluster.inspect().event_hash(), cluster.now(), cluster.inspect().keys(None).unwrap())
 }
 
 #[test]

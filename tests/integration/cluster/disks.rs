@@ -44,7 +44,7 @@ fn full_disk_is_read_only_until_restart() {
         error => panic!("{error}"),
     }
     cluster.advance(Duration::from_secs(3));
-    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::ReadOnly));
+    assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::ReadOnly));
     assert_filled(&mut cluster, 10);
     disk.set_room(None);
     assert!(cluster.put(b"new", b"2", &PLAIN).is_err(), "a later success proves nothing");
@@ -78,8 +78,8 @@ fn periodic_sync_reaches_host_disk() {
 fn broken_host_disk_is_reported_once() {
     let (disk, mut cluster) = faulty();
     disk.fail_syncs(SyncFault::Always);
-    assert_eq!(cluster.sync_host().unwrap_err().code(), "KV-E121");
-    cluster.sync_host().unwrap();
+    assert_eq!(cluster.session().sync_host().unwrap_err().code(), "KV-E121");
+    cluster.session().sync_host().unwrap();
 }
 
 #[test]
@@ -88,10 +88,11 @@ fn failed_sync_stops_node() {
     disk.fail_syncs(SyncFault::Always);
     // The ring change syncs on every node.
     cluster.start_add_node("node4", 1.0).unwrap_err();
-    assert_eq!(cluster.nodes().len(), 3, "a node whose log cannot be made is none");
-    assert_eq!(cluster.sync_host().unwrap_err().code(), "KV-E121");
+    assert_eq!(cluster.inspect().nodes().len(), 3, "a node whose log cannot be made is none");
+    assert_eq!(cluster.session().sync_host().unwrap_err().code(), "KV-E121");
     disk.fail_syncs(SyncFault::None);
-    let stopped: Vec<_> = cluster.nodes().into_iter().filter(|node| node.state == NodeState::Stopped).collect();
+    let stopped: Vec<_> =
+        cluster.inspect().nodes().into_iter().filter(|node| node.state == NodeState::Stopped).collect();
     assert!(!stopped.is_empty());
     for node in stopped {
         cluster.kill(&node.id).unwrap();
@@ -148,7 +149,7 @@ fn undeletable_node_files_are_reported() {
     assert_eq!(told(&report.notes), 1, "{:?}", report.notes);
     cluster.close().unwrap();
     let (mut cluster, opened) = Cluster::open(small(1), stubborn()).unwrap();
-    assert_eq!((told(&opened.notes), cluster.nodes().len()), (1, 2), "{:?}", opened.notes);
+    assert_eq!((told(&opened.notes), cluster.inspect().nodes().len()), (1, 2), "{:?}", opened.notes);
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
     cluster.close().unwrap();
@@ -304,9 +305,9 @@ fn restore_drops_deleted_values() {
             cluster.put(key.as_bytes(), b"ripe", &PLAIN).unwrap();
         }
         delete_and_purge(&mut cluster, b"pear");
-        cluster.back_up("node2").unwrap();
+        cluster.rig().back_up("node2").unwrap();
         delete_and_purge(&mut cluster, b"apple");
-        cluster.damage_disk("node2", DiskCorruption::Backup).unwrap();
+        cluster.rig().damage_disk("node2", DiskCorruption::Backup).unwrap();
         cluster.restart("node2").unwrap();
         cluster.advance(Duration::SECOND);
         for donor in cluster.members().iter().filter(|node| *node != "node2") {
@@ -393,7 +394,7 @@ fn wiped_node_gets_floors_despite_power_losses() {
     cluster.advance(Duration::SECOND);
     cluster.repair().unwrap();
 
-    cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
     for node in ["node2", "node3"] {
         cluster.cut_power(node).unwrap();
     }
@@ -458,14 +459,14 @@ fn backup_from_before_ring_change_is_rebuilt() {
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         cluster.put(b"apple", b"old", &PLAIN).unwrap();
         cluster.advance(Duration::SECOND);
-        cluster.back_up("node1").unwrap();
+        cluster.rig().back_up("node1").unwrap();
         for node in ["node2", "node3"] {
             cluster.add_node(node, 1.0).unwrap();
         }
         cluster.put(b"apple", b"new", &PLAIN).unwrap();
         cluster.advance(Duration::SECOND);
 
-        cluster.damage_disk("node1", DiskCorruption::Backup).unwrap();
+        cluster.rig().damage_disk("node1", DiskCorruption::Backup).unwrap();
         cluster.restart("node1").unwrap();
         cluster.advance(Duration::from_secs(10));
         cluster.kill("node2").unwrap();
@@ -483,7 +484,7 @@ fn failing_disk_keeps_no_other_log_from_its_last_sync() {
     cluster.put(b"apple", b"red", &PLAIN).unwrap();
     cluster.advance(Duration::SECOND);
     cluster.set_disk("node1", Some(DiskFault::Failing)).unwrap();
-    cluster.seal_logs().unwrap_err();
+    cluster.rig().seal_logs().unwrap_err();
     assert_eq!(cluster.cut_power("node3").unwrap().unsynced_bytes, 0);
 }
 

@@ -60,7 +60,7 @@ fn new_owner_may_drop_overwritten_put() {
         cluster.watch(true);
         let all = RequestOptions { level: Some(Level::All), via: Some(node(1)), ..RequestOptions::default() };
         (1..9).for_each(|key| drop(cluster.put(format!("dall{key}").as_bytes(), b"other", &all).unwrap()));
-        cluster.set_trap(at_first_ack(2, TrapEffect::Lose)).unwrap();
+        cluster.rig().set_trap(at_first_ack(2, TrapEffect::Lose)).unwrap();
         let (start, late) = (cluster.now(), cluster.start_put(b"dall0", b"old", &all).unwrap());
         cluster.advance(Duration::from_millis(2));
         cluster.delete(b"dall0", &all).unwrap();
@@ -69,7 +69,7 @@ fn new_owner_may_drop_overwritten_put() {
         // The put is sent again after 50 ms.
         cluster.advance_part(start.plus(Duration::from_micros(40_000 + 500 * moment)));
         cluster.start_add_node("node3", 1.0).unwrap();
-        cluster.set_trap(at_first_ack(3, TrapEffect::Delay(Duration::from_micros(1_500)))).unwrap();
+        cluster.rig().set_trap(at_first_ack(3, TrapEffect::Delay(Duration::from_micros(1_500)))).unwrap();
         cluster.advance(Duration::SECOND);
         assert!(matches!(cluster.take_answer(late), Some(Ok(_))));
         assert_eq!(cluster.check().violations, []);
@@ -184,7 +184,7 @@ fn owner_may_have_purged_unacknowledged_put() {
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         cluster.watch(true);
         cluster.kill("node2").unwrap();
-        cluster.skew_all(1_400_000);
+        cluster.rig().skew_all(1_400_000);
         let options = RequestOptions {
             level: Some(Level::All),
             via: Some(node(1)),
@@ -194,7 +194,7 @@ fn owner_may_have_purged_unacknowledged_put() {
         assert!(cluster.put(b"dall1", b"value", &options).unwrap_err().is_indeterminate());
 
         cluster.kill("node1").unwrap();
-        cluster.skew_all(0);
+        cluster.rig().skew_all(0);
         cluster.restart("node1").unwrap();
         cluster.advance(Duration::from_millis(300));
         cluster.remove_node("node2", true).unwrap();

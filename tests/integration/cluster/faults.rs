@@ -48,7 +48,7 @@ fn only_majority_side_serves_quorum() {
     assert_ne!(stale.value.as_deref(), Some(&b"new"[..]), "the minority has not heard of it");
     let healed = cluster.heal_faults(HealScope::Network);
     assert_eq!(healed.ended.iter().map(ToString::to_string).collect::<Vec<_>>(), ["partition node1 | node2,node3"]);
-    assert!(cluster.faults().is_empty());
+    assert!(cluster.inspect().faults().is_empty());
     cluster.repair().unwrap();
     let reads = ["node1", "node2", "node3"].map(|node| cluster.get(b"key1", &via(node, Level::One)).unwrap().value);
     assert!(reads.iter().all(|value| *value == reads[0]), "after the repair all say the same");
@@ -64,7 +64,7 @@ fn coordinator_fails_fast_without_quorum() {
     fill(&mut cluster, 5);
     cluster.partition(&sides("node1 | node2 node3"), false).unwrap();
     cluster.advance(gossip.detection_bound(3));
-    let (now, sent) = (cluster.now(), cluster.metrics().messages.sent);
+    let (now, sent) = (cluster.now(), cluster.inspect().metrics().messages.sent);
     let usual = via("node1", Level::Quorum);
     let refused = [
         text(cluster.put(b"key1", b"lost", &usual)),
@@ -75,8 +75,8 @@ fn coordinator_fails_fast_without_quorum() {
         assert!(told.starts_with("KV-E201 no quorum: 2 answers needed, 1 reachable (node"), "{told}");
         assert!(told.contains("node2: partitioned from node1") && told.contains("node3: partitioned from"), "{told}");
     }
-    assert_eq!((cluster.now(), cluster.metrics().messages.sent), (now, sent), "at once, and nothing sent");
-    assert_eq!(cluster.stats().operations.failed, 3);
+    assert_eq!((cluster.now(), cluster.inspect().metrics().messages.sent), (now, sent), "at once, and nothing sent");
+    assert_eq!(cluster.inspect().stats().operations.failed, 3);
     cluster.get(b"key1", &via("node1", Level::One)).unwrap();
     cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
     cluster.heal(HealScope::Network);
@@ -95,7 +95,8 @@ fn suspects_still_receive_requests() {
     cluster.kill("node3").unwrap();
     let gossip = MembershipOptions::default();
     cluster.advance(gossip.conviction().plus(gossip.interval.times(2)));
-    let told = |cluster: &Cluster, kind| cluster.last_events(usize::MAX, Some("node1"), Some(kind)).unwrap().len();
+    let told =
+        |cluster: &Cluster, kind| cluster.inspect().last_events(usize::MAX, Some("node1"), Some(kind)).unwrap().len();
     assert_eq!((told(&cluster, "suspect"), told(&cluster, "dead")), (2, 0));
     let refused = text(cluster.put(b"k", b"v", &via("node1", Level::Quorum)));
     assert!(refused.starts_with("KV-E202 "), "{refused}");
@@ -124,7 +125,7 @@ fn one_way_partition_drops_one_direction() {
     assert!(cluster.get(b"apple", &via("node2", Level::One)).unwrap().value.is_none());
     assert!(cluster.put(b"apple", b"2", &via("node2", Level::All)).is_err());
     assert_eq!(cluster.get(b"apple", &via("node1", Level::One)).unwrap().value.as_deref(), Some(&b"2"[..]));
-    let cuts = cluster.last_events(10_000, None, Some("cut")).unwrap();
+    let cuts = cluster.inspect().last_events(10_000, None, Some("cut")).unwrap();
     assert!(!cuts.is_empty() && cuts.iter().all(|event| event.node.as_deref() == Some("node2")), "{cuts:?}");
     assert_eq!(cluster.heal_faults(HealScope::All).ended[0].to_string(), "partition node1 -> node2");
     assert_sound(&mut cluster);
@@ -133,11 +134,11 @@ fn one_way_partition_drops_one_direction() {
 #[test]
 fn partition_drops_in_flight_messages() {
     let mut cluster = cluster_of(3, small(1));
-    let before = cluster.metrics().messages.dropped;
+    let before = cluster.inspect().metrics().messages.dropped;
     let id = cluster.start_put(b"apple", b"1", &via("node1", Level::All)).unwrap();
     cluster.partition(&sides("node1 | node2 | node3"), false).unwrap();
     cluster.advance(Duration::from_millis(20));
-    assert_eq!(cluster.metrics().messages.dropped - before, 2);
+    assert_eq!(cluster.inspect().metrics().messages.dropped - before, 2);
     cluster.heal(HealScope::All);
     cluster.advance(Duration::SECOND);
     cluster.take_answer(id).unwrap().unwrap();
@@ -149,7 +150,7 @@ fn faults_reject_invalid_nodes() {
     let mut cluster = cluster_of(2, small(1));
     assert_eq!(cluster.partition(&sides("node1 | node1"), false).unwrap_err().code(), "KV-E401");
     assert_eq!(cluster.partition(&sides("node1 | node9"), false).unwrap_err().code(), "KV-E133");
-    assert!(cluster.faults().is_empty());
+    assert!(cluster.inspect().faults().is_empty());
     for error in [cluster.pause("x"), cluster.resume("x"), cluster.slow("x", 2.0), cluster.skew("x", 5)] {
         assert_eq!(error.unwrap_err().code(), "KV-E133");
     }
@@ -172,7 +173,7 @@ fn requests_tolerate_drops_and_duplicates() {
         cluster.put(key.as_bytes(), b"1", &at(Level::All)).unwrap();
         assert_eq!(cluster.get(key.as_bytes(), &at(Level::All)).unwrap().acks.len(), 3);
     }
-    let counts = cluster.metrics().messages;
+    let counts = cluster.inspect().metrics().messages;
     assert!(counts.dropped > 100 && counts.duplicated > 100, "{counts:?}");
     // A ring change gives a node up that has not answered for half a second, which is five sendings.
     cluster.drop_messages(5.0);
@@ -182,9 +183,9 @@ fn requests_tolerate_drops_and_duplicates() {
     assert_eq!(cluster.heal_faults(HealScope::Network).ended.len(), 2);
     // Until all have heard that node1 is out some still gossip to it.
     cluster.advance(Duration::from_secs(5));
-    let dropped = cluster.metrics().messages.dropped;
+    let dropped = cluster.inspect().metrics().messages.dropped;
     cluster.put(b"apple", b"1", &at(Level::All)).unwrap();
-    assert_eq!(cluster.metrics().messages.dropped, dropped);
+    assert_eq!(cluster.inspect().metrics().messages.dropped, dropped);
     assert_sound(&mut cluster);
 }
 
@@ -200,7 +201,8 @@ fn latency_faults_apply_until_healed() {
     assert!((12_000..60_000).contains(&took(&mut cluster)), "there and back takes 0.6 ms at least");
     assert!(cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap().took.as_micros() < 5_000);
     cluster.heal(HealScope::Network);
-    assert_eq!(cluster.faults(), [Fault::Slow { node: "node2".to_owned(), factor: 20.0 }], "it is the node's");
+    let slow = [Fault::Slow { node: "node2".to_owned(), factor: 20.0 }];
+    assert_eq!(cluster.inspect().faults(), slow, "it is the node's");
     cluster.slow("node2", 1.0).unwrap();
     assert!(took(&mut cluster) < 5_000);
     cluster.set_disk("node2", Some(DiskFault::Slow)).unwrap();
@@ -218,13 +220,13 @@ fn resumed_replica_processes_queued_messages() {
     cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
     let missing = text(cluster.put(b"apple", b"2", &via("node1", Level::All)));
     assert!(missing.contains("(node3: paused)"), "{missing}");
-    assert_eq!(cluster.nodes()[2].state, NodeState::Paused);
-    assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 0);
+    assert_eq!(cluster.inspect().nodes()[2].state, NodeState::Paused);
+    assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 0);
     assert_sound(&mut cluster);
     let resumed = cluster.resume_node("node3").unwrap();
     assert!(resumed.waited > Some(10), "the second put was sent again and again: {:?}", resumed.waited);
     cluster.advance(Duration::from_millis(10));
-    assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 1);
+    assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 1);
     assert_sound(&mut cluster);
 }
 
@@ -242,7 +244,7 @@ fn requests_to_paused_coordinator_time_out() {
     cluster.resume("node1").unwrap();
     cluster.advance(Duration::SECOND);
     cluster.take_answer(waiting).unwrap().unwrap();
-    assert_eq!(cluster.stats().operations.in_flight, 0);
+    assert_eq!(cluster.inspect().stats().operations.in_flight, 0);
     assert_ne!(
         cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(),
         Some(&b"2"[..]),
@@ -258,7 +260,7 @@ fn kill_ends_pause() {
     cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
     cluster.kill("node2").unwrap();
     assert_sound(&mut cluster);
-    assert!(cluster.faults().is_empty());
+    assert!(cluster.inspect().faults().is_empty());
     cluster.restart("node2").unwrap();
     cluster.put(b"apple", b"2", &at(Level::All)).unwrap();
     assert_sound(&mut cluster);
@@ -289,7 +291,7 @@ fn ring_change_waits_for_paused_nodes() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 20);
     cluster.start_add_node("node4", 1.0).unwrap();
-    while cluster.ring_change().unwrap().0 != Some(Stage::ReadBoth) {
+    while cluster.inspect().ring_change().unwrap().0 != Some(Stage::ReadBoth) {
         assert!(cluster.step());
     }
     for node in ["node1", "node2", "node3"] {
@@ -303,7 +305,7 @@ fn ring_change_waits_for_paused_nodes() {
     );
     cluster.heal(HealScope::All);
     cluster.advance(Duration::from_secs(10));
-    assert!(cluster.ring_change().is_none());
+    assert!(cluster.inspect().ring_change().is_none());
     assert_sound(&mut cluster);
 }
 
@@ -317,7 +319,7 @@ fn write_supersedes_coordinators_version() {
     cluster.skew("node2", 350_000).unwrap();
     let report = cluster.put(b"a", b"1", &via("node2", Level::One)).unwrap();
     cluster.repair().unwrap();
-    assert_eq!(cluster.keys(Some("node1")).unwrap().len(), 1, "550 ms ahead of it");
+    assert_eq!(cluster.inspect().keys(Some("node1")).unwrap().len(), 1, "550 ms ahead of it");
     cluster.advance(Duration::from_millis(100));
     let above = cluster.put(b"a", b"2", &via("node1", Level::Quorum)).unwrap();
     assert!(above.version > report.version, "{:?} after {:?}", above.version, report.version);
@@ -333,12 +335,12 @@ fn write_lost_to_skew_is_counted() {
     cluster.put(b"apple", b"first", &via(&replica, Level::All)).unwrap();
     let hidden = cluster.put(b"apple", b"second", &via(&stranger, Level::Quorum)).unwrap();
     assert!(hidden.newer.is_some());
-    assert_eq!(cluster.metrics().lost_to_skew.count, 1);
+    assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 1);
     assert_eq!(cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(), Some(&b"first"[..]));
     assert!(cluster.check().notes.iter().any(|note| note.starts_with("acknowledged writes lost to clock skew: 1")));
     cluster.heal(HealScope::All);
     cluster.put(b"apple", b"third", &via(&replica, Level::All)).unwrap();
-    assert_eq!(cluster.metrics().lost_to_skew.count, 1);
+    assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 1);
     assert_sound(&mut cluster);
 }
 
@@ -349,7 +351,7 @@ fn disk_faults_need_heal_and_restart() {
     cluster.set_disk("node2", Some(DiskFault::Failing)).unwrap();
     let refused = text(cluster.put(b"apple", b"1", &via("node3", Level::Quorum)));
     assert!(refused.contains("node1: KV-E120 disk full") && refused.contains("node2: stopped"), "{refused}");
-    let states = |cluster: &Cluster| cluster.nodes().iter().map(|node| node.state).collect::<Vec<_>>();
+    let states = |cluster: &Cluster| cluster.inspect().nodes().iter().map(|node| node.state).collect::<Vec<_>>();
     assert_eq!(states(&cluster), [NodeState::ReadOnly, NodeState::Stopped, NodeState::Up]);
     assert_eq!(cluster.inject(Fault::Disk { node: "node1".to_owned(), fault: None }).unwrap().notes.len(), 1);
     assert_eq!(cluster.heal_faults(HealScope::All).notes.len(), 2, "both logs stay as they are");
@@ -374,7 +376,7 @@ fn disk_fault_survives_power_loss() {
     let mut cluster = cluster_of(3, small(1));
     cluster.set_disk("node1", Some(DiskFault::Full)).unwrap();
     cluster.power_loss("node1").unwrap();
-    assert_eq!(cluster.faults().len(), 1);
+    assert_eq!(cluster.inspect().faults().len(), 1);
     cluster.set_disk("node1", None).unwrap();
     cluster.restart("node1").unwrap();
     assert_sound(&mut cluster);
@@ -431,12 +433,12 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
         assert_sound(&mut cluster);
     }
     cluster.heal(HealScope::All);
-    for node in cluster.nodes() {
+    for node in cluster.inspect().nodes() {
         if node.state != NodeState::Down && node.state != NodeState::Up && node.state != NodeState::Recovering {
             cluster.kill(&node.id).unwrap();
         }
     }
-    for node in cluster.nodes().into_iter().filter(|node| node.state == NodeState::Down) {
+    for node in cluster.inspect().nodes().into_iter().filter(|node| node.state == NodeState::Down) {
         cluster.restart(&node.id).unwrap();
     }
     workload.finish(&mut cluster);
@@ -445,10 +447,10 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
     assert!(cluster.repair().unwrap().pairs.is_empty(), "seed {seed}: a second repair finds nothing");
     assert_sound(&mut cluster);
     if !with_skew {
-        assert_eq!(cluster.metrics().lost_to_skew.count, 0, "seed {seed}: no clock was wrong");
+        assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 0, "seed {seed}: no clock was wrong");
         workload.judge();
     }
-    cluster.event_hash()
+    cluster.inspect().event_hash()
 }
 
 #[test]
@@ -482,7 +484,7 @@ fn newest_write_wins_and_conflict_is_reported() {
     cluster.partition(&sides, false).unwrap();
     cluster.put(b"apple", b"left", &via("node1", Level::One)).unwrap();
     cluster.put(b"apple", b"right", &via("node2", Level::One)).unwrap();
-    let losses = cluster.metrics().lost_to_conflict;
+    let losses = cluster.inspect().metrics().lost_to_conflict;
     let told = losses.newest.iter().map(|loss| (&*loss.lost.through, &*loss.winner.through)).collect::<Vec<_>>();
     assert_eq!((losses.count, told), (1, vec![("node1", "node2")]));
     assert_eq!(losses.newest[0].lost.value.as_deref(), Some(&b"left"[..]));
@@ -494,7 +496,7 @@ fn newest_write_wins_and_conflict_is_reported() {
         cluster.put(b"apple", number.to_string().as_bytes(), &via(node, Level::One)).unwrap();
         cluster.advance(Duration::SECOND);
     }
-    let metrics = cluster.metrics();
+    let metrics = cluster.inspect().metrics();
     assert_eq!((metrics.lost_to_conflict.count, metrics.lost_to_skew.count), (1, 0));
     let notes = cluster.check().notes;
     assert!(notes.iter().any(|note| note.starts_with("acknowledged writes lost to conflicts: 1")), "{notes:?}");

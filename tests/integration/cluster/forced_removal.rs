@@ -51,7 +51,7 @@ fn appoint_without(cluster: &mut Cluster, node: &str) {
     let mut job =
         cluster.start_admin(AdminCommand::RemoveNodes { labels: vec![node.to_owned()], force: true }).unwrap();
     while cluster.world_view().agents().all(|(_, agent)| agent.election().appointment().is_none()) {
-        assert!(cluster.step() && cluster.poll_admin(&mut job).is_none());
+        assert!(cluster.step() && job.poll(cluster).is_pending());
     }
 }
 
@@ -72,7 +72,7 @@ fn replaced_voter_is_not_started_again() {
     let error = cluster.restart("node1").unwrap_err();
     assert!(error.to_string().ends_with("finish its removal: removenode node1 --force"), "{error}");
     assert_eq!(cluster.add_node("node3", 1.0).unwrap_err().to_string(), error.to_string());
-    assert!(cluster.leader().absence.unwrap().remedy.starts_with("finish the forced removal"));
+    assert!(cluster.inspect().leader().absence.unwrap().remedy.starts_with("finish the forced removal"));
     assert_eq!(cluster.heal_faults(HealScope::All).notes, [""; 0]);
 
     cluster.remove_node("node1", true).unwrap();
@@ -83,12 +83,12 @@ fn replaced_voter_is_not_started_again() {
 #[test]
 fn interrupted_removal_without_appointment_changes_nothing() {
     let mut cluster = without_its_voter();
-    cluster.set_interrupt(Arc::new(AtomicBool::new(true)));
+    cluster.session().set_interrupt(Arc::new(AtomicBool::new(true)));
     cluster.remove_node("node1", true).unwrap_err();
-    cluster.set_interrupt(Arc::default());
+    cluster.session().set_interrupt(Arc::default());
     cluster.restart("node1").unwrap();
     cluster.advance(Duration::from_secs(5));
-    assert_eq!(cluster.leader().leader.as_deref(), Some("node1"));
+    assert_eq!(cluster.inspect().leader().leader.as_deref(), Some("node1"));
     assert_sound(&mut cluster);
 }
 
@@ -103,7 +103,7 @@ fn appointment_counts_only_once_it_is_durable() {
         cluster.power_loss("node2").unwrap();
         cluster.restart("node2").unwrap();
         cluster.advance(Duration::from_secs(5));
-        assert_eq!(cluster.leader().leader.is_some(), is_synced);
+        assert_eq!(cluster.inspect().leader().leader.is_some(), is_synced);
 
         cluster.remove_node("node1", true).unwrap();
         // After its power loss it answers no reads until it is restored.
@@ -170,7 +170,7 @@ fn survivors_must_know_the_last_clear() {
     cluster.advance(Duration::from_secs(5));
     killed(&mut cluster, &[1, 2]);
     cluster.remove_nodes(&dead, true).unwrap();
-    assert_eq!(cluster.count(), 0);
+    assert_eq!(cluster.inspect().count(), 0);
     assert_sound(&mut cluster);
 }
 
@@ -187,7 +187,8 @@ fn appointment_aborts_a_change_whose_end_the_survivor_has_missed() {
     cluster.advance(Duration::from_secs(5));
     cluster.kill("node1").unwrap();
     cluster.restart("node2").unwrap();
-    assert!(cluster.world_view().topology_at(NodeId(2)).unwrap().stage().is_some() && cluster.ring_change().is_none());
+    assert!(cluster.world_view().topology_at(NodeId(2)).unwrap().stage().is_some());
+    assert!(cluster.inspect().ring_change().is_none());
 
     cluster.remove_node("node1", true).unwrap();
     assert_filled(&mut cluster, 10);
@@ -254,7 +255,7 @@ fn appointment_ignores_leader_without_majority() {
 fn appointed_leader_may_have_a_lower_term() {
     let mut cluster = cluster_of(1, ClusterConfig { recover_prefix: true, ..copies(3, 5) });
     cluster.advance(Duration::SECOND);
-    cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
     cluster.restart("node1").unwrap();
     fill(&mut cluster, 20);
     cluster.inject(kill_at("node1", KillStage::Retiring, false)).unwrap();
@@ -279,7 +280,7 @@ fn node_that_a_change_gave_up_is_not_started_again() {
     let removal = AdminCommand::RemoveNodes { labels: vec!["node2".to_owned()], force: true };
     let mut job = cluster.start_admin(removal).unwrap();
     while cluster.world_view().topology.stage() == Some(Stage::ReadBoth) {
-        assert!(cluster.step() && cluster.poll_admin(&mut job).is_none());
+        assert!(cluster.step() && job.poll(&mut cluster).is_pending());
     }
     assert!(matches!(cluster.restart("node2"), Err(Error::NodeGivenUp { .. })));
 }
@@ -302,7 +303,7 @@ fn dead_nodes_are_removed_together() {
         let mut cluster = cluster_of(nodes, copies(of, 5));
         fill(&mut cluster, 80);
         let labels = killed(&mut cluster, dead);
-        let left = cluster.count();
+        let left = cluster.inspect().count();
         let report = cluster.remove_nodes(&labels, true).unwrap();
         assert_eq!(report.nodes, labels);
         assert_eq!((report.copied, report.between_others), (report.minimum, Some(0)), "{dead:?}");
@@ -310,8 +311,8 @@ fn dead_nodes_are_removed_together() {
         assert_eq!(report.lost.len() as u64, (80 - left).min(10));
         let note = format!("lost with {}: the newest version of {} keys (", labels.join(", "), 80 - left);
         assert_eq!(report.notes.iter().any(|told| told.starts_with(&note)), left < 80, "{report:?}");
-        assert_eq!(cluster.count(), left);
-        assert_eq!(cluster.nodes().len(), nodes as usize - dead.len());
+        assert_eq!(cluster.inspect().count(), left);
+        assert_eq!(cluster.inspect().nodes().len(), nodes as usize - dead.len());
         assert_sound(&mut cluster);
         // It takes writes again, at the level that too many dead nodes refused.
         fill(&mut cluster, 80);
@@ -331,7 +332,7 @@ fn error_names_other_dead_nodes() {
     assert_eq!(error.code(), "KV-E136");
     let error = cluster.remove_node("node2", true).unwrap_err();
     assert!(error.to_string().ends_with("restart node1 first, or remove it too: removenode node1 node2 --force"));
-    assert_eq!(cluster.nodes().len(), 5);
+    assert_eq!(cluster.inspect().nodes().len(), 5);
     cluster.remove_nodes(&both, true).unwrap();
     assert_sound(&mut cluster);
 }
@@ -355,13 +356,13 @@ fn batch_removal_rejects_invalid_node_sets() {
     labels.push("node3".to_owned());
     let error = cluster.remove_nodes(&labels, true).unwrap_err();
     assert!(error.to_string().contains("node 'node3' is up"), "{error}");
-    assert!(cluster.plan_remove_nodes(&labels).unwrap_err().to_string().contains("node 'node3' is up"));
+    assert!(cluster.inspect().plan_remove_nodes(&labels).unwrap_err().to_string().contains("node 'node3' is up"));
     assert_eq!(code(cluster.remove_nodes(&["node1", "node9"], true)), "KV-E133");
     labels.extend(["node4".to_owned()]);
     cluster.kill("node3").unwrap();
     cluster.kill("node4").unwrap();
     assert_eq!(code(cluster.remove_nodes(&labels, true)), "KV-E136");
-    assert_eq!(cluster.plan_remove_nodes(&labels).unwrap_err().code(), "KV-E136");
+    assert_eq!(cluster.inspect().plan_remove_nodes(&labels).unwrap_err().code(), "KV-E136");
     cluster.restart("node3").unwrap();
     assert_eq!(code(cluster.remove_nodes(&labels, true)), "KV-E136");
     // The same name twice is one node.
@@ -376,7 +377,7 @@ fn plan_matches_forced_removal() {
     let mut cluster = cluster_of(6, copies(3, 8));
     fill(&mut cluster, 100);
     let labels = killed(&mut cluster, &[2, 5]);
-    let plan = cluster.plan_remove_nodes(&labels).unwrap();
+    let plan = cluster.inspect().plan_remove_nodes(&labels).unwrap();
     assert!(plan.is_forced && !plan.joins);
     let report = cluster.remove_nodes(&labels, true).unwrap();
     let figures = |report: &RingChangeReport| {
@@ -431,7 +432,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
         }
         down.sort_unstable();
         let labels: Vec<String> = down.iter().map(|node| format!("node{node}")).collect();
-        let held = cluster.keys(None).unwrap();
+        let held = cluster.inspect().keys(None).unwrap();
         // The last put of each key that a survivor confirmed; a later one may have reached it after the answer.
         puts.retain(|(_, _, acks)| acks.iter().any(|node| !labels.contains(node)));
         let newest: BTreeMap<String, u64> = puts.into_iter().map(|(key, step, _)| (key, step)).collect();
@@ -485,9 +486,9 @@ fn rejected_removal_keeps_voters() {
         break_more(&mut cluster);
         let refused = cluster.remove_nodes(gone, true).unwrap_err();
         assert_eq!(refused.code(), "KV-E136", "case {number}: {refused}");
-        assert_eq!(cluster.leader().voters.len(), 5, "case {number}");
+        assert_eq!(cluster.inspect().leader().voters.len(), 5, "case {number}");
         cluster.heal(HealScope::All);
-        for node in cluster.nodes().into_iter().filter(|node| node.state != NodeState::Up) {
+        for node in cluster.inspect().nodes().into_iter().filter(|node| node.state != NodeState::Up) {
             drop(cluster.kill(&node.id));
             drop(cluster.restart(&node.id));
         }
@@ -506,7 +507,7 @@ fn only_node_that_has_lost_a_clear_needs_a_reopening() {
     let mut cluster = open();
     fill(&mut cluster, 10);
     cluster.clear_data().unwrap();
-    cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
     let error = cluster.restart("node1").unwrap_err();
     assert!(error.to_string().ends_with("reopen the directory with --recover prefix"), "{error}");
     drop(cluster);
@@ -521,18 +522,18 @@ fn only_node_that_has_lost_a_clear_needs_a_reopening() {
 fn non_voter_corrects_a_leader_that_has_lost_its_terms() {
     let mut cluster = cluster_of(2, copies(3, 5));
     cluster.advance(Duration::SECOND);
-    cluster.back_up("node1").unwrap();
+    cluster.rig().back_up("node1").unwrap();
     for _ in 0..3 {
         cluster.kill("node1").unwrap();
         cluster.restart("node1").unwrap();
         cluster.advance(Duration::SECOND);
     }
     cluster.kill("node2").unwrap();
-    cluster.damage_disk("node1", DiskCorruption::Backup).unwrap();
+    cluster.rig().damage_disk("node1", DiskCorruption::Backup).unwrap();
     cluster.restart("node1").unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Duration::from_secs(10));
-    assert_eq!(cluster.leader().known_to, ["node1", "node2"]);
+    assert_eq!(cluster.inspect().leader().known_to, ["node1", "node2"]);
     assert!(cluster.world_view().term_of(NodeId(1)) > 4);
 }
 
@@ -544,7 +545,7 @@ fn only_node_may_forget_a_former_member() {
     fill(&mut cluster, 10);
     cluster.advance(Duration::from_secs(2));
     cluster.remove_node("node2", false).unwrap();
-    cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
     cluster.restart("node1").unwrap();
     cluster.add_node("node3", 1.0).unwrap();
     assert!(cluster.world_view().nodes().eq(&[NodeId(1), NodeId(2)]));

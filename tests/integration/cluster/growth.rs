@@ -19,9 +19,10 @@ fn too_few(error: &Error, level: Level) -> bool {
 }
 
 fn change(cluster: &mut Cluster, clients: &mut TestClients) {
-    let done = clients.run(cluster, 1_000_000, |cluster| cluster.ring_change().is_none());
-    assert!(done, "the change makes no end: {:?}", cluster.ring_change());
-    let Some((_, Ok(AdminResult::Added(report) | AdminResult::Removed(report)))) = cluster.take_ring_change() else {
+    let done = clients.run(cluster, 1_000_000, |cluster| cluster.inspect().ring_change().is_none());
+    assert!(done, "the change makes no end: {:?}", cluster.inspect().ring_change());
+    let Some((_, Ok(AdminResult::Added(report) | AdminResult::Removed(report)))) = cluster.session().take_ring_change()
+    else {
         panic!("the change has not succeeded")
     };
     assert_eq!(report.between_others, Some(0), "{report:?}");
@@ -53,6 +54,6 @@ fn scaling_up_and_down_stays_available() {
         clients.judge();
         assert!(clients.answers["ok"] > 1_000 && clients.answers["KV-E201"] > 50, "{:?}", clients.answers);
         assert!(!clients.answers.contains_key("KV-E202"));
-        assert_eq!(cluster.nodes().len(), 1);
+        assert_eq!(cluster.inspect().nodes().len(), 1);
     }
 }

@@ -12,7 +12,7 @@ use super::{at, cluster_of, small};
 const NOTICED: Duration = Duration::from_secs(5);
 
 fn hints(cluster: &Cluster) -> HintCounts {
-    cluster.metrics().hints
+    cluster.inspect().metrics().hints
 }
 
 fn via(label: &str) -> RequestOptions {
@@ -44,7 +44,7 @@ fn hints_are_delivered_after_restart() {
     cluster.restart("node2").unwrap();
     cluster.advance(Duration::SECOND);
     assert_eq!((hints(&cluster).ended(HintOutcome::Delivered), hints(&cluster).pending), (5, 0));
-    assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 5);
+    assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len(), 5);
     assert_eq!(cluster.repair().unwrap().pairs.len(), 0, "nothing is left to repair");
     assert_holds(&mut cluster);
 }

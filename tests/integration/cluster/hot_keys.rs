@@ -37,7 +37,7 @@ impl Load {
                 false => cluster.start_get(self.key, &options).unwrap(),
             };
             cluster.advance(self.every);
-            errors += cluster.take_answers().values().filter(|answer| answer.is_err()).count();
+            errors += cluster.clients().take_answers().values().filter(|answer| answer.is_err()).count();
         }
         errors
     }
@@ -48,7 +48,7 @@ impl Load {
         let before = stored(cluster, self.key);
         let since = cluster.now();
         assert_eq!(self.run(cluster, count), 0);
-        let messages = cluster.messages_about(self.key);
+        let messages = cluster.inspect().messages_about(self.key);
         assert!(!messages.iter().any(|message| message.sent >= since && message.kind.name() == "prepare"));
         assert!(self.is_write || stored(cluster, self.key) == before, "a read has written");
         assert_sound(cluster);
@@ -114,7 +114,7 @@ fn reads_recover_from_a_dead_updater() {
 fn slow_reads_recover_from_a_dead_updater() {
     let mut cluster = cluster_with_key();
     kill_after_prepare(&mut cluster, 300);
-    cluster.take_answers();
+    cluster.clients().take_answers();
     let load = Load::reads(KEY, 100);
     assert!(load.run(&mut cluster, 70) > 0);
     load.assert_plain(&mut cluster, 15);
@@ -171,7 +171,7 @@ fn rival_updaters_starve_no_reader() {
         }
         cluster.advance(Duration::MILLISECOND);
         for (client, id) in pending.iter_mut().enumerate() {
-            if cluster.poll(*id).is_some() {
+            if cluster.clients().poll(*id).is_some() {
                 *id = start(&mut cluster, client).unwrap();
             }
         }
@@ -185,5 +185,5 @@ fn rival_updates_end_on_a_slow_network() {
     set_latency(&mut cluster, 150.0);
     let pending = ["node1", "node2", "node3"].map(|via| cluster.start(increment(via)).unwrap());
     cluster.advance(Duration::from_secs(10));
-    assert!(pending.iter().all(|id| cluster.poll(*id).is_some_and(|answer| answer.is_ok())));
+    assert!(pending.iter().all(|id| cluster.clients().poll(*id).is_some_and(|answer| answer.is_ok())));
 }

@@ -16,11 +16,11 @@ const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None
 fn plan_predicts_change_without_side_effects() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 500);
-    let (hash, now) = (cluster.event_hash(), cluster.now());
-    let joining = cluster.plan_add_node("node5", 2.0).unwrap();
-    assert_eq!((cluster.event_hash(), cluster.now()), (hash, now));
+    let (hash, now) = (cluster.inspect().event_hash(), cluster.now());
+    let joining = cluster.inspect().plan_add_node("node5", 2.0).unwrap();
+    assert_eq!((cluster.inspect().event_hash(), cluster.now()), (hash, now));
     let added = cluster.add_node("node5", 2.0).unwrap();
-    let leaving = cluster.plan_remove_nodes(&["node2"]).unwrap();
+    let leaving = cluster.inspect().plan_remove_nodes(&["node2"]).unwrap();
     let removed = cluster.remove_node("node2", false).unwrap();
     for (plan, done) in [(&joining, &added), (&leaving, &removed)] {
         let planned = &plan.change;
@@ -37,7 +37,7 @@ fn plan_predicts_change_without_side_effects() {
         assert_eq!(pairs(planned), pairs(done));
     }
     assert!(joining.joins && !leaving.joins);
-    let stats = cluster.stats();
+    let stats = cluster.inspect().stats();
     let after = (stats.cv, stats.max_over_mean);
     assert!((leaving.balance_after.0 - after.0).abs() < 1e-9 && (leaving.balance_after.1 - after.1).abs() < 1e-9);
 }
@@ -54,7 +54,7 @@ fn planned_transfers_match_actual_join() {
             cluster.put(format!("key{key}").as_bytes(), value.as_bytes(), &at(Level::All)).unwrap();
         }
         let weight = if seed % 2 == 0 { 1.0 } else { 2.5 };
-        let plan = cluster.plan_add_node("joiner", weight).unwrap();
+        let plan = cluster.inspect().plan_add_node("joiner", weight).unwrap();
         let added = cluster.add_node("joiner", weight).unwrap();
         let told = |report: &kvsim::simulator::RingChangeReport| format!("{:?}", report.pairs);
         assert_eq!(told(&plan.change), told(&added), "seed {seed}");
@@ -65,7 +65,7 @@ fn planned_transfers_match_actual_join() {
         let sender = plan.busiest_sender().unwrap();
         let most = added.pairs.iter().max_by_key(|pair| pair.bytes).unwrap();
         assert_eq!((&*sender.id, sender.bytes), (&*most.from, most.bytes));
-        let stats = cluster.stats();
+        let stats = cluster.inspect().stats();
         assert!((plan.balance_after.1 - stats.max_over_mean).abs() < 1e-9, "seed {seed}");
     }
 }
@@ -74,10 +74,10 @@ fn planned_transfers_match_actual_join() {
 fn ring_change_reports_progress() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 100);
-    assert!(cluster.change_under_way().is_none());
+    assert!(cluster.inspect().change_under_way().is_none());
     cluster.start_add_node("node4", 1.0).unwrap();
     let mut seen = Vec::new();
-    while let Some(change) = cluster.change_under_way() {
+    while let Some(change) = cluster.inspect().change_under_way() {
         assert_eq!(change.what, "node4 joins");
         if seen.last().is_none_or(|(stage, _)| *stage != change.stage) {
             seen.push((change.stage, change.percent));
@@ -92,7 +92,7 @@ fn ring_change_reports_progress() {
 fn plan_lists_shares_before_and_after() {
     let mut cluster = cluster_of(3, small(1));
     cluster.kill("node2").unwrap();
-    let plan = cluster.plan_add_node("node0", 1.0).unwrap();
+    let plan = cluster.inspect().plan_add_node("node0", 1.0).unwrap();
     let told: Vec<(&str, &str)> = plan.members.iter().map(|member| (&*member.id, member.status.name())).collect();
     assert_eq!(told, [("node0", "joining"), ("node1", "valid"), ("node2", "down"), ("node3", "valid")]);
     for share in [|member: &PlannedMember| member.ring, |member: &PlannedMember| member.pending] {
@@ -100,7 +100,7 @@ fn plan_lists_shares_before_and_after() {
         assert!((all - 1.0).abs() < 1e-9, "{all}");
     }
     assert!(plan.members[0].ring == 0.0 && plan.members[0].pending > 0.0);
-    let plan = cluster.plan_remove_nodes(&["node3"]).unwrap();
+    let plan = cluster.inspect().plan_remove_nodes(&["node3"]).unwrap();
     assert_eq!((plan.members[2].status.name(), plan.members[2].pending), ("leaving", 0.0));
 }
 
@@ -108,13 +108,13 @@ fn plan_lists_shares_before_and_after() {
 fn plan_rejects_invalid_changes() {
     let mut cluster = cluster_of(1, small(1));
     cluster.put(b"apple", b"1", &PLAIN).unwrap();
-    assert_eq!(cluster.plan_add_node("NODE1", 1.0).unwrap_err().code(), "KV-E134");
-    assert_eq!(cluster.plan_add_node("../x", 1.0).unwrap_err().code(), "KV-E132");
-    assert_eq!(cluster.plan_remove_nodes(&["node9"]).unwrap_err().code(), "KV-E133");
-    assert_eq!(cluster.plan_remove_nodes(&["node1"]).unwrap_err().code(), "KV-E302");
+    assert_eq!(cluster.inspect().plan_add_node("NODE1", 1.0).unwrap_err().code(), "KV-E134");
+    assert_eq!(cluster.inspect().plan_add_node("../x", 1.0).unwrap_err().code(), "KV-E132");
+    assert_eq!(cluster.inspect().plan_remove_nodes(&["node9"]).unwrap_err().code(), "KV-E133");
+    assert_eq!(cluster.inspect().plan_remove_nodes(&["node1"]).unwrap_err().code(), "KV-E302");
     cluster.start_add_node("node2", 1.0).unwrap();
-    assert_eq!(cluster.plan_add_node("node3", 1.0).unwrap_err().code(), "KV-E301");
-    assert_eq!(cluster.plan_remove_nodes(&["node1"]).unwrap_err().code(), "KV-E301");
+    assert_eq!(cluster.inspect().plan_add_node("node3", 1.0).unwrap_err().code(), "KV-E301");
+    assert_eq!(cluster.inspect().plan_remove_nodes(&["node1"]).unwrap_err().code(), "KV-E301");
 }
 
 #[test]
@@ -156,11 +156,11 @@ fn metrics_count_outcomes_per_operation() {
         cluster.kill(node).unwrap();
     }
     cluster.put(b"key3", b"x", &PLAIN).unwrap_err();
-    let metrics = cluster.metrics();
+    let metrics = cluster.inspect().metrics();
     let told: Vec<_> =
         metrics.operations.iter().map(|kind| (kind.kind.name(), kind.ok, kind.failed, kind.indeterminate)).collect();
     assert_eq!(told, [("put", 50, 1, 0), ("get", 20, 1, 0), ("del", 1, 0, 0)]);
-    let counts = cluster.stats().operations;
+    let counts = cluster.inspect().stats().operations;
     let sum: u64 = told.iter().map(|(_, ok, failed, indeterminate)| ok + failed + indeterminate).sum();
     assert_eq!((counts.issued, counts.in_flight), (sum, 0));
     for kind in &metrics.operations {
@@ -190,7 +190,7 @@ fn coordinator_metrics_sum_to_totals() {
         cluster.kill(node).unwrap();
     }
     cluster.get(b"a", &PLAIN).unwrap_err();
-    let metrics = cluster.metrics();
+    let metrics = cluster.inspect().metrics();
     let nodes: Vec<_> = metrics.nodes.iter().map(|node| (node.id.as_deref(), node.operations.len())).collect();
     assert_eq!(nodes, [(None, 1), (Some("node2"), 1), (Some("node3"), 1)], "only what there was");
     let [nobody, puts, gets] = [0, 1, 2].map(|node| metrics.nodes[node].operations[0]);
@@ -266,11 +266,11 @@ fn explain_shows_undelivered_messages() {
 fn stats_name_uncounted_down_nodes() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 10);
-    assert_eq!((cluster.stats().copies, cluster.stats().notes), (30, Vec::<String>::new()));
+    assert_eq!((cluster.inspect().stats().copies, cluster.inspect().stats().notes), (30, Vec::<String>::new()));
     cluster.kill("node2").unwrap();
-    assert_eq!(cluster.stats().notes, ["node2 is down: its copies are not counted"]);
-    assert!(cluster.stats().copies < 30);
+    assert_eq!(cluster.inspect().stats().notes, ["node2 is down: its copies are not counted"]);
+    assert!(cluster.inspect().stats().copies < 30);
     assert_eq!(cluster.check().notes[0], "node2 is down: data that only it holds is not checked");
     cluster.kill("node4").unwrap();
-    assert_eq!(cluster.stats().notes, ["node2, node4 are down: their copies are not counted"]);
+    assert_eq!(cluster.inspect().stats().notes, ["node2, node4 are down: their copies are not counted"]);
 }

@@ -12,7 +12,7 @@ use super::{assert_filled, cluster_of, fill, small};
 
 fn stopped(cluster: &mut Cluster) -> Arc<AtomicBool> {
     let flag = Arc::new(AtomicBool::new(true));
-    cluster.set_interrupt(Arc::clone(&flag));
+    cluster.session().set_interrupt(Arc::clone(&flag));
     flag
 }
 
@@ -24,11 +24,11 @@ fn interrupted_ring_change_continues() {
     let error = cluster.add_node("node4", 1.0).unwrap_err();
     assert!(matches!(error, Error::ChangeUnfinished { .. }), "{error}");
     assert_eq!(error.code(), "KV-E301");
-    assert!(cluster.ring_change().is_some());
+    assert!(cluster.inspect().ring_change().is_some());
     assert_eq!(cluster.remove_node("node1", false).unwrap_err().code(), "KV-E301");
     flag.store(false, Ordering::Relaxed);
     cluster.advance(Duration::SECOND);
-    assert!(cluster.ring_change().is_none(), "it has ended while time moved");
+    assert!(cluster.inspect().ring_change().is_none(), "it has ended while time moved");
     assert_eq!(cluster.members(), ["node1", "node2", "node3", "node4"]);
     flag.store(true, Ordering::Relaxed);
     assert!(matches!(cluster.remove_node("node4", false), Err(Error::ChangeUnfinished { .. })));
@@ -60,7 +60,7 @@ fn clear_completes_despite_interrupt() {
     fill(&mut cluster, 10);
     stopped(&mut cluster);
     assert_eq!(cluster.clear_data().unwrap(), 10);
-    assert_eq!((cluster.count(), cluster.ring_change()), (0, None));
+    assert_eq!((cluster.inspect().count(), cluster.inspect().ring_change()), (0, None));
     assert_sound(&mut cluster);
 }
 
@@ -74,7 +74,7 @@ fn interrupted_restart_eventually_serves() {
     assert!(matches!(cluster.restart("node3"), Err(Error::ChangeUnfinished { .. })));
     flag.store(false, Ordering::Relaxed);
     cluster.advance(Duration::from_secs(10));
-    assert!(cluster.ring_change().is_none());
+    assert!(cluster.inspect().ring_change().is_none());
     let via = RequestOptions { via: Some("node3".to_owned()), ..RequestOptions::default() };
     assert!(cluster.get(b"key1", &via).is_ok());
     assert_filled(&mut cluster, 50);

@@ -233,7 +233,7 @@ impl Backend for Prompt {
 
         let pending = self.cluster.start(request)?;
         self.cluster.step_events(events.saturating_sub(1));
-        self.early_answer = self.cluster.poll(pending);
+        self.early_answer = self.cluster.clients().poll(pending);
         if self.early_answer.is_none() {
             self.inject(fault);
         }

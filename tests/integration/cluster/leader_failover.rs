@@ -54,7 +54,7 @@ impl Scene {
 
     /// Takes note of an election.
     fn look(&mut self) {
-        let Some(elected) = self.cluster.last_events(1, None, Some("elect")).unwrap().pop() else { return };
+        let Some(elected) = self.cluster.inspect().last_events(1, None, Some("elect")).unwrap().pop() else { return };
         let term = elected.detail.split(|c: char| !c.is_ascii_digit()).find_map(|word| word.parse().ok()).unwrap();
         if term > self.term {
             (self.leader, self.term) = (elected.node.unwrap(), term);
@@ -82,7 +82,7 @@ impl Scene {
             self.cluster.step();
         });
         self.look();
-        self.cluster.ring_change().is_some()
+        self.cluster.inspect().ring_change().is_some()
     }
 
     fn start(&mut self, work: Work) -> String {
@@ -132,9 +132,9 @@ impl Scene {
         let elected = self.run(ELECTION_BOUND, |scene| scene.term > before);
         assert!(elected, "{case}: no leader after {leader} of term {before}");
         assert_ne!(self.leader, leader, "{case}");
-        let ended = self.run(Duration::from_secs(60), |scene| scene.cluster.ring_change().is_none());
-        assert!(ended, "{case}: the change makes no end: {:?}", self.cluster.ring_change());
-        self.cluster.take_ring_change().unwrap().1.map(drop)
+        let ended = self.run(Duration::from_secs(60), |scene| scene.cluster.inspect().ring_change().is_none());
+        assert!(ended, "{case}: the change makes no end: {:?}", self.cluster.inspect().ring_change());
+        self.cluster.session().take_ring_change().unwrap().1.map(drop)
     }
 
     /// The ring is the old one or the new one, whole; nobody failed but who had the leader for a coordinator.
@@ -261,8 +261,8 @@ fn removing_leader_triggers_election() {
     for seed in 0..5 {
         let mut scene = Scene::new(5, seed);
         let (leader, before) = (scene.start(Work::RemoveLeader), scene.term);
-        assert!(scene.run(Duration::from_secs(60), |scene| scene.cluster.ring_change().is_none()));
-        scene.cluster.take_ring_change().unwrap().1.unwrap();
+        assert!(scene.run(Duration::from_secs(60), |scene| scene.cluster.inspect().ring_change().is_none()));
+        scene.cluster.session().take_ring_change().unwrap().1.unwrap();
         assert!(scene.run(ELECTION_BOUND, |scene| scene.term > before && scene.leader != leader), "seed {seed}");
         scene.assert_whole(&format!("seed {seed}"), Work::RemoveLeader, &leader, &Ok(()));
         assert!(scene.clients.answers.keys().all(|answer| *answer == "ok"), "{:?}", scene.clients.answers);
@@ -292,12 +292,12 @@ fn join_survives_two_leader_failures() {
             assert!(!scene.blown.contains(&scene.leader), "{case}");
             // With two of three replicas down a change may need one of them back.
             if is_under_way {
-                scene.run(Duration::from_secs(10), |scene| scene.cluster.ring_change().is_none());
+                scene.run(Duration::from_secs(10), |scene| scene.cluster.inspect().ring_change().is_none());
             }
             scene.mend();
-            let ended = scene.run(Duration::from_secs(60), |scene| scene.cluster.ring_change().is_none());
-            assert!(ended, "{case}: {:?}", scene.cluster.ring_change());
-            let ended = scene.cluster.take_ring_change().unwrap().1.map(drop);
+            let ended = scene.run(Duration::from_secs(60), |scene| scene.cluster.inspect().ring_change().is_none());
+            assert!(ended, "{case}: {:?}", scene.cluster.inspect().ring_change());
+            let ended = scene.cluster.session().take_ring_change().unwrap().1.map(drop);
             // Whose replicas were two of them failed, and may.
             scene.clients.finish(&mut scene.cluster);
             let both = |told: &String| !told.starts_with("KV-E202") && !told.starts_with("KV-E201");
@@ -355,10 +355,10 @@ fn dead_cluster_goes_idle_during_change() {
 fn voter_count_is_odd_after_leader_leaves() {
     let mut cluster = cluster_of(5, small(1));
     cluster.advance(Duration::SECOND);
-    let leader = cluster.leader().leader.unwrap();
+    let leader = cluster.inspect().leader().leader.unwrap();
     cluster.remove_node(&leader, false).unwrap();
     cluster.advance(ELECTION_BOUND);
-    assert_eq!(cluster.leader().voters.len(), 3);
+    assert_eq!(cluster.inspect().leader().voters.len(), 3);
     assert_sound(&mut cluster);
 }
 
@@ -368,12 +368,12 @@ fn successive_leaders_can_be_removed() {
     let mut cluster = cluster_of(6, small(1));
     fill(&mut cluster, KEYS);
     for left in [5, 4, 3, 2, 1] {
-        let leader = cluster.leader().leader;
+        let leader = cluster.inspect().leader().leader;
         cluster.remove_node(&leader.unwrap_or_else(|| cluster.members()[0].clone()), false).unwrap();
         assert_eq!(cluster.members().len(), left);
     }
     cluster.advance(ELECTION_BOUND);
-    assert_eq!(cluster.leader().voters.len(), 1);
+    assert_eq!(cluster.inspect().leader().voters.len(), 1);
     assert_filled(&mut cluster, KEYS);
     assert_sound(&mut cluster);
 }
@@ -422,13 +422,13 @@ fn kill_at_fires_once_unless_healed() {
     cluster.inject(kill_at("node2", KillStage::Settled, false)).unwrap();
     cluster.heal(HealScope::All);
     cluster.add_node("node4", 1.0).unwrap();
-    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up));
+    assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up));
     cluster.inject(kill_at("node2", KillStage::Reading, false)).unwrap();
     cluster.add_node("node5", 1.0).unwrap();
     assert_eq!(cluster.inject(kill_at("node2", KillStage::Reading, false)).unwrap_err().code(), "KV-E136");
     cluster.restart("node2").unwrap();
     cluster.remove_node("node5", false).unwrap();
-    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up), "once");
+    assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up), "once");
     assert_sound(&mut cluster);
 }
 
@@ -449,7 +449,7 @@ fn refounded_cluster_resumes_changes() {
     cluster.kill("node2").unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Duration::from_secs(30));
-    assert!(cluster.ring_change().is_none(), "{:?}", cluster.ring_change());
+    assert!(cluster.inspect().ring_change().is_none(), "{:?}", cluster.inspect().ring_change());
 }
 
 mod long {

@@ -57,7 +57,7 @@ fn stage_on(world: &WorldView, node: u32) -> Option<Stage> {
 fn delay_first(cluster: &mut Cluster, node: &str, kind: MessageKind, delay: Duration) {
     let trap =
         Trap { node: node.to_owned(), event: TrapEvent::Message(kind), nth: 1, effect: TrapEffect::Delay(delay) };
-    cluster.set_trap(trap).unwrap();
+    cluster.rig().set_trap(trap).unwrap();
 }
 
 /// REP-2: a repair raises a floor above a value. The value expires, and one replica purges it before the other.
@@ -93,7 +93,7 @@ fn former_owner_may_hold_a_purged_key() {
         cluster.repair().unwrap();
         play_until(&mut cluster, |world| (1..=3).all(|node| version_on(world, node).is_none()));
 
-        cluster.damage_disk("node1", DiskCorruption::Rot).unwrap();
+        cluster.rig().damage_disk("node1", DiskCorruption::Rot).unwrap();
         drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
         let is_revived = version_on(&cluster.world_view(), 1).is_some();
         assert_eq!(cluster.check().violations, []);
@@ -112,7 +112,7 @@ fn only_replica_may_lose_inherited_write() {
     cluster.put(KEY, b"value", &at(Level::Quorum)).unwrap();
     cluster.add_node("node2", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
-    cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
+    cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node2").unwrap();
     play_until(&mut cluster, |world| world.is_settled(NodeId(2)));
 
@@ -124,9 +124,9 @@ fn only_replica_may_lose_inherited_write() {
 #[test]
 fn tombstone_leaves_with_last_node() {
     let mut cluster = running(1, ClusterConfig::default());
-    cluster.skew_all(3_600_000_000);
+    cluster.rig().skew_all(3_600_000_000);
     let deleted = cluster.delete(KEY, &at(Level::Quorum)).unwrap().version;
-    cluster.skew_all(0);
+    cluster.rig().skew_all(0);
     cluster.remove_node("node1", false).unwrap();
     cluster.add_node("node2", 1.0).unwrap();
 
@@ -165,7 +165,7 @@ fn put_below_floor_on_joiner(cluster: &mut Cluster, purged: &[u8]) -> Version {
 
     // If node1 could refuse the put, it would get a version above the floor.
     cluster.partition(&[vec!["node2"], vec!["node1"]], true).unwrap();
-    cluster.skew_all(-4_000_000);
+    cluster.rig().skew_all(-4_000_000);
     cluster.start_put(KEY, b"late", &via("node2", Level::Quorum)).unwrap();
     play_until(cluster, |world| version_on(world, 2).is_some());
     let version = version_on(&cluster.world_view(), 2).unwrap();
@@ -241,11 +241,11 @@ fn read_may_miss_write_whose_quorum_is_being_removed() {
     let deadline = cluster.now().plus(Duration::from_secs(20));
     // The reads that have missed it before the last commit of the change, and after that.
     let mut missed = [0, 0];
-    while cluster.poll_admin(&mut removal).map(Result::unwrap).is_none() {
+    while removal.poll(&mut cluster).map(Result::unwrap).is_pending() {
         assert!(cluster.now() < deadline);
         let is_committed = cluster.world_view().ring_labels().len() == 3;
         let is_miss = |answer: &Result<_, Error>| matches!(answer, Ok(OpReport::Read(read)) if read.value.is_none());
-        missed[usize::from(is_committed)] += cluster.take_answers().into_values().filter(is_miss).count();
+        missed[usize::from(is_committed)] += cluster.clients().take_answers().into_values().filter(is_miss).count();
         // It is refused while the dead are a majority of the replicas.
         drop(cluster.start_get(KEY, &via(&survivor, Level::Quorum)));
         cluster.advance(Duration::from_micros(250));
@@ -303,7 +303,7 @@ fn bit_rot_spares_last_accepted_topology() {
         let before = accepted(&cluster);
         assert_eq!(before, Some(cluster.world_view().topology.epoch()));
 
-        cluster.damage_disk("node1", DiskCorruption::Rot).unwrap();
+        cluster.rig().damage_disk("node1", DiskCorruption::Rot).unwrap();
         drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
         assert!(!cluster.world_view().has_unnoticed_loss() || accepted(&cluster) == before, "seed {seed}");
     }

@@ -52,7 +52,7 @@ fn check_reports_each_log_and_stops() {
     assert_eq!(reports, [0, 14, 28, 42, 57, 71, 85]);
 
     let interrupt = Arc::new(AtomicBool::new(false));
-    cluster.set_interrupt(Arc::clone(&interrupt));
+    cluster.session().set_interrupt(Arc::clone(&interrupt));
     let (result, reports) = run(&mut cluster, command("check"), || interrupt.store(true, Ordering::Relaxed));
     assert!(result.unwrap_err().to_string().contains("check stopped: it has no result"));
     assert_eq!(reports, [0]);
@@ -86,7 +86,7 @@ fn short_commands_report_nothing() {
 fn commands_that_list_all_keys_stop() {
     let mut cluster = filled(10, 1);
     let interrupt = Arc::new(AtomicBool::new(false));
-    cluster.set_interrupt(Arc::clone(&interrupt));
+    cluster.session().set_interrupt(Arc::clone(&interrupt));
     for line in ["keys", "keys node1", "count", "show", "stats", "nodes", "plan addnode node4"] {
         interrupt.store(true, Ordering::Relaxed);
         let error = run(&mut cluster, command(line), || {}).0.unwrap_err();
@@ -104,15 +104,15 @@ fn stopped_restart_changes_nothing() {
     cluster.watch(false);
     execute(&mut cluster, command("fill 10100"), &mut |_| {}).unwrap();
     cluster.kill("node1").unwrap();
-    let hash = cluster.event_hash();
+    let hash = cluster.inspect().event_hash();
 
     let interrupt = Arc::new(AtomicBool::new(true));
-    cluster.set_interrupt(Arc::clone(&interrupt));
+    cluster.session().set_interrupt(Arc::clone(&interrupt));
     let error = run(&mut cluster, command("restart node1"), || {}).0.unwrap_err();
     assert!(error.to_string().contains("the command stopped: nothing was changed"), "{error}");
-    assert_eq!((cluster.nodes()[0].state, cluster.event_hash()), (NodeState::Down, hash));
+    assert_eq!((cluster.inspect().nodes()[0].state, cluster.inspect().event_hash()), (NodeState::Down, hash));
 
     interrupt.store(false, Ordering::Relaxed);
     cluster.restart("node1").unwrap();
-    assert_eq!(cluster.count(), 10_100);
+    assert_eq!(cluster.inspect().count(), 10_100);
 }

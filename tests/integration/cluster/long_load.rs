@@ -46,7 +46,7 @@ fn lines(count: u64) -> String {
 fn puts_overlap() {
     let (cluster, took, result) = load(&lines(1_000), u64::MAX);
     let loaded = result.unwrap();
-    assert_eq!((loaded.lines, loaded.keys, cluster.count()), (1_000, 1_000, 1_000));
+    assert_eq!((loaded.lines, loaded.keys, cluster.inspect().count()), (1_000, 1_000, 1_000));
     assert!(took < Duration::from_millis(100), "one at a time they take a second");
     assert!(loaded.took <= cluster.now().since_start(), "latencies that overlap are added up");
 }
@@ -58,10 +58,10 @@ fn failure_names_the_last_line_sent() {
     let CommandError::Load { line, last_sent, .. } = error else { panic!("{error}") };
     assert!(error.to_string().contains(&format!("up to line {last_sent} may be written too")), "{error}");
 
-    let keys = cluster.keys(None).unwrap();
+    let keys = cluster.inspect().keys(None).unwrap();
     let is_stored = |line: u64| keys.contains(&line.to_string().into_bytes());
     assert!((1..line).all(is_stored) && !(last_sent + 1..=3_000).any(is_stored));
-    assert_eq!(cluster.stats().operations.in_flight, 0);
+    assert_eq!(cluster.inspect().stats().operations.in_flight, 0);
 }
 
 /// One coordinator keeps the puts of a key in order anyway, so the test looks at the virtual time that they take.

@@ -45,7 +45,7 @@ fn quorum_tolerates_only_one_failure() {
     assert_eq!(cluster.get(b"new", &PLAIN).unwrap().value, Some((*b"2").into()));
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
-    let counts = cluster.stats().operations;
+    let counts = cluster.inspect().stats().operations;
     assert_eq!((counts.failed, counts.indeterminate, counts.in_flight), (2, 1, 0));
 }
 
@@ -88,7 +88,7 @@ fn read_repair_spreads_minority_write() {
 fn kill_drops_uncommitted_write() {
     let mut cluster = cluster_of(1, small(1));
     let id = cluster.start_put(b"k", b"v", &PLAIN).unwrap();
-    while cluster.last_events(1, None, Some("local")).unwrap().is_empty() {
+    while cluster.inspect().last_events(1, None, Some("local")).unwrap().is_empty() {
         cluster.step();
     }
     cluster.kill("node1").unwrap();
@@ -246,7 +246,7 @@ fn node_keeps_data_until_receivers_return() {
 #[test]
 fn rejected_removal_keeps_pending_handoff_data() {
     let mut cluster = only_node1_has_the_keys();
-    let holds = |cluster: &Cluster| cluster.keys(Some("node1")).unwrap().len();
+    let holds = |cluster: &Cluster| cluster.inspect().keys(Some("node1")).unwrap().len();
     assert_eq!(cluster.restart("node1").unwrap().notes.len(), 1);
     let report = cluster.restart("node3").unwrap();
     let keeps = |note: &String| note.starts_with("node1 holds keys that it no longer owns");
@@ -290,13 +290,13 @@ fn removing_dead_node_requires_force() {
 fn forced_removal_reports_lost_keys() {
     let mut cluster = cluster_of(3, ClusterConfig { replicas: 1, ..small(2) });
     fill(&mut cluster, 30);
-    let held = cluster.keys(Some("node2")).unwrap();
+    let held = cluster.inspect().keys(Some("node2")).unwrap();
     assert!(!held.is_empty());
     cluster.kill("node2").unwrap();
     let report = cluster.remove_node("node2", true).unwrap();
     let lost = format!("lost with node2: the newest version of {} keys (", held.len());
     assert!(report.notes.iter().any(|note| note.starts_with(&lost)), "{report:?}");
-    assert_eq!(cluster.count(), 30 - held.len() as u64);
+    assert_eq!(cluster.inspect().count(), 30 - held.len() as u64);
     // It was reported; it is not a violation that nobody knows of.
     assert_sound(&mut cluster);
     cluster.kill("node1").unwrap();
@@ -321,14 +321,14 @@ fn removal_aborts_if_leaver_dies() {
     others.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
     cluster.start_remove_node("node1", false).unwrap();
     cluster.kill("node1").unwrap();
-    while cluster.ring_change().is_some() {
+    while cluster.inspect().ring_change().is_some() {
         assert!(cluster.step());
     }
-    let error = cluster.take_ring_change().unwrap().1.unwrap_err();
+    let error = cluster.session().take_ring_change().unwrap().1.unwrap_err();
     assert!(matches!(&error, Error::ChangeAborted { label } if label == "node1"), "{error}");
     cluster.restart("node1").unwrap();
     cluster.remove_node("node1", false).unwrap();
-    assert_eq!(cluster.count(), keys);
+    assert_eq!(cluster.inspect().count(), keys);
     assert_sound(&mut cluster);
 }
 
@@ -341,7 +341,7 @@ fn join_aborts_without_replica_quorum() {
     // Four of the five voters go on; some ranges have lost two of their three replicas.
     let error = cluster.add_node("node7", 1.0).unwrap_err();
     assert!(matches!(&error, Error::ChangeAborted { label } if label == "node5" || label == "node6"), "{error}");
-    assert_eq!(cluster.nodes().len(), 6);
+    assert_eq!(cluster.inspect().nodes().len(), 6);
     cluster.restart("node5").unwrap();
     assert_filled(&mut cluster, 20);
     cluster.restart("node6").unwrap();
@@ -366,7 +366,7 @@ fn kills_during_ring_change_lose_nothing() {
         }
         let until = rng.below(400);
         clients.run(&mut cluster, until, |_| false);
-        let nodes = cluster.nodes();
+        let nodes = cluster.inspect().nodes();
         let victim = nodes[rng.below(nodes.len() as u64) as usize].id.clone();
         cluster.kill(&victim).unwrap();
         clients.run_answers(&mut cluster, 20);
@@ -375,7 +375,8 @@ fn kills_during_ring_change_lose_nothing() {
         if let Err(error) = cluster.restart(&victim) {
             assert_eq!(error.code(), "KV-E133", "seed {seed}: {error}");
         }
-        assert!(clients.run(&mut cluster, 1_000_000, |cluster| cluster.ring_change().is_none()), "seed {seed}");
+        let has_ended = clients.run(&mut cluster, 1_000_000, |cluster| cluster.inspect().ring_change().is_none());
+        assert!(has_ended, "seed {seed}");
         clients.finish(&mut cluster);
         clients.judge();
         assert_filled(&mut cluster, 30);
@@ -391,7 +392,7 @@ fn restart_reports_blocking_ring_change() {
         let mut cluster = cluster_of(4, small(1));
         fill(&mut cluster, 40);
         cluster.start_remove_node("node4", false).unwrap();
-        while cluster.ring_change().unwrap().0 != stage {
+        while cluster.inspect().ring_change().unwrap().0 != stage {
             assert!(cluster.step());
         }
         for node in ["node1", "node2", "node3"] {
@@ -401,7 +402,7 @@ fn restart_reports_blocking_ring_change() {
         let before = cluster.now();
         let error = cluster.add_node("node5", 1.0).unwrap_err();
         assert!(error.to_string().contains("(node1: down, node2: down, node3: down)"), "{stage:?}: {error}");
-        let percent = cluster.ring_change().unwrap().1;
+        let percent = cluster.inspect().ring_change().unwrap().1;
         let waits = format!(
             "node3 is serving; its recovery waits for a ring change ({percent} %) that needs node1 and node2: restart \
              node1; restart node2, or if they are permanently lost: removenode node1 node2 --force"
@@ -412,10 +413,10 @@ fn restart_reports_blocking_ring_change() {
         assert_eq!(cluster.get(b"key1", &via("node3")).unwrap_err().code(), "KV-E202", "it has yet to miss the others");
         // Once a majority is back all goes on, and everybody serves.
         assert_eq!(cluster.restart("node1").unwrap().notes, Vec::<String>::new(), "{stage:?}");
-        assert_eq!(cluster.ring_change(), None);
+        assert_eq!(cluster.inspect().ring_change(), None);
         assert!(cluster.get(b"key1", &via("node3")).is_ok() && cluster.get(b"key1", &via("node1")).is_ok());
         cluster.restart("node2").unwrap();
-        assert_eq!(cluster.nodes().len(), 3);
+        assert_eq!(cluster.inspect().nodes().len(), 3);
         assert_filled(&mut cluster, 40);
         assert_sound(&mut cluster);
     }
@@ -441,7 +442,7 @@ fn phi_threshold_scales_detection_time() {
         cluster.kill("node2").unwrap();
         let killed = cluster.now();
         cluster.advance(Duration::from_secs(20));
-        let suspicions = cluster.last_events(usize::MAX, None, Some("suspect")).unwrap();
+        let suspicions = cluster.inspect().last_events(usize::MAX, None, Some("suspect")).unwrap();
         assert!(suspicions.iter().all(|event| event.detail.starts_with("node2")), "{suspicions:?}");
         suspicions.first().unwrap().at.since(killed)
     };
@@ -517,11 +518,11 @@ fn leaver_partitioned_after_copy_loses_nothing() {
     cluster.heal(HealScope::All);
     cluster.advance(Duration::SECOND);
     cluster.start_remove_node("node2", false).unwrap();
-    while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::ReadBoth)) {
+    while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::ReadBoth)) {
         assert!(cluster.step());
     }
     cut_off(&mut cluster);
     cluster.advance(Duration::from_secs(10));
-    cluster.take_ring_change().unwrap().1.unwrap();
+    cluster.session().take_ring_change().unwrap().1.unwrap();
     assert_kept(&mut cluster, &key);
 }

@@ -26,7 +26,7 @@ fn run(cluster: &mut Cluster, line: &str) -> Response {
 }
 
 fn whole_log(cluster: &Cluster) -> LogReport {
-    cluster.log_report("node1", usize::MAX, true).unwrap()
+    cluster.inspect().log_report("node1", usize::MAX, true).unwrap()
 }
 
 fn records(log: &LogReport) -> Vec<LogRecord> {
@@ -164,7 +164,7 @@ fn cache_and_explain_match_naive_lru() {
             }
         }
 
-        let report = cluster.cache_report("node1", 3).unwrap();
+        let report = cluster.inspect().cache_report("node1", 3).unwrap();
         assert!(report.newest.iter().map(|it| &it.key).eq(&cached), "step {step}");
         assert_eq!((report.oldest.map(|it| it.key).as_ref(), report.stats.evictions), (cached.last(), evictions));
     }
@@ -175,11 +175,11 @@ fn cache_and_explain_match_naive_lru() {
 fn only_client_reads_change_the_cache() {
     let mut cluster = open(1, ClusterConfig { cache_entries: 2, ..small(1) });
     run(&mut cluster, "mput a 1 b 2 c 3 d 4 e 5 f 6; mget a b");
-    let before = cluster.cache_report("node1", 2).unwrap();
+    let before = cluster.inspect().cache_report("node1", 2).unwrap();
     let writes = ["del c", "put a 1", "incr d", "begin; incr e; put f 1; commit"];
     for commands in writes.into_iter().chain(["dump -", "keys", "repair", "check", "addnode node2"]) {
         run(&mut cluster, commands);
-        assert_eq!(cluster.cache_report("node1", 2).unwrap(), before, "{commands}");
+        assert_eq!(cluster.inspect().cache_report("node1", 2).unwrap(), before, "{commands}");
     }
 }
 
@@ -200,7 +200,7 @@ fn resize_evicts_only_the_excess() {
     run(&mut cluster, "mput a 1 b 2 c 3; mget a b c");
     for (capacity, kept) in [(4_000, "cba"), (2, "cb"), (5_000, "cb"), (0, "")] {
         run(&mut cluster, &format!("config cache-entries {capacity}"));
-        let values = cluster.cache_report("node1", 3).unwrap().newest;
+        let values = cluster.inspect().cache_report("node1", 3).unwrap().newest;
         assert!(values.iter().flat_map(|it| it.key.bytes()).eq(kept.as_bytes()), "{capacity}: {values:?}");
     }
 }
@@ -228,7 +228,7 @@ fn explained_appends_are_in_the_logs() {
         let Response::Explained { explanation, .. } = run(&mut cluster, commands) else { panic!("no explanation") };
         assert_eq!(explanation.storage.appends.len(), 3);
         for append in &explanation.storage.appends {
-            let log = records(&cluster.log_report(&append.node, usize::MAX, true).unwrap());
+            let log = records(&cluster.inspect().log_report(&append.node, usize::MAX, true).unwrap());
             let record = log.iter().find(|record| record.sequence() == append.sequence).unwrap();
             assert!(matches!(record, LogRecord::Write(_, "put", value, key, _) if key == "apple" && value == "red"));
             assert!(append.written > Some(append.appended), "{append:?}");
@@ -246,8 +246,8 @@ fn looking_inside_changes_nothing() {
             run(&mut cluster, &format!("step 7; {looks}"));
         }
         cluster.power_loss("node2").unwrap();
-        let logs = ["node1", "node2"].map(|node| cluster.log_report(node, 100, true).unwrap());
-        (cluster.event_hash(), logs, cluster.cache_report("node1", 3).unwrap())
+        let logs = ["node1", "node2"].map(|node| cluster.inspect().log_report(node, 100, true).unwrap());
+        (cluster.inspect().event_hash(), logs, cluster.inspect().cache_report("node1", 3).unwrap())
     };
     assert_eq!(play("log node1; log node2; cache node1"), play(""));
 }

@@ -24,7 +24,7 @@ fn may_time_out(error: &Error, _: Level) -> bool {
 }
 
 fn state(cluster: &Cluster, label: &str) -> NodeState {
-    cluster.nodes().into_iter().find(|node| node.id == label).unwrap().state
+    cluster.inspect().nodes().into_iter().find(|node| node.id == label).unwrap().state
 }
 
 fn is_gone_note(note: &str) -> bool {
@@ -38,7 +38,7 @@ fn removing_wiped_peer_unblocks_recovery() {
     fill(&mut cluster, 40);
     cluster.advance(Duration::SECOND);
     cluster.power_loss("node5").unwrap();
-    cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
+    cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node5").unwrap();
     assert_eq!(cluster.restart("node2").unwrap_err().code(), "KV-E102");
     assert_eq!(state(&cluster, "node5"), NodeState::Recovering);
@@ -59,8 +59,8 @@ fn corrupt_log_is_refused_or_truncated() {
         let mut cluster = cluster_of(4, ClusterConfig { recover_prefix, segment_bytes: 4_096, ..small(seed) });
         fill(&mut cluster, 60);
         cluster.advance(Duration::SECOND);
-        cluster.damage_disk("node3", DiskCorruption::Rot).unwrap();
-        assert_eq!(cluster.damage_disk("node3", DiskCorruption::Rot).unwrap_err().code(), "KV-E136");
+        cluster.rig().damage_disk("node3", DiskCorruption::Rot).unwrap();
+        assert_eq!(cluster.rig().damage_disk("node3", DiskCorruption::Rot).unwrap_err().code(), "KV-E136");
         let outcome = cluster.restart("node3").map_or_else(|error| error.code().name(), |_| "ok");
         *codes.entry(outcome).or_default() += 1;
         if outcome != "ok" {
@@ -217,7 +217,7 @@ fn forced_removal_unblocks_recovery() {
     let notes = cluster.remove_node("node4", true).unwrap().notes;
     assert_eq!(notes.last().unwrap(), "node1 serves no reads until the leader has restored it");
     cluster.advance(Duration::SECOND);
-    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up));
+    assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up));
     super::assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);
 }
@@ -231,7 +231,7 @@ fn sync_policy_bounds_power_loss() {
         let unsynced: Vec<u64> = NODES.iter().map(|node| cluster.cut_power(node).unwrap().unsynced_bytes).collect();
         NODES.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
         assert_sound(&mut cluster);
-        (unsynced.iter().sum::<u64>(), 10 - cluster.count())
+        (unsynced.iter().sum::<u64>(), 10 - cluster.inspect().count())
     };
     assert_eq!(lost(SyncPolicy::Always, Duration::ZERO), (0, 0));
     assert_eq!(lost(SyncPolicy::Always, Duration::SECOND), (0, 0));
@@ -257,7 +257,7 @@ fn lost_data_is_restored_after_reopen() {
     let mut cluster = cluster_on(3, config.clone(), backing());
     cluster.advance(Duration::SECOND);
     fill(&mut cluster, 20);
-    cluster.sync_host().unwrap();
+    cluster.session().sync_host().unwrap();
     let report = cluster.cut_power("node2").unwrap();
     assert!(report.unsynced_bytes > 20 * 20, "{report:?}");
     cluster.close().unwrap();
@@ -386,7 +386,7 @@ fn power_loss_during_join_loses_nothing() {
             assert!(report.is_ok(), "seed {seed}, {victim}: {report:?}");
         }
         clients.run_answers(&mut cluster, 100);
-        assert!(clients.run(&mut cluster, 1_000_000, |cluster| cluster.ring_change().is_none()));
+        assert!(clients.run(&mut cluster, 1_000_000, |cluster| cluster.inspect().ring_change().is_none()));
         clients.finish(&mut cluster);
         cluster.advance(Duration::SECOND);
         clients.judge();
@@ -405,9 +405,9 @@ fn restore_survives_second_power_loss() {
         cluster.advance(Duration::SECOND);
         fill(&mut cluster, 60);
         cluster.power_loss("node2").unwrap();
-        cluster.begin_command(Some(ReplayPoint::Poll(moment)));
+        cluster.session().begin_command(Some(ReplayPoint::Poll(moment)));
         drop(cluster.restart("node2"));
-        cluster.begin_command(None);
+        cluster.session().begin_command(None);
         if state(&cluster, "node2") == NodeState::Up {
             return assert!(moment > 10, "the restore has only {moment} moments");
         }
@@ -417,7 +417,7 @@ fn restore_survives_second_power_loss() {
             cluster.step();
         }
         assert_eq!(
-            (state(&cluster, "node2"), cluster.keys(Some("node2")).unwrap().len()),
+            (state(&cluster, "node2"), cluster.inspect().keys(Some("node2")).unwrap().len()),
             (NodeState::Up, 60),
             "at {moment}"
         );

@@ -42,7 +42,7 @@ fn assert_hit(cluster: &mut Cluster, probe: Probe) {
 #[test]
 fn lying_sync_takes_no_confirmed_write() {
     let mut cluster = three_nodes();
-    cluster.fail_disk("node2", DiskFailure::OneSync { good: 0 }).unwrap();
+    cluster.rig().fail_disk("node2", DiskFailure::OneSync { good: 0 }).unwrap();
     cluster.put(b"a", b"2", &at(Level::All)).unwrap_err();
     cluster.restart("node2").unwrap();
     cluster.put(b"a", b"3", &at(Level::All)).unwrap();
@@ -56,7 +56,8 @@ fn lying_sync_takes_no_confirmed_write() {
 #[test]
 fn failed_read_fails_one_request() {
     let mut cluster = three_nodes();
-    cluster.fail_disk(&first_replica(&cluster), DiskFailure::OneRead { good: 0 }).unwrap();
+    let replica = first_replica(&cluster);
+    cluster.rig().fail_disk(&replica, DiskFailure::OneRead { good: 0 }).unwrap();
     // The checkers read the same log, and do not use the fault up.
     assert_sound(&mut cluster);
     assert_eq!([(); 2].map(|()| can_read(&mut cluster)), [false, true]);
@@ -70,7 +71,7 @@ fn rotten_record_stops_its_node_until_it_is_rebuilt() {
     cluster.put(b"b", b"1", &at(Level::All)).unwrap();
     let node = first_replica(&cluster);
     let is_noticed = (0..20).any(|_| {
-        cluster.rot_record(&node).unwrap();
+        cluster.rig().rot_record(&node).unwrap();
         !can_read(&mut cluster)
     });
     assert!(is_noticed);
@@ -85,24 +86,24 @@ fn rotten_record_stops_its_node_until_it_is_rebuilt() {
 #[test]
 fn power_loss_takes_unsynced_names() {
     let mut cluster = cluster_of(1, ClusterConfig { sync: SyncPolicy::Always, segment_bytes: 512, ..small(1) });
-    cluster.make_names_volatile();
+    cluster.rig().make_names_volatile();
     for key in 0..8 {
         // Each value begins a segment, whose marker is not synced.
         cluster.put(&[key], &[0; 400], &at(Level::One)).unwrap();
         cluster.power_loss("node1").unwrap();
         cluster.restart("node1").unwrap();
     }
-    assert_eq!(cluster.count(), 8);
+    assert_eq!(cluster.inspect().count(), 8);
     assert_hit(&mut cluster, Probe::NameLost);
 }
 
 #[test]
 fn held_heartbeat_arrives_in_the_next_term() {
     let mut cluster = three_nodes();
-    let leader = cluster.leader().leader.unwrap();
+    let leader = cluster.inspect().leader().leader.unwrap();
     let effect = TrapEffect::Hold(Duration::from_micros(1));
     let event = TrapEvent::Message(MessageKind::Heartbeat);
-    cluster.set_trap(Trap { node: leader.clone(), event, nth: 1, effect }).unwrap();
+    cluster.rig().set_trap(Trap { node: leader.clone(), event, nth: 1, effect }).unwrap();
     cluster.advance(Duration::SECOND);
     assert_sound(&mut cluster);
     assert!(!cluster.probes().contains_key(&Probe::HeldUntilNextTerm));

@@ -19,7 +19,7 @@ fn assert_minimal(report: &RingChangeReport) {
 }
 
 fn held(cluster: &Cluster, node: &str) -> u64 {
-    cluster.keys(Some(node)).unwrap().len() as u64
+    cluster.inspect().keys(Some(node)).unwrap().len() as u64
 }
 
 /// Either the put is acknowledged and the removal fails with KV-E302, or the node leaves and the put fails with
@@ -33,13 +33,13 @@ fn concurrent_put_aborts_last_node_removal() {
         (0..events).for_each(|_| {
             cluster.step();
         });
-        let is_over = cluster.ring_change().is_none();
+        let is_over = cluster.inspect().ring_change().is_none();
         let put = cluster.start_put(b"k", b"v", &PLAIN);
-        while cluster.ring_change().is_some() {
+        while cluster.inspect().ring_change().is_some() {
             assert!(cluster.step());
         }
         cluster.advance(Duration::from_secs(2));
-        let ended = cluster.take_ring_change().unwrap().1;
+        let ended = cluster.session().take_ring_change().unwrap().1;
         let answer = put.and_then(|put| cluster.take_answer(put).unwrap());
         match (answer, ended) {
             (Ok(_), Err(error)) => {
@@ -53,7 +53,7 @@ fn concurrent_put_aborts_last_node_removal() {
             (Err(error), Ok(_)) => {
                 left += 1;
                 assert_eq!(error.code(), "KV-E135", "{events} events");
-                assert!(cluster.nodes().is_empty());
+                assert!(cluster.inspect().nodes().is_empty());
             }
             (answer, ended) => panic!("{events} events: {answer:?}, {ended:?}"),
         }
@@ -76,7 +76,7 @@ fn last_node_leaves_without_live_keys() {
     assert_eq!(cluster.remove_node("node1", false).unwrap_err().code(), "KV-E302");
     cluster.advance(Duration::SECOND);
     cluster.remove_node("node1", false).unwrap();
-    assert!(cluster.nodes().is_empty());
+    assert!(cluster.inspect().nodes().is_empty());
     assert_sound(&mut cluster);
 }
 
@@ -117,7 +117,7 @@ fn fair_share_is_attainable() {
 
     // The other three nodes divide the remaining 600 copies.
     let fullest = ["node1", "node2", "node3"].map(|node| held(&cluster, node)).into_iter().max().unwrap();
-    assert!((cluster.stats().max_over_mean - fullest as f64 / 200.0).abs() < 1e-9);
+    assert!((cluster.inspect().stats().max_over_mean - fullest as f64 / 200.0).abs() < 1e-9);
 }
 
 #[test]

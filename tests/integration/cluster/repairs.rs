@@ -32,13 +32,13 @@ fn repair_converges_in_one_pass() {
     // Until their deadlines the coordinators send again.
     cluster.advance(Duration::SECOND);
     cluster.restart("node2").unwrap();
-    let held = cluster.keys(Some("node2")).unwrap().len();
+    let held = cluster.inspect().keys(Some("node2")).unwrap().len();
 
     let report = cluster.repair().unwrap();
     let into_node2: u64 = report.pairs.iter().filter(|pair| pair.to == "node2").map(|pair| pair.keys).sum();
     assert_eq!((into_node2, report.left_out.len()), (30, 0), "{report:?}");
     assert!(report.pairs.iter().all(|pair| pair.to == "node2"), "{report:?}");
-    assert_eq!(cluster.keys(Some("node2")).unwrap().len(), held - 10, "ten were deleted");
+    assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len(), held - 10, "ten were deleted");
     assert!(cluster.repair().unwrap().pairs.is_empty());
     assert_sound(&mut cluster);
 }
@@ -95,10 +95,10 @@ fn leader_repairs_every_minute() {
     cluster.advance(Duration::SECOND);
     cluster.restart("node3").unwrap();
     cluster.advance(Duration::from_secs(61));
-    let counts = cluster.metrics().repairs;
+    let counts = cluster.inspect().metrics().repairs;
     assert!(counts.passes >= 1 && counts.versions_streamed == 2 && counts.tombstones_collectable == 1, "{counts:?}");
     assert!(cluster.repair().unwrap().pairs.is_empty());
-    assert_eq!(cluster.metrics().repairs.passes, counts.passes + 1);
+    assert_eq!(cluster.inspect().metrics().repairs.passes, counts.passes + 1);
     // A command waits for a pass under way.
     cluster.advance(Duration::from_secs(60));
     cluster.add_node("node4", 1.0).unwrap();
@@ -256,7 +256,7 @@ fn repair_sends_large_values_in_pages() {
     miss_large_values(&mut cluster);
     let report = cluster.repair().unwrap();
     assert_eq!(report.left_out, Vec::<String>::new());
-    assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 20);
+    assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 20);
     assert_sound(&mut cluster);
 }
 
@@ -266,7 +266,7 @@ fn oversized_message_is_lost_and_reported() {
     let mut cluster = cluster_with(3, TestOptions { limits, ..TestOptions::default() });
     miss_large_values(&mut cluster);
     assert!(!cluster.repair().unwrap().left_out.is_empty());
-    assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 0);
+    assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 0);
     let violations = cluster.check().violations;
     assert!(
         violations[0].invariant == Invariant::Av2 && violations[0].what.contains("the frame limit of 2500"),
@@ -303,7 +303,7 @@ fn expiring_while_one_is_down() -> kvsim::Cluster {
 fn expired_values_free_their_bytes_during_outage() {
     let mut cluster = expiring_while_one_is_down();
     cluster.advance(Duration::from_secs(700));
-    let stats = cluster.stats();
+    let stats = cluster.inspect().stats();
     assert!(stats.nodes.iter().all(|node| node.log_bytes < 40_000), "{stats:?}");
     let note = "tombstones wait for node3: none is purged until all nodes are up, or the dead nodes are removed";
     assert!(stats.notes.iter().any(|it| it == note), "{stats:?}");
@@ -314,7 +314,7 @@ fn expired_values_free_their_bytes_during_outage() {
     cluster.advance(Duration::from_secs(5));
     cluster.repair().unwrap();
     assert_eq!(cluster.get(&[7], &at(Level::All)).unwrap().value, None);
-    assert_eq!((cluster.count(), cluster.stats().notes), (1, Vec::new()));
+    assert_eq!((cluster.inspect().count(), cluster.inspect().stats().notes), (1, Vec::new()));
     assert_sound(&mut cluster);
 }
 
@@ -327,6 +327,6 @@ fn one_fast_clock_expires_nothing() {
         // With two nodes down it runs only if node1 still leads.
         let _ = cluster.repair();
         cluster.skew(fast, 0).unwrap();
-        assert_eq!(cluster.keys(Some(fast)).unwrap().len(), 41, "{fast}");
+        assert_eq!(cluster.inspect().keys(Some(fast)).unwrap().len(), 41, "{fast}");
     }
 }

@@ -19,13 +19,13 @@ fn cluster(nodes: usize, seed: u64) -> Cluster {
 
 /// Of the events of a kind since `since`: where, and the rest for people.
 fn told(cluster: &Cluster, kind: &str, since: Time) -> Vec<(String, String)> {
-    let events = cluster.last_events(usize::MAX, None, Some(kind)).unwrap();
+    let events = cluster.inspect().last_events(usize::MAX, None, Some(kind)).unwrap();
     let recent = events.into_iter().filter(|event| event.at >= since);
     recent.map(|event| (event.node.unwrap(), event.detail)).collect()
 }
 
 fn leader(cluster: &Cluster) -> String {
-    cluster.last_events(1, None, Some("elect")).unwrap().pop().unwrap().node.unwrap()
+    cluster.inspect().last_events(1, None, Some("elect")).unwrap().pop().unwrap().node.unwrap()
 }
 
 /// Everybody but `gone` has told of an event of this kind about `about`, once, and nobody of another's.

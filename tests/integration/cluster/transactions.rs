@@ -73,9 +73,9 @@ fn sum_is_right_in_every_read() {
         if transfers >= 50 && !std::mem::replace(&mut is_down, true) {
             cluster.kill("node2").unwrap();
         }
-        cluster.pass_time();
+        assert!(cluster.step());
         for id in &mut pending {
-            let Some(answer) = cluster.poll(*id) else { continue };
+            let Some(answer) = cluster.clients().poll(*id) else { continue };
             let next = match answer.map(|report| report.into_committed().values) {
                 Ok(values) if !values.is_empty() => {
                     let balances = Vec::from_iter(values.iter().flatten().map(|(value, _)| number(value)));
@@ -102,7 +102,7 @@ fn amid_transfer(events: u64, backing: Backing) -> Option<Cluster> {
     open_accounts(&mut cluster);
     let id = cluster.start(request(set(&[(0, 90), (1, 110)]), Some("node1"))).unwrap();
     cluster.step_events(events);
-    cluster.poll(id).is_none().then_some(cluster)
+    cluster.clients().poll(id).is_none().then_some(cluster)
 }
 
 /// Runs `after` on a cluster that is stopped after every third event of a transfer. Checks that the balances which it
@@ -134,9 +134,9 @@ fn listing_shows_no_half_commit() {
         rename.writes.insert(account(0), KeyWrite::DELETE);
         let id = cluster.start(request(rename, Some("node1"))).unwrap();
         cluster.step_events(events);
-        cluster.poll(id).is_none().then_some(cluster)
+        cluster.clients().poll(id).is_none().then_some(cluster)
     });
-    let mut listings = Vec::from_iter(stopped.map(|cluster| cluster.keys(None).unwrap()));
+    let mut listings = Vec::from_iter(stopped.map(|cluster| cluster.inspect().keys(None).unwrap()));
     listings.dedup();
     assert_eq!(listings, [[b"account0"], [b"account1"]]);
 }
@@ -161,7 +161,7 @@ fn replicas_finish_an_abandoned_transaction() {
         cluster.restart("node1").unwrap();
         cluster.advance_with_progress(Duration::from_secs(25), |_| {});
         assert!(!has_intents(&mut cluster));
-        assert_eq!(cluster.count(), ACCOUNTS as u64, "a record is no key");
+        assert_eq!(cluster.inspect().count(), ACCOUNTS as u64, "a record is no key");
         assert_sound(&mut cluster);
         first_two(&mut cluster)
     });
@@ -208,7 +208,7 @@ fn readers_spare_a_slow_commit() {
     while answer.is_none() {
         cluster.start_get(b"account0", &RequestOptions::default()).unwrap();
         cluster.advance(Duration::from_millis(100));
-        answer = cluster.poll(id);
+        answer = cluster.clients().poll(id);
     }
     assert!(matches!(answer, Some(Ok(_))), "{answer:?}");
 }
@@ -242,7 +242,7 @@ fn abandon_transfer(cluster: &mut Cluster) {
     }
     cluster.kill("node1").unwrap();
     cluster.advance(Duration::from_secs(2));
-    cluster.take_answers();
+    cluster.clients().take_answers();
 }
 
 /// No get lives long enough to read the key and the record, let alone to abort the transaction.
@@ -303,10 +303,10 @@ fn sweep_takes_few_keys_at_a_time() {
 #[test]
 fn oversized_transaction_sends_no_message() {
     let mut cluster = cluster_of(3, small(1));
-    let before = cluster.event_hash();
+    let before = cluster.inspect().event_hash();
     let too_many = set(&Vec::from_iter((0..100_001).map(|index| (index, 0))));
     assert_eq!(cluster.call(request(too_many, None)).unwrap_err().code(), ErrorCode::TooLarge);
-    assert_eq!((cluster.event_hash(), cluster.count()), (before, 0));
+    assert_eq!((cluster.inspect().event_hash(), cluster.inspect().count()), (before, 0));
 }
 
 #[test]

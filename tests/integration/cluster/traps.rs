@@ -18,6 +18,7 @@ fn trap_fires_once_on_nth_message() {
     for (effect, tens_of_ms) in [(TrapEffect::Lose, 5), (TrapEffect::Delay(Duration::from_millis(20)), 2), (kill, 15)] {
         let mut cluster = cluster_of(3, small(1));
         cluster
+            .rig()
             .set_trap(Trap { node: "node2".to_owned(), event: TrapEvent::Message(MessageKind::Put), nth: 2, effect })
             .unwrap();
         let mut options = at(Level::All);
@@ -64,7 +65,7 @@ fn lost_voter_commit_allows_no_election() {
     cluster.advance(Duration::SECOND);
     drop(cluster.restart("node1"));
     cluster.advance(Duration::from_secs(20));
-    assert_eq!((cluster.leader().leader, cluster.leader().voters.len()), (None, 1));
+    assert_eq!((cluster.inspect().leader().leader, cluster.inspect().leader().voters.len()), (None, 1));
     assert_sound(&mut cluster);
 }
 

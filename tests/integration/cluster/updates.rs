@@ -33,9 +33,9 @@ fn increment(cluster: &mut Cluster, via: impl Fn(usize) -> Option<String>) -> Ve
     let mut pending = Vec::from_iter((0..CLIENTS).map(|client| Some(start(cluster, client))));
     let mut answers = Vec::from_iter((0..CLIENTS).map(|_| Vec::new()));
     while pending.iter().any(Option::is_some) {
-        cluster.pass_time();
+        assert!(cluster.step());
         for client in 0..CLIENTS {
-            if let Some(answer) = pending[client].and_then(|id| cluster.poll(id)) {
+            if let Some(answer) = pending[client].and_then(|id| cluster.clients().poll(id)) {
                 answers[client].push(answer);
                 pending[client] = (cluster.now() < end).then(|| start(cluster, client));
             }
@@ -80,7 +80,7 @@ fn version_outlives_a_refusal_and_a_reopening() {
     let (mut cluster, _) = Cluster::open(small(1), disk).unwrap();
     cluster.add_node("node4", 1.0).unwrap();
     cluster.call(write(Condition::Version(version))).unwrap();
-    assert_eq!((counter(&mut cluster), cluster.count()), (9, 1));
+    assert_eq!((counter(&mut cluster), cluster.inspect().count()), (9, 1));
     assert_sound(&mut cluster);
 }
 

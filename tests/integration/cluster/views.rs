@@ -41,17 +41,17 @@ fn death_bound() -> Duration {
 #[test]
 fn leader_report_follows_failover() {
     let mut cluster = settled(1);
-    let before = cluster.leader();
+    let before = cluster.inspect().leader();
     let leader = before.leader.clone().unwrap();
     assert!(before.is_ready && before.absence.is_none() && before.others.is_empty(), "{before:?}");
     assert_eq!((before.known_to.len(), before.voters.len()), (5, 5));
     assert!(before.voters.iter().all(|voter| voter.state == NodeState::Up));
     cluster.kill(&leader).unwrap();
-    let gap = cluster.leader();
+    let gap = cluster.inspect().leader();
     assert_eq!((gap.leader, gap.is_ready, gap.known_to.len(), gap.others.len()), (None, false, 0, 4));
     assert!(gap.absence.unwrap().remedy.contains("advance"), "the others are a majority: time is all it takes");
     cluster.advance(ELECTION_BOUND);
-    let after = cluster.leader();
+    let after = cluster.inspect().leader();
     assert_ne!(after.leader.as_ref().unwrap(), &leader);
     assert!(after.is_ready && after.term > before.term && after.known_to.len() == 4, "{after:?}");
     let dead = after.voters.iter().find(|voter| voter.id == leader).unwrap();
@@ -65,7 +65,7 @@ fn lost_majority_reports_cause_and_remedy() {
         cluster.kill(node).unwrap();
     }
     cluster.advance(ELECTION_BOUND);
-    let report = cluster.leader();
+    let report = cluster.inspect().leader();
     let absence = report.absence.unwrap();
     assert_eq!(report.leader, None);
     assert!(absence.why.starts_with("node1, node2, node3 cannot vote"), "{}", absence.why);
@@ -73,13 +73,13 @@ fn lost_majority_reports_cause_and_remedy() {
     assert!(absence.remedy.ends_with("removenode node1 node2 node3 --force"), "{}", absence.remedy);
     cluster.remove_nodes(&["node1", "node2", "node3"], true).unwrap();
     cluster.advance(ELECTION_BOUND);
-    assert!(cluster.leader().leader.is_some(), "what it said helps");
+    assert!(cluster.inspect().leader().leader.is_some(), "what it said helps");
     let mut cluster = settled(2);
     for node in ["node1", "node2", "node3"] {
         cluster.pause(node).unwrap();
     }
     cluster.advance(ELECTION_BOUND);
-    let remedy = cluster.leader().absence.unwrap().remedy;
+    let remedy = cluster.inspect().leader().absence.unwrap().remedy;
     assert!(remedy.contains("resume node1") && !remedy.contains("--force"), "{remedy}");
 }
 
@@ -97,7 +97,7 @@ fn partition_sides_mark_each_other_down() {
         (MemberState::Up, MemberState::Up)
     );
     assert!(beliefs.members.iter().filter(|row| row.state == MemberState::Down).all(|row| row.phi >= 8.0));
-    assert!(cluster.leader().known_to.len() == 3, "the majority's: {:?}", cluster.leader());
+    assert!(cluster.inspect().leader().known_to.len() == 3, "the majority's: {:?}", cluster.inspect().leader());
     cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(MembershipOptions::default().healing_bound(5).plus(ELECTION_BOUND));
     let beliefs = cluster.members_report(None).unwrap();
@@ -130,10 +130,10 @@ fn view_queries_have_no_side_effects() {
     let mut cluster = settled(7);
     cut(&mut cluster);
     cluster.advance(Duration::SECOND);
-    let before = (cluster.event_hash(), cluster.now());
-    cluster.leader();
+    let before = (cluster.inspect().event_hash(), cluster.now());
+    cluster.inspect().leader();
     cluster.members_report(None).unwrap();
-    assert_eq!((cluster.event_hash(), cluster.now()), before);
+    assert_eq!((cluster.inspect().event_hash(), cluster.now()), before);
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn control_plane_events_are_readable() {
     cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(Duration::from_secs(10));
     let said = |kind: &str| {
-        let events = cluster.last_events(usize::MAX, None, Some(kind)).unwrap();
+        let events = cluster.inspect().last_events(usize::MAX, None, Some(kind)).unwrap();
         assert!(!events.is_empty(), "{kind}");
         assert!(events.iter().all(|event| event.node.is_some()), "{kind} is told by a node");
         events.into_iter().map(|event| event.detail).collect::<Vec<_>>()
@@ -160,7 +160,7 @@ fn control_plane_events_are_readable() {
     assert!(said("elect").contains(&"term 1: becomes leader".to_owned()), "{:?}", said("elect"));
     let kinds: BTreeSet<&str> = EventKind::ALL.map(EventKind::name).into();
     assert_eq!(kinds.len(), EventKind::ALL.len());
-    let all = cluster.last_events(usize::MAX, None, None).unwrap();
+    let all = cluster.inspect().last_events(usize::MAX, None, None).unwrap();
     assert!(all.iter().all(|event| kinds.contains(event.kind)), "every kind is explained");
     let chatter = |detail: &str| detail.starts_with("gossip") || detail.starts_with("heartbeat");
     assert!(!all.iter().any(|event| chatter(&event.detail)), "what says only that all is well is not kept");
@@ -170,7 +170,7 @@ fn control_plane_events_are_readable() {
 #[test]
 fn minority_side_reports_no_leader() {
     let mut cluster = settled(1);
-    let leader = cluster.leader().leader.unwrap();
+    let leader = cluster.inspect().leader().leader.unwrap();
     let others: Vec<String> = cluster.members().into_iter().filter(|node| *node != leader).collect();
     let with = vec![leader.clone(), others[0].clone()];
     cluster.partition(&[with.clone(), others[1..].to_vec()], false).unwrap();
@@ -181,7 +181,7 @@ fn minority_side_reports_no_leader() {
     }
     cluster.kill(&leader).unwrap();
     cluster.members().iter().for_each(|node| drop(cluster.kill(node)));
-    assert_ne!(cluster.leader().term, 0, "there were leaders");
+    assert_ne!(cluster.inspect().leader().term, 0, "there were leaders");
 }
 
 /// MEM-4: a node restarts after the removal, so it has no record of the removed node. It then gets gossip from a node
@@ -191,7 +191,7 @@ fn stale_gossip_does_not_revive_removed_node() {
     let mut cluster = cluster_of(5, small(1));
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
     cluster.start_remove_node("node5", false).unwrap();
-    while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
+    while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
     cluster.partition(&[names(&["node3"]), names(&["node1", "node2", "node4", "node5"])], false).unwrap();
@@ -208,12 +208,12 @@ fn stale_gossip_does_not_revive_removed_node() {
 #[test]
 fn corrupt_gossip_is_dropped() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.corrupt_gossip(33.0);
+    cluster.rig().corrupt_gossip(33.0);
     cluster.advance(Duration::from_secs(10));
     assert_sound(&mut cluster);
     let judged = cluster.check().checked.into_iter().find(|(name, _)| *name == "watched MEM-5");
     assert!(judged.is_some_and(|(_, over)| over > 50), "{judged:?}");
-    cluster.corrupt_gossip(0.0);
+    cluster.rig().corrupt_gossip(0.0);
     cluster.advance(Duration::from_secs(12));
     assert_sound(&mut cluster);
 }

@@ -170,8 +170,8 @@ pub(crate) fn none(_: &Error, _: Level) -> bool {
 /// A cluster on which `check` finds nothing.
 #[track_caller]
 pub(crate) fn assert_sound(cluster: &mut Cluster) {
-    let hash = cluster.event_hash();
+    let hash = cluster.inspect().event_hash();
     let report = cluster.check();
     assert_eq!(report.violations, [], "notes: {:?}", report.notes);
-    assert_eq!(cluster.event_hash(), hash, "looking changes nothing");
+    assert_eq!(cluster.inspect().event_hash(), hash, "looking changes nothing");
 }

@@ -15,7 +15,7 @@ proptest! {
         let config = ClusterConfig { nodes, vnodes, replicas: copies, ..ClusterConfig::default() };
         let (cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         let mut out = TextWriter::new(TextStyle { terminal: true, color: false, width });
-        picture(&mut out, &cluster.ring(), Some(&Key::new(key.as_bytes()).unwrap()));
+        picture(&mut out, &cluster.inspect().ring(), Some(&Key::new(key.as_bytes()).unwrap()));
         let text = String::from_utf8(out.into_bytes()).unwrap();
         prop_assert!(text.lines().all(|line| line.chars().count() <= width), "{text}");
         let pointer = text.lines().find(|line| line.trim_start().starts_with("v ")).unwrap().find('v').unwrap();

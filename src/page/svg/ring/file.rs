@@ -38,7 +38,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let layers = [&*dial.arcs().svg, &dots, walk.as_ref().map_or("", |walk| &walk.svg)];
     place(&mut drawing, (250.0, 305.0), 1.0, &layers.concat());
 
-    let nodes = cluster.nodes();
+    let nodes = cluster.inspect().nodes();
     let most = nodes.iter().map(|node| node.keys).max().unwrap_or(0).max(1);
     let mut y = 100.0;
     let mut hidden = 0;

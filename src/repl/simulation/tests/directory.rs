@@ -140,7 +140,7 @@ fn failed_rewrite_changes_nothing() {
     assert!(world.simulation.can_redo());
     world.run("put d 4").unwrap();
     drop(world);
-    assert_eq!(open(folder.path()).0.cluster().count(), 3);
+    assert_eq!(open(folder.path()).0.cluster().inspect().count(), 3);
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn failed_clean_up_does_not_fail_the_undo() {
     assert!(world.error("redo").contains("cannot be removed"));
     world.run("mput c 3 d 4").unwrap();
     drop(world);
-    assert_eq!(open(folder.path()).0.cluster().count(), 3);
+    assert_eq!(open(folder.path()).0.cluster().inspect().count(), 3);
     assert!(!folder.path().join("_UNDO").exists());
 }
 
@@ -217,7 +217,7 @@ fn crash_at_any_step_leaves_the_old_state_or_the_new() {
             drop(world);
 
             let (mut world, _) = open(folder.path());
-            let state = (world.cluster().count(), world.cluster().config().sync);
+            let state = (world.cluster().inspect().count(), world.cluster().config().sync);
             assert!(world.run("check").unwrap().ok() && (state == new || !is_acknowledged), "{line}: step {step}");
             states.push(state);
             if !disk.faults.crashed() {

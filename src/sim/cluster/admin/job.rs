@@ -132,7 +132,7 @@ impl AdminJob {
     }
 
     /// Advances the job until it is done.
-    pub(super) fn poll(&mut self, cluster: &mut Cluster) -> Poll<Result<AdminResult, Error>> {
+    pub fn poll(&mut self, cluster: &mut Cluster) -> Poll<Result<AdminResult, Error>> {
         if let Err(error) = ready!(self.poll_running(cluster)) {
             let is_forced = matches!(self.command, AdminCommand::RemoveNodes { force: true, .. });
             let has_begun = is_forced && !cluster.world.given_up().is_empty();

@@ -82,7 +82,7 @@ fn is_heard_by(world: &World, leader: &Agent, id: NodeId) -> bool {
 }
 
 /// Describes the outcome of a leader's task, if the operator should know it.
-pub(super) fn task_note(world: &World, task: LeaderTask, outcome: &ChangeOutcome) -> Option<String> {
+pub(in crate::cluster) fn task_note(world: &World, task: LeaderTask, outcome: &ChangeOutcome) -> Option<String> {
     let (LeaderTask::HandOff(id) | LeaderTask::Restore(id)) = task else { return None };
     let label = world.label(id);
     let is_restore = matches!(task, LeaderTask::Restore(_));

@@ -18,11 +18,11 @@ fn overlapping_jobs_get_their_own_results() {
     for [(first, of_first), (second, of_second)] in pairs {
         let mut cluster = cluster(5, 3);
         let mut first = cluster.start_admin(first).unwrap();
-        assert!(cluster.poll_admin(&mut first).is_none());
+        assert!(first.poll(&mut cluster).is_pending());
         cluster.advance(Duration::from_secs(3));
 
         let mut second = cluster.start_admin(second).unwrap();
-        assert!(cluster.poll_admin(&mut second).is_none());
+        assert!(second.poll(&mut cluster).is_pending());
         assert_eq!(finish(&mut cluster, vec![first, second]), [of_first, of_second]);
     }
 }
@@ -56,7 +56,7 @@ fn random_overlapping_jobs_all_end() {
                 }
             };
             jobs.extend(cluster.start_admin(command));
-            jobs.retain_mut(|job| cluster.poll_admin(job).is_none());
+            jobs.retain_mut(|job| job.poll(&mut cluster).is_pending());
             cluster.advance(Duration::from_micros(rng.below(3) * rng.below(100_000)));
         }
         finish(&mut cluster, jobs);
@@ -85,7 +85,9 @@ fn finish(cluster: &mut Cluster, mut jobs: Vec<AdminJob>) -> Vec<String> {
     let mut results = vec![None; jobs.len()];
     loop {
         for (job, result) in jobs.iter_mut().zip(&mut results).filter(|(_, result)| result.is_none()) {
-            *result = cluster.poll_admin(job).map(describe);
+            if let std::task::Poll::Ready(ended) = job.poll(cluster) {
+                *result = Some(describe(ended));
+            }
         }
         if results.iter().all(Option::is_some) {
             return results.into_iter().flatten().collect();

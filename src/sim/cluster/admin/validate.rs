@@ -12,7 +12,12 @@ use crate::cluster::change::ChangeLog;
 use crate::cluster::world::World;
 
 /// Returns the member that `label` would become, or the reason why it cannot join now.
-pub(super) fn joiner(world: &World, changes: &ChangeLog, label: &str, weight: f64) -> Result<Member, Error> {
+pub(in crate::cluster) fn joiner(
+    world: &World,
+    changes: &ChangeLog,
+    label: &str,
+    weight: f64,
+) -> Result<Member, Error> {
     let member = node::joiner(&world.topology, label, weight).map_err(|why| world.rejected(why))?;
 
     // A node that is joining or has just left is no member, but its directory has that name.
@@ -25,7 +30,7 @@ pub(super) fn joiner(world: &World, changes: &ChangeLog, label: &str, weight: f6
 }
 
 /// Returns the named nodes and the change that removes them, or the reason why they cannot leave now.
-pub(super) fn removal(
+pub(in crate::cluster) fn removal(
     world: &World,
     changes: &ChangeLog,
     labels: &[impl AsRef<str>],

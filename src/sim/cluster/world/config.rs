@@ -11,7 +11,7 @@ use kvsim_core::types::{Duration, Levels, Limits, MAX_COPIES, MAX_VNODES};
 
 use super::capacity::Capacity;
 use crate::api::latency::Latency;
-use crate::api::{ClusterSettings, Error, ResendOptions};
+use crate::api::{ClusterSettings, Error, ResendOptions, Setting, SettingName};
 
 /// The settings of a simulated cluster. Most are command-line flags, with the same defaults.
 #[derive(Clone, Debug)]
@@ -87,6 +87,21 @@ impl ClusterConfig {
             }
         }
         Ok(())
+    }
+
+    /// Returns the present value of a setting. Without a capacity, those of the queues have their defaults.
+    pub fn setting(&self, name: SettingName) -> Setting {
+        let capacity = self.capacity.unwrap_or(Capacity::new(1));
+        match name {
+            SettingName::CacheEntries => Setting::CacheEntries(self.cache_entries),
+            SettingName::Sync => Setting::Sync(self.sync),
+            SettingName::Capacity => Setting::Capacity(self.capacity.map(|capacity| capacity.rate)),
+            SettingName::Queue => Setting::Queue(capacity.queue),
+            SettingName::Shed => Setting::Shed(capacity.shed),
+            SettingName::Hedge => Setting::Hedge(self.resends.hedge),
+            SettingName::Timeout => Setting::Timeout(self.timeout),
+            SettingName::Vnodes => Setting::Vnodes(self.vnodes),
+        }
     }
 
     /// Returns the settings shared with live nodes.

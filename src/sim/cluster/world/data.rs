@@ -10,12 +10,52 @@ use kvsim_core::storage::store::KeyListing;
 use kvsim_core::types::{Entry, Key, NodeId, TokenRange, Value, Version};
 
 use super::World;
-use crate::api::{Error, Placement, StoredKeys};
+use crate::api::{CopyState, Error, Placement, ReplicaCopy, StoredKeys};
 
 impl World {
     /// Returns the hash, the token and the preference list of a key.
     pub(crate) fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
         Placement::of(&Key::new(key)?, &self.topology)
+    }
+
+    /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.
+    ///
+    /// # Errors
+    /// E130 for an invalid key, E135 if there are no nodes.
+    pub(crate) fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
+        self.locate(key)?;
+        let key = Key::new(key)?;
+
+        // A replica that a write is about to reach should not be shown as missing the key.
+        let mut writes: Vec<(NodeId, Version)> = Vec::new();
+        for (coordinator, process) in self.processes() {
+            for task in process.node.tasks() {
+                if let Some((written, version)) = task.write()
+                    && *written == key
+                {
+                    writes.push((coordinator, version));
+                }
+            }
+        }
+
+        let copy = |&id: &NodeId| {
+            let node = self.label(id);
+            let held = self.held_of(id, &key);
+            let is_sent = |&(from, version): &(NodeId, Version)| {
+                held.map(|(held, _)| held) < Some(version) && self.is_responsive(id) && !self.are_partitioned(from, id)
+            };
+
+            // A version that is only staged would not survive a kill.
+            let is_arriving = match held {
+                Some((_, is_written)) => !is_written,
+                None => writes.iter().any(is_sent),
+            };
+            if is_arriving {
+                return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None, intent: None };
+            }
+            ReplicaCopy::of(node, self.store(id).and_then(|store| store.peek(&key).ok()), self.now)
+        };
+        Ok(self.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
     }
 
     /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.

@@ -60,7 +60,7 @@ impl fmt::Display for DiskFailure {
 }
 
 impl World {
-    /// Implements [`Cluster::fail_disk`](crate::cluster::Cluster::fail_disk).
+    /// Implements [`Rig::fail_disk`](crate::cluster::Rig::fail_disk).
     pub(crate) fn fail_disk(&mut self, label: &str, failure: DiskFailure, sink: &mut impl Sink) -> Result<(), Error> {
         let id = self.find(label)?;
         self.set_disk(label, Some(DiskFault::Failing), sink)?;
@@ -69,7 +69,7 @@ impl World {
         Ok(())
     }
 
-    /// Implements [`Cluster::rot_record`](crate::cluster::Cluster::rot_record).
+    /// Implements [`Rig::rot_record`](crate::cluster::Rig::rot_record).
     pub(crate) fn rot_record(&mut self, label: &str, sink: &mut impl Sink) -> Result<(), Error> {
         let id = self.find_running(label)?;
         let Some(store) = self.store(id) else { return Ok(()) };

@@ -231,7 +231,7 @@ impl World {
         self.fault_report(Fault::Duplicate { percent }, percent > 0.0)
     }
 
-    /// Implements [`Cluster::corrupt_gossip`](crate::cluster::Cluster::corrupt_gossip).
+    /// Implements [`Rig::corrupt_gossip`](crate::cluster::Rig::corrupt_gossip).
     pub(crate) fn corrupt_gossip(&mut self, percent: f64, sink: &mut impl Sink) {
         self.network.corrupt.probability = percent.clamp(0.0, 100.0) / 100.0;
         self.note_fault(None, "corrupt", millionths(percent), None, percent > 0.0, sink);
@@ -282,7 +282,7 @@ impl World {
         })
     }
 
-    /// Implements [`Cluster::skew_all`](crate::cluster::Cluster::skew_all).
+    /// Implements [`Rig::skew_all`](crate::cluster::Rig::skew_all).
     pub(crate) fn skew_all(&mut self, us: i64, sink: &mut impl Sink) {
         for id in self.ids_where(|_, _| true) {
             self.set_clock(id, us, sink);
@@ -435,7 +435,7 @@ impl World {
         }
     }
 
-    /// Implements [`Cluster::set_trap`](crate::cluster::Cluster::set_trap).
+    /// Implements [`Rig::set_trap`](crate::cluster::Rig::set_trap).
     pub(crate) fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
         let node = self.find(&trap.node)?;
         self.faults.traps.retain(|(at, set)| (*at, set.event) != (node, trap.event));
@@ -539,7 +539,7 @@ impl World {
         self.queue.iter().any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
     }
 
-    /// Implements [`Cluster::end_campaign_faults`](crate::cluster::Cluster::end_campaign_faults).
+    /// Implements [`Rig::end_campaign_faults`](crate::cluster::Rig::end_campaign_faults).
     pub(crate) fn end_campaign_faults(&mut self, sink: &mut impl Sink) {
         self.faults.traps.clear();
         self.release(|_| true);

@@ -75,7 +75,7 @@ impl World {
         Ok(unsynced_bytes)
     }
 
-    /// Implements [`Cluster::back_up`](crate::cluster::Cluster::back_up).
+    /// Implements [`Rig::back_up`](crate::cluster::Rig::back_up).
     pub(crate) fn back_up(&mut self, label: &str) -> Result<(), Error> {
         let id = self.find_running(label)?;
         let image = self.dir.disk_of(label).durable_image(label);
@@ -302,7 +302,7 @@ impl World {
         notes
     }
 
-    /// Implements [`Cluster::sync_host`](crate::cluster::Cluster::sync_host).
+    /// Implements [`SessionControl::sync_host`](crate::cluster::SessionControl::sync_host).
     pub(crate) fn sync_host(&mut self) -> Result<(), Error> {
         if self.config.sync == SyncPolicy::Never {
             return Ok(());

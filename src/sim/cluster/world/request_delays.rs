@@ -37,7 +37,7 @@ impl RequestDelays {
 }
 
 impl World {
-    /// Implements [`Cluster::set_delays`](crate::cluster::Cluster::set_delays).
+    /// Implements [`Rig::set_delays`](crate::cluster::Rig::set_delays).
     pub(crate) fn set_delays(&mut self, delays: Delays, data_centres: &[(&str, usize)]) -> Result<(), Error> {
         let nodes = data_centres.iter().map(|(label, number)| Ok((self.find(label)?, *number)));
         let data_centres = nodes.collect::<Result<_, Error>>()?;

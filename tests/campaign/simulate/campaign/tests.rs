@@ -399,7 +399,7 @@ fn restart_without_waiting_replays_a_long_log() {
     }
     cluster.kill("node1").unwrap();
     drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
-    assert_eq!(cluster.count(), 10_100);
+    assert_eq!(cluster.inspect().count(), 10_100);
 }
 
 mod long {

@@ -62,7 +62,7 @@ fn voter_that_has_lost_its_log_may_vote_again() {
         assert_eq!(vote(&mut cluster, B), []);
 
         if loses_log {
-            cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
+            cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
         } else {
             cluster.kill("node2").unwrap();
         }

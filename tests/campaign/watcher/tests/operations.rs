@@ -22,7 +22,7 @@ fn decided(
 ) -> (Cluster, ClientAnswer) {
     let mut cluster = cluster();
     let watcher = take_watcher(&mut cluster);
-    cluster.replace_observer(Some(Box::new(Interceptor { watcher, act: Some(Box::new(act)), answer: None })));
+    cluster.rig().replace_observer(Some(Box::new(Interceptor { watcher, act: Some(Box::new(act)), answer: None })));
 
     let options = RequestOptions { via: Some("a".to_owned()), ..RequestOptions::default() };
     match op {
@@ -32,9 +32,9 @@ fn decided(
         ClientOp::Change { .. } | ClientOp::Transaction(_) => unreachable!("no test asks for that"),
     }
 
-    let observer: Box<dyn Any> = cluster.replace_observer(None).unwrap();
+    let observer: Box<dyn Any> = cluster.rig().replace_observer(None).unwrap();
     let Interceptor { watcher, answer, .. } = *observer.downcast().unwrap();
-    cluster.replace_observer(Some(watcher));
+    cluster.rig().replace_observer(Some(watcher));
     assert_eq!(caught(&cluster), [""; 0]);
     (cluster, answer.unwrap())
 }
@@ -295,11 +295,11 @@ fn overtaken_put_may_time_out_if_clocks_step_back() {
     let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
     answer.outcome = timed_out();
     let started = cluster.now();
-    cluster.skew_all(1_000_000);
+    cluster.rig().skew_all(1_000_000);
     cluster.advance(cluster.config().timeout);
     assert!(is_unavailable(&mut cluster, &answer, started, &[Version::ZERO]));
 
-    cluster.skew_all(0);
+    cluster.rig().skew_all(0);
     assert!(!is_unavailable(&mut cluster, &answer, started, &[Version::ZERO]));
     assert!(is_unavailable(&mut cluster, &answer, started, &[]), "no floor has held it up");
 }

@@ -440,6 +440,7 @@ fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
 
     cluster.heal(HealScope::All);
     cluster
+        .rig()
         .set_trap(Trap { node: label, event: TrapEvent::Message(MessageKind::Hint), nth: 1, effect: TrapEffect::Lose })
         .unwrap();
     while !cluster.world_view().is_believed_alive(keeper, A) {

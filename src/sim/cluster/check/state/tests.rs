@@ -457,6 +457,7 @@ fn aborted_joiner_is_not_holder() {
     }
     let effect = TrapEffect::Delay(Duration::from_millis(900));
     cluster
+        .rig()
         .set_trap(Trap { node: "joiner".to_owned(), event: TrapEvent::Message(MessageKind::Stored), nth: 1, effect })
         .unwrap();
     cluster.put(b"a", b"1", &RequestOptions::default()).unwrap();
@@ -535,10 +536,10 @@ fn check_waits_for_slow_write_after_heal() {
     cluster.kill("node1").unwrap();
     cluster.heal(HealScope::All);
     cluster.advance(Duration::from_secs(5));
-    assert!(cluster.leader().leader.is_none(), "a disk that is slow enough to have none");
+    assert!(cluster.inspect().leader().leader.is_none(), "a disk that is slow enough to have none");
     assert_eq!(cluster.check().violations, []);
     cluster.advance(Duration::from_secs(60));
-    assert!(cluster.leader().leader.is_some());
+    assert!(cluster.inspect().leader().leader.is_some());
     assert_eq!(cluster.check().violations, []);
 }
 

@@ -25,16 +25,16 @@ impl Session {
     fn new() -> Session {
         let config = ClusterConfig { nodes: 4, vnodes: 4, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-        cluster.start_recording();
+        cluster.records().start_recording();
         Session { cluster, moments: Vec::new() }
     }
 
     /// Runs one command of a script.
     fn run<T>(&mut self, command: impl FnOnce(&mut Cluster) -> Result<T, Error>) {
-        self.cluster.begin_command(None);
+        self.cluster.session().begin_command(None);
         command(&mut self.cluster).unwrap();
         // The answer goes into the transcript, which also counts as the end of a command.
-        self.cluster.begin_command(None);
+        self.cluster.session().begin_command(None);
         self.look();
     }
 
@@ -60,7 +60,7 @@ impl Session {
 
     /// Asserts that each version and each count of the recording was true while it stood, and that some stood.
     fn assert_true(&self) {
-        let recording = self.cluster.recording("");
+        let recording = self.cluster.inspect().recording("");
         let events = recording.events.iter().filter(|timed| timed.sequence < u64::MAX);
         let mut events = events.peekable();
         let (mut versions, mut counts) = (BTreeMap::new(), BTreeMap::new());
@@ -108,7 +108,7 @@ fn put(cluster: &mut Cluster, mut numbers: Range<usize>, ttl: Option<Duration>) 
 
 fn start_clients(cluster: &mut Cluster, keys: u64) -> Result<(), Error> {
     let usual = ClientsOptions::new(Load::Clients(4));
-    cluster.start_clients(ClientsOptions { keys, reads: 0.2, duration: Duration::from_millis(200), ..usual })
+    cluster.clients().start_workload(ClientsOptions { keys, reads: 0.2, duration: Duration::from_millis(200), ..usual })
 }
 
 #[test]
@@ -164,7 +164,8 @@ fn commit_is_left_out_with_the_values_of_its_keys() {
             let op = ClientOp::Transaction(transaction.clone().into());
             cluster.start_op(read.clone(), op, &RequestOptions::default()).and_then(|id| cluster.wait(id))
         });
-        let events = Vec::from_iter(session.cluster.recording("").events.into_iter().map(|timed| timed.event));
+        let events =
+            Vec::from_iter(session.cluster.inspect().recording("").events.into_iter().map(|timed| timed.event));
 
         // The first commit that is shown knows the key that it only reads, and the latest commit is always shown.
         assert!(events.iter().take_while(|event| !is_commit(event)).filter(is_of_read).count() >= 3, "{count}");
