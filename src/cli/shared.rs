@@ -231,6 +231,7 @@ impl SharedFlags {
         SessionOptions {
             set_by_flags: sync.into_iter().chain(cache_entries).collect(),
             config: self.config(),
+            test_options: Default::default(),
             copies: self.cluster.replicas.value,
             vnodes: self.cluster.vnodes.value,
             nodes: self.cluster.nodes.value.map(usize::from),

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use kvsim_sim::api::SettingName;
-use kvsim_sim::cluster::ClusterConfig;
+use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
 use super::{LineSource, OutputFormat, Printer, is_on_terminal};
 
@@ -12,6 +12,8 @@ use super::{LineSource, OutputFormat, Printer, is_on_terminal};
 pub struct SessionOptions {
     /// The configuration of the cluster.
     pub config: ClusterConfig,
+    /// The options that no flag sets.
+    pub test_options: TestOptions,
     /// `--replicas`, if it was given. A data directory must agree with it.
     pub copies: Option<u8>,
     /// `--vnodes`, if it was given. A data directory must agree with it.

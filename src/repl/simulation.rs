@@ -75,7 +75,7 @@ impl Simulation {
             backing = directory.backing(options.copies, options.vnodes);
         }
 
-        let (player, mut opened) = Player::open(config, backing, records, &interrupt)?;
+        let (player, mut opened) = Player::open(config, options.test_options.clone(), backing, records, &interrupt)?;
         opened.notes.extend(warning);
         let start = ClusterConfig { nodes: player.cluster.members().len(), ..player.cluster.config().clone() };
         let journal = Journal::default();
@@ -309,7 +309,9 @@ impl Simulation {
     /// Starts again with a new cluster and an empty journal.
     fn reset(&mut self, confirmed: bool, progress: &mut dyn Progress) -> CommandResult {
         let records = self.cluster().inspect().is_recording();
-        let mut build = |backing| replay(self.fresh.clone(), backing, records, &mut [], &self.interrupt, progress);
+        let options = self.player.cluster.world_view().test_options;
+        let mut build =
+            |backing| replay(self.fresh.clone(), options, backing, records, &mut [], &self.interrupt, progress);
         let built = match &mut self.directory {
             Some(_) if !confirmed => return Err(UsageError::NotConfirmed { command: "reset" }.into()),
             Some(directory) => directory.reset(&self.player.cluster.members(), build),
@@ -330,12 +332,13 @@ impl Simulation {
         progress: &mut dyn Progress,
     ) -> Result<(), ReplayError> {
         let records = self.cluster().inspect().is_recording();
+        let options = self.player.cluster.world_view().test_options;
         self.player = match &mut self.directory {
-            None => replay(config, Backing::Memory, records, &mut past, &self.interrupt, progress)?,
+            None => replay(config, options, Backing::Memory, records, &mut past, &self.interrupt, progress)?,
             Some(directory) => {
                 let disk = Arc::clone(&directory.disk);
                 directory.rebuild(&self.player.cluster.members(), &self.interrupt, |backing| {
-                    let player = replay(config, backing, records, &mut past, &self.interrupt, progress)?;
+                    let player = replay(config, options, backing, records, &mut past, &self.interrupt, progress)?;
                     for entry in &past {
                         if let Action::Execute(Command::Time(TimeCommand::Configure(setting)), _) = entry.action {
                             stored_settings::store(&*disk, setting).map_err(data_dir::disk_failed)?;
@@ -356,7 +359,8 @@ impl Simulation {
             Some(directory) => directory.scratch_copy(&self.interrupt)?,
             None => Backing::Memory,
         };
-        replay(self.config_for(&past), backing, true, &mut past, &self.interrupt, progress)
+        let options = self.player.cluster.world_view().test_options;
+        replay(self.config_for(&past), options, backing, true, &mut past, &self.interrupt, progress)
     }
 
     /// Stores a changed setting in the data directory, and says how long it lasts.

@@ -18,9 +18,9 @@ impl SeedPlan {
         let streams = RngStreams::new(seed);
         let mut rng = streams.stream("swarm");
 
+        let mut config = ClusterConfig { seed, ..ClusterConfig::default() };
         // There are few keys. Two shards are enough to try the code that spans shards.
-        let mut config = ClusterConfig { seed, table_shards: 2, ..ClusterConfig::default() };
-        let mut test_options = TestOptions::default();
+        let mut test_options = TestOptions { table_shards: 2, ..TestOptions::default() };
         // The number is drawn even if it is given, so the draws after it are the same either way.
         config.nodes = nodes.unwrap_or(3 + rng.below(4) as u32) as usize;
         config.replicas = pick(&mut rng, &[3, 3, 3, 3, 2, 5]);
@@ -32,7 +32,7 @@ impl SeedPlan {
         config.hints.ttl = pick(&mut rng, &[Duration::from_secs(2), Duration::from_secs(60)]);
         // A run waits for a repair at its end, so long intervals are expensive.
         test_options.agents.repair_every = Duration::from_secs(if rng.below(8) == 0 { 12 } else { 3 });
-        config.segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
+        test_options.segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
         config.recover_prefix = rng.below(2) == 0;
         let joins = if nodes.is_none() { draw_size(&mut streams.stream("size"), &mut config) } else { 0 };
 

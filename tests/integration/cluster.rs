@@ -59,6 +59,11 @@ fn cluster_with(nodes: u32, test_options: TestOptions) -> Cluster {
     add_nodes(nodes, Cluster::open_with(small(1), test_options, Backing::Memory, Default::default()).unwrap())
 }
 
+fn open_segmented(segment_bytes: u32, config: ClusterConfig, backing: Backing) -> (Cluster, OpenReport) {
+    let test_options = TestOptions { segment_bytes, ..TestOptions::default() };
+    Cluster::open_with(config, test_options, backing, Default::default()).unwrap()
+}
+
 fn add_nodes(nodes: u32, (mut cluster, opened): (Cluster, OpenReport)) -> Cluster {
     assert!(opened.is_new);
     cluster.watch(true);

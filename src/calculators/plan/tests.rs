@@ -38,7 +38,7 @@ const DATA_BYTES: f64 = 5_000.0;
 
 /// Returns equal nodes of 8 tokens, which hold three copies of 50 keys.
 fn cluster_of(nodes: usize) -> Cluster {
-    let config = ClusterConfig { nodes, vnodes: 8, table_shards: 1, ..ClusterConfig::default() };
+    let config = ClusterConfig { nodes, vnodes: 8, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     for number in 0..50 {
         cluster.put(format!("k{number:02}").as_bytes(), &[b'v'; 97], &RequestOptions::default()).unwrap();

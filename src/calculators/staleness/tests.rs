@@ -77,7 +77,7 @@ fn read_strategy_sets_the_tail() {
 #[ignore = "slow"]
 fn compare_agrees_with_clients() {
     for (level, row) in [(Level::One, 0), (Level::Quorum, 4), (Level::All, 8)] {
-        let config = ClusterConfig { nodes: 12, vnodes: 4, table_shards: 1, ..ClusterConfig::default() };
+        let config = ClusterConfig { nodes: 12, vnodes: 4, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         cluster.inject(Fault::Latency(latency::read(PAUSES).unwrap())).unwrap();
         let predicted = ask_about(&cluster, "compare --trials 20k").tables.remove(0);
@@ -99,7 +99,7 @@ fn compare_agrees_with_clients() {
 
 /// Returns the write p99 of `compare` and of `clients` in milliseconds, and the headline.
 fn write_p99(spec: &str, level: Level, row: usize) -> (f64, f64, String) {
-    let config = ClusterConfig { nodes: 12, vnodes: 4, table_shards: 1, ..ClusterConfig::default() };
+    let config = ClusterConfig { nodes: 12, vnodes: 4, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     cluster.inject(Fault::Latency(latency::read(spec).unwrap())).unwrap();
     let findings = ask_about(&cluster, "compare --trials 20k");

@@ -145,13 +145,12 @@ impl Experiment<'_> {
             nodes: 2 * n,
             replicas: n as u8,
             vnodes: 1,
-            table_shards: 1,
             levels,
             seed: RngStreams::new(self.model.seed).number(&format!("measure {n} {levels} {part}")),
             timeout: TIMEOUT,
             ..ClusterConfig::default()
         };
-        let test_options = TestOptions { asks_all_once: self.asks_all_once, ..TestOptions::default() };
+        let test_options = TestOptions { table_shards: 1, asks_all_once: self.asks_all_once, ..TestOptions::default() };
         let (mut cluster, _) = Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
         cluster.records().keep_only_counts();
 

@@ -31,11 +31,12 @@ pub struct Player {
 impl Player {
     pub fn open(
         config: ClusterConfig,
+        test_options: TestOptions,
         backing: Backing,
         records: bool,
         interrupt: &CtrlC,
     ) -> Result<(Player, OpenReport), Error> {
-        let (mut cluster, opened) = Cluster::open_with(config, TestOptions::default(), backing, interrupt.flag())?;
+        let (mut cluster, opened) = Cluster::open_with(config, test_options, backing, interrupt.flag())?;
         cluster.await_effects();
         cluster.records().start_history();
         if records {

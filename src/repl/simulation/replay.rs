@@ -3,7 +3,7 @@
 //! A run is determined by its seed, initial files and commands. After each entry, the event hash verifies that the
 //! replay is exact. On a different ring that check is skipped, and the entries get new outcomes.
 
-use kvsim_sim::cluster::{Backing, ClusterConfig};
+use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
 use super::journal::{Action, Entry, Impact};
 use super::player::Player;
@@ -28,6 +28,7 @@ pub enum ReplayError {
 /// Opens a cluster, runs `entries` on it, and updates their outcomes.
 pub fn replay(
     config: ClusterConfig,
+    test_options: &TestOptions,
     backing: Backing,
     records: bool,
     entries: &mut [Entry],
@@ -35,7 +36,7 @@ pub fn replay(
     progress: &mut dyn Progress,
 ) -> Result<Player, ReplayError> {
     check_files(entries)?;
-    let opened = Player::open(config, backing, records, interrupt);
+    let opened = Player::open(config, test_options.clone(), backing, records, interrupt);
     // Check this first, because an interrupt can make opening fail with an unrelated error.
     check_interrupt(interrupt)?;
     let (mut player, _) = opened.map_err(|error| {

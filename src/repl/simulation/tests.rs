@@ -3,6 +3,7 @@ mod directory;
 use std::fs;
 
 use kvsim_core::types::Time;
+use kvsim_sim::cluster::TestOptions;
 
 use super::*;
 use crate::command::grammar::SPECS;
@@ -25,8 +26,9 @@ impl World {
 
     fn open(directory: Option<DataDir>) -> World {
         // Small segments make the nodes compact their WALs.
-        let config = ClusterConfig { vnodes: 16, segment_bytes: 16 << 10, ..ClusterConfig::default() };
-        let options = SessionOptions { config, nodes: Some(4), ..SessionOptions::default() };
+        let test_options = TestOptions { segment_bytes: 16 << 10, ..TestOptions::default() };
+        let config = ClusterConfig { vnodes: 16, ..ClusterConfig::default() };
+        let options = SessionOptions { config, test_options, nodes: Some(4), ..SessionOptions::default() };
         World {
             simulation: Simulation::open(&options, directory, false, CtrlC::default()).unwrap().0,
             ended: Vec::new(),

@@ -173,7 +173,7 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
 
 /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
 pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
-    let mut options = cluster.world.config.store_options();
+    let mut options = cluster.world.store_options();
     options.wal.interrupt = Arc::clone(&cluster.world.interrupt);
     let mut scan = cluster.world.dir.scan(labels, &options)?;
     find_logs(&cluster.world, &scan, report)?;

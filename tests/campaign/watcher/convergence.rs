@@ -141,7 +141,7 @@ fn work_of(
 /// Returns true if more than half of a log is garbage, apart from its youngest segments.
 fn is_log_too_long(world: &WorldView, node: NodeId, store: &Store) -> bool {
     let bytes = store.stats().log_bytes;
-    let young = YOUNG_SEGMENTS * u64::from(world.config.segment_bytes);
+    let young = YOUNG_SEGMENTS * u64::from(world.test_options.segment_bytes);
     let live = || {
         let size = |(key, entry): (Key, Entry)| key.bytes().len() + entry.data_bytes();
         let data: usize = all_entries(store).map(|entry| size(entry) + RECORD_BYTES).sum();

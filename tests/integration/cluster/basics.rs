@@ -8,7 +8,7 @@ use kvsim_sim::api::{Administration, Inspection, NodeState};
 use kvsim_sim::cluster::{Backing, ClusterConfig, MAX_IN_FLIGHT};
 
 use super::workload::assert_sound;
-use super::{at, cluster_of, fill, small};
+use super::{add_nodes, at, cluster_of, fill, open_segmented, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
@@ -210,7 +210,7 @@ fn clear_hides_keys_of_a_node_that_has_missed_it() {
 
 #[test]
 fn merging_keeps_up_with_overwrites() {
-    let mut cluster = cluster_of(1, ClusterConfig { segment_bytes: 16 << 10, ..small(1) });
+    let mut cluster = add_nodes(1, open_segmented(16 << 10, small(1), Backing::Memory));
     for number in 0..1_000 {
         cluster.put(format!("key{}", number % 10).as_bytes(), &[b'x'; 1_000], &PLAIN).unwrap();
         // A single node answers at once, and merges only while time passes.

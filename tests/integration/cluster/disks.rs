@@ -13,7 +13,7 @@ use kvsim_sim::api::{DiskCorruption, FaultInjection, Inspection, NodeState, Open
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::workload::assert_sound;
-use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
+use super::{assert_filled, at, cluster_of, cluster_on, fill, open_segmented, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
@@ -323,9 +323,9 @@ fn restore_drops_deleted_values() {
 #[test]
 fn damage_to_merged_log_deletes_no_key() {
     for nodes in [2, 3] {
-        let config = ClusterConfig { nodes, vnodes: 2, segment_bytes: 2_048, recover_prefix: true, ..small(1) };
+        let config = ClusterConfig { nodes, vnodes: 2, recover_prefix: true, ..small(1) };
         let disk = MemoryDisk::new();
-        let open = || Cluster::open(config.clone(), Backing::Disk(Arc::new(disk.clone()))).unwrap().0;
+        let open = || open_segmented(2_048, config.clone(), Backing::Disk(Arc::new(disk.clone()))).0;
         let find = |value: &[u8]| {
             disk.dump().into_iter().filter(|(name, _)| name.starts_with("node2/")).find_map(|(name, bytes)| {
                 let offset = bytes.windows(value.len()).position(|window| window == value)?;

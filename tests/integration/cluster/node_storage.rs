@@ -13,7 +13,7 @@ use kvsim_core::types::{Duration, Key};
 use kvsim_sim::api::{CacheResult, FaultInjection, LogRecord, LogReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
-use super::small;
+use super::{open_segmented, small};
 
 fn open(nodes: usize, config: ClusterConfig) -> Cluster {
     Cluster::open(ClusterConfig { nodes, ..config }, Backing::Memory).unwrap().0
@@ -93,7 +93,7 @@ fn kill_takes_only_unwritten_records() {
 
 #[test]
 fn merges_free_only_obsolete_records() {
-    let mut cluster = open(1, ClusterConfig { segment_bytes: 1_024, ..small(1) });
+    let mut cluster = open_segmented(1_024, ClusterConfig { nodes: 1, ..small(1) }, Backing::Memory).0;
     let mut rng = Rng::from_seed(1);
     let mut freed = BTreeSet::new();
     for step in 0..150 {

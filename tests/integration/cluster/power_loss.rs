@@ -12,7 +12,7 @@ use kvsim_sim::api::{DiskCorruption, FaultInjection, NodeState};
 use kvsim_sim::cluster::{Backing, ClusterConfig, ReplayPoint};
 
 use super::workload::{TestClients, assert_sound};
-use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
+use super::{add_nodes, assert_filled, at, cluster_of, cluster_on, fill, open_segmented, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 const NODES: [&str; 3] = ["node1", "node2", "node3"];
@@ -56,7 +56,8 @@ fn corrupt_log_is_refused_or_truncated() {
     let mut codes: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..SEEDS {
         let recover_prefix = seed % 2 == 0;
-        let mut cluster = cluster_of(4, ClusterConfig { recover_prefix, segment_bytes: 4_096, ..small(seed) });
+        let config = ClusterConfig { recover_prefix, ..small(seed) };
+        let mut cluster = add_nodes(4, open_segmented(4_096, config, Backing::Memory));
         fill(&mut cluster, 60);
         cluster.advance(Duration::SECOND);
         cluster.rig().damage_disk("node3", DiskCorruption::Rot).unwrap();

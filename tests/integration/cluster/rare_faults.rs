@@ -7,10 +7,10 @@ use kvsim_campaign::watcher::probes::Probe;
 use kvsim_core::types::{Duration, Key};
 use kvsim_sim::api::MessageKind;
 use kvsim_sim::cluster::world::disk_faults::DiskFailure;
-use kvsim_sim::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::cluster::{Backing, ClusterConfig, Trap, TrapEffect, TrapEvent};
 
 use super::workload::assert_sound;
-use super::{at, cluster_of, small};
+use super::{add_nodes, at, cluster_of, open_segmented, small};
 
 /// Returns three nodes that sync every write and cache no value. All have the key `a`.
 fn three_nodes() -> Cluster {
@@ -85,7 +85,8 @@ fn rotten_record_stops_its_node_until_it_is_rebuilt() {
 
 #[test]
 fn power_loss_takes_unsynced_names() {
-    let mut cluster = cluster_of(1, ClusterConfig { sync: SyncPolicy::Always, segment_bytes: 512, ..small(1) });
+    let config = ClusterConfig { sync: SyncPolicy::Always, ..small(1) };
+    let mut cluster = add_nodes(1, open_segmented(512, config, Backing::Memory));
     cluster.rig().make_names_volatile();
     for key in 0..8 {
         // Each value begins a segment, whose marker is not synced.

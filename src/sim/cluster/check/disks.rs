@@ -28,7 +28,7 @@ pub(in crate::cluster) fn incarnation_on_disk(world: &World, node: NodeId) -> Op
 
 /// Returns the data, the promises and the incarnation that a node would find if its power failed now.
 pub(in crate::cluster) fn after_power_loss(world: &World, node: NodeId) -> Option<(Store, VoterPromises, u64)> {
-    let (store, state) = world.dir.after_power_loss(&world.nodes.get(&node)?.label, &world.config)?;
+    let (store, state) = world.dir.after_power_loss(&world.nodes.get(&node)?.label, world.store_options())?;
     let promises = state.ballot.as_deref().and_then(decode_promises).unwrap_or_default();
     Some((store, promises, state.incarnation))
 }

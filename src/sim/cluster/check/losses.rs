@@ -114,7 +114,7 @@ impl Checkers {
     /// Returns the versions on the disk of a node that is down, and the writes that it confirmed before a power loss.
     /// Its restart accounts for those writes.
     fn versions_while_down(&self, world: &World, node: NodeId) -> Vec<(Key, Version)> {
-        let store = world.dir.after_restart(&world.label(node), &world.config);
+        let store = world.dir.after_restart(&world.label(node), world.store_options());
         let (mut versions, _) =
             store.map(|store| store.versions(&[TokenRange::ALL], None, usize::MAX)).unwrap_or_default();
 

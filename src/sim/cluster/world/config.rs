@@ -35,11 +35,6 @@ pub struct ClusterConfig {
     pub seed: u64,
     /// The largest value, in bytes.
     pub max_value: usize,
-    /// The size in bytes at which a WAL segment is closed.
-    pub segment_bytes: u32,
-    /// The number of shards in each node's table, a power of two. Listing a page of keys scans a whole shard, so ring
-    /// changes with many keys need many shards.
-    pub table_shards: usize,
     /// True to keep the intact prefix of a corrupt WAL (`--recover prefix`).
     pub recover_prefix: bool,
     /// The latency of a message between two nodes.
@@ -68,8 +63,6 @@ impl Default for ClusterConfig {
             resends: shared.resends,
             nodes: 0,
             seed: 1,
-            segment_bytes: 64 << 20,
-            table_shards: 64,
             latency: Latency::NETWORK,
             capacity: None,
         }
@@ -149,6 +142,11 @@ pub struct TestOptions {
     pub agents: AgentOptions,
     /// Page, window and batch sizes.
     pub limits: Limits,
+    /// The size in bytes at which a WAL segment is closed.
+    pub segment_bytes: u32,
+    /// The number of shards in each node's table, a power of two. Listing a page of keys scans a whole shard, so ring
+    /// changes with many keys need many shards.
+    pub table_shards: usize,
     /// Makes nodes take rare branches on purpose.
     pub rare_branches: bool,
     /// Makes coordinators ask every replica exactly once, as the model behind `compare` assumes.
@@ -163,6 +161,8 @@ impl Default for TestOptions {
         TestOptions {
             agents: AgentOptions::default(),
             limits: Limits::DEFAULT,
+            segment_bytes: 64 << 20,
+            table_shards: 64,
             rare_branches: false,
             asks_all_once: false,
             draws_per_message: false,

@@ -11,6 +11,7 @@ use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
 use kvsim_core::storage::wal::WalOptions;
 use kvsim_core::types::rng::RngStreams;
 
+use super::World;
 use crate::api::Error;
 use crate::cluster::{Backing, ClusterConfig};
 
@@ -30,15 +31,18 @@ impl ClusterConfig {
     pub(crate) fn host_id(&self, label: &str) -> u64 {
         wal_identity(uid_of_seed(self.seed), label).uid
     }
+}
 
+impl World {
     pub(crate) fn store_options(&self) -> StoreOptions {
         let wal = WalOptions {
-            sync: self.sync,
-            segment_bytes: self.segment_bytes,
-            recover_prefix: self.recover_prefix,
+            sync: self.config.sync,
+            segment_bytes: self.test_options.segment_bytes,
+            recover_prefix: self.config.recover_prefix,
             ..WalOptions::default()
         };
-        StoreOptions { wal, cache: CacheLimit::Entries(self.cache_entries), shards: self.table_shards }
+        let cache = CacheLimit::Entries(self.config.cache_entries);
+        StoreOptions { wal, cache, shards: self.test_options.table_shards }
     }
 }
 
@@ -153,21 +157,21 @@ impl ClusterDir {
     }
 
     /// Returns the store that a node would recover if it lost power now, or `None` if it would refuse to start.
-    pub(crate) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
-        self.recover_image(self.disks.get(label)?, label, config)
+    pub(crate) fn after_power_loss(&self, label: &str, options: StoreOptions) -> Option<(Store, RecoveredState)> {
+        self.recover_image(self.disks.get(label)?, label, options)
     }
 
     /// Returns the store that a node that is down would recover, or `None` if it would refuse to start.
-    pub(crate) fn after_restart(&self, label: &str, config: &ClusterConfig) -> Option<Store> {
+    pub(crate) fn after_restart(&self, label: &str, options: StoreOptions) -> Option<Store> {
         // A new wrapper counts all bytes as synced.
-        self.recover_image(&FaultyDisk::new(self.disk()), label, config).map(|(store, _)| store)
+        self.recover_image(&FaultyDisk::new(self.disk()), label, options).map(|(store, _)| store)
     }
 
-    fn recover_image(&self, disk: &FaultyDisk, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
+    fn recover_image(&self, disk: &FaultyDisk, label: &str, options: StoreOptions) -> Option<(Store, RecoveredState)> {
         let image = disk.durable_image(label).ok()?;
         let identity = self.directory.wal_identity(label);
         // The store is read once, so more shards would be wasted.
-        Store::open(Arc::new(image), identity, StoreOptions { shards: 1, ..config.store_options() }).ok()
+        Store::open(Arc::new(image), identity, StoreOptions { shards: 1, ..options }).ok()
     }
 }
 

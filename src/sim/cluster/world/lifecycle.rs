@@ -149,7 +149,7 @@ impl World {
     fn rot(&mut self, disk: &dyn Disk, label: &str) -> std::io::Result<()> {
         let segments: Vec<String> = disk.list(label)?.into_iter().filter(|name| name.ends_with(".wal")).collect();
         let accepted = |state: RecoveredState| HardState::decode_positions(&state.ballot?)?.2;
-        let before = self.dir.after_power_loss(label, &self.config).and_then(|(_, state)| accepted(state));
+        let before = self.dir.after_power_loss(label, self.store_options()).and_then(|(_, state)| accepted(state));
 
         // This ends, because damage to the header of a segment is always noticed.
         loop {
@@ -164,7 +164,7 @@ impl World {
             let bit = below(8);
             flip_bit(&*file, offset, bit)?;
 
-            let Some((_, state)) = self.dir.after_power_loss(label, &self.config) else { return Ok(()) };
+            let Some((_, state)) = self.dir.after_power_loss(label, self.store_options()) else { return Ok(()) };
             if state.wal.set_aside.is_some() || state.wal.lacks_end || accepted(state) == before {
                 return Ok(());
             }
@@ -214,7 +214,7 @@ impl World {
             id,
             label: label.into(),
             uid: self.dir.uid(label),
-            store: self.config.store_options(),
+            store: self.store_options(),
             opened: None,
             topology: self.empty_topology(),
             contact: None,
