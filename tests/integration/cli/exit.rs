@@ -168,7 +168,8 @@ fn run_reads_file_or_stdin() {
 #[test]
 fn pipe_is_answered_line_by_line() {
     for arguments in [&["run", "-", "--format", "json"][..], &["--ephemeral", "--format", "json"]] {
-        let mut child = spawn(temporary().path(), arguments);
+        let folder = temporary();
+        let mut child = spawn(folder.path(), arguments);
         let mut input = child.stdin.take().expect("its input");
         let mut output = BufReader::new(child.stdout.take().expect("its output")).lines();
         for n in 0..3 {
