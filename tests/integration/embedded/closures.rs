@@ -4,7 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Mutex, mpsc};
+use std::sync::{LazyLock, Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -289,16 +289,16 @@ fn user_code_runs_without_a_lock() {
 
 #[test]
 fn error_is_converted_without_a_lock() {
-    thread_local!(static STORE: KeyValueStore = KeyValueStore::new());
+    static STORE: LazyLock<KeyValueStore> = LazyLock::new(KeyValueStore::new);
     struct Logged;
     impl From<Error> for Logged {
         fn from(_: Error) -> Logged {
-            assert_eq!(STORE.with(|store| store.set("log", "failed")).unwrap_err().kind(), ErrorKind::NoServer);
+            assert_eq!(STORE.set("log", "failed").unwrap_err().kind(), ErrorKind::NoServer);
             Logged
         }
     }
     // The commit fails, because there is no server.
-    assert!(STORE.with(|store| store.transaction(|txn| Ok::<_, Logged>(txn.set("log", "done")?))).is_err());
+    assert!(STORE.transaction(|txn| Ok::<_, Logged>(txn.set("log", "done")?)).is_err());
 }
 
 /// Every run asks another thread to write its key, and waits a while for that. Only a reservation holds that write back.
