@@ -69,7 +69,7 @@ fn claims_hold_for_every_seed() {
         let claims: [&[&str]; 6] = [
             &["\nred\n", "apple belongs on node2 "],
             &["pear is evicted next", "  1  peach = pink", "apple is evicted next"],
-            &["  put pear = yellow", "\nyellow\nread from node2 "],
+            &["  put pear = yellow", "\nyellow\nread from node2; "],
             &["node2 is down", "\nred\nstale: green was acknowledged ", "\ngreen\n", "repaired node2"],
             &["\n0 keys moved between the other nodes", "1,003 keys, stored as 3,009 copies on 4 nodes"],
             &["Node removed: node3", "cache hits", "1,003 keys, 3,009 copies"],

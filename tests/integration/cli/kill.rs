@@ -54,7 +54,7 @@ fn first_start_is_atomic_under_sigkill() {
         *(if said.contains("d (new)") { &mut anew } else { &mut whole }) += 1;
         let (code, out, said) = on_directory(folder.path(), "get a -q");
         assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
-        assert!(said.contains("3 nodes, ") && said.contains("in 3 logs)"), "{said}");
+        assert!(said.contains("3 nodes, ") && said.contains("3 logs synced"), "{said}");
     }
     // Which of the two a kill leaves is the machine's choice; the tests of the directory end its start at every step.
     eprintln!("{anew} starts begun anew, {whole} found whole");

@@ -275,7 +275,7 @@ fn virtual_nodes_conclusion_needs_virtual_nodes() {
 #[test]
 fn hinted_weight_solves_ring_changes() {
     let output = played("lesson 3; a; hint").replace('\n', " ");
-    assert!(output.contains("(Commands: addnode. "), "buttons are not listed: {output}");
+    assert!(output.contains("(Commands: addnode; "), "buttons are not listed: {output}");
     let hinted = output.split('`').rfind(|part| part.starts_with("addnode")).unwrap();
     assert_eq!(mark("3", hinted).0, 0, "{hinted}");
 }
