@@ -58,7 +58,7 @@ pub fn quoted(bytes: &[u8]) -> String {
 /// Returns the beginning of `bytes`, escaped, for a message that has to fit on a line.
 pub fn abbreviated(bytes: &[u8]) -> String {
     // A character has at most four bytes, so the rest of a long input need not be escaped.
-    let mut text = escaped(bytes.get(..4 * MAX_SHOWN).unwrap_or(bytes));
+    let mut text = escaped(bytes.get(..4 * (MAX_SHOWN + 1)).unwrap_or(bytes));
     let mut rest = text.chars();
     if rest.nth(MAX_SHOWN - 1).is_some() && !rest.as_str().is_empty() {
         text.truncate(text.len() - rest.as_str().len());

@@ -41,6 +41,7 @@ fn words_are_quoted_when_needed() {
 fn long_words_are_truncated() {
     assert_eq!(abbreviated(&[b'a'; 64]), "a".repeat(64));
     assert_eq!(abbreviated(&[b'a'; 65]), "a".repeat(64) + "…");
+    assert_eq!(abbreviated("🍎".repeat(65).as_bytes()), "🍎".repeat(64) + "…");
     assert_eq!(abbreviated(&vec![0xff; 100 << 20]).chars().count(), 65);
 }
 
