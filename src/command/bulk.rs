@@ -204,10 +204,7 @@ pub(super) fn dump(
     let file = file.into_inner().map_err(|error| unwritable(error.into_error()))?;
     file.as_file().sync_all().map_err(unwritable)?;
     file.persist_noclobber(path).map_err(|error| unwritable(error.error))?;
-    let unsynced = |error: io::Error| {
-        CommandError::file(&name, &error.to_string(), "a power loss may remove the file", "check the disk")
-    };
-    files::sync_name(path).map_err(unsynced)?;
+    files::sync_name(path)?;
     Ok(Response::Dumped { size, lines: None, notes })
 }
 

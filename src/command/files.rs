@@ -144,9 +144,17 @@ pub(crate) fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
 }
 
 /// Fsyncs the parent directory of `path`. Otherwise a power loss could undo the rename that created `path`.
-pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_name(path: &Path) -> Result<(), CommandError> {
     // Windows cannot open a directory as a file.
-    if cfg!(unix) { File::open(parent(path))?.sync_all() } else { Ok(()) }
+    let synced = if cfg!(unix) { File::open(parent(path)).and_then(|directory| directory.sync_all()) } else { Ok(()) };
+    synced.map_err(|error| {
+        CommandError::file(
+            &escape::path(path),
+            &error.to_string(),
+            "a power loss may remove the file",
+            "check the disk",
+        )
+    })
 }
 
 /// Returns the directory that contains `path`.

@@ -199,6 +199,7 @@ impl SaveTarget {
     fn write_text(&self, text: &str, hint: &str, notes: Vec<String>) -> Result<Response, CommandError> {
         let remedy = "check the name, the permissions and the free space";
         self.write_atomically(text.as_bytes()).map_err(|error| not_written(&self.path, &error.to_string(), remedy))?;
+        sync_name(&resolved(&self.path))?;
         Ok(Response::Saved { path: escape::path(&self.path), bytes: text.len() as u64, what: hint.to_owned(), notes })
     }
 
@@ -217,8 +218,7 @@ impl SaveTarget {
         file.as_file().sync_all()?;
         // The user has not agreed to overwrite a file that has appeared since the check.
         let persisted = if self.may_replace { file.persist(&path) } else { file.persist_noclobber(&path) };
-        persisted.map_err(|error| error.error)?;
-        sync_name(&path)
+        persisted.map(drop).map_err(|error| error.error)
     }
 }
 
