@@ -259,7 +259,11 @@ pub enum Response {
         missing: Vec<String>,
     },
     /// `benchmark`. It prints its wall-clock results itself.
-    Benchmarked { ops: Option<u64> },
+    Benchmarked {
+        ops: Option<u64>,
+        #[serde(skip)]
+        succeeded: bool,
+    },
     /// `help`
     #[serde(skip)]
     Help(HelpSubject),
@@ -420,6 +424,7 @@ impl Response {
             Response::Explained { explanation, .. } => explanation.answer.is_ok(),
             Response::ClientsEnded(report) => !report.has_only_failures() && report.stopped_by.is_none(),
             Response::Marked { solved, exercises, .. } => solved == exercises,
+            Response::Benchmarked { succeeded, .. } => *succeeded,
             Response::Live(answer) => answer.ok(),
             _ => true,
         }

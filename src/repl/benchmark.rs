@@ -44,7 +44,7 @@ pub fn run(
     for line in String::from_utf8_lossy(&notes).lines() {
         output.note(line);
     }
-    ran.map(|_| Response::Benchmarked { ops })
+    ran.map(|succeeded| Response::Benchmarked { ops, succeeded })
 }
 
 /// The same limit as for `kvsim benchmark --ops`.

@@ -269,3 +269,13 @@ fn missing_tmpdir_exits_1() {
     let output = run(&["cas", "--ops", "10", "--keys", "5"]);
     assert_eq!(output.status.code(), Some(0));
 }
+
+/// This timeout is long enough to load the keys, but not for the slowest of the measured requests.
+#[test]
+#[ignore = "slow"]
+fn failed_operations_fail_a_script() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = kvsim(folder.path()).args(["-c", "config timeout 2600us; benchmark 20000"]).output().unwrap();
+    assert!(text(&output.stderr).contains(" failed; first error: KV-E202"), "{output:?}");
+    assert_eq!(output.status.code(), Some(1));
+}
