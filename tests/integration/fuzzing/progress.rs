@@ -90,6 +90,14 @@ fn hints_restart_a_stopped_donor() {
     assert!(answers.iter().any(|get| get["value"] == "2"), "{answers:?}");
 }
 
+/// A request from before `config capacity off` is still in service, but the short timeout is the cause now.
+#[test]
+fn hints_go_past_an_old_overload() {
+    let script = "config capacity 1; slow node1 10x; put a 1; heal; latency const:5; config timeout 1ms\n";
+    let options = SessionOptions { format: OutputFormat::Json, ..Default::default() };
+    follow_hints(script.to_owned(), "put a 2", &options, str::to_owned);
+}
+
 /// Repeats `requests` after `script` until all succeed, and returns their answers.
 fn follow_hints(mut script: String, requests: &str, options: &SessionOptions, read: fn(&str) -> String) -> Vec<Value> {
     let mut hinted = String::new();

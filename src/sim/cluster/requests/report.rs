@@ -127,7 +127,10 @@ impl NodeFacts for CoordinatorFacts<'_> {
 
     fn why(&self, node: NodeId, known: Absence) -> Absence {
         let began = self.world.now.minus(self.world.config.timeout);
-        let is_overloaded = known == Absence::NoAnswer && self.world.was_overloaded(node, began);
+        // Without a capacity, a request bypasses whatever is left in the queue.
+        let is_overloaded = known == Absence::NoAnswer
+            && self.world.config.capacity.is_some()
+            && self.world.was_overloaded(node, began);
         why_silent(self.world, node, Some(self.coordinator)).unwrap_or(if is_overloaded {
             Absence::Overloaded
         } else {
