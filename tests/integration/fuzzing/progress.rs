@@ -98,6 +98,13 @@ fn hints_go_past_an_old_overload() {
     follow_hints(script.to_owned(), "put a 2", &options, str::to_owned);
 }
 
+#[test]
+fn hints_unblock_a_restore_on_busy_nodes() {
+    let script = "put a 1; config capacity 1; config timeout 5s; kill node1 --power-loss; restart node1\n";
+    let options = SessionOptions { format: OutputFormat::Json, ..Default::default() };
+    follow_hints(script.to_owned(), "get a --consistency all", &options, str::to_owned);
+}
+
 /// Repeats `requests` after `script` until all succeed, and returns their answers.
 fn follow_hints(mut script: String, requests: &str, options: &SessionOptions, read: fn(&str) -> String) -> Vec<Value> {
     let mut hinted = String::new();

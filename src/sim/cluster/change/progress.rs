@@ -135,7 +135,9 @@ impl ChangeLog {
             // A node whose WAL has failed still gossips, but the restore cannot use it before a restart.
             let stopped = world.labels_of(world.nodes.keys().filter(|id| world.wal_error(**id).is_some()));
             let restarts = String::from_iter(stopped.iter().map(|node| format!("restart {node}; ")));
-            return format!("let the leader restore {nodes} (at the prompt: {heal}{restarts}advance 10s)");
+            // A busy node may serve no page of the restore in time.
+            let relief = if world.config.capacity.is_some() { "config capacity off; " } else { "" };
+            return format!("let the leader restore {nodes} (at the prompt: {heal}{relief}{restarts}advance 10s)");
         }
 
         let awaited: Vec<NodeId> = nodes.iter().filter_map(|label| world.find(label).ok()).collect();
