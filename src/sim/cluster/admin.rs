@@ -96,7 +96,7 @@ pub(super) fn with_admin_remedy(world: &World, changes: &ChangeLog, command: &Ad
         }
         (_, Error::ChangeInProgress { .. }) if world.ready_leader().is_none() => changes.no_leader_reason(world).remedy,
         (_, Error::ChangeInProgress { .. }) if !world.faults.delay_nothing() => {
-            "try again when it has finished (at the prompt: heal; advance 5s)".to_owned()
+            format!("try again when it has finished (at the prompt: {})", world.commands_to_settle())
         }
         _ => return error,
     };

@@ -130,7 +130,7 @@ impl FaultInjection for Cluster {
         // Healing restarts no node, so the operator is told which ones still need a restart.
         let mut notes = Vec::new();
         if matches!(scope, HealScope::Disk | HealScope::All) {
-            notes.extend(self.world.nodes.keys().filter_map(|id| self.world.stopped_log_note(*id)));
+            notes.extend(self.world.nodes.keys().filter_map(|id| self.world.disk_note(*id)));
         }
         if scope == HealScope::All {
             let given_up = self.world.given_up();

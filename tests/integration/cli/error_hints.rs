@@ -309,6 +309,18 @@ fn e202_put_can_be_written_again() {
 }
 
 #[test]
+fn note_names_the_end_of_a_slow_commit() {
+    let slow = "disk node1 slow; slow node1 1000x; put a 1; advance 2s";
+    for cure in ["heal", "heal disk; slow node1 1x", "slow node1 1x; disk node1 ok"] {
+        let stdout = text(&run(&format!("{slow}; {cure}"), &["--sync", "always"]).stdout);
+        let note = stdout.lines().last().unwrap().strip_prefix("note: node1 is still in a slow disk write: ");
+        let advance = note.and_then(|note| note.strip_suffix(" finishes it")).expect(&stdout);
+        let cured = run(&format!("{slow}; {cure}; {advance}; put a 2 --consistency all"), &["--sync", "always"]);
+        assert!(cured.status.success(), "{}", text(&cured.stderr));
+    }
+}
+
+#[test]
 fn e203_advance_finishes_running_clients() {
     advised("clients 2 --for 1s; clients 2 --for 1s", "KV-E203", "advance until", "advance 3s; clients 2 --for 1s");
 }
@@ -319,13 +331,13 @@ fn e204_suggested_commands_elect_leader() {
     retried(majority_down, "KV-E204", "restart node1");
     retried(majority_down, "KV-E204", "removenode node1 node2 --force");
     retried("pause node1; pause node2; advance 10s; repair", "KV-E204", "resume node1");
-    retried("partition node1 | node2 | node3; advance 10s; repair", "KV-E204", "heal; advance 5s");
+    retried("partition node1 | node2 | node3; advance 10s; repair", "KV-E204", "heal; advance 10s");
 }
 
 #[test]
 fn e301_change_without_a_leader_names_the_fault() {
     let stuck = "kill node2; partition node3; removenode node3; addnode node4";
-    assert!(text(&run(stuck, &[]).stderr).ends_with("(at the prompt: heal; advance 5s)\n"));
+    assert!(text(&run(stuck, &[]).stderr).ends_with("(at the prompt: heal; advance 10s)\n"));
 }
 
 #[test]
@@ -364,7 +376,7 @@ fn e301_resumed_node_unblocks_change() {
 #[test]
 fn e301_healed_network_elects_leader() {
     let failing = "kill node1 --at reading; partition node2 | node3; addnode node4";
-    advised(failing, "KV-E301", "heal; advance 5s", "heal; advance 5s; addnode node5");
+    advised(failing, "KV-E301", "heal; advance 10s", "heal; advance 10s; addnode node5");
 }
 
 #[test]

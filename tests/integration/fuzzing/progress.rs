@@ -105,6 +105,14 @@ fn hints_unblock_a_restore_on_busy_nodes() {
     follow_hints(script.to_owned(), "get a --consistency all", &options, str::to_owned);
 }
 
+#[test]
+fn hints_outwait_a_slow_commit() {
+    let config = ClusterConfig { sync: SyncPolicy::Always, ..Default::default() };
+    let options = SessionOptions { config, format: OutputFormat::Json, ..Default::default() };
+    let script = "disk node1 slow; slow node1 10000x; put a 1; advance 10s; heal\n";
+    follow_hints(script.to_owned(), "put a 2 --consistency all", &options, str::to_owned);
+}
+
 /// Repeats `requests` after `script` until all succeed, and returns their answers.
 fn follow_hints(mut script: String, requests: &str, options: &SessionOptions, read: fn(&str) -> String) -> Vec<Value> {
     let mut hinted = String::new();

@@ -131,13 +131,7 @@ impl ChangeLog {
         }
         if nodes.is_empty() {
             let nodes = world.labels_of(recovering).join(" and ");
-            let heal = if world.faults().is_empty() { "" } else { "heal; " };
-            // A node whose WAL has failed still gossips, but the restore cannot use it before a restart.
-            let stopped = world.labels_of(world.nodes.keys().filter(|id| world.wal_error(**id).is_some()));
-            let restarts = String::from_iter(stopped.iter().map(|node| format!("restart {node}; ")));
-            // A busy node may serve no page of the restore in time.
-            let relief = if world.config.capacity.is_some() { "config capacity off; " } else { "" };
-            return format!("let the leader restore {nodes} (at the prompt: {heal}{relief}{restarts}advance 10s)");
+            return format!("let the leader restore {nodes} (at the prompt: {})", world.commands_to_settle());
         }
 
         let awaited: Vec<NodeId> = nodes.iter().filter_map(|label| world.find(label).ok()).collect();
@@ -180,10 +174,8 @@ impl ChangeLog {
         } else if let Some(&id) = stopped {
             let room = if world.has_real_disk_failure(id) { "check the disk and its free space, then " } else { "" };
             advice(&format!("{room}restart the voters whose logs have stopped"), &world.commands_to_reach(&[id], None))
-        } else if world.faults().is_empty() {
-            advice("advance until a leader is elected", "advance 5s")
         } else {
-            advice("heal the network, and wait for an election", "heal; advance 5s")
+            advice("let the voters elect a leader", &world.commands_to_settle())
         }
     }
 }

@@ -258,7 +258,8 @@ impl World {
         set_or_remove(&mut self.faults.slow, id, is_on.then_some(factor));
         self.network.set_slow(id, factor);
         self.note_fault(Some(id), "slow", millionths(factor), Some(FaultUnit::Factor), is_on, sink);
-        Ok(self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on))
+        let notes = Vec::from_iter(self.disk_note(id).filter(|_| !is_on));
+        Ok(FaultReport { notes, ..self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on) })
     }
 
     /// Implements [`Cluster::skew`](crate::cluster::Cluster::skew).
@@ -332,10 +333,7 @@ impl World {
         };
         self.note_fault(Some(id), what, 0, None, is_on, sink);
 
-        let mut notes = Vec::new();
-        if !is_on && let Some(note) = self.stopped_log_note(id) {
-            notes.push(note);
-        }
+        let notes = Vec::from_iter(self.disk_note(id).filter(|_| !is_on));
         Ok(FaultReport { notes, ..self.fault_report(Fault::Disk { node: label.to_owned(), fault }, is_on) })
     }
 
@@ -609,10 +607,14 @@ impl World {
         FaultReport { fault, is_on, bystanders: Vec::new(), waited: None, notes: Vec::new(), now: self.now }
     }
 
-    pub(crate) fn stopped_log_note(&self, id: NodeId) -> Option<String> {
-        self.wal_error(id)?;
+    /// Returns a note on what the faults of a node have left behind on its disk.
+    pub(crate) fn disk_note(&self, id: NodeId) -> Option<String> {
         let label = self.label(id);
-        Some(format!("the log of {label} accepts no writes until a restart: restart {label}"))
+        if self.wal_error(id).is_some() {
+            return Some(format!("the log of {label} accepts no writes until a restart: restart {label}"));
+        }
+        let seconds = self.commit_seconds_left([&id]);
+        (seconds > 0).then(|| format!("{label} is still in a slow disk write: advance {}s finishes it", seconds + 1))
     }
 
     /// Returns the active faults: network faults first, then each node's.

@@ -73,6 +73,8 @@ pub struct HostProcess {
     pub node: Node,
     /// The node's next wake-up in the event queue.
     pub(crate) timer: Option<EventId>,
+    /// The time at which its last commit ends.
+    pub(crate) commit_ends: Time,
     /// True if the node is part of its own topology. Only then does it answer clients.
     pub(crate) is_serving: bool,
     pub started: Time,
@@ -87,7 +89,7 @@ impl Host {
     pub(crate) fn start(&mut self, node: Node, started: Time) {
         self.generation += 1;
         let is_serving = is_in_own_topology(&node);
-        self.process = Some(HostProcess { node, timer: None, is_serving, started });
+        self.process = Some(HostProcess { node, timer: None, commit_ends: started, is_serving, started });
     }
 
     /// Returns true if it is up and has lost data that is not restored yet.

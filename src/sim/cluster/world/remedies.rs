@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use kvsim_core::types::{Duration, NodeId};
+use kvsim_core::types::{Duration, NodeId, Time};
 
 use super::World;
 use crate::api::{Absence, Error};
@@ -35,7 +35,8 @@ impl World {
 
         let has = |cause| missing.iter().any(|(_, why)| *why == cause);
         // A slow coordinator makes every replica look slow.
-        nodes.extend(coordinator.filter(|id| self.faults.slowness(*id) != 1.0 && !nodes.contains(id)));
+        let is_slow = |id: &NodeId| self.faults.slowness(*id) != 1.0 || self.commit_seconds_left([id]) > 0;
+        nodes.extend(coordinator.filter(|id| is_slow(id) && !nodes.contains(id)));
         let (advice, commands) = match self.commands_to_reach(&nodes, coordinator) {
             commands if !commands.is_empty() => ("bring the replicas back", commands),
             _ if has(Absence::Overloaded) => ("lower the load or raise the capacity", "config capacity off".to_owned()),
@@ -59,8 +60,7 @@ impl World {
         }
         let peer = self.nodes.keys().copied().find(|peer| nodes.iter().any(|id| self.are_partitioned(*peer, *id)));
         let commands = self.commands_to_reach(&nodes, peer);
-        // A very slow disk operation outlasts the end of its fault.
-        Some(if commands.is_empty() { "heal; advance 1m".to_owned() } else { commands })
+        Some(if commands.is_empty() { self.commands_to_settle() } else { commands })
     }
 
     /// Returns a line of commands that ends the faults of `nodes`, and their partitions from `peer`. It may be empty.
@@ -90,7 +90,34 @@ impl World {
         if nodes.iter().any(|id| given_up.contains(&self.label(*id))) {
             commands.push(format!("removenode {} --force", given_up.join(" ")));
         }
+        if let seconds @ 1.. = self.commit_seconds_left(nodes) {
+            commands.push(format!("advance {}s", seconds + 1));
+        }
         commands.join("; ")
+    }
+
+    /// Returns a line of commands for when no single node is to blame: it ends everything that can delay the running
+    /// nodes, and gives them time to catch up.
+    pub(crate) fn commands_to_settle(&self) -> String {
+        let mut commands = Vec::new();
+        if !self.faults.are_off() {
+            commands.push("heal".to_owned());
+        }
+        if self.config.capacity.is_some() && self.nodes.keys().any(|id| self.was_overloaded(*id, Time(0))) {
+            commands.push("config capacity off".to_owned());
+        }
+        // A node whose WAL has failed still gossips, but stores nothing before a restart.
+        let stopped = self.labels_of(self.nodes.keys().filter(|id| self.wal_error(**id).is_some()));
+        commands.extend(stopped.iter().map(|label| format!("restart {label}")));
+        commands.push(format!("advance {}s", self.commit_seconds_left(self.nodes.keys()) + 10));
+        commands.join("; ")
+    }
+
+    /// Returns the whole seconds until `nodes` have finished their commits. A commit that began on a slow node can take
+    /// minutes, and ending the fault does not shorten it.
+    pub(super) fn commit_seconds_left<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> u64 {
+        let ends = nodes.into_iter().filter_map(|id| Some(self.process(*id)?.commit_ends)).max();
+        ends.unwrap_or_default().since(self.now).as_micros() / Duration::SECOND.as_micros()
     }
 
     /// Returns true if the log of a node has stopped, and no injected fault explains that.

@@ -54,6 +54,9 @@ impl World {
         // The delays of `set_delays` replace those of the disks.
         let delay = if self.delays.is_some() { Duration::ZERO } else { delay };
         let ends = self.now.plus(delay);
+        if let Some(process) = self.process_mut(id) {
+            process.commit_ends = ends;
+        }
 
         if slowness > 1.0
             && let Some(host) = self.nodes.get_mut(&id)
