@@ -99,7 +99,7 @@ fn errors(out: &mut TextWriter, report: &ClientsReport) {
 
 /// Describes the most frequent error of a run.
 pub(crate) fn frequent_error(FrequentError { error, count }: &FrequentError) -> String {
-    format!("most frequent error ({}): {}", counted(*count, "request"), error.summary())
+    format!("most frequent error ({}), first seen as: {}", counted(*count, "request"), error.summary())
 }
 
 fn successful_reads(report: &ClientsReport) -> u64 {

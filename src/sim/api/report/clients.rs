@@ -169,7 +169,7 @@ impl ClientsReport {
 /// A kind of error that clients received.
 #[derive(Clone, Debug, Serialize)]
 pub struct FrequentError {
-    /// The first error of this kind. The others may name other nodes and keys.
+    /// The first error of this kind. The others have the same code, but their messages may differ.
     #[serde(flatten)]
     pub error: Diagnostic,
     /// The number of requests that ended with this kind of error.
