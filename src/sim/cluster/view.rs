@@ -263,7 +263,7 @@ impl<'a> WorldView<'a> {
 
     /// Returns the newest version that a node has issued or found.
     pub fn newest_version(&self) -> Version {
-        self.world.newest_version()
+        self.world.newest
     }
 
     /// Returns at most `limit` keys after `after` with their newest versions, and true if there are more.
@@ -389,7 +389,7 @@ impl<'a> WorldView<'a> {
 
     /// Returns the current latency of messages.
     pub fn latency(&self) -> &'a Latency {
-        self.world.latency()
+        self.world.network.latency()
     }
 
     /// Returns the share of messages that are lost, from 0 to 1.
@@ -412,12 +412,12 @@ impl<'a> WorldView<'a> {
 
     /// Returns the number of messages between nodes.
     pub fn messages_sent(&self) -> u64 {
-        self.world.messages_sent()
+        self.world.network.counts().sent
     }
 
     /// Returns how many messages were lost, duplicated and corrupted.
     pub fn message_faults(&self) -> [u64; 3] {
-        let network = self.world.network();
+        let network = &self.world.network;
         [network.drop.hits, network.duplicate.hits, network.corrupt.hits]
     }
 
@@ -471,7 +471,7 @@ impl<'a> WorldView<'a> {
 
     /// Returns the time of the next event.
     pub fn next_event_at(&self) -> Option<Time> {
-        self.world.next_event_at()
+        self.world.queue.next_at()
     }
 
     /// Returns the keys whose newest version has a visible value, and the number of copies on each node.

@@ -44,7 +44,6 @@ use self::faults::Faults;
 use self::host::{Host, HostProcess};
 use self::network::Network;
 use self::queue::EventQueue;
-use crate::api::latency::Latency;
 use crate::api::recording::Label;
 use crate::api::{Absence, Error, QueueCounts};
 
@@ -145,25 +144,6 @@ impl World {
     /// Fails after an interrupt. It is for work that changes nothing, because a replay would not stop at the same point.
     pub(crate) fn check_interrupt(&self) -> Result<(), Error> {
         if self.interrupt.load(Ordering::Relaxed) { Err(StorageError::Interrupted.into()) } else { Ok(()) }
-    }
-
-    /// Returns the current latency of messages.
-    pub fn latency(&self) -> &Latency {
-        self.network.latency()
-    }
-
-    /// Returns the newest version that a node has issued or found.
-    pub(crate) fn newest_version(&self) -> Version {
-        self.newest
-    }
-
-    /// Returns the number of messages sent between nodes.
-    pub(crate) fn messages_sent(&self) -> u64 {
-        self.network.counts().sent
-    }
-
-    pub(crate) fn network(&self) -> &Network {
-        &self.network
     }
 
     /// Returns the labels of all nodes, sorted.
@@ -327,10 +307,5 @@ impl World {
 
     pub(crate) fn has_event_by(&self, time: Time) -> bool {
         self.queue.next_at().is_some_and(|at| at <= time)
-    }
-
-    /// Returns the time of the next event.
-    pub(crate) fn next_event_at(&self) -> Option<Time> {
-        self.queue.next_at()
     }
 }
