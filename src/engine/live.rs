@@ -49,6 +49,7 @@ pub(crate) use self::identity::{Identity, is_node_address};
 use self::messages::{RingPage, StatusPage};
 pub(crate) use self::movement::Baseline;
 pub(crate) use self::routing_table::RoutingTable;
+use kvsim_core::error::first_names;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 
@@ -237,7 +238,7 @@ impl LiveClient {
         if !separate.is_empty()
             && let Some(member) = members.first()
         {
-            let nodes = listed(&separate);
+            let nodes = first_names(&separate, MAX_LISTED);
             let address = &member.address;
             self.notes.push(format!("not used, because they are not in this cluster: {nodes}"));
             self.notes.push(format!(
@@ -268,7 +269,7 @@ impl LiveClient {
         } else {
             "no leader".to_owned()
         };
-        Ok(format!("{some_of}{nodes} ({}), {copies}, wall clock; {ring}", listed(&reached)))
+        Ok(format!("{some_of}{nodes} ({}), {copies}, wall clock; {ring}", first_names(&reached, MAX_LISTED)))
     }
 
     /// Refreshes the ring if due. The timeout is short, because a stale ring is still usable.
@@ -401,15 +402,7 @@ fn not_static(node: &NodeAddr, members: usize) -> String {
 }
 
 fn addresses(nodes: &[NodeAddr]) -> String {
-    listed(&nodes.iter().map(|node| &*node.address).collect::<Vec<_>>())
-}
-
-/// Joins the first names with commas, and counts the rest.
-fn listed(names: &[&str]) -> String {
-    match names.split_at(MAX_LISTED.min(names.len())) {
-        (all, []) => all.join(", "),
-        (first, rest) => format!("{} and {} more", first.join(", "), rest.len()),
-    }
+    first_names(&nodes.iter().map(|node| &*node.address).collect::<Vec<_>>(), MAX_LISTED)
 }
 
 /// The ring refresh interval while the client is in use.

@@ -6,8 +6,9 @@
 //! None of them may be held while user code runs: a closure, an iterator, `AsRef`, `From` or `Drop`. That code could
 //! deadlock by waiting for a thread that needs the lock.
 
+use crate::storage::try_lock;
 use crate::types::Token;
-use crate::types::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
+use crate::types::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// Enough stripes that different keys rarely contend. Shuttle tests use two, to force contention.
 const STRIPES: usize = if cfg!(shuttle) { 2 } else { 1_024 };
@@ -105,14 +106,6 @@ impl RingLock {
     /// Takes the lock for the background repair. Returns `None` while a caller holds it.
     pub fn try_in_background(&self) -> Option<RingGuard<'_>> {
         Some(RingGuard { _ring: try_lock(&self.ring)?, _caller: None })
-    }
-}
-
-fn try_lock(lock: &Mutex<()>) -> Option<MutexGuard<'_, ()>> {
-    match lock.try_lock() {
-        Ok(guard) => Some(guard),
-        Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
-        Err(TryLockError::WouldBlock) => None,
     }
 }
 
