@@ -17,7 +17,7 @@ fn temporary() -> tempfile::TempDir {
 }
 
 /// The program with both ends of its pipes in hand.
-fn spawn(folder: &Path, arguments: &[&str]) -> Child {
+pub(super) fn spawn(folder: &Path, arguments: &[&str]) -> Child {
     Command::new(env!("CARGO_BIN_EXE_kvsim"))
         .args(arguments)
         .current_dir(folder)

@@ -5,21 +5,10 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 
+use crate::cli::exit::spawn;
 use crate::cli::{kvsim, parsed, text};
-
-fn spawn(folder: &Path, arguments: &[&str]) -> Child {
-    Command::new(env!("CARGO_BIN_EXE_kvsim"))
-        .args(arguments)
-        .current_dir(folder)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the program")
-}
 
 /// Sends SIGINT, as a terminal does on Ctrl-C. Gives the exit code and standard error.
 fn interrupt(mut child: Child) -> (Option<i32>, String) {

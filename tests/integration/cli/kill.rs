@@ -13,6 +13,7 @@ use std::process::{Command, Stdio};
 use kvsim_core::types::rng::Rng;
 
 use crate::cities::cities;
+use crate::cli::directory::on_directory;
 use crate::cli::{kvsim, parsed, text};
 
 /// Every so many lines a value is large, so that a kill meets an append under way: the system finishes a small write.
@@ -48,11 +49,11 @@ fn first_start_is_atomic_under_sigkill() {
         }
         child.kill().expect("a kill");
         child.wait().expect("an end");
-        let (code, out, said) = on_directory(folder.path(), "nodes; put a 1; check");
+        let (code, out, said) = on_directory(folder.path(), "nodes; put a 1; check", &[]);
         assert_eq!(code, Some(0), "killed after {}: {out}{said}", until.display());
         assert!(said.contains("3 nodes, "), "{said}");
         *(if said.contains("d (new)") { &mut anew } else { &mut whole }) += 1;
-        let (code, out, said) = on_directory(folder.path(), "get a -q");
+        let (code, out, said) = on_directory(folder.path(), "get a -q", &[]);
         assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
         assert!(said.contains("3 nodes, ") && said.contains("3 logs synced"), "{said}");
     }
@@ -67,7 +68,7 @@ fn acknowledged_load_survives_sigkill() {
     let cities: Vec<(&str, &str)> = cities.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
     let folder = tempfile::tempdir().expect("a temporary directory");
     write_lines(&folder.path().join("first.tsv"), cities.iter().map(|(key, value)| (*key, (*value).to_owned())));
-    let (code, out, said) = on_directory(folder.path(), "load first.tsv; check");
+    let (code, out, said) = on_directory(folder.path(), "load first.tsv; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
 
     let mut expected: BTreeMap<&str, Vec<String>> =
@@ -169,9 +170,4 @@ fn write_lines<'a>(path: &Path, lines: impl Iterator<Item = (&'a str, String)>) 
         text
     });
     fs::write(path, text).expect("a file");
-}
-
-fn on_directory(folder: &Path, commands: &str) -> (Option<i32>, String, String) {
-    let output = kvsim(folder).args(["-c", commands, "--data-dir", "d"]).output().expect("the program");
-    (output.status.code(), text(&output.stdout), text(&output.stderr))
 }

@@ -209,15 +209,7 @@ fn size_limit_allows_largest_page() {
             floors: Vec::new(),
             entries: vec![(key(1_024), Entry { value: Some(vec![7; bytes].into()), ..entry(0) })],
         });
-        Envelope {
-            from: NodeId(1),
-            run: RunId(1),
-            wal: None,
-            future: None,
-            to: NodeId(2),
-            request_id: RequestId::Hint { run: RunId(1), id: 1, sent: crate::types::Time(1) },
-            body,
-        }
+        envelope_with(body)
     };
     let mut bytes = encoded(&put(crate::types::Limits::DEFAULT.page_bytes + MAX_VALUE_CAP));
     assert!(first(&bytes).is_ok());
@@ -268,15 +260,7 @@ fn decode_enforces_key_and_topology_limits() {
 fn invalid_messages_fail_encode_and_decode() {
     let mut bytes = Vec::new();
     for body in samples::unsound() {
-        let envelope = Envelope {
-            from: NodeId(1),
-            run: RunId(1),
-            wal: None,
-            future: None,
-            to: NodeId(2),
-            request_id: RequestId::Hint { run: RunId(1), id: 1, sent: crate::types::Time(1) },
-            body,
-        };
+        let envelope = envelope_with(body);
         assert_eq!(envelope.encode(&mut bytes), Err(FrameError::Unsound), "{envelope:?}");
         let content = postcard::to_stdvec(&envelope).unwrap();
         assert_eq!(flaw(&sealed(Envelope::KIND, &content)), Some(FrameError::Unsound), "{envelope:?}");
@@ -327,5 +311,17 @@ proptest! {
             content.splice(one.min(other)..one.max(other).min(one.min(other) + 4), instead);
         }
         judge(kind, &content);
+    }
+}
+
+fn envelope_with(body: Body) -> Envelope {
+    Envelope {
+        from: NodeId(1),
+        run: RunId(1),
+        wal: None,
+        future: None,
+        to: NodeId(2),
+        request_id: RequestId::Hint { run: RunId(1), id: 1, sent: crate::types::Time(1) },
+        body,
     }
 }

@@ -12,6 +12,12 @@ mod compaction;
 mod crash;
 mod threads;
 
+fn open_faulty(below: MemoryDisk, options: WalOptions) -> (Wal, Arc<FaultyDisk>) {
+    let faulty = Arc::new(FaultyDisk::new(Arc::new(below)));
+    let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options).unwrap();
+    (wal, faulty)
+}
+
 #[test]
 fn committed_records_replay_in_order() {
     let disk = MemoryDisk::new();
@@ -57,8 +63,7 @@ fn reopen_appends_to_last_segment() {
 /// An append does no I/O. One commit writes and fsyncs all staged records.
 #[test]
 fn group_commit_writes_once() {
-    let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-    let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Always, 1 << 20)).unwrap();
+    let (wal, faulty) = open_faulty(MemoryDisk::new(), options(SyncPolicy::Always, 1 << 20));
     let before = faulty.steps();
     let places: Vec<Location> = (1..=100).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
     assert_eq!(faulty.steps(), before);
@@ -94,8 +99,7 @@ fn syncs_follow_policy() {
 /// If the clock is set back, an fsync is due at once.
 #[test]
 fn sync_interval_starts_at_last_sync() {
-    let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-    let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 1 << 20)).unwrap();
+    let (wal, faulty) = open_faulty(MemoryDisk::new(), options(SyncPolicy::Interval, 1 << 20));
     let synced_at = |time: u64| {
         let at = wal.append(Epoch(1), &body(time)).unwrap();
         wal.commit(at.into()).unwrap();
@@ -250,8 +254,7 @@ fn read_succeeds_after_transient_error() {
 fn full_disk_makes_log_read_only() {
     for policy in POLICIES {
         let below = MemoryDisk::new();
-        let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
-        let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(policy, 1 << 20)).unwrap();
+        let (wal, faulty) = open_faulty(below.clone(), options(policy, 1 << 20));
         let first = wal.append(Epoch(1), &body(1)).unwrap();
         wal.commit(first.into()).unwrap();
         faulty.set_room(Some(10));
@@ -272,8 +275,7 @@ fn full_disk_makes_log_read_only() {
 fn failed_sync_is_never_retried() {
     for policy in POLICIES {
         let below = MemoryDisk::new();
-        let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
-        let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(policy, 1 << 20)).unwrap();
+        let (wal, faulty) = open_faulty(below.clone(), options(policy, 1 << 20));
         let first = wal.append(Epoch(1), &body(1)).unwrap();
         wal.commit(first.into()).unwrap();
         wal.sync().unwrap();
@@ -301,8 +303,7 @@ fn failed_sync_is_never_retried() {
 /// Returns a disk whose WAL has synced the record `first`, and has failed to sync a second one.
 fn after_failed_sync(first: &RecordBody) -> (MemoryDisk, Arc<FaultyDisk>) {
     let below = MemoryDisk::new();
-    let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
-    let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20)).unwrap();
+    let (wal, faulty) = open_faulty(below.clone(), options(SyncPolicy::Never, 1 << 20));
     wal.append(Epoch(1), first).unwrap();
     wal.sync().unwrap();
     wal.append(Epoch(1), &body(2)).unwrap();
@@ -391,8 +392,7 @@ fn records_dropped_by_failed_sync_count_as_lost() {
 #[test]
 fn sync_error_during_roll_fails_log() {
     for (fault, code) in [(SyncFault::Always, "KV-E121"), (SyncFault::OnceThenLie, "KV-E121")] {
-        let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-        let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 200)).unwrap();
+        let (wal, faulty) = open_faulty(MemoryDisk::new(), options(SyncPolicy::Interval, 200));
         faulty.fail_syncs(fault);
         let places: Vec<Location> = (1..=9).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
         let failure = wal.commit(places[8].into()).unwrap_err();
@@ -406,8 +406,7 @@ fn sync_error_during_roll_fails_log() {
 #[test]
 fn segment_creation_error_fails_log() {
     let below = MemoryDisk::new();
-    let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
-    let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 200)).unwrap();
+    let (wal, faulty) = open_faulty(below.clone(), options(SyncPolicy::Interval, 200));
     let places: Vec<Location> = (1..=4).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
     let fitting: Vec<&Location> = places.iter().filter(|at| at.segment == 0).collect();
     faulty.set_room(Some(fitting.iter().map(|at| u64::from(at.length)).sum::<u64>() + 10));

@@ -330,8 +330,7 @@ fn compaction_is_atomic_across_crashes() {
 fn error_from_rename_onward_fails_log() {
     let start = written(40, 400, &[]).after_kill();
     let attempt = |crash: Option<u64>| {
-        let faulty = Arc::new(FaultyDisk::new(Arc::new(start.after_kill())));
-        let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, small()).unwrap();
+        let (wal, faulty) = open_faulty(start.after_kill(), small());
         let opened = faulty.steps();
         if let Some(step) = crash {
             faulty.crash_at(opened + step, CrashEffect::Nothing);

@@ -13,8 +13,7 @@ fn concurrent_commits_lose_nothing() {
     const THREADS: u64 = 8;
     const EACH: u64 = 500;
     for policy in POLICIES {
-        let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-        let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(policy, 10_000)).unwrap();
+        let (wal, faulty) = open_faulty(MemoryDisk::new(), options(policy, 10_000));
         let start = Barrier::new(THREADS as usize + 1);
         let done = AtomicBool::new(false);
         thread::scope(|scope| {
