@@ -46,11 +46,10 @@ mod replica;
 mod tests;
 mod wall_clock;
 
-use std::collections::BTreeSet;
-
 pub(crate) use admin::admission;
 pub use admin::{
-    AdminCommand, Admitted, MemberHealth, Rejection, appointment, joiner, missing_voters, removal, vnodes_of_weight,
+    AdminCommand, Admitted, ClusterView, MemberHealth, Rejection, appointment, joiner, missing_voters, removal,
+    vnodes_of_weight,
 };
 pub use commit::CommitResult;
 pub use control_plane::MAX_LINGER;
@@ -81,7 +80,7 @@ use crate::storage::wal::SyncPolicy;
 use crate::types::rng::Rng;
 use crate::types::sync::Arc;
 use crate::types::{Duration, Entry, Epoch, Key, Limits, NodeId, RunId, Time, Version};
-use admin::{ClusterView, Decision};
+use admin::Decision;
 use commit::Deferred;
 use control_plane::ControlPlane;
 use coordinator::{Context, Coordinator, Task};
@@ -214,7 +213,7 @@ impl Node {
         // Replay the WAL.
         let (replica, mut recovered) = match config.opened {
             Some(opened) => Replica::start(id, opened, topology, cache)?,
-            None => Replica::open_with(disk, id, &label, uid, store, topology, cache)?,
+            None => Replica::open(disk, id, &label, uid, store, topology, cache)?,
         };
 
         // Find out whether data was lost. Each check runs even if an earlier one fails, because the node must know what
@@ -681,27 +680,8 @@ impl Node {
         outage::restore_wait(self.id(), self.agent(), recovering)
     }
 
-    /// Returns true if the node is in its ring, and its join can no longer be aborted.
-    pub fn is_member(&self) -> bool {
-        outage::is_member(self.replica())
-    }
-
-    /// Returns the leader, as far as this node knows.
-    pub fn leader(&self) -> Option<NodeId> {
-        self.view().leader()
-    }
-
-    /// Like [`missing_voters`], as far as this node knows from gossip.
-    pub fn missing_voters(&self) -> BTreeSet<NodeId> {
-        self.view().missing_voters()
-    }
-
-    /// Returns the health of a member, as far as this node knows from gossip.
-    pub fn health_of(&self, now: &Now, node: NodeId) -> MemberHealth {
-        self.view().health_of(now, node)
-    }
-
-    fn view(&self) -> ClusterView<'_> {
+    /// Returns what this node knows about the cluster from gossip and elections.
+    pub fn view(&self) -> ClusterView<'_> {
         ClusterView { agent: self.agent() }
     }
 }

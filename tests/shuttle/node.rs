@@ -8,7 +8,7 @@ use kvsim_core::node::Replica;
 use kvsim_core::protocol::message::{Origin, Refusal, Request};
 use kvsim_core::protocol::operation::Outcome;
 use kvsim_core::ring::Member;
-use kvsim_core::ring::topology::{Topology, TopologyRecord};
+use kvsim_core::ring::topology::{Topology, TopologyCache, TopologyRecord};
 use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::storage::record::{Record, RecordBody};
@@ -248,7 +248,8 @@ fn open_store(disk: &MemoryDisk) -> Store {
 
 fn open_replica(disk: &MemoryDisk, node: NodeId, sync: SyncPolicy, topology: &Arc<Topology>) -> Replica {
     let label = format!("node{}", node.0);
-    Replica::open(on(disk), node, &label, 1, store_options(sync), Arc::clone(topology)).unwrap().0
+    let cache = &mut TopologyCache::default();
+    Replica::open(on(disk), node, &label, 1, store_options(sync), Arc::clone(topology), cache).unwrap().0
 }
 
 fn store_options(sync: SyncPolicy) -> StoreOptions {

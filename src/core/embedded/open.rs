@@ -174,7 +174,7 @@ impl StoreInner {
     fn open_replica(&self, node: NodeId, label: &str, cache: &mut TopologyCache) -> OpenedReplica {
         let disk = Arc::clone(&self.disk);
         let uid = self.wal_identity(label).uid;
-        Replica::open_with(disk, node, label, uid, self.settings.store(), self.topology(), cache)
+        Replica::open(disk, node, label, uid, self.settings.store(), self.topology(), cache)
     }
 
     /// Records this boot in the replica's WAL. That must precede the first acknowledged write.

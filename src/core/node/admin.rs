@@ -263,8 +263,9 @@ pub(super) enum Decision {
 
 /// Applies the rules above to what one node knows from gossip and elections. Read-only, so a rejected command cannot
 /// affect the cluster.
-pub(super) struct ClusterView<'a> {
-    pub agent: &'a Agent,
+#[derive(Debug)]
+pub struct ClusterView<'a> {
+    pub(super) agent: &'a Agent,
 }
 
 impl ClusterView<'_> {
@@ -393,12 +394,14 @@ impl ClusterView<'_> {
         Ok(nodes)
     }
 
-    pub(super) fn leader(&self) -> Option<NodeId> {
+    /// Returns the leader, as far as this node knows.
+    pub fn leader(&self) -> Option<NodeId> {
         // Gossip may still name a leader that has lost its vote since.
         self.agent.leader().filter(|leader| !self.agent.has_lost_vote(*leader))
     }
 
-    pub(super) fn missing_voters(&self) -> BTreeSet<NodeId> {
+    /// Like [`missing_voters`], as far as this node knows from gossip.
+    pub fn missing_voters(&self) -> BTreeSet<NodeId> {
         let can_vote = |node| self.agent.membership().is_up(node) && !self.agent.has_lost_vote(node);
         let election = self.agent.election();
         let missing = missing_voters(&election.committed().record().voters, can_vote);
@@ -409,7 +412,8 @@ impl ClusterView<'_> {
         }
     }
 
-    pub(super) fn health_of(&self, now: &Now, node: NodeId) -> MemberHealth {
+    /// Returns the health of a member, as far as this node knows from gossip.
+    pub fn health_of(&self, now: &Now, node: NodeId) -> MemberHealth {
         let membership = self.agent.membership();
         MemberHealth {
             is_up: membership.is_up(node),

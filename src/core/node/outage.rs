@@ -6,7 +6,7 @@ use super::Replica;
 use super::admin::missing_voters;
 use crate::protocol::agent::{Agent, awaited_by};
 use crate::protocol::membership::DataHealth;
-use crate::ring::topology::{Stage, Topology};
+use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::types::{Diagnostic, ErrorCode, NodeId, error_with_diagnostic};
 
@@ -127,7 +127,7 @@ pub(super) fn outage(replica: &Replica, agent: &Agent) -> Option<NodeOutage> {
         Some(NodeOutage::Removed)
     } else if agent.election().has_lost_vote() {
         Some(NodeOutage::RolledBack(wait()))
-    } else if !is_member(replica) {
+    } else if !replica.is_member() {
         Some(NodeOutage::Joining)
     } else if replica.is_recovering() {
         Some(NodeOutage::Recovering(wait()))
@@ -145,14 +145,6 @@ pub(super) fn restore_wait(me: NodeId, agent: &Agent, recovering: &[NodeId]) -> 
         (is_heard && membership.is_up(node)).then_some(report.condition)
     };
     RestoreWait::new(agent.election().committed(), recovering, &health)
-}
-
-pub(super) fn is_member(replica: &Replica) -> bool {
-    let topology = replica.topology();
-    let me = replica.id();
-    // A joiner becomes a member only when the change ends, but from these stages on the change cannot abort.
-    let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
-    topology.record().members.iter().any(|member| member.id == me) || (is_late && topology.label(me).is_some())
 }
 
 fn is_removed(replica: &Replica, agent: &Agent) -> bool {

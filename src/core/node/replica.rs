@@ -27,7 +27,7 @@ use crate::protocol::election::{HardState, LOST_VOTE};
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::witness::{WalMark, Witness};
-use crate::ring::topology::{Topology, TopologyCache};
+use crate::ring::topology::{Stage, Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::cache::CacheLimit;
 use crate::storage::directory::WalState;
@@ -82,22 +82,11 @@ pub struct Replica {
 
 impl Replica {
     /// Opens the WAL in the directory `label`. Adopts its latest topology, or `topology` if that is newer.
+    /// Replicas that share `cache` share one copy of each topology.
     ///
     /// # Errors
     /// Fails if WAL recovery fails, or the newer topology cannot be written.
     pub fn open(
-        disk: Arc<dyn Disk>,
-        id: NodeId,
-        label: &str,
-        uid: u64,
-        options: StoreOptions,
-        topology: Arc<Topology>,
-    ) -> Result<(Replica, RecoveredState), StorageError> {
-        Replica::open_with(disk, id, label, uid, options, topology, &mut TopologyCache::default())
-    }
-
-    /// Like [`Replica::open`]. Replicas that share `cache` share one copy of each topology.
-    pub(crate) fn open_with(
         disk: Arc<dyn Disk>,
         id: NodeId,
         label: &str,
@@ -110,7 +99,7 @@ impl Replica {
         Replica::start(id, opened, topology, cache)
     }
 
-    /// Like [`Replica::open_with`], on a store that has just been opened.
+    /// Like [`Replica::open`], on a store that has just been opened.
     pub fn start(
         id: NodeId,
         (store, recovered): (Store, RecoveredState),
@@ -272,6 +261,15 @@ impl Replica {
 
     pub(super) fn resize_cache(&mut self, limit: CacheLimit) -> usize {
         self.store.resize_cache(limit)
+    }
+
+    /// Returns `true` if the node is in its ring, and its join can no longer be aborted.
+    pub fn is_member(&self) -> bool {
+        let topology = self.topology();
+        let me = self.id();
+        // A joiner becomes a member only when the change ends, but from these stages on the change cannot abort.
+        let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
+        topology.record().members.iter().any(|member| member.id == me) || (is_late && topology.label(me).is_some())
     }
 
     /// Returns `true` if the replica may hold *foreign data*: entries outside its ranges that it has not handed over.

@@ -249,7 +249,7 @@ mod tests {
         node.replica().mark_rolled_back().unwrap();
         node.replica().store().sync().unwrap();
         drop(node);
-        assert_eq!(start(false).missing_voters(), [left].into());
+        assert_eq!(start(false).view().missing_voters(), [left].into());
         let node = start(true);
         assert_eq!(node.replica().topology().record().voters, [me]);
         // It has its vote again, and waits for no other node.

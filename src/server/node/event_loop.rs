@@ -246,7 +246,7 @@ impl NodeLoop {
 
     /// Records durably that the node is a member, once its join can no longer be aborted.
     fn update_membership(&mut self) {
-        self.is_member |= self.node.is_member();
+        self.is_member |= self.node.replica().is_member();
         if self.is_member {
             // On failure, the next committed topology triggers a retry.
             let _ = self.dir.directory.set_has_nodes(true);

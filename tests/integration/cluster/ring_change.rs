@@ -14,7 +14,7 @@ use kvsim_core::protocol::ring_change::{
 };
 use kvsim_core::ring::Member;
 use kvsim_core::ring::naive::NaiveRing;
-use kvsim_core::ring::topology::{Stage, Topology, TopologyRecord};
+use kvsim_core::ring::topology::{Stage, Topology, TopologyCache, TopologyRecord};
 use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::storage::store::StoreOptions;
@@ -72,7 +72,8 @@ impl World {
         let options = StoreOptions { wal, cache: CacheLimit::Entries(100), shards: 16 };
         let label = format!("n{}", node.0);
         self.disk.create_dir(&label).unwrap();
-        let opened = Replica::open(Arc::clone(&self.disk), node, &label, u64::from(node.0), options, topology);
+        let cache = &mut TopologyCache::default();
+        let opened = Replica::open(Arc::clone(&self.disk), node, &label, u64::from(node.0), options, topology, cache);
         self.replicas.insert(node, opened.unwrap().0);
     }
 

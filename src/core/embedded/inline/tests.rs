@@ -7,7 +7,7 @@ use crate::protocol::message::{Origin, Request};
 use crate::protocol::operation::{FailureReason, Outcome, Unavailable};
 use crate::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange};
 use crate::ring::Member;
-use crate::ring::topology::{Stage, TopologyRecord};
+use crate::ring::topology::{Stage, TopologyCache, TopologyRecord};
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::store::StoreOptions;
@@ -43,7 +43,8 @@ impl Cluster {
         let options = StoreOptions { wal, cache: CacheLimit::Entries(100), shards: 4 };
         let label = format!("node{}", id.0);
         let home = Arc::clone(&disk) as Arc<dyn crate::storage::disk::Disk>;
-        let (replica, _) = Replica::open(home, id, &label, 1, options, Arc::clone(&topology)).unwrap();
+        let (replica, _) =
+            Replica::open(home, id, &label, 1, options, Arc::clone(&topology), &mut TopologyCache::default()).unwrap();
         self.disks.push(disk);
         self.driver.insert(Arc::new(replica));
         Member { id, label: label.into(), vnodes: 16 }

@@ -1,6 +1,5 @@
 use super::*;
 use crate::ring::Member;
-use crate::ring::topology::Stage;
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::MemoryDisk;
 use crate::storage::wal::WalOptions;
@@ -13,7 +12,8 @@ fn replica() -> Replica {
 fn open(disk: &MemoryDisk) -> (Replica, RecoveredState) {
     let options = StoreOptions { wal: WalOptions::default(), cache: CacheLimit::Entries(8), shards: 1 };
     let topology = Arc::new(Topology::empty(3, 8));
-    Replica::open(Arc::new(disk.clone()), NodeId(1), "node1", 1, options, topology).unwrap()
+    Replica::open(Arc::new(disk.clone()), NodeId(1), "node1", 1, options, topology, &mut TopologyCache::default())
+        .unwrap()
 }
 
 /// Returns a topology whose only member is `owner`. With a stage, the replica is taking its place.

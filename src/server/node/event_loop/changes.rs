@@ -115,7 +115,7 @@ impl NodeLoop {
         let has_begun = is_forced && rpc.has_waited;
         let reword = |error: Error| if has_begun { error.after_giving_up() } else { error };
         // A forced removal that cannot wait for an election must not appoint voters.
-        if !may_wait && (self.node.leader().is_none() || !self.node.missing_voters().is_empty()) {
+        if !may_wait && (self.node.view().leader().is_none() || !self.node.view().missing_voters().is_empty()) {
             return drop(rpc.reply.send(Err(reword(self.leaderless()))));
         }
 
@@ -147,7 +147,7 @@ impl NodeLoop {
     /// Returns the error for an RPC while this node knows no leader.
     fn leaderless(&self) -> Error {
         let topology = self.topology();
-        let missing = self.node.missing_voters();
+        let missing = self.node.view().missing_voters();
         let members = topology.record().survivors(&BTreeSet::new());
         let mut down = Vec::from_iter(members.iter().map(|member| member.id).filter(|node| !self.is_alive(*node)));
         down.sort_by_key(|node| !missing.contains(node));

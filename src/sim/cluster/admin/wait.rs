@@ -97,7 +97,7 @@ pub(super) fn poll_gossip(
     let world = &cluster.world;
     let Some(process) = world.process(leader) else { return Poll::Pending };
     let is_misjudged = |id: &NodeId| {
-        let believed = process.node.health_of(&world.time_at(leader), *id);
+        let believed = process.node.view().health_of(&world.time_at(leader), *id);
         believed.is_suspect || believed.is_up == world.is_down(*id)
     };
 
