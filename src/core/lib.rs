@@ -3,16 +3,7 @@
 //! A node has no threads, sockets or clock. `kvsim-sim` runs many nodes in virtual time, and `kvsim node` runs one on
 //! real sockets. [`KeyValueStore`] runs the same replicas and state machines on its callers' threads.
 //!
-//! Each module imports only from the rows below it, so read from the bottom up:
-//!
-//! | module | contents |
-//! |---|---|
-//! | [`embedded`] | the library's [`KeyValueStore`] |
-//! | [`error`] | the errors that a client can get |
-//! | [`node`] | one node: replica, coordinator, group commit |
-//! | [`protocol`], [`storage`] | quorums, gossip, election, rebalancing, transactions; WAL, table, LRU cache |
-//! | [`ring`] | tokens, and the replicas of each key |
-//! | [`types`] | keys, versions, error codes, clocks, locks, random numbers |
+//! `kvsim guide architecture` maps the modules, and suggests a reading order.
 //!
 //! Applications depend on the crate `kvsim`, which re-exports the stable part of this one.
 

@@ -1,12 +1,6 @@
 //! The simulated cluster: the nodes of `kvsim-core`, with their network and disks, in virtual time from one seed.
 //!
-//! Each module imports only from the rows below it:
-//!
-//! | module | contents |
-//! |---|---|
-//! | [`cluster`] | the [`Cluster`], its world, checkers and recorder |
-//! | [`history`] | the operations that clients saw, and the linearizability checker |
-//! | [`api`] | requests, reports, and the traits of a backend |
+//! `kvsim guide architecture` maps the modules, and suggests a reading order.
 //!
 //! Applications depend on the crate `kvsim`, which re-exports the stable part of this one.
 
