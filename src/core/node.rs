@@ -6,7 +6,7 @@
 //! | part | job |
 //! |---|---|
 //! | [`Coordinator`] | runs client requests against the replicas of their keys |
-//! | [`ControlPlane`] | gossip, leader election and ring changes |
+//! | [`ControlPlane`] | runs the [`Agent`]: gossip, leader election and ring changes |
 //! | [`HintedHandoff`] | delivers the writes that a replica missed |
 //! | [`Local`] | this node's [`Replica`], group commit, clock and outbox |
 //!
@@ -15,13 +15,14 @@
 //!
 //! # Durability
 //! No acknowledgement or vote is sent before its WAL records are committed: written to the file, and fsynced if the
-//! sync policy requires it. The runtime polls [`Node::begin_commit`] and completes each commit with [`Node::commit`].
-//! Everything staged in between shares the next commit.
+//! sync policy requires it. Votes are always fsynced. The runtime polls [`Node::begin_commit`] and completes each
+//! commit with [`Node::commit`]. Everything staged in between shares the next commit.
 //!
 //! # Restart
 //! [`Node::open`] rebuilds the data, the topology and the node's vote from the WAL. Hints, cached values and requests
 //! in flight are lost. If acknowledged writes may be missing too, the replica refuses reads until the leader has
 //! restored it from other replicas. Each start begins a new *run*, and replies addressed to an earlier run are dropped.
+//! Peers act as *witnesses*: they remember how far the WAL was fsynced, and *distrust* a node that restarts with less.
 //!
 //! # Caveats
 //! - An [`Envelope`] may be lost, late, duplicated or reordered. A message to the node itself is an output too, and the
@@ -174,7 +175,7 @@ pub struct NodeConfig {
     pub boot: u128,
     /// Set if the node has never run before. Otherwise see [`HybridClock::restart`].
     pub is_first: bool,
-    /// Must differ for each start, because its first number becomes the [`RunId`].
+    /// Must be seeded differently on each start, because its first number becomes the [`RunId`].
     pub rng: Rng,
 }
 
@@ -339,7 +340,7 @@ impl Node {
 
     /// Passes a request to the replica. Replies immediately, unless the reply depends on a commit.
     fn serve(&mut self, now: &Now, from: NodeId, id: RequestId, request: &Request) {
-        // The pages that this request builds on went to an earlier run, and may have been lost with it.
+        // This request assumes that earlier pages of a stream arrived, but a restart may have lost them.
         if matches!(id, RequestId::Change { receiver: Some(run), .. } if run != self.local.run()) {
             return self.local.reply(from, id, Err(Refusal::Restarted));
         }
@@ -372,7 +373,7 @@ impl Node {
                 self.with_agent(now, |agent, now, random, out| agent.on_restored(now, change.term, random, out));
                 self.control.report_health(&self.local);
             }
-            // The replica may have dropped the last of its foreign data.
+            // The replica may have dropped the last of its data outside its own ranges.
             (Request::Discard { .. }, _) => self.control.report_health(&self.local),
             _ => self.local.clock_watch.watch_new_values(now, request),
         }

@@ -184,8 +184,7 @@ impl StoreInner {
         replica.begin_boot(boot, acknowledges_unsynced)
     }
 
-    /// Brings every server to `topology`, and finishes what the last process left undone. Returns a note if servers
-    /// were restored.
+    /// Makes every server adopt `topology`, and finishes interrupted work. Returns a notice if servers were restored.
     fn finish_recovery(
         &self,
         topology: &Arc<Topology>,
@@ -266,7 +265,7 @@ struct StoreRecovery {
     /// old directory is gone.
     topologies: Vec<Arc<Topology>>,
     cache: TopologyCache,
-    /// The synced end that each WAL is known to have reached.
+    /// How far each WAL is known to have been fsynced.
     marks: Witness,
     closed: ClosedWals,
     /// The newest clear in any WAL.
@@ -349,7 +348,7 @@ impl StoreRecovery {
 
     /// Fails if the store should have servers. Call it when no WAL has a topology.
     fn expect_empty_store(&self, inner: &StoreInner) -> Result<(), StorageError> {
-        // It may have been the only member, whose data was set aside.
+        // This server may have been the only member before its corrupt WAL was moved aside.
         if let Some(label) = self.emptied.first() {
             return Err(StorageError::NothingIntact { label: label.clone() });
         }

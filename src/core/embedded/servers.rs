@@ -281,7 +281,7 @@ impl StoreInner {
         Ok(true)
     }
 
-    /// Brings a new server into the ring. If that fails, its files are removed where that is safe.
+    /// Adds a new server to the ring. If the join fails, removes the server's files when that is safe.
     pub fn admit(&self, topology: &Arc<Topology>, member: Member, replica: Replica) -> ChangeResult<()> {
         // The replica must be reachable before the change publishes a topology that names it.
         self.driver.insert(Arc::new(replica));
@@ -334,13 +334,13 @@ impl StoreInner {
         }
         // A commit writes its keys at many versions. A clear between two of them would keep only a part.
         let _no_commits = self.commits.write().unwrap_or_else(PoisonError::into_inner);
-        // A new version is above that of every write so far, so the clear covers them all.
+        // A new version is higher than every earlier write, so the clear covers them all.
         let version = self.driver.clock().version();
         self.change(&topology, Change::Clear(version))?;
         Ok(())
     }
 
-    /// Publishes a topology without members, without moving any data, and brings every server to it.
+    /// Makes every server adopt a topology without members. Moves no data.
     fn publish_empty_ring(&self, topology: &Topology) -> ChangeResult<()> {
         let next = Arc::new(Topology::new(TopologyRecord { members: Vec::new(), ..topology.next_record() }));
         self.driver.fence(&next).map_err(|node| self.aborted(node, topology))
@@ -371,7 +371,7 @@ impl StoreInner {
     pub fn changeable_topology(&self) -> ChangeResult<Arc<Topology>> {
         let topology = self.settled_topology()?;
         let is_kept = |replica: &&Arc<Replica>| topology.label(replica.id()).is_none();
-        // Such a server knows its label from the change that failed.
+        // The label is only in the server's own topology, which dates from the failed join.
         let with_label = |replica: &Arc<Replica>| Some((replica.id(), replica.topology().label(replica.id())?.clone()));
         // Collect first: `retire` would spin forever while this thread holds the node table.
         let kept: Vec<(NodeId, Arc<str>)> = self.driver.nodes().iter().filter(is_kept).filter_map(with_label).collect();
@@ -390,7 +390,7 @@ impl StoreInner {
     pub fn settled_topology(&self) -> ChangeResult<Arc<Topology>> {
         let found = self.topology();
         if found.stage().is_some() {
-            // An abort ends it too: the old ring is then in force.
+            // An abort also ends the change, and restores the old ring.
             self.drive(&found, RingChange::resume(Arc::clone(&found), self.now()))?;
             for member in found.nodes().iter().filter(|member| self.topology().label(member.id).is_none()) {
                 self.retire(member.id, &member.label);

@@ -101,7 +101,7 @@ impl GroupCommit {
         self.maintenance_at
     }
 
-    /// Runs one maintenance step (periodic fsync, expiry, compaction) and schedules the next. Returns `false` on error.
+    /// Runs one maintenance step (periodic fsync, compaction) and schedules the next. Returns `false` on error.
     pub(super) fn maintain(&mut self, now: &Now, store: &Store) -> bool {
         let was_compacting = store.is_compacting();
         let is_sync_due = self.sync_at.take_if(|at| *at <= now.monotonic).is_some();

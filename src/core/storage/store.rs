@@ -120,7 +120,7 @@ pub struct StoreStats {
     pub keys: u64,
     /// The subset of `keys` that has a TTL.
     pub expiring: u64,
-    /// The keys with a tombstone, including key ballots, which are stored as tombstones.
+    /// The keys with a tombstone, including the Paxos ballots of updates, which are stored as tombstones.
     pub tombstones: u64,
     /// The size of the WAL, in bytes.
     pub log_bytes: u64,
@@ -165,7 +165,7 @@ pub struct Store {
     cache: Mutex<Cache>,
     /// Changes only while all shards are locked, so holding any one shard lock keeps it stable.
     epoch: AtomicU64,
-    /// Set once the store has seen a hidden key or a lineage. Until then, requests skip the ballot lookup.
+    /// Set once the store has seen a lineage or an internal key. Until then, requests skip the Paxos ballot lookup.
     has_updates: AtomicBool,
     control: Mutex<ControlRecords>,
     compacting: Mutex<CompactionState>,
@@ -564,7 +564,7 @@ pub struct RecoveredState {
     pub recovering: bool,
     /// `true` if the WAL is shorter than it is known to have been. Set by the caller, not by the store.
     pub is_rolled_back: bool,
-    /// The last ballot, encoded.
+    /// The last election state (term, vote and accepted topology), encoded.
     pub ballot: Option<Vec<u8>>,
     /// The highest incarnation, or 0 before the first.
     pub incarnation: u64,

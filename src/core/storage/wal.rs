@@ -79,7 +79,7 @@ named_enum! {
 
 /// A thread-safe write-ahead log.
 ///
-/// The lock order is `writer`, `syncing`, `staging`, `segments`. Writes and fsyncs hold only the first two, so other
+/// The lock order is `writer`, `syncing`, `staging`, `segments`. Only the first two are held during I/O, so other
 /// threads can keep appending.
 #[derive(Debug)]
 pub struct Wal {

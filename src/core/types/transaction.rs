@@ -39,7 +39,7 @@ pub enum Expiry {
     Never,
     /// This long after the commit begins.
     After(Duration),
-    /// At this time of the coordinator's clock.
+    /// At this time, by the coordinator's clock.
     At(Time),
 }
 
@@ -96,7 +96,7 @@ impl Transaction {
     /// Checks the transaction's size, and that no value exceeds `max_value` bytes.
     ///
     /// # Errors
-    /// E131 if it names more than 100,000 keys, its written keys have more than 8 MiB, or a value is too large.
+    /// E131 if it names more than 100,000 keys, its written keys exceed 8 MiB in total, or a value is too large.
     pub fn check_limits(&self, max_value: usize) -> Result<(), LimitError> {
         Transaction::check_size(self.keys().len().max(self.reads.len()), self.writes.keys())?;
         let len = self.writes.values().flat_map(|write| &write.value).map(|value| value.len()).max().unwrap_or(0);

@@ -62,7 +62,7 @@ impl InlineDriver {
                 ChangeStep::Send { .. } => {}
                 // The new replies may end the wait, so the change is polled again first.
                 ChangeStep::Wait if is_answered => {}
-                // No reply is held back, so none will come. Time jumps to the change's next timer.
+                // No reply is waiting for a commit, so none will arrive. Skip to the change's next timer.
                 ChangeStep::Wait if round.is_empty() => {
                     fruitless += 1;
                     change.on_time(change.wake_at());
@@ -90,7 +90,7 @@ impl InlineDriver {
         }
     }
 
-    /// Delivers requests in parallel, on one thread per CPU, because a change spends nearly all its time on pages.
+    /// Delivers requests in parallel, on one thread per CPU, because a change spends most of its time copying data.
     fn deliver_all(
         &self,
         requests: Vec<(NodeId, u64, Request)>,
@@ -129,7 +129,7 @@ impl InlineDriver {
         let request = Request::Fence { topology: Arc::clone(topology) };
         let mut round = CommitRound::new(self);
         for node in self.nodes.load().iter().map(|replica| replica.id()) {
-            // A reply that comes back at once is a success: refusals are always held back.
+            // An immediate reply is a success, because refusals are always deferred to the commit.
             round.send((), node, self.clock.now(), &request);
         }
 

@@ -31,7 +31,7 @@ pub(super) struct StepId {
     pub number: usize,
 }
 
-/// Identifies a procedure by its purpose. At most one runs per id.
+/// Identifies a procedure (a transaction or its cleanup) by its purpose. At most one runs per id.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum ProcedureId {
     Client(OperationId),
@@ -246,7 +246,7 @@ impl Task {
         operation.prepare(self.majority_plan(local), ballot);
     }
 
-    /// Plans a round at the task's level, or at quorum if that level is less than a majority.
+    /// Plans a Paxos round at the task's level, or at quorum if that level is less than a majority.
     pub(super) fn majority_plan(&mut self, local: &Local) -> WritePlan {
         let topology = local.replica.topology();
         let plan_at = |level| topology.next_write_plan(self.key().token(), level);

@@ -34,7 +34,7 @@ impl Default for MembershipOptions {
 }
 
 impl MembershipOptions {
-    /// Returns the silence after which a member that was heard every round becomes a suspect: 1.84 s by default.
+    /// Returns the silence after which a member with regular heartbeats becomes a suspect: 1.84 s by default.
     pub fn conviction(&self) -> Duration {
         self.detector.conviction_after(self.detector.least_mean)
     }

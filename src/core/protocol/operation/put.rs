@@ -97,7 +97,7 @@ impl Operation {
         })
     }
 
-    /// Tells a put that versions after `horizon` must not hide it. A driver with a single clock need not call this.
+    /// Makes a put treat versions after `horizon` as coming from a fast clock. Not needed with a single clock.
     pub(crate) fn set_horizon(&mut self, horizon: Time) {
         self.as_put().horizon = horizon;
     }

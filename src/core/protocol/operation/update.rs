@@ -6,7 +6,7 @@
 //!                        +---- BackingOff <----+--------------------+
 //! ```
 //!
-//! The first defeat skips the backoff, and so does a new epoch. An update that gives up becomes `Closed`.
+//! The first retry skips the backoff, as does one in a new epoch. An update that gives up becomes `Closed`.
 //!
 //! The protocol is Paxos on one key (Rystsov, "CASPaxos: Replicated State Machines without logs", 2018). Each attempt
 //! takes a new version as its *ballot*, and needs a majority twice:
@@ -15,7 +15,7 @@
 //! 2. **Accept.** The result is written with the ballot as its version, even if nothing changes. Otherwise an older
 //!    write could still replace the state that the client was told about.
 //!
-//! Replicas merge by version as always, and name their ballot in every reply. One rule makes updates, puts and gets
+//! Replicas merge by version as always, and put their ballot in every reply. One rule makes updates, puts and gets
 //! linearizable together: **a reply is a vote for a version only if its ballot is not above that version.** A put or a
 //! get that lacks votes for this reason is [outvoted](Step::Outvoted), and may continue as an update.
 //!
@@ -440,7 +440,7 @@ impl Update {
 
     pub(super) fn on_time(&mut self, now: Time) {
         self.now = now;
-        // The driver may end an update early, by saying that its deadline has come.
+        // The driver may end an update early, by passing its deadline as the current time.
         if now >= self.deadline {
             self.deadline = Time(0);
         }
@@ -459,7 +459,7 @@ impl Update {
     }
 }
 
-/// The base of the random backoff's limit, about the latency of an update. The limit doubles with each defeat.
+/// The base of the random backoff's limit, about the latency of an update. The limit doubles with each retry.
 const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 /// Caps the backoff at 64 ms, which allows about thirty attempts per second.
 const MAX_DOUBLINGS: u32 = 5;

@@ -1,4 +1,4 @@
-//! A stream copies ranges from one donor to one receiver, a page of entries at a time.
+//! A stream copies ranges from one node (the *donor*) to a receiver, a page of entries at a time.
 //!
 //! ```text
 //! Copy, Merge:    Page (values)   --> Absorb                                    --> next page
@@ -179,7 +179,7 @@ impl Stream {
                 }
                 self.fetch_missing()
             }
-            // The reply does not fit the request.
+            // The reply does not match the request.
             _ => None,
         };
         within_page.or_else(|| self.next_page())

@@ -12,9 +12,9 @@ pub const VERSION: u8 = 11;
 /// A decoded frame.
 #[derive(Clone, Debug)]
 pub enum Frame {
-    /// A message of the protocol.
+    /// A protocol message.
     Envelope(Envelope),
-    /// The addresses of nodes.
+    /// Node addresses.
     Peers(PeerList),
 }
 
@@ -73,7 +73,7 @@ impl<'a> Frames<'a> {
         let incomplete = |needed: usize| FrameError::Incomplete { missing: needed.saturating_sub(bytes.len()) };
         let [.., kind, a, b, c, d] = *bytes.first_chunk::<HEADER_BYTES>().ok_or(incomplete(HEADER_BYTES))?;
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
-        // Checked before the content is awaited, or a corrupt length could make a reader buffer gigabytes.
+        // Check before waiting for the content, or a corrupt length could make a reader buffer gigabytes.
         if length > MAX_CONTENT_BYTES {
             return Err(FrameError::TooLong);
         }

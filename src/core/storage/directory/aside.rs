@@ -1,4 +1,4 @@
-//! Removes the directory of a node, or moves it aside.
+//! Removes a node's directory, or moves it aside.
 //!
 //! Recovery relies on the files it finds, which an operator may have mixed up. So instead of deleting a node's
 //! directory, it renames it to `_ASIDE.<label>.<number>` and tells the user. kvsim never loads or removes such a
@@ -87,7 +87,7 @@ impl Directory {
         Ok(true)
     }
 
-    /// Moves the directory of a node aside, in one durable step. Returns its new path, for a message.
+    /// Moves a node's directory aside, atomically and durably. Returns the new path for display.
     fn move_aside(&self, label: &str) -> Result<String, StorageError> {
         let names = self.disk.list("").map_err(|error| StorageError::reading(label, 0, &error))?;
         // Some file systems ignore case.
