@@ -18,6 +18,10 @@ use super::counters::HostileKind;
 use super::error::HttpError;
 
 /// The read state of a connection, which determines its deadline.
+///
+/// ```text
+/// Ready --read--> Idle --first byte--> Head --head complete--> Request --response--> Ready
+/// ```
 #[derive(Clone, Copy, Debug)]
 pub enum Phase {
     /// Ready for another request. The idle timer starts at hyper's next read, after the response is sent.

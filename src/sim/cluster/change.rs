@@ -35,7 +35,7 @@ pub(super) struct ChangeLog {
     retiring: Option<(ObservedChange, RingChangeReport)>,
     /// A repair that was lost with its leader. The next idle leader starts it again.
     retry: Option<ChangeWaiter>,
-    /// True while nodes that are out of the ring have to go on running: see [`ChangeLog::stop_former_members`].
+    /// True while nodes that are out of the ring must keep running: see [`ChangeLog::stop_former_members`].
     has_former_members: bool,
     /// The result of the last change that no job waited for.
     unclaimed: Option<(AdminCommand, Result<AdminResult, Error>)>,

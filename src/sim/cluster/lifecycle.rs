@@ -58,7 +58,7 @@ impl Cluster {
             let mut config = self.world.node_config(id, label);
             // The operator sees that there is no other node, and says so.
             config.is_alone = self.world.nodes.len() == 1;
-            // An interrupted restart must have changed nothing, so one that has killed a process goes on.
+            // An interrupted restart must change nothing, so ignore interrupts once a process has been killed.
             if was_down {
                 config.store.wal.interrupt = Arc::clone(&self.world.interrupt);
             }

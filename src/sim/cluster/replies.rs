@@ -60,7 +60,7 @@ impl Replies {
         self.ended.pop_front()
     }
 
-    /// Lets a request go on without its command.
+    /// Leaves a request running in the background after its command returns.
     pub(super) fn leave_in_flight(&mut self, world: &World, id: OperationId) {
         let Some(client) = world.clients.open.get(&id) else {
             unreachable!("a request without an answer has a timer or a message in the queue");

@@ -13,7 +13,7 @@ use crate::api::{Error, EventReport, HealScope, OpReport};
 /// The longest wait. Gossip and an election together need less, unless faults disturb them.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// The time between two looks for unfinished work. Each visits all nodes.
+/// The polling interval for unfinished work. Each poll visits all nodes.
 const POLL_EVERY: Duration = Duration::MILLISECOND;
 
 /// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not keep that.
@@ -130,7 +130,7 @@ impl Cluster {
         }
     }
 
-    /// Lets the simulated clients begin no further request, and plays events until their last one has ended. An
+    /// Stops the simulated clients from sending, and runs events until their last request has finished. An
     /// interrupt ends only that wait. Returns false if no clients are running.
     #[doc(hidden)]
     pub fn stop_clients(&mut self) -> bool {

@@ -1,5 +1,9 @@
 //! An admin command in progress: it waits for an idle leader, gives the command to it, and waits for the change to end.
 //!
+//! ```text
+//! [Stuck --dead nodes are given up-->] Queued --an idle leader gets the command--> Running --> result
+//! ```
+//!
 //! This is the simulated operator. It sees the true state of every node, but acts only as a real one can: it starts and
 //! stops processes, and calls [`Node::administer`](kvsim_core::node::Node::administer).
 
@@ -27,14 +31,14 @@ use crate::cluster::world::observation::{ChangeOrigin, Observation, Sink};
 pub struct AdminJob {
     command: AdminCommand,
     state: AdminState,
-    /// Starts anew with each state.
+    /// Reset on each state change.
     timer: WaitTimer,
     started: Time,
     /// The member through which a new node joins, if the command names one.
     contact: Option<NodeId>,
     /// Present if the job has restarted a node. It submits no change then, and waits for the node to settle.
     restarted: Option<(NodeId, RestartReport)>,
-    /// Brings the result of the change that the job has submitted.
+    /// Receives the result of the change that the job has submitted.
     submitted: Option<Receiver<Result<AdminResult, Error>>>,
     result: Option<Result<AdminResult, Error>>,
 }
@@ -42,18 +46,18 @@ pub struct AdminJob {
 /// The states of a job, in order. A job may skip the first ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum AdminState {
-    /// These nodes are gone, and the job waits for the survivors to appoint other voters, or to end a change without them.
+    /// Waiting for the survivors to replace these dead voters, or to finish a change without these nodes.
     Stuck(BTreeSet<NodeId>),
-    /// The job waits for a leader that runs no other change.
+    /// Waiting for an idle leader.
     Queued,
-    /// The cluster carries on by itself, and the job waits for the end.
+    /// Waiting for the cluster to finish the work.
     Running,
 }
 
 impl AdminJob {
-    /// Validates a command and does the part of it that takes no time.
+    /// Validates a command and runs the steps that take no virtual time.
     pub(super) fn start(cluster: &mut Cluster, command: AdminCommand) -> Result<AdminJob, Error> {
-        // A restart stays possible on full disks, because only a restart makes a stopped log take writes again.
+        // A restart stays possible on full disks, because only a restart makes a stopped WAL accept writes again.
         if !matches!(command, AdminCommand::Restart { .. }) {
             cluster.world.check_room()?;
             check_none_given_up(&cluster.world, &command)?;
@@ -153,7 +157,7 @@ impl AdminJob {
             return Poll::Ready(Err(waited.err().unwrap_or_else(|| cluster.changes.no_leader(&cluster.world))));
         };
         if let Ok(AdminResult::Repaired(report)) = &mut result {
-            // A repair begins anew with each leader, so only the job knows how long it has taken in all.
+            // Each new leader restarts a repair, so only the job knows the total duration.
             report.took = cluster.world.now.duration_since(self.started);
         }
         Poll::Ready(result)
@@ -198,7 +202,7 @@ impl AdminJob {
             AdminCommand::RemoveNodes { labels, force } => {
                 let (nodes, change) = removal(&cluster.world, &cluster.changes, labels, *force)?;
                 ready!(poll_gossip(cluster, leader, &nodes, self.timer.since))?;
-                // The leader would take a node that it does not hear for dead. Only a stopped one may be removed by force.
+                // Force only the removal of stopped nodes: the leader would mistake a partitioned node for dead.
                 *force = matches!(change, Change::ForceRemove(_));
             }
             AdminCommand::ClearData | AdminCommand::Repair | AdminCommand::Restart { .. } => {}
@@ -229,12 +233,12 @@ fn choose_contact(world: &World, named: Option<NodeId>) -> Option<NodeId> {
     named.or_else(|| serving.into_iter().find(|node| !world.is_known_to_hang(*node)))
 }
 
-/// Founds the cluster anew: without nodes there is no leader who could admit one.
+/// Bootstraps the cluster, because an empty cluster has no leader to admit a node.
 fn add_first_node(cluster: &mut Cluster, member: Member) -> Result<RingChangeReport, Error> {
     let tracker = track(&cluster.world, &Change::Add(member.clone()));
     create_founders(cluster, std::slice::from_ref(&member))?;
 
-    // The founder begins at term 1. Its leaders would pass for deposed ones, and their changes would be ignored.
+    // Terms restart at 1. Without this reset, new leaders would look deposed and their changes would be ignored.
     cluster.world.ready_term = 0;
     cluster.observers.observe(&cluster.world, Observation::Founded);
     hurry_election(cluster);

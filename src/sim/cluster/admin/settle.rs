@@ -18,7 +18,7 @@ use crate::cluster::world::World;
 /// Waits until the `started` nodes have settled as far as they can now. Returns notes for the operator, also on
 /// the tasks that the leader has ended meanwhile.
 ///
-/// A missing leader or a blocked change is no error here: the leader tries again later.
+/// A missing leader or a blocked change is not an error here: the leader tries again later.
 pub(in crate::cluster) fn poll_settled(
     cluster: &mut Cluster,
     started: &[NodeId],
@@ -71,7 +71,7 @@ fn is_settling(world: &World, changes: &ChangeLog, started: &[NodeId], may_hear:
     if changes.progress(world).is_some() {
         return true;
     }
-    // Without a leader the wait goes on, and `poll_change` ends it if none is elected.
+    // Without a leader the wait continues, and `poll_change` ends it if none is elected.
     world.processes().any(|(id, _)| !world.is_settled(id)) && world.leader_agent().is_none_or(has_work)
 }
 

@@ -55,8 +55,7 @@ fn needs_voters(world: &World, gone: &BTreeSet<NodeId>) -> bool {
         || open.any(|topology| !world.missing_of(&topology.record().voters).is_empty())
 }
 
-/// Gives the forced removal of the nodes that are `gone` to the survivors, again and again, until a majority of the voters
-/// is up and the change that was in progress has ended.
+/// Resubmits the forced removal of the `gone` nodes until a majority of voters is up and the running change has ended.
 pub(super) fn poll_unstuck(
     cluster: &mut Cluster,
     gone: &BTreeSet<NodeId>,
@@ -96,8 +95,7 @@ pub(super) fn poll_unstuck(
     }
 }
 
-/// Asks `survivor` to remove the nodes that are `gone`, once it knows that they are. Returns true if it has just appointed
-/// voters.
+/// Asks `survivor` to remove the `gone` nodes, once it considers them dead. Returns true if it appointed voters.
 fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeId>) -> bool {
     let world = &cluster.world;
     // A leader without a majority is about to step down. It would begin a change that cannot end.
@@ -119,8 +117,8 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeI
     }
 
     give_up(&mut cluster.world, gone);
-    // A node that was alone and lost its log has taken its term from its clock, and no survivor may have heard of it. The
-    // next leader would pass for a deposed one, and its changes would be ignored.
+    // A sole node that lost its WAL took a high term from its clock, which the survivors may never have seen. Without
+    // this reset, the next leader would look deposed and its changes would be ignored.
     cluster.world.ready_term = cluster.world.ready_term.min(cluster.world.term_of(survivor));
     cluster.world.faults.last_disruption = cluster.world.now;
     cluster.observers.observe(&cluster.world, Observation::VotersAppointed(survivor));
@@ -143,7 +141,7 @@ fn ask_to_give_up(cluster: &mut Cluster, gone: &BTreeSet<NodeId>) {
     cluster.handle_outputs(leader);
 }
 
-/// Notes that the cluster has gone on without these nodes, so that the operator keeps the first rule.
+/// Marks these nodes as abandoned, so that the operator never restarts them (rule 1).
 fn give_up(world: &mut World, nodes: &BTreeSet<NodeId>) {
     for id in nodes {
         if let Some(host) = world.nodes.get_mut(id) {
@@ -184,8 +182,8 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
     Err(Error::ChangeForgotten { gone: if others.is_empty() { given_up } else { others } })
 }
 
-/// Takes note of the topology with which the only node has started. If its log has lost the newest one, the history of
-/// the cluster goes on from an earlier point, as if it had been founded there.
+/// Records the topology with which the only node has started. If its WAL has lost the newest topology, the cluster
+/// continues from the older one.
 ///
 /// # Errors
 /// [`Error::ChangeForgotten`] if that would undo a command. The node is stopped again then.
@@ -194,7 +192,7 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
     let Some(election) = world.agent(id).map(|agent| agent.election()) else { return Ok(()) };
     let own = election.committed().clone();
 
-    // A topology that it has accepted is not lost: it commits that again.
+    // An accepted topology is not lost, because the node commits it again.
     let accepted = election.uncommitted().map(|open| &open.topology);
     let has_newest = accepted.into_iter().chain([&own]).any(|known| known.record() == world.topology.record());
     if has_newest && world.term_of(id) >= world.ready_term {
@@ -208,7 +206,7 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
     if !has_newest {
         cluster.world.topology = own;
     }
-    // Its leaders would pass for deposed ones, and their changes would be ignored.
+    // Without this reset, new leaders would look deposed and their changes would be ignored.
     cluster.world.ready_term = 0;
     cluster.observers.observe(&cluster.world, Observation::Founded);
     Ok(())
@@ -217,8 +215,8 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
 /// Returns true if a node's topology has the true members and the last clear. Its epoch and its voters may be older, and
 /// it may have missed the end of a change that was aborted.
 ///
-/// Of a change in progress it may have missed some stages. The old ring takes every write before [`Stage::Retiring`], so
-/// the cluster can return to it. The new ring has all data from [`Stage::ReadBoth`] on, so the change can go on from there.
+/// The node may have missed stages of a running change. The cluster can return to the old ring, which gets every write
+/// before [`Stage::Retiring`], or continue to the new ring, which has all data from [`Stage::ReadBoth`] on.
 fn knows_last_change(world: &World, id: NodeId) -> bool {
     let Some(own) = world.agent(id).map(|agent| agent.election().committed().record()) else { return false };
     let newest = world.topology.record();

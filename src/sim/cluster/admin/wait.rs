@@ -16,10 +16,10 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The longest wait for a leader: twice the time that a connected majority needs to elect one.
 pub(in crate::cluster) const LEADER_TIMEOUT: Duration = ELECTION_BOUND.times(2);
 
-/// The time between two tries of a command that a node has put off: one round of gossip.
+/// The retry interval for a command that a node cannot accept yet: one gossip round.
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 
-/// The times from which the timeouts of a wait count.
+/// The start times of a wait's timeouts.
 #[derive(Debug)]
 pub(in crate::cluster) struct WaitTimer {
     pub(in crate::cluster) since: Time,
@@ -45,7 +45,7 @@ impl WaitTimer {
     }
 }
 
-/// Plays events until a leader can propose. Returns E204 if none comes, and E120 as soon as a disk is full.
+/// Runs events until a leader can propose. Returns E204 if none is elected, and E120 as soon as a disk is full.
 pub(in crate::cluster) fn await_leader(cluster: &mut Cluster) -> Result<NodeId, Error> {
     let since = cluster.world.now;
     cluster.run_until(|cluster| match cluster.world.nodes.values().find_map(Host::full_disk) {
@@ -118,7 +118,7 @@ pub(super) fn may_wait(cluster: &Cluster, since: Time) -> bool {
 
 /// Waits until the leader's work `is_over`, or returns the reason why it will not be.
 ///
-/// After an error the change stays in progress. An interrupt does not end the wait for a clearing, which is short.
+/// After an error the change stays in progress. An interrupt does not end the wait for a clear, which is short.
 pub(in crate::cluster) fn poll_change(
     cluster: &Cluster,
     timer: &mut WaitTimer,

@@ -508,7 +508,7 @@ impl AckHistory {
         self.losses(key, version).any(|loss| loss.node == node)
     }
 
-    /// Returns true if a power loss has taken a version from `node`, or if a damaged disk will have at its next start.
+    /// Returns true if `node` lost a version in a power loss, or may lose it to corruption at its next start.
     pub(in crate::cluster) fn may_have_lost(&self, world: &World, node: NodeId, key: &Key, version: Version) -> bool {
         let is_damaged = world.nodes.get(&node).is_some_and(|host| host.was_disk_damaged);
         let held = || self.held_at_power_loss.get(&node).and_then(|(_, versions)| versions.get(key));

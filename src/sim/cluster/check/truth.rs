@@ -19,7 +19,7 @@ pub(in crate::cluster) fn is_well(world: &World, observer: NodeId, node: NodeId)
         let started = world.process(node).map(|process| process.started);
         started.is_some_and(is_long_ago) && world.is_readable(node) && world.faults.is_prompt(node)
     };
-    // A node that is out of the ring gets no gossip. Without a leader to end its change, it goes on running.
+    // A node that is out of the ring gets no gossip. Without a leader to end its change, it keeps running.
     let can_hear = || !is_removed(&world.topology, observer);
     world.network_sound_since().is_some_and(is_long_ago) && is_running(observer) && is_running(node) && can_hear()
 }

@@ -30,8 +30,7 @@ pub(crate) struct Host {
     pub(crate) generation: u64,
     /// The last backup of its files, and the epoch of its topology then.
     pub(crate) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
-    /// True if the other nodes have appointed voters, or let a change go on, in order to remove it. The operator never
-    /// starts it again.
+    /// True once a forced removal has abandoned this node. The operator never restarts it.
     pub(crate) is_given_up: bool,
     /// True if its disk was corrupted since its last start.
     pub(crate) was_disk_damaged: bool,

@@ -151,7 +151,7 @@ impl World {
         let accepted = |state: RecoveredState| HardState::decode_positions(&state.ballot?)?.2;
         let before = self.dir.after_power_loss(label, self.store_options()).and_then(|(_, state)| accepted(state));
 
-        // This ends, because damage to the header of a segment is always noticed.
+        // This terminates, because a corrupt segment header is always detected.
         loop {
             let mut below = |len: u64| self.crash_rng.below(len.max(1));
             let Some(segment) = segments.get(below(segments.len() as u64) as usize) else { return Ok(()) };
@@ -172,14 +172,14 @@ impl World {
         }
     }
 
-    /// Notes that a node has restarted. Returns true if its disk was damaged, and it has not noticed.
+    /// Notes that a node has restarted. Returns true if it has not detected that its disk was corrupted.
     pub(crate) fn note_restart(&mut self, id: NodeId, has_noticed_damage: bool) -> bool {
         let Some(host) = self.nodes.get_mut(&id) else { return false };
         let is_unaware = host.was_disk_damaged && !has_noticed_damage;
         host.was_disk_damaged = false;
 
         if is_unaware {
-            // The node took the damage for a torn tail, or runs on a backup. It may have lost a vote without knowing.
+            // The node mistook corruption for a torn write, or runs on a backup. It may unknowingly have lost a vote.
             host.has_lost_unnoticed = true;
             if self.topology.record().voters == [id] {
                 // No other voter remembers the terms that it has led, so it may lead an earlier one next.
@@ -189,7 +189,7 @@ impl World {
         is_unaware
     }
 
-    /// Returns true if some node has started on a damaged disk without noticing.
+    /// Returns true if some node has started on a corrupt disk without noticing.
     pub(crate) fn has_unnoticed_loss(&self) -> bool {
         self.nodes.values().any(|host| host.has_lost_unnoticed)
     }

@@ -52,7 +52,7 @@ impl Host {
         // Damage is no work of the crash, and the start reports it.
         self.crashed_log.take_if(|_| log.set_aside.is_some() || log.lacks_end);
         if let Some(crashed) = &mut self.crashed_log {
-            // After a torn end, recovery may have appended a record of its own.
+            // After a torn write, recovery may have appended a record of its own.
             crashed.recovered = Some(log.torn.map_or(log.last_sequence, |torn| torn.after));
         }
     }

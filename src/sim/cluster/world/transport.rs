@@ -66,7 +66,7 @@ impl World {
         }
 
         if syncs {
-            // Of two events at one time, the one that was scheduled first is played first.
+            // Simultaneous events run in scheduling order.
             self.spring_sync_trap(id, ends, sink);
         }
         self.queue.schedule(ends, SimEvent::Committed { node: id, generation });
@@ -205,8 +205,8 @@ impl World {
     }
 }
 
-/// Tells a message from others that take its link in the same microsecond. The number of its operation would not do: that
-/// changes if an earlier operation is left out.
+/// Distinguishes messages sent on the same link in the same microsecond. Operation ids are unsuitable, because they
+/// change when an earlier operation is removed.
 fn identity(envelope: &Envelope) -> [u64; 2] {
     let subject = match (&envelope.body, envelope.request_id) {
         (_, RequestId::Change { id, .. }) => id,

@@ -36,7 +36,7 @@ impl StateCheck<'_> {
         let unreadable = world.nodes.keys().copied().filter(|id| !world.is_readable(*id)).collect();
         let mut census = CopyCensus { world, acks, elsewhere: BTreeMap::new(), total: 0, unreadable };
 
-        // KV-4 covers the values that reads have returned, and those that are stored.
+        // Every value, whether stored or returned by a read, must have been written by a client (KV-4).
         let mut unwritten = acks.unwritten_reads.clone();
         let mut failed = Vec::new();
         let mut repaired = BTreeSet::new();
@@ -183,7 +183,7 @@ impl CopyCensus<'_> {
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
         // A replica that cannot be read may hold one of the copies.
         let due = due.saturating_sub(replicas.len() - self.readable(key).count());
-        // KV-1 reports a write that power losses have destroyed. A node that joins later cannot get it.
+        // The check for lost writes (KV-1) reports those that power losses destroyed. A later joiner cannot get them.
         let is_short = copies < due && !self.acks.is_destroyed(key, write);
         is_short.then(|| {
             let subject = format!("version {} of {}", write.version, shown(key));
@@ -227,7 +227,7 @@ impl CopyCensus<'_> {
             let lookup = self.world.store(other).and_then(|store| store.version(store.epoch(), key).ok());
             lookup.is_some_and(|lookup| lookup.found.is_none() && version <= lookup.floor)
         };
-        // A former owner never got the delete. It has the old copy again if damage has taken its discard from the log.
+        // A former owner never got the delete. Its old copy reappears if corruption destroyed its discard record.
         let is_former_owner = !self.world.topology.is_replica(node, key.token());
         // Nor did a new owner. It takes an old put until the first page brings the floor.
         let has_missed = is_former_owner || self.world.is_new_owner(node, key);
@@ -253,7 +253,7 @@ impl CopyCensus<'_> {
         })
     }
 
-    /// MOVE-1 to MOVE-3, as far as one moment of a ring change shows them.
+    /// Checks that the replicas serving reads during a ring change have an acknowledged write (MOVE-1 to MOVE-3).
     fn check_move(&self, key: &Key, write: &AckedWrite, stage: Stage, next: &Ring) -> Option<Violation> {
         let (epoch, level) = write.guarantee?;
         let version = write.version;
@@ -274,7 +274,7 @@ impl CopyCensus<'_> {
             }
         }
 
-        // MOVE-2 and MOVE-3 ask for a quorum of copies, which a write below a quorum may never have had.
+        // The remaining checks require a quorum of copies, which a write below a quorum may never have had.
         if needed(level, old) < needed(Level::Quorum, old) || !is_confirmed(Level::Quorum, old) {
             return None;
         }
