@@ -78,7 +78,7 @@ impl EventKind {
             Self::Cut => "misses a message because of a partition",
             Self::Duplicate => "sends a message that arrives twice",
             Self::Commit => "has written or synced a batch of writes, and replies",
-            Self::Upkeep => "does background work: syncing, expiry and merging",
+            Self::Upkeep => "does background work: fsync and compaction",
         }
     }
 
