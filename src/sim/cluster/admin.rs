@@ -85,7 +85,7 @@ impl Cluster {
     }
 }
 
-/// Replaces the hint of a refused command, if an injected fault would make it lead in a circle.
+/// Replaces the hint of a failed command, if an injected fault would make it lead in a circle.
 pub(super) fn with_admin_remedy(world: &World, changes: &ChangeLog, command: &AdminCommand, error: Error) -> Error {
     let hint = match (command, &error) {
         (AdminCommand::Restart { label }, _)
@@ -97,6 +97,17 @@ pub(super) fn with_admin_remedy(world: &World, changes: &ChangeLog, command: &Ad
         (_, Error::ChangeInProgress { .. }) if world.ready_leader().is_none() => changes.no_leader_reason(world).remedy,
         (_, Error::ChangeInProgress { .. }) if !world.faults.delay_nothing() => {
             format!("try again when it has finished (at the prompt: {})", world.commands_to_settle())
+        }
+        // The node is running, so the fault may be elsewhere: a slow leader makes every node look silent.
+        (
+            _,
+            Error::ChangeAborted { label }
+            | Error::ClearNeedsNode { label }
+            | Error::ClearUnconfirmed { label }
+            | Error::LeavingNodeSuspect { label }
+            | Error::ReceiverNotRestored { label },
+        ) if !world.down_nodes().contains(label) => {
+            format!("repeat the command once the nodes answer in time (at the prompt: {})", world.commands_to_settle())
         }
         _ => return error,
     };

@@ -106,7 +106,7 @@ impl Administration for Cluster {
         if is_clear && result.as_ref().err().is_none_or(Error::is_indeterminate) {
             self.observers.history.recorder.restart();
         }
-        result
+        result.map_err(|error| with_admin_remedy(&self.world, &self.changes, &command, error))
     }
 
     fn default_levels(&mut self) -> Levels {

@@ -195,12 +195,22 @@ fn e136_aborted_change_succeeds_later() {
     retried("addnode node4; put a 1; partition node3 | node1,node2,node4; removenode node4", "KV-E136", "heal");
     retried("pause node3; removenode node3", "KV-E136", "heal");
     let full_disk = "addnode node4; put a 1; put b 1; disk node3 full; removenode node4";
-    advised(
-        full_disk,
-        "KV-E136",
-        "heal; advance 5s, then restart node3",
-        "heal; advance 5s; restart node3; removenode node4",
-    );
+    retried(full_disk, "KV-E136", "heal; restart node3; advance 10s");
+}
+
+#[test]
+fn e136_hint_ends_slowness_anywhere() {
+    for (faults, command) in [
+        ("slow node4 1000x; kill node1 --power-loss; restart node1", "addnode zz"),
+        ("slow node3 10000x; disk node3 slow; put a 1 --via node1; advance 20s; heal", "removenode node3"),
+        ("slow node1 10000x", "clear --data --yes"),
+    ] {
+        let stderr = |script: String| text(&run(&script, &["--nodes", "4", "--vnodes", "8"]).stderr);
+        let failed = stderr(format!("{faults}\n{command}"));
+        let (_, hint) = failed.trim_end().rsplit_once("(at the prompt: ").expect(&failed);
+        let hint = hint.strip_suffix(')').expect(&failed);
+        assert_advises(&stderr(format!("{faults}\n{command}\n{hint}; {command}")), "KV-E136", hint);
+    }
 }
 
 #[test]
