@@ -354,9 +354,9 @@ fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>
     super::in_flight::orphans(out, orphans);
     match power_loss.map(|report| report.unsynced_bytes) {
         Some(0) if power_loss.is_some_and(|report| report.syncs_always) => {
-            out.dim("its log was synced, so nothing is lost")
+            out.dim("its log was synced, so no confirmed write is lost")
         }
-        Some(0) => out.dim(&format!("its log was synced, so nothing is lost, but {node} cannot know that")),
+        Some(0) => out.dim(&format!("its log was synced, so no confirmed write is lost, but {node} cannot know that")),
         Some(size) => out.dim(&format!("{} of its log were not synced, and may be lost: see log {node}", bytes(size))),
         None => {}
     }

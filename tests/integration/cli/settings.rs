@@ -77,7 +77,8 @@ fn power_loss_follows_the_sync_policy() {
     ] {
         let output =
             printed(&format!("advance 1s; {commands}; restart node1; check"), &["--sync", from, "--vnodes", "4"]);
-        let found = ["nothing is lost", "was restored", "cannot know", "invariant holds"].map(|it| output.contains(it));
+        let found = ["no confirmed write is lost", "was restored", "cannot know", "invariant holds"]
+            .map(|it| output.contains(it));
         assert_eq!(found, [is_synced, is_restored, is_synced && is_restored, true], "{commands}\n{output}");
     }
 }
