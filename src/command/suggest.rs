@@ -47,6 +47,12 @@ const SYNONYMS: &[(&str, &[&str])] = &[
 pub(crate) fn from_redis(typed: &str, arguments: &[String]) -> Option<String> {
     let (_, names, template) = REDIS.iter().find(|(command, ..)| command.eq_ignore_ascii_case(typed))?;
     let fill_in = |word: &str| match names.iter().zip(arguments).find(|(name, _)| word.contains(**name)) {
+        Some((_, number))
+            if word == "-N"
+                && let Some(positive) = number.strip_prefix('-') =>
+        {
+            positive.to_owned()
+        }
         Some((name, argument)) => word.replace(name, argument),
         None => word.to_owned(),
     };

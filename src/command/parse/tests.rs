@@ -147,6 +147,7 @@ fn suggested_line_parses() {
         ("membrs --as n", "members --as n"),
         ("pt a '--b' --ttl=5s", "put a \"--b\" --ttl=5s"),
         ("DECR N", "incr N -1"),
+        ("decrby N -5", "incr N 5"),
         ("decrby N 5", "incr N -5"),
         ("setnx a 'b c'", "put a \"b c\" --if-absent"),
         ("setex a 10 b", "put a b --ttl 10s"),
