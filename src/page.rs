@@ -27,10 +27,12 @@ use crate::command::render::{Column, TextStyle, text};
 /// The data that a page starts with.
 #[derive(Debug, Serialize)]
 #[serde(tag = "mode", rename_all = "lowercase")]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub enum PageData<'a> {
     /// The page plays recordings.
     Saved {
         /// One for each chapter.
+        #[cfg_attr(test, ts(type = "Array<Recording>"))]
         recordings: &'a [Recording],
         /// The drawings that they need, by name.
         layers: BTreeMap<String, Layer>,
@@ -57,17 +59,22 @@ impl PageData<'_> {
 
 /// A result with tables and plots, ready for display.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct FindingsPage {
+    /// It begins with `kvsim`, or with `kvsim>` if it was typed at the prompt.
     command: String,
     headline: String,
     tables: Vec<PageTable>,
+    #[cfg_attr(test, ts(type = "Array<PlotImage>"))]
     plots: Vec<PlotImage>,
     remarks: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct PageTable {
     title: String,
+    /// The number of columns that name a row.
     key_columns: usize,
     columns: Vec<Column>,
 }
@@ -155,14 +162,17 @@ pub struct LiveState {
 
 /// The state of the controls of `kvsim ui`.
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct Controls {
     /// Virtual seconds per real second.
     pub speed: f64,
     /// The step at which an open lesson waits: `question`, `exercise` or `end`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(type = "'question' | 'exercise' | 'end'", optional))]
     pub lesson: Option<&'static str>,
-    /// The words of each command in the `# allowed:` of an open exercise.
+    /// The words of each command in the `# allowed:` of an open exercise. A word in capitals matches any word.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>"))]
     pub allowed: Vec<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settings: Option<RingSettings>,
@@ -177,19 +187,24 @@ pub struct Controls {
     pub can_go_back: bool,
 }
 
+/// A server-sent event: the page keeps its first `keep` events, and `events` replaces the rest.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) struct Update<'a> {
+    // ts-rs cannot flatten a type of another crate, so `recording.ts` adds this one.
+    #[serde(flatten)]
+    #[cfg_attr(test, ts(skip))]
+    header: &'a RecordingHeader,
+    keep: usize,
+    #[cfg_attr(test, ts(type = "Array<TimedEvent>"))]
+    events: &'a [TimedEvent],
+    #[serde(flatten)]
+    controls: &'a Controls,
+}
+
 impl LiveState {
     /// Returns the server-sent event that brings a page from the state `shown` to this one.
     pub fn update(&self, shown: &LiveState) -> String {
-        #[derive(Serialize)]
-        struct Update<'a> {
-            #[serde(flatten)]
-            header: &'a RecordingHeader,
-            keep: usize,
-            events: &'a [TimedEvent],
-            #[serde(flatten)]
-            controls: &'a Controls,
-        }
-
         let Recording { header, events } = &self.recording;
         // Send only the events after the common prefix.
         let keep = events.iter().zip(&shown.recording.events).take_while(|(new, old)| new == old).count();

@@ -28,11 +28,26 @@ use super::svg::ring::walk::{self, Walk};
 /// One drawing.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub enum Layer {
     Arcs(Arcs),
-    Dots { svg: String },
+    Dots(Dots),
     Walk(Walk),
-    Moved { panels: Vec<Panel> },
+    Moved(Moved),
+}
+
+/// The keys on the ring.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct Dots {
+    svg: String,
+}
+
+/// A join or a removal, with one panel for each placement.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct Moved {
+    panels: Vec<Panel>,
 }
 
 /// Draws the layer with this name. Returns `None` if the recording lacks its subject.
@@ -54,7 +69,7 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
                 sample.apply(change);
                 id == wanted
             })?;
-            Some(Layer::Dots { svg: dial(ring)?.dots(&sample) })
+            Some(Layer::Dots(Dots { svg: dial(ring)?.dots(&sample) }))
         }
         ["walk", ring, text] => {
             // Long keys are abbreviated, so look up the full key in the events.
@@ -63,7 +78,7 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
         }
         ["moved", wanted] => events().find_map(|event| match event {
             RecordedEvent::Moved { id, movement } if id == wanted => {
-                Some(Layer::Moved { panels: movement::panels(movement) })
+                Some(Layer::Moved(Moved { panels: movement::panels(movement) }))
             }
             _ => None,
         }),
@@ -215,6 +230,7 @@ fn typed_key(text: &str) -> Option<Key> {
 
 /// The values of the sliders. `read` and `write` are the numbers of replicas that a request waits for.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct RingSettings {
     vnodes: u16,
     replicas: u8,
@@ -233,6 +249,7 @@ impl RingSettings {
 
 /// The ring as it would be with other settings.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Preview {
     settings: RingSettings,
     arcs: Arcs,

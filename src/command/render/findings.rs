@@ -59,6 +59,7 @@ pub(super) fn json(findings: &Findings) -> Value {
 
 /// A column of a table as it is displayed. Its cells are escaped.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct Column {
     heading: &'static str,
     /// True for text, which is aligned left and may wrap. Numbers are aligned right.

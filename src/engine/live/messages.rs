@@ -222,9 +222,11 @@ impl Quorum {
 
 /// The body of a response that reports an error: the JSON that the prompt prints for errors, and its parts.
 #[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct ErrorReply {
     /// Always null, because no prompt command is involved. Omitted inside a repair report.
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
+    #[cfg_attr(test, ts(optional))]
     pub command: Option<()>,
     #[serde(skip_deserializing)]
     ok: bool,

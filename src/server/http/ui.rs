@@ -71,15 +71,18 @@ pub struct RefusedLines {
 
 /// A point in a session, and optionally a line to run there.
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct PastMoment {
     /// The number of commands that have begun.
     pub commands: usize,
+    #[cfg_attr(test, ts(as = "u64"))]
     pub virtual_us: Time,
     pub line: Option<String>,
 }
 
 /// The values of the sliders.
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct OtherRing {
     pub vnodes: u16,
     pub replicas: u8,
@@ -89,6 +92,7 @@ pub struct OtherRing {
 
 /// The completions of a line.
 #[derive(Debug, serde::Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Completion {
     /// The unfinished word at the end.
     pub word: String,
@@ -382,3 +386,6 @@ const HEARTBEAT: Duration = Duration::from_millis(400);
 const MAX_STREAMS: usize = 3;
 const MAX_WAITING_INPUTS: usize = 64;
 const MAX_LINE_BYTES: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests;

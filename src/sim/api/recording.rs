@@ -25,6 +25,7 @@ use crate::api::NodeState;
 
 /// A session, or the present state of real nodes.
 #[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Recording {
     /// Its title and end.
     #[serde(flatten)]
@@ -43,6 +44,7 @@ impl Recording {
 
 /// The title and the end of a [`Recording`].
 #[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct RecordingHeader {
     /// The title of the chapter or script; may be empty.
     pub title: String,
@@ -53,6 +55,7 @@ pub struct RecordingHeader {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub event_hash: Option<String>,
     /// The time of the end.
+    #[cfg_attr(test, ts(as = "u64"))]
     pub virtual_us: Time,
     /// The number of stale, failed, lost and explained operations whose messages were not kept.
     pub only_counted: u64,
@@ -60,8 +63,10 @@ pub struct RecordingHeader {
 
 /// An event and its time.
 #[derive(Clone, PartialEq, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct TimedEvent {
     /// The time.
+    #[cfg_attr(test, ts(as = "u64"))]
     pub virtual_us: Time,
     /// Orders events of the same time.
     #[serde(skip)]

@@ -23,6 +23,7 @@ pub struct Dial {
 
 /// The drawing of the ranges.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Arcs {
     pub svg: String,
     /// The part of the ring for which each node is the primary, such as `21.0 %`.

@@ -17,6 +17,7 @@ use crate::command::numbers::{counted, grouped, percent};
 
 /// The picture of a change under one placement.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Panel {
     pub title: String,
     pub subtitle: String,

@@ -12,6 +12,7 @@ use crate::page::svg::short;
 
 /// The drawing of a walk.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Walk {
     pub svg: String,
     /// The key's token, in 16 hexadecimal digits.

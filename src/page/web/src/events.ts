@@ -1,6 +1,28 @@
-// Generated from src/sim/api/recording.rs by `KVSIM_BLESS=1 cargo test page_types`.
+// Generated from the Rust types by `KVSIM_BLESS=1 cargo test page_types`.
 
-export type RecordedEvent = { "type": "command", text: string }
+export type KeyReplicas = { key: string, replicas: Array<string> };
+
+export type LogLoss = { virtual_us: number, power_loss: boolean, after: number, count: number, records: Array<LogRecord> };
+
+export type LogRecord = [number, string, string, string, string] | [number, string, string];
+
+export type MarkKind = "ring" | "election" | "fault" | "heal" | "stale" | "lost" | "failed";
+
+export type OperationStart = { op: number, node: string, what: 'put' | 'get' | 'del' | 'commit', key: string, token: string, value?: string, replicas: Array<string>, needed: number, sample: boolean };
+
+export type PlotImage = { title: string, svg: string };
+
+export type QuizQuestion = { text: string, choices: Array<string>, correct: number, why: string };
+
+export type Recording = { events: Array<TimedEvent>, title: string, seed?: string, event_hash?: string, virtual_us: number, only_counted: number };
+
+export type RecordingHeader = { title: string, seed?: string, event_hash?: string, virtual_us: number, only_counted: number };
+
+export type RingMember = [name: string, vnodes: number, hue: number | null];
+
+export type Sides = { sides: Array<Array<string>>, one_way: boolean };
+
+export type TimedEvent = { virtual_us: number } & ({ "type": "command", text: string }
   | { "type": "answer", text: string, ok: boolean, plots?: Array<PlotImage> }
   | { "type": "chapter", text: string }
   | { "type": "say", text: string, conclusion: boolean }
@@ -30,22 +52,4 @@ export type RecordedEvent = { "type": "command", text: string }
   | { "type": "replaced", node: string, key: string, version?: string }
   | { "type": "hint", node: string, target: string, key: string, what: string }
   | { "type": "mark", kind: MarkKind, text: string, key?: string, ops: Array<number> }
-  | { "type": "counts", ms: number, ok: number, failed: number, indeterminate?: number, stale: number, lost: number };
-
-export type KeyReplicas = { key: string, replicas: Array<string> };
-
-export type LogLoss = { virtual_us: number, power_loss: boolean, after: number, count: number, records: Array<LogRecord> };
-
-export type LogRecord = [number, string, string, string, string] | [number, string, string];
-
-export type MarkKind = "ring" | "election" | "fault" | "heal" | "stale" | "lost" | "failed";
-
-export type OperationStart = { op: number, node: string, what: 'put' | 'get' | 'del' | 'commit', key: string, token: string, value?: string, replicas: Array<string>, needed: number, sample: boolean };
-
-export type PlotImage = { title: string, svg: string };
-
-export type QuizQuestion = { text: string, choices: Array<string>, correct: number, why: string };
-
-export type RingMember = [name: string, vnodes: number, hue: number | null];
-
-export type Sides = { sides: Array<Array<string>>, one_way: boolean };
+  | { "type": "counts", ms: number, ok: number, failed: number, indeterminate?: number, stale: number, lost: number });

@@ -11,7 +11,7 @@ export const data: PageData = JSON.parse(document.getElementById("data")!.textCo
 /** Playback speeds; the first two are slow motion. */
 export const RATES = [0.25, 0.5, 1, 2, 4];
 
-export const pace = signal(new Pace(new Run({ title: "", virtual_us: 0, events: [] })));
+export const pace = signal(new Pace(new Run({ title: "", virtual_us: 0, only_counted: 0, events: [] })));
 export const position = signal(0);
 export const rate = signal(1);
 /** A live page goes on playing at the end: it follows new events. */
@@ -46,7 +46,7 @@ export function receive(update: Update) {
   const renamed = update.title !== old.run.recording.title;
   batch(() => {
     pace.value = next;
-    speed.value = update.speed ?? 0;
+    speed.value = update.speed;
     if (renamed && update.lesson && (old.run.events.length || update.lesson === "question")) {
       position.value = 0;
       playing.value = true;

@@ -18,21 +18,15 @@ import {
   speed,
   toEnd,
 } from "./player";
-import type { Controls, Preview, Update } from "./recording";
+import type { Completion, ErrorReply, OtherRing, PastMoment, Preview, Update } from "./recording";
 import { chosenKey, closedScene, draft, preview, resetView, side } from "./view";
-
-export interface Completion {
-  word: string;
-  candidates: string[];
-  hint: string | null;
-}
 
 export const gone = signal(false);
 /** True while kvsim is busy with a long command. */
 export const running = signal(false);
 /** The reason why the server refused the last request. */
 export const refusal = signal("");
-export const controls = signal<Controls>({});
+export const controls = signal<Partial<Update>>({});
 export const lesson = computed(() => controls.value.lesson);
 /** The step that follows the next update, while kvsim is changing the past. */
 const afterUpdate = signal<() => void>();
@@ -74,7 +68,7 @@ export function connect() {
 /** Turns the JSON of an error into words. */
 function reasonOf(response: Response, text: string): string {
   if (!response.headers.get("content-type")?.includes("json")) return `status ${response.status}`;
-  const { problem, hint } = JSON.parse(text);
+  const { problem, hint }: ErrorReply = JSON.parse(text);
   return hint ? `${problem}; ${hint}` : problem;
 }
 
@@ -103,7 +97,7 @@ export async function ask<T>(path: string, body: string): Promise<T | undefined>
 /** Keeps inputs in order: a browser may reorder requests that it sends at the same time. */
 let queue: Promise<unknown> = Promise.resolve();
 
-function enqueue(path: string, body?: string | number | object) {
+function enqueue(path: string, body?: string | number | PastMoment | OtherRing) {
   queue = queue.then(() => post(path, typeof body === "string" ? body : JSON.stringify(body)));
 }
 
@@ -139,7 +133,7 @@ export function sendInPresent(line: string) {
 }
 
 export function continueHere(line?: string) {
-  enqueue("/continue", { ...past.value, line });
+  enqueue("/continue", { ...past.value!, line });
   afterUpdate.value = line === undefined ? toEnd : () => (playing.value = true);
 }
 
@@ -170,7 +164,7 @@ export async function updatePreview(key?: string) {
   let asked: typeof draft.value;
   while (draft.value && draft.value !== asked) {
     asked = draft.value;
-    const answer = await ask<Preview>("/preview", JSON.stringify({ ...asked, key }));
+    const answer = await ask<Preview>("/preview", JSON.stringify({ ...asked, key } satisfies OtherRing));
     if (draft.value) preview.value = answer;
   }
   isPreviewing = false;

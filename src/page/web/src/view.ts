@@ -2,7 +2,7 @@
 import { batch, computed, effect, signal } from "@preact/signals";
 import type { Entry } from "./model/run";
 import { data, load, run, seekEvent } from "./player";
-import type { Preview, Settings } from "./recording";
+import type { Preview, RingSettings } from "./recording";
 
 /** A message diagram shows the key in focus, unless it is about one operation or the reason for a mark. */
 export type Panel = { node: string } | { op?: number; mark?: Entry<"mark"> };
@@ -21,7 +21,7 @@ export const pointed = signal<string>();
 /** The id of the picture that the viewer has closed to see the ring, such as that of a join. */
 export const closedScene = signal<string>();
 /** The slider that is being dragged, the values of all, and kvsim's picture of the ring with these. */
-export const draft = signal<Settings & { dragged: keyof Settings }>();
+export const draft = signal<RingSettings & { dragged: keyof RingSettings }>();
 export const preview = signal<Preview>();
 
 function media(query: string) {

@@ -1,8 +1,10 @@
 // A recording with its events connected: by operation, by message and by key.
-import type { Event, Recording, Text, Version } from "../recording";
+import type { Recording, Text, TimedEvent, Version } from "../recording";
 
 /** An event that knows its place in the recording. */
-export type Entry<T extends Event["type"] = Event["type"]> = Extract<Event, { type: T }> & { index: number };
+export type Entry<T extends TimedEvent["type"] = TimedEvent["type"]> = Extract<TimedEvent, { type: T }> & {
+  index: number;
+};
 
 export interface Message {
   send: Entry<"send">;
@@ -47,7 +49,7 @@ export class Run {
     for (const event of this.events) this.connect(event);
   }
 
-  all<T extends Event["type"]>(...types: T[]): Entry<T>[] {
+  all<T extends TimedEvent["type"]>(...types: T[]): Entry<T>[] {
     return this.events.filter((event) => types.includes(event.type as T)) as Entry<T>[];
   }
 

@@ -1,6 +1,7 @@
 import { useSignal } from "@preact/signals";
 import { useRef } from "preact/hooks";
-import { complete, type Completion, gone, history, interrupt, past, running, send } from "../server";
+import type { Completion } from "../recording";
+import { complete, gone, history, interrupt, past, running, send } from "../server";
 
 const MAX_CANDIDATES = 12;
 

@@ -2,7 +2,7 @@
 import { signal } from "@preact/signals";
 import { isOffered } from "../offers";
 import { cluster } from "../player";
-import type { Settings } from "../recording";
+import type { RingSettings } from "../recording";
 import { isQuorumDraft, wantedKey } from "../scene";
 import { controls, gone, lesson, replay, send, updatePreview } from "../server";
 import { draft, preview, resetView } from "../view";
@@ -14,7 +14,7 @@ const MAX_REPLICAS = 7;
 const upTo = (most: number) => Array.from({ length: most }, (_, i) => i + 1);
 const nodes = () => Math.max(1, cluster.value.ring?.members.length ?? 0);
 /** The number of replicas that a key has. */
-const holders = ({ replicas }: Settings) => Math.min(replicas, nodes());
+const holders = ({ replicas }: RingSettings) => Math.min(replicas, nodes());
 
 export function Sliders() {
   const actual = controls.value.settings;
@@ -51,10 +51,10 @@ function Slider({
   stops,
   shown,
 }: {
-  name: keyof Settings;
+  name: keyof RingSettings;
   label: string;
   stops: number[];
-  shown: Settings;
+  shown: RingSettings;
 }) {
   const actual = controls.value.settings!;
   const values = [...new Set([...stops, actual[name], shown[name]])].sort((a, b) => a - b);
@@ -88,7 +88,7 @@ function Slider({
 }
 
 /** The draft that was handed to kvsim last. */
-const released = signal<Settings>();
+const released = signal<RingSettings>();
 
 function release() {
   const { settings, keeps_data } = controls.value;

@@ -1,0 +1,39 @@
+// Generated from the Rust types by `KVSIM_BLESS=1 cargo test page_types`.
+import type { PlotImage, Recording, TimedEvent } from "./events";
+
+export type Arcs = { svg: string, shares: Array<[string, string]> };
+
+export type Column = { heading: string, has_words: boolean, cells: Array<string> };
+
+export type Completion = { word: string, candidates: Array<string>, hint: string | null };
+
+export type Dots = { svg: string };
+
+export type ErrorReply = { command?: null, ok: boolean, code: string | null, message: string, problem: string, unchanged: boolean, hint: string | null, indeterminate: boolean };
+
+export type FindingsPage = { command: string, headline: string, tables: Array<PageTable>, plots: Array<PlotImage>, remarks: Array<string> };
+
+export type Layer = Arcs | Dots | Walk | Moved;
+
+export type Moved = { panels: Array<Panel> };
+
+export type OtherRing = { vnodes: number, replicas: number, key?: string };
+
+export type PageData = { "mode": "saved", recordings: Array<Recording>, layers: { [key in string]: Layer } }
+  | { "mode": "live", lessons: Array<string>, opening: string }
+  | { "mode": "watch" }
+  | { "mode": "findings" } & FindingsPage;
+
+export type PageTable = { title: string, key_columns: number, columns: Array<Column> };
+
+export type Panel = { title: string, subtitle: string, reason: string, strip: string, strip_size: [number, number], dial: string, flow: string, flow_size: [number, number] };
+
+export type PastMoment = { commands: number, virtual_us: number, line?: string };
+
+export type Preview = { settings: RingSettings, arcs: Arcs, dots: string, walk: Walk | null, copies: Array<[string, number]> };
+
+export type RingSettings = { vnodes: number, replicas: number, read: number, write: number };
+
+export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'end', allowed?: Array<Array<string>>, settings?: RingSettings, keeps_data: boolean, notice?: string, can_undo: boolean, can_go_back: boolean };
+
+export type Walk = { svg: string, hash: string, replicas: Array<[string, number]> };
