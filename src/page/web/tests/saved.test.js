@@ -236,6 +236,12 @@ pageTest("the cache and the log take the place of the ring on one node, and when
   await shows(page, ".inside .wal tr", /puta 1/);
 });
 
+pageTest("the picture of a log hides internal records, as the log command does", async (page) => {
+  await openAtEnd(page, save("-c", "put a 1; del a; incr n; log node2"));
+  await shows(page, ".inside h3", "recent writes only");
+  assert.deepEqual(await page.locator(".inside .wal td:nth-child(2)").allTextContents(), ["put", "delete", "put"]);
+});
+
 pageTest("a power loss takes the dots and the values that it has lost", async (page) => {
   const loss = "mput a 1 b 1 c 1; advance 1s; del c; put d 1; put a 2; kill node1 --power-loss";
   const seen = [];

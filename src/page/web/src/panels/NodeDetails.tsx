@@ -29,7 +29,7 @@ export function NodeDetails({ name }: { name: string }) {
         )}
         {node && <Figures node={node} />}
         {node && <Cache node={node} />}
-        <Log name={name} />
+        <Log name={name} all />
         {node && !isDown(node) && <Beliefs node={node} />}
         <Changes name={name} />
       </div>

@@ -48,12 +48,19 @@ export function Cache({ node }: { node: Node }) {
   );
 }
 
-export function Log({ name, rows = MAX_LOG_ROWS }: { name: string; rows?: number }) {
+const isWrite = ([, kind, , key]: LogRecord) => key !== undefined && kind !== "prepare";
+
+/** Like the `log` command, it lists internal records only with `all`. */
+export function Log({ name, all, rows = MAX_LOG_ROWS }: { name: string; all?: boolean; rows?: number }) {
   const events = run.value.all("log").filter((event) => event.node === name && event.index <= index.value);
   const last = events.at(-1);
   if (!last) return null;
   const unbroken = events.slice(events.findLastIndex((event) => !event.continues));
-  const records = unbroken.flatMap((event) => event.records).slice(-rows);
+  const records = unbroken
+    .flatMap((event) => event.records)
+    .slice(-MAX_LOG_ROWS)
+    .filter((record) => all || isWrite(record))
+    .slice(-rows);
   const obsolete = new Set(unbroken.flatMap((event) => event.obsolete ?? []));
   const state = ([sequence]: LogRecord) =>
     [obsolete.has(sequence) && "obsolete", sequence > last.synced && "not synced"].filter(Boolean).join(", ");
@@ -65,8 +72,9 @@ export function Log({ name, rows = MAX_LOG_ROWS }: { name: string; rows?: number
     <>
       {isNews && <Loss loss={loss} />}
       <h3>
-        Log at {seconds(last.virtual_us)}: {records.length < last.total && `last ${records.length} of `}
+        Log at {seconds(last.virtual_us)}: {all && records.length < last.total && `last ${records.length} of `}
         {counted(last.total, "record")}, synced through {last.synced}
+        {!all && "; recent writes only"}
       </h3>
       <Records kind="wal" records={records} state={state} />
     </>
