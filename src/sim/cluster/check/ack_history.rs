@@ -22,7 +22,7 @@ use kvsim_core::storage::key_map::KeyMap;
 use kvsim_core::types::{
     ByToken, Entry, Epoch, Invariant, Key, Level, NodeId, Replicas, Time, Value, Version, Violation, scatter,
 };
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use super::rules::{Holds, shown};
@@ -253,9 +253,9 @@ fn summarize<T: Ord + Copy>(versions: &mut Vec<(Version, T)>) {
 /// Hashes a key with the version, value and expiry of an entry.
 fn hash(key: &Key, entry: &Entry) -> u64 {
     let Version { time, coordinator, counter } = entry.version;
-    let seed = time.0 ^ u64::from(coordinator.0).rotate_left(32) ^ u64::from(counter).rotate_left(48);
-    let fields = [key.token().0, key.kind().into(), entry.expires.unwrap_or(Time::NEVER).0];
-    let seed = xxh3_64_with_seed(fields.map(u64::to_le_bytes).as_flattened(), seed);
+    let expires = entry.expires.unwrap_or(Time::NEVER);
+    let fields = [key.token().0, key.kind().into(), time.0, coordinator.0.into(), counter.into(), expires.0];
+    let seed = xxh3_64(fields.map(u64::to_le_bytes).as_flattened());
     entry.value.as_ref().map_or(seed, |value| xxh3_64_with_seed(value, seed))
 }
 

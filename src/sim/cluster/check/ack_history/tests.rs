@@ -44,6 +44,19 @@ fn read_of_unwritten_value_is_detected() {
     assert_eq!(acks.unwritten_reads.len(), MAX_FINDINGS);
 }
 
+/// A put that restarts after a clock step can have versions that differ in both time and counter.
+#[test]
+fn similar_versions_of_one_value_are_distinct() {
+    let mut acks = AckHistory::default();
+    for (time, counter) in [(0, 1 << 16), (1, 0)] {
+        let mut write = Entry { expires: Some(Time(9)), ..entry(time, Some("1")) };
+        write.version.counter = counter;
+        assert!(!acks.is_written(&key("a"), &write, Time(0)));
+        acks.on_write(&key("a"), &write);
+        assert!(acks.is_written(&key("a"), &Entry::new(None, write.version, None), Time(9)));
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn overwrites_take_bounded_memory() {
