@@ -12,6 +12,9 @@
 //!
 //! The other types serve these three. The cluster's are in [`simulator`]. The [`guide`] explains the program.
 //!
+//! This crate also contains the program. For a shorter build, depend on [`kvsim_core`] for the ring and the store, or
+//! on [`kvsim_sim`] for the simulated cluster.
+//!
 //! A store looks like this:
 //!
 //! ```
@@ -38,11 +41,8 @@
 //!
 //! # Features
 //!
-//! - `cli` (default): the program `kvsim`, the simulated cluster, nodes and real engines.
 //! - `mimalloc` (default): the program's allocator, which needs a C compiler.
 //! - `tls`: `--connect` to etcd, Valkey and Redis over TLS.
-//!
-//! With `default-features = false` there are only the store and the ring, with few dependencies.
 
 // Tests may be long.
 #![cfg_attr(not(test), warn(clippy::too_many_lines))]
@@ -50,32 +50,23 @@
 pub mod guide;
 
 // The hidden modules are public only for `src/main.rs` and the tests.
-#[cfg(feature = "cli")]
 mod benchmark;
-#[cfg(feature = "cli")]
 mod calculators;
-#[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod cli;
-#[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod command;
-#[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod engine;
-#[cfg(feature = "cli")]
 mod page;
-#[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod repl;
-#[cfg(feature = "cli")]
 mod server;
 
 #[doc(inline)]
 pub use kvsim_core::{
     Builder, Error, ErrorKind, Iter, KeyValueStore, Level, Ring, ServerStats, Stats, SyncPolicy, Time, Txn, Value,
 };
-#[cfg(feature = "cli")]
 #[doc(inline)]
 pub use kvsim_sim::Cluster;
 
@@ -83,22 +74,12 @@ pub use kvsim_sim::Cluster;
 ///
 /// Begin with [`RequestOptions`](simulator::RequestOptions), [`ReadReport`](simulator::ReadReport) and
 /// [`Error`](simulator::Error). Most others are parts of a report or of an error.
-#[cfg(feature = "cli")]
 pub mod simulator {
     #[doc(inline)]
-    pub use kvsim_core::{
-        node::{NodeOutage, RestoreWait},
-        protocol::{envelope::OperationId, ring_change::RepairStats},
-        storage::StorageError,
-        types::{Diagnostic, Epoch, ErrorCode, Found, Invariant, LimitError, NodeId, Version, Violation},
-    };
-    #[doc(inline)]
     pub use kvsim_sim::{
-        api::{
-            Absence, CheckReport, DiskFault, Error, HealScope, LostWrite, MissedWrite, NewPrimaries, OpReport,
-            PairReport, Placement, ReadReport, RepairReport, RequestOptions, RestartReport, RingChangeReport,
-            TransactionReport, WriteReport, WriteSummary,
-        },
-        cluster::ClusterBuilder,
+        Absence, CheckReport, ClusterBuilder, Diagnostic, DiskFault, Epoch, Error, ErrorCode, Found, HealScope,
+        Invariant, LimitError, LostWrite, MissedWrite, NewPrimaries, NodeId, NodeOutage, OpReport, OperationId,
+        PairReport, Placement, ReadReport, RepairReport, RepairStats, RequestOptions, RestartReport, RestoreWait,
+        RingChangeReport, StorageError, TransactionReport, Version, Violation, WriteReport, WriteSummary,
     };
 }

@@ -60,8 +60,8 @@ const CLOCKLESS: &[&str] =
     &["page", "command", "cluster", "history", "api", "error", "node", "protocol", "storage", "ring"];
 const THREADED: &[&str] = &["embedded", "node", "storage", "types/clock"];
 
-/// The most crates that a program with the store builds, kvsim included.
-const MAX_CRATES: usize = 28;
+/// The most crates that a program with the store builds, `kvsim-core` included.
+const MAX_CRATES: usize = 27;
 
 #[test]
 fn imports_point_down() {
@@ -124,21 +124,12 @@ fn every_file_is_compiled() {
 
 #[test]
 fn the_store_has_few_dependencies() {
-    let arguments = [
-        "tree",
-        "--package=kvsim",
-        "--no-default-features",
-        "--edges=normal",
-        "--prefix=none",
-        "--locked",
-        "--offline",
-    ];
+    let arguments = ["tree", "--package=kvsim-core", "--edges=normal", "--prefix=none", "--locked", "--offline"];
     let root = env!("CARGO_MANIFEST_DIR");
     let output = Command::new(env!("CARGO")).args(arguments).current_dir(root).output().expect("cargo");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("text");
     let crates: BTreeSet<&str> = text.lines().map(|line| line.trim_end_matches(" (*)")).collect();
-    assert!(!text.contains("kvsim-sim"), "the store needs the simulator:\n{text}");
     assert!(crates.len() <= MAX_CRATES, "{} crates, {MAX_CRATES} at most: {crates:#?}", crates.len());
 }
 

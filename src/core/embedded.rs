@@ -61,8 +61,7 @@ use maintenance::StoreHandle;
 /// leaves the parent's files and their lock alone. So open a store after the fork, in the process that uses it.
 ///
 /// ```
-/// # use kvsim_core as kvsim;
-/// use kvsim::KeyValueStore;
+/// use kvsim_core::KeyValueStore;
 ///
 /// let store = KeyValueStore::new();
 /// for label in ["node1", "node2", "node3"] {
@@ -75,7 +74,7 @@ use maintenance::StoreHandle;
 /// store.add_server("node4")?;
 /// store.remove_server("node1")?;
 /// assert!(store.exists("apple")?);
-/// # Ok::<(), kvsim::Error>(())
+/// # Ok::<(), kvsim_core::Error>(())
 /// ```
 #[derive(Clone)]
 pub struct KeyValueStore {
@@ -86,8 +85,7 @@ impl KeyValueStore {
     /// Creates an in-memory store without servers. It uses 150 virtual nodes per server and 3 replicas per key.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// assert_eq!(store.server_count(), 0);
     /// assert_eq!(store.set("apple", "red").unwrap_err().code(), "KV-E135");
     /// ```
@@ -98,9 +96,8 @@ impl KeyValueStore {
     /// Returns a builder for a store on disk, or with other settings.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::builder().replicas(2).vnodes(64).build()?;
-    /// # Ok::<(), kvsim::Error>(())
+    /// let store = kvsim_core::KeyValueStore::builder().replicas(2).vnodes(64).build()?;
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn builder() -> Builder {
         Builder::default()
@@ -149,12 +146,11 @@ impl KeyValueStore {
     /// available for the write level; nothing was written. E202: the write may or may not take effect.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set("apple", "red")?;
     /// store.set(b"\x00any bytes", [1, 2, 3])?;
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
         self.write("set", key.as_ref(), value.as_ref(), None)
@@ -167,13 +163,12 @@ impl KeyValueStore {
     /// level.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set("apple", "red")?;
     /// assert_eq!(store.get("apple")?, Some(b"red".to_vec()));
     /// assert_eq!(store.get("pear")?, None);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
         Ok(self.read("get", key.as_ref())?.map(|value| value.to_vec()))
@@ -182,13 +177,12 @@ impl KeyValueStore {
     /// Like [`KeyValueStore::get`], without copying: the bytes are shared with the server's cache.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set("apple", "red")?;
     /// let value: Option<std::sync::Arc<[u8]>> = store.get_shared("apple")?;
     /// assert_eq!(value.as_deref(), Some(&b"red"[..]));
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn get_shared(&self, key: impl AsRef<[u8]>) -> Result<Option<Value>, Error> {
         self.read("get_shared", key.as_ref())
@@ -197,13 +191,12 @@ impl KeyValueStore {
     /// Returns true if `key` has a value.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// assert!(!store.exists("apple")?);
     /// store.set("apple", "red")?;
     /// assert!(store.exists("apple")?);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn exists(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         Ok(self.read("exists", key.as_ref())?.is_some())
@@ -212,15 +205,14 @@ impl KeyValueStore {
     /// Like [`KeyValueStore::set`], but the value expires after `ttl`. The key then behaves as if it had been removed.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
     /// # use std::time::Duration;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set_with_ttl("session", "ann", Duration::from_secs(1_800))?;
     /// assert!(store.exists("session")?);
     /// store.set_with_ttl("session", "ann", Duration::ZERO)?;
     /// assert!(!store.exists("session")?);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn set_with_ttl(
         &self,
@@ -237,9 +229,8 @@ impl KeyValueStore {
     /// As [`KeyValueStore::get`].
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
     /// # use std::time::Duration;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// assert_eq!(store.ttl("session")?, None);
     /// store.set("session", "ann")?;
@@ -247,7 +238,7 @@ impl KeyValueStore {
     /// store.set_with_ttl("session", "ann", Duration::from_secs(60))?;
     /// let left = store.ttl("session")?.flatten();
     /// assert!(left.is_some_and(|left| left <= Duration::from_secs(60)));
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Option<std::time::Duration>>, Error> {
         let inner = self.enter("ttl")?;
@@ -264,12 +255,11 @@ impl KeyValueStore {
     /// E120, E121: a WAL failed; its server takes no more writes until the store is opened again.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set("apple", "red")?;
     /// store.sync()?;
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn sync(&self) -> Result<(), Error> {
         Ok(self.try_inner()?.sync()?)
@@ -280,8 +270,7 @@ impl KeyValueStore {
     /// moves aside an existing directory with the same name.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// assert!(store.recovery_notes().is_empty());
     /// ```
     pub fn recovery_notes(&self) -> Vec<String> {

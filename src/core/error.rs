@@ -28,8 +28,7 @@ use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Ver
 /// # Examples
 ///
 /// ```
-/// # mod kvsim { pub mod simulator { pub use kvsim_core::{error::Error, types::ErrorCode}; } }
-/// use kvsim::simulator::{Error, ErrorCode};
+/// # use kvsim_core::{error::Error, types::ErrorCode};
 ///
 /// let error = Error::NodeDown { label: "node2".to_owned() };
 /// assert_eq!(error.code(), ErrorCode::NodeState);

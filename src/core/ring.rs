@@ -42,8 +42,7 @@ use crate::types::{DEFAULT_COPIES, DEFAULT_VNODES, MAX_COPIES, MAX_VNODES, NodeI
 /// to 150 virtual nodes.
 ///
 /// ```
-/// # use kvsim_core as kvsim;
-/// use kvsim::Ring;
+/// use kvsim_core::Ring;
 ///
 /// let before = Ring::new(["a", "b", "c"]).with_replicas(2);
 /// assert_eq!(before.replicas("apple").count(), 2);

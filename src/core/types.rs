@@ -152,10 +152,9 @@ impl Epoch {
 /// A point in time, in microseconds since the session began (virtual time) or since 1970 (wall-clock time).
 ///
 /// ```
-/// # use kvsim_core as kvsim;
 /// use std::time::Duration;
 ///
-/// use kvsim::Time;
+/// use kvsim_core::Time;
 ///
 /// assert_eq!(Time(2_500).duration_since(Time(500)), Duration::from_millis(2));
 /// ```

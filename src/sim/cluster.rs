@@ -92,11 +92,9 @@ pub use world::trap::{Trap, TrapEffect, TrapEvent};
 /// A simulated cluster that you can break. It runs on the caller's thread, and the same seed gives the same run.
 ///
 /// ```
-/// # mod kvsim { pub use kvsim_sim::{Cluster, api as simulator}; }
 /// use std::time::Duration;
 ///
-/// use kvsim::Cluster;
-/// use kvsim::simulator::{ErrorCode, HealScope, RequestOptions};
+/// use kvsim_sim::{Cluster, ErrorCode, HealScope, RequestOptions};
 ///
 /// let mut cluster = Cluster::builder().nodes(3).seed(7).build()?;
 /// let usual = RequestOptions::default();
@@ -112,7 +110,7 @@ pub use world::trap::{Trap, TrapEffect, TrapEvent};
 /// cluster.advance(Duration::from_secs(1));
 /// assert_eq!(cluster.get(b"apple", &usual)?.value.as_deref(), Some(&b"green"[..]));
 /// assert!(cluster.check().violations.is_empty());
-/// # Ok::<(), kvsim::simulator::Error>(())
+/// # Ok::<(), kvsim_sim::Error>(())
 /// ```
 ///
 /// | to | call |
@@ -127,7 +125,7 @@ pub use world::trap::{Trap, TrapEffect, TrapEvent};
 /// | look inside | [`members`](Self::members), [`locate`](Self::locate), [`peek`](Self::peek), [`check`](Self::check) |
 ///
 /// Virtual time passes in `advance` and `step`, and while a call waits for its result. A request times out after one
-/// virtual second. The argument and result types are in `kvsim::simulator`.
+/// virtual second.
 #[derive(Debug)]
 pub struct Cluster {
     world: World,

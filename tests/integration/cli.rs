@@ -1,6 +1,5 @@
 //! Helpers that run the `kvsim` binary and parse its output.
 
-#![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
 pub(crate) mod bank;

@@ -1,6 +1,5 @@
 //! One suite for every backend: a map, the simulated cluster, kvsim's processes, etcd and Valkey.
 
-#![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
 mod engines;

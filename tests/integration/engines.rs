@@ -3,7 +3,7 @@
 //! A test that needs another store than kvsim is ignored, and says why. `.ci/test-engines` installs the stores and runs
 //! these tests too. They assert counts, never times.
 
-#![cfg(all(unix, feature = "cli"))]
+#![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 mod accounts;

@@ -11,12 +11,10 @@ mod embedded;
 mod engines;
 #[path = "fuzzing/smoke.rs"]
 mod fuzz_smoke;
-#[cfg(feature = "cli")]
 pub mod fuzzing;
 mod processes;
 
 // Cargo builds an example either as a program or as a test. `cli::simulate` needs the program, so its unit tests run here.
-#[cfg(feature = "cli")]
 #[path = "../campaign/simulate"]
 mod simulate {
     #[expect(dead_code, reason = "the program uses the rest")]

@@ -1,6 +1,6 @@
 //! Tests `kvsim node` over HTTP, with real processes and real files.
 
-#![cfg(all(unix, feature = "cli"))]
+#![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 mod client;

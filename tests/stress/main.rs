@@ -5,7 +5,6 @@
 //! row after the other (`.ci/stress-test hour`). What is tried is the same each time: every part of a row draws from a
 //! seed of its own. Only when a kill comes is the machine's choice.
 
-#![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its row")]
 
 mod bit_rot;

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use kvsim::KeyValueStore;
+use kvsim_core::KeyValueStore;
 
 use crate::data::{VALUE_BYTES, key, scatter, value};
 use crate::stores::{Fjall, Store};

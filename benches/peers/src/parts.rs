@@ -4,7 +4,7 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use anyhow::Result;
-use kvsim::Ring;
+use kvsim_core::Ring;
 use kvsim_core::types::Key;
 
 use crate::data::key;

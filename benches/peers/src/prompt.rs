@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use kvsim::KeyValueStore;
+use kvsim_core::KeyValueStore;
 
 use crate::data::{VALUE_BYTES, text_pair};
 use crate::library::load_and_open;

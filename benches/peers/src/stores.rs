@@ -22,7 +22,7 @@ pub trait Store: Sync + Sized {
 }
 
 /// Three servers, so every key is in three logs. Reads and writes need a quorum.
-impl Store for kvsim::KeyValueStore {
+impl Store for kvsim_core::KeyValueStore {
     const NAME: &str = "kvsim";
 
     fn open(directory: &Path) -> Result<Self> {

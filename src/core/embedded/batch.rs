@@ -14,12 +14,11 @@ impl KeyValueStore {
     /// the pairs before the failing one are written, and the rest may or may not be.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set_many([("apple", "red"), ("pear", "green")])?;
     /// assert_eq!(store.len(), 2);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn set_many<K, V>(&self, pairs: impl IntoIterator<Item = (K, V)>) -> Result<(), Error>
     where
@@ -35,13 +34,12 @@ impl KeyValueStore {
     /// As [`KeyValueStore::set_many`].
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
     /// # use std::time::Duration;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set_many_with_ttl([("session:1", "ann"), ("session:2", "bob")], Duration::from_secs(1_800))?;
     /// assert!(store.ttl("session:2")?.flatten().is_some());
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn set_many_with_ttl<K, V>(
         &self,
@@ -86,13 +84,12 @@ impl KeyValueStore {
     /// may remain; repeat the call to delete them.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set_many([("apple", "red"), ("pear", "green")])?;
     /// assert_eq!(store.remove_many(["apple", "pear", "plum"])?, 2);
     /// assert!(store.is_empty());
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn remove_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<usize, Error> {
         let inner = self.enter("remove_many")?;
@@ -126,12 +123,11 @@ impl KeyValueStore {
     /// As [`get`](KeyValueStore::get).
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set("apple", "red")?;
     /// assert_eq!(store.get_many(["pear", "apple"])?, [None, Some(b"red".to_vec())]);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<Vec<u8>>>, Error> {
         let inner = self.enter("get_many")?;

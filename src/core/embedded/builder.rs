@@ -12,8 +12,7 @@ use crate::types::{Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNODES};
 /// The settings for a [`KeyValueStore`]. [`Builder::build`] opens the store.
 ///
 /// ```
-/// # use kvsim_core as kvsim;
-/// use kvsim::{KeyValueStore, Level, SyncPolicy};
+/// use kvsim_core::{KeyValueStore, Level, SyncPolicy};
 ///
 /// # let directory = tempfile::tempdir().unwrap();
 /// # let path = directory.path();
@@ -25,7 +24,7 @@ use crate::types::{Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNODES};
 ///     .write_level(Level::All)
 ///     .cache_bytes(256 << 20)
 ///     .build()?;
-/// # Ok::<(), kvsim::Error>(())
+/// # Ok::<(), kvsim_core::Error>(())
 /// ```
 #[derive(Clone, Debug, Default)]
 #[must_use]
@@ -64,10 +63,9 @@ impl Builder {
     /// `kvsim guide library`), and dropping the store neither writes nor releases the lock.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
     /// # let directory = tempfile::tempdir().unwrap();
     /// # let path = directory.path();
-    /// use kvsim::KeyValueStore;
+    /// use kvsim_core::KeyValueStore;
     ///
     /// let store = KeyValueStore::builder().directory(path).build()?;
     /// store.add_server("node1")?;
@@ -77,7 +75,7 @@ impl Builder {
     /// let store = KeyValueStore::builder().directory(path).build()?;
     /// assert_eq!(store.servers(), ["node1"]);
     /// assert_eq!(store.get("apple")?.as_deref(), Some(&b"red"[..]));
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn directory(self, path: impl Into<PathBuf>) -> Builder {
         Builder { directory: Some(path.into()), ..self }
@@ -143,10 +141,9 @@ impl Builder {
     /// then say so.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
     /// # let directory = tempfile::tempdir().unwrap();
     /// # let path = directory.path();
-    /// let builder = || kvsim::KeyValueStore::builder().directory(path);
+    /// let builder = || kvsim_core::KeyValueStore::builder().directory(path);
     /// let store = builder().build()?;
     /// for label in ["node1", "node2", "node3"] {
     ///     store.add_server(label)?;
@@ -159,7 +156,7 @@ impl Builder {
     /// let store = builder().recover_prefix(true).build()?;
     /// assert_eq!(store.recovery_notes().len(), 2);
     /// assert_eq!(store.keys_for_server("node2")?, [b"apple"]);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn recover_prefix(mut self, keep: bool) -> Builder {
         self.settings.recover_prefix = keep;
@@ -174,8 +171,7 @@ impl Builder {
     /// to E122: an I/O error, which may leave recovery unfinished. Other errors leave the directory unchanged.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let refused = kvsim::KeyValueStore::builder().replicas(0).build();
+    /// let refused = kvsim_core::KeyValueStore::builder().replicas(0).build();
     /// assert_eq!(refused.unwrap_err().code(), "KV-E401");
     /// ```
     pub fn build(self) -> Result<KeyValueStore, Error> {

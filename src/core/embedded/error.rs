@@ -13,8 +13,7 @@ use crate::types::{Diagnostic, ErrorCode, LimitError};
 /// The error of a failed call. Its text says what happened and what to do.
 ///
 /// ```
-/// # use kvsim_core as kvsim;
-/// use kvsim::{ErrorKind, KeyValueStore};
+/// use kvsim_core::{ErrorKind, KeyValueStore};
 ///
 /// let error = KeyValueStore::new().set("apple", "red").unwrap_err();
 /// assert_eq!(error.kind(), ErrorKind::NoServer);

@@ -19,15 +19,14 @@ use crate::types::{ByToken, CacheMode, Entry, Epoch, Key, NodeId, Time, Token, T
 /// It holds a clone of the store: it can be sent to another thread, and keeps the store open.
 ///
 /// ```
-/// # use kvsim_core as kvsim;
-/// # let store = kvsim::KeyValueStore::new();
+/// # let store = kvsim_core::KeyValueStore::new();
 /// # store.add_server("node1")?;
 /// store.set("user:1", "ann")?;
 /// for pair in store.scan_prefix("user:") {
 ///     let (key, value) = pair?;
 ///     assert_eq!((key, value), (b"user:1".to_vec(), b"ann".to_vec()));
 /// }
-/// # Ok::<(), kvsim::Error>(())
+/// # Ok::<(), kvsim_core::Error>(())
 /// ```
 #[derive(Debug)]
 pub struct Iter {
@@ -54,14 +53,13 @@ impl KeyValueStore {
     /// Inside a [transaction](KeyValueStore::transaction) or update closure, the only item is an error.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set_many([("apple", "red"), ("pear", "green")])?;
     /// let mut pairs = store.iter().collect::<Result<Vec<_>, _>>()?;
     /// pairs.sort();
     /// assert_eq!(pairs, [(b"apple".to_vec(), b"red".to_vec()), (b"pear".to_vec(), b"green".to_vec())]);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn iter(&self) -> Iter {
         self.scan("iter", Vec::new())
@@ -71,12 +69,11 @@ impl KeyValueStore {
     /// scatters them. The values of other keys are not read.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set_many([("user:1", "ann"), ("user:2", "bob"), ("visits", "7")])?;
     /// assert_eq!(store.scan_prefix("user:").count(), 2);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Iter {
         self.scan("scan_prefix", prefix.as_ref().to_vec())
@@ -97,13 +94,12 @@ impl KeyValueStore {
     /// cannot validate a count.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set("apple", "red")?;
     /// store.set("apple", "green")?;
     /// assert_eq!(store.len(), 1);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn len(&self) -> usize {
         usize::try_from(count(self.enter_infallible("len"))).unwrap_or(usize::MAX)
@@ -114,13 +110,12 @@ impl KeyValueStore {
     /// Like [`KeyValueStore::len`], it makes an enclosing transaction or update fail.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// assert!(store.is_empty());
     /// store.set("apple", "red")?;
     /// assert!(!store.is_empty());
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn is_empty(&self) -> bool {
         StoreScan::new(self.enter_infallible("is_empty"), None, PAGE).all(|newest| !newest.visible)
@@ -132,12 +127,11 @@ impl KeyValueStore {
     /// E133: there is no server of that name.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set_many([("pear", "green"), ("apple", "red")])?;
     /// assert_eq!(store.keys_for_server("node1")?, [b"apple".to_vec(), b"pear".to_vec()]);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn keys_for_server(&self, label: &str) -> Result<Vec<Vec<u8>>, Error> {
         let inner = self.enter("keys_for_server")?;

@@ -33,12 +33,11 @@ impl KeyValueStore {
     /// failed and the change is stuck; reopen the store to resolve it.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// assert!(store.add_server("node1")?);
     /// assert!(!store.add_server("node1")?);
     /// assert_eq!(store.add_server("NODE1").unwrap_err().code(), "KV-E134");
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn add_server(&self, label: &str) -> Result<bool, Error> {
         let inner = self.enter("add_server")?;
@@ -53,13 +52,12 @@ impl KeyValueStore {
     /// E401: the weight is not above zero. Others as for [`add_server`](KeyValueStore::add_server).
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::builder().replicas(1).build()?;
+    /// let store = kvsim_core::KeyValueStore::builder().replicas(1).build()?;
     /// store.add_server("small")?;
     /// store.add_weighted_server("large", 2.0)?;
     /// store.set_many((0..1_000).map(|i| (format!("key{i}"), "x")))?;
     /// assert!(store.keys_for_server("large")?.len() > store.keys_for_server("small")?.len());
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn add_weighted_server(&self, label: &str, weight: f64) -> Result<bool, Error> {
         let inner = self.enter("add_weighted_server")?;
@@ -74,11 +72,10 @@ impl KeyValueStore {
     /// [`add_server`](KeyValueStore::add_server).
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// assert!(store.try_add_server("node1")?);
     /// assert!(!store.try_add_server("node1")?);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn try_add_server(&self, label: &str) -> Result<bool, Error> {
         let inner = self.enter("try_add_server")?;
@@ -96,8 +93,7 @@ impl KeyValueStore {
     /// failed. If it was too late to roll back, reopening the store finishes the removal.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// store.add_server("node1")?;
     /// store.set("apple", "red")?;
     /// assert_eq!(store.remove_server("node1").unwrap_err().code(), "KV-E302");
@@ -105,7 +101,7 @@ impl KeyValueStore {
     /// assert!(store.remove_server("node1")?);
     /// assert!(!store.remove_server("node1")?);
     /// assert_eq!(store.get("apple")?.as_deref(), Some(&b"red"[..]));
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn remove_server(&self, label: &str) -> Result<bool, Error> {
         let inner = self.enter("remove_server")?;
@@ -119,12 +115,11 @@ impl KeyValueStore {
     /// [`remove_server`](KeyValueStore::remove_server).
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// store.add_server("node1")?;
     /// assert!(store.try_remove_server("node1")?);
     /// assert!(!store.try_remove_server("node1")?);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn try_remove_server(&self, label: &str) -> Result<bool, Error> {
         let inner = self.enter("try_remove_server")?;
@@ -134,12 +129,11 @@ impl KeyValueStore {
     /// Returns the servers' names, sorted. An addition or a removal shows only once it is complete.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// store.add_server("node2")?;
     /// store.add_server("node1")?;
     /// assert_eq!(store.servers(), ["node1", "node2"]);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn servers(&self) -> Vec<String> {
         let topology = self.inner().driver.topology();
@@ -151,11 +145,10 @@ impl KeyValueStore {
     /// Returns the number of servers.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// store.add_server("node1")?;
     /// assert_eq!(store.server_count(), 1);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn server_count(&self) -> usize {
         self.inner().driver.topology().record().members.len()
@@ -167,11 +160,10 @@ impl KeyValueStore {
     /// E130: the key is outside the limits. E135: there is no server.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// assert_eq!(store.server_for_key("apple")?, "node1");
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn server_for_key(&self, key: impl AsRef<[u8]>) -> Result<String, Error> {
         self.servers_for_key(key)?.into_iter().next().ok_or_else(|| ClusterError::NoNodes.into())
@@ -183,11 +175,10 @@ impl KeyValueStore {
     /// E130: the key is outside the limits. E135: there is no server.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # for label in ["node1", "node2", "node3", "node4"] { store.add_server(label)?; }
     /// assert_eq!(store.servers_for_key("apple")?.len(), 3);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn servers_for_key(&self, key: impl AsRef<[u8]>) -> Result<Vec<String>, Error> {
         let token = Key::new(key.as_ref())?.token();
@@ -202,8 +193,7 @@ impl KeyValueStore {
     /// Returns the progress of the current ring change, in percent, or `None` if there is none.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// assert_eq!(store.ring_change(), None);
     /// ```
     pub fn ring_change(&self) -> Option<u8> {
@@ -218,13 +208,12 @@ impl KeyValueStore {
     /// E120, E121: a server's WAL has failed, so the server may reappear when the store is reopened.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// store.add_server("node1")?;
     /// store.set("apple", "red")?;
     /// store.clear()?;
     /// assert_eq!(store.server_count(), 0);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn clear(&self) -> Result<(), Error> {
         let inner = self.enter("clear")?;
@@ -244,14 +233,13 @@ impl KeyValueStore {
     /// E120, E121: a server's WAL has failed.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// let store = kvsim::KeyValueStore::new();
+    /// let store = kvsim_core::KeyValueStore::new();
     /// store.add_server("node1")?;
     /// store.set("apple", "red")?;
     /// store.clear_data()?;
     /// assert!(store.is_empty());
     /// assert_eq!(store.server_count(), 1);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn clear_data(&self) -> Result<(), Error> {
         let inner = self.enter("clear_data")?;

@@ -8,14 +8,13 @@ use crate::types::NodeId;
 /// A snapshot of a store's keys and servers, from [`KeyValueStore::stats`].
 ///
 /// ```
-/// # use kvsim_core as kvsim;
-/// # let store = kvsim::KeyValueStore::new();
+/// # let store = kvsim_core::KeyValueStore::new();
 /// # store.add_server("node1")?;
 /// store.set("apple", "red")?;
-/// let kvsim::Stats { keys, servers, .. } = store.stats();
+/// let kvsim_core::Stats { keys, servers, .. } = store.stats();
 /// assert_eq!(keys, 1);
 /// assert_eq!((servers[0].label.as_str(), servers[0].share), ("node1", 1.0));
-/// # Ok::<(), kvsim::Error>(())
+/// # Ok::<(), kvsim_core::Error>(())
 /// ```
 #[derive(Clone, PartialEq, Debug)]
 pub struct Stats {
@@ -65,14 +64,13 @@ impl KeyValueStore {
     /// A transaction closure may call this, but the commit does not validate the result.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # for label in ["node1", "node2", "node3", "node4"] { store.add_server(label)?; }
     /// store.set_many((0..100).map(|i| (format!("key{i}"), "x")))?;
     /// let stats = store.stats();
     /// assert_eq!((stats.keys, stats.copies), (100, 300));
     /// assert_eq!(stats.servers.iter().map(|server| server.primaries).sum::<u64>(), 100);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn stats(&self) -> Stats {
         let inner = self.inner();

@@ -172,8 +172,7 @@ impl KeyValueStore {
     /// Nothing is written if `body` returns an error or panics, or if a step of its [`Txn`] has failed.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set("ann", "100")?;
     /// let has_paid = store.transaction(|txn| {
@@ -183,10 +182,10 @@ impl KeyValueStore {
     ///     txn.increment("ann", -30)?;
     ///     txn.increment("bob", 30)?;
     ///     txn.set("paid:17", "")?;
-    ///     Ok::<_, kvsim::Error>(true)
+    ///     Ok::<_, kvsim_core::Error>(true)
     /// })?;
     /// assert!(has_paid && store.get("ann")? == Some(b"70".to_vec()));
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     ///
     /// # Conflicts

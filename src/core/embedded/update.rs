@@ -16,13 +16,12 @@ impl KeyValueStore {
     /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the key may or may not be deleted.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set("apple", "red")?;
     /// assert!(store.remove("apple")?);
     /// assert!(!store.remove("apple")?);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn remove(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         let inner = self.enter("remove")?;
@@ -39,13 +38,12 @@ impl KeyValueStore {
     /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the value.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// assert!(store.set_if_absent("lock", "ann")?);
     /// assert!(!store.set_if_absent("lock", "bob")?);
     /// assert_eq!(store.get("lock")?.as_deref(), Some(&b"ann"[..]));
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn set_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool, Error> {
         let inner = self.enter("set_if_absent")?;
@@ -67,14 +65,13 @@ impl KeyValueStore {
     /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// assert!(store.compare_and_set("apple", None, Some(b"red"))?);
     /// assert!(!store.compare_and_set("apple", Some(b"green"), Some(b"brown"))?);
     /// assert!(store.compare_and_set("apple", Some(b"red"), None)?);
     /// assert!(!store.exists("apple")?);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn compare_and_set(
         &self,
@@ -108,15 +105,14 @@ impl KeyValueStore {
     /// [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// let append = |old: Option<&[u8]>| Some([old.unwrap_or_default(), b"x"].concat());
     /// store.update("log", append)?;
     /// assert_eq!(store.update("log", append)?, Some(b"xx".to_vec()));
     /// assert_eq!(store.update("log", |_| None)?, None);
     /// assert!(!store.exists("log")?);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn update(
         &self,
@@ -160,14 +156,13 @@ impl KeyValueStore {
     /// retry may count twice: see [`Error::is_indeterminate`].
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// assert_eq!(store.increment("visits", 1)?, 1);
     /// assert_eq!(store.increment("visits", 10)?, 11);
     /// assert_eq!(store.increment("visits", 0)?, 11); // reads it
     /// assert_eq!(store.get("visits")?.as_deref(), Some(&b"11"[..]));
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
         let inner = self.enter("increment")?;
@@ -190,16 +185,15 @@ impl KeyValueStore {
     /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the TTL may be the old or the new one.
     ///
     /// ```
-    /// # use kvsim_core as kvsim;
     /// # use std::time::Duration;
-    /// # let store = kvsim::KeyValueStore::new();
+    /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
     /// store.set_with_ttl("session", "ann", Duration::from_secs(60))?;
     /// assert!(store.set_ttl("session", None)?);
     /// assert_eq!(store.ttl("session")?, Some(None));
     /// assert!(store.set_ttl("session", Some(Duration::ZERO))?);
     /// assert!(!store.set_ttl("session", None)?);
-    /// # Ok::<(), kvsim::Error>(())
+    /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn set_ttl(&self, key: impl AsRef<[u8]>, ttl: Option<Duration>) -> Result<bool, Error> {
         let inner = self.enter("set_ttl")?;

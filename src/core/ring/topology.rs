@@ -146,11 +146,10 @@ pub struct TopologyRecord {
 /// The members and rings of one epoch.
 ///
 /// ```
-/// # use kvsim_core as kvsim;
 /// use kvsim_core::ring::{Member};
 /// use kvsim_core::ring::topology::{Stage, Topology};
 /// use kvsim_core::types::{Epoch, Key, NodeId};
-/// use kvsim::Level;
+/// use kvsim_core::Level;
 ///
 /// let member = |id, label: &str| Member { id: NodeId(id), label: label.into(), vnodes: 128 };
 /// let mut record = Topology::empty(3, 128).record().clone();

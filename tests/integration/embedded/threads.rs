@@ -1,7 +1,6 @@
 //! Sixteen threads read and write on real files while servers are added and removed. No call may fail, and the history
 //! of each key must be linearizable. Acknowledged writes must survive a reopen.
 
-#![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
 use std::collections::BTreeMap;

@@ -2,8 +2,6 @@
 //!
 //! Bytes alone seldom make a command or a record. So most of what is judged here is made of parts that are right.
 
-#![cfg(feature = "cli")]
-
 use kvsim::command::grammar::SPECS;
 use proptest::collection::vec;
 use proptest::prelude::*;
