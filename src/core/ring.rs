@@ -18,7 +18,8 @@
 //! Caveats: a token costs about 45 bytes, so the largest cluster (1,024 nodes of 4,096 vnodes) has a ring of 180 MB. If
 //! the tokens of two members collide, the smaller label wins, and the other member has one token less.
 //!
-//! Tests: `ring/tests.rs` compares the ring with the plain model in `ring/naive.rs`; `benches/ring.rs` measures it.
+//! Tests: `ring/tests.rs` compares the ring with the plain model in `ring/naive.rs`; `benches/parts/ring.rs`
+//! measures it.
 
 pub mod naive;
 #[cfg(test)]

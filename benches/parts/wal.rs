@@ -6,11 +6,11 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::{SyncPolicy, Time};
 use kvsim_core::storage::disk::{Disk, MemoryDisk, RealDisk};
 use kvsim_core::storage::record::{RecordBody, encode as encode_record};
 use kvsim_core::storage::wal::{Location, Wal, WalIdentity, WalOptions};
 use kvsim_core::types::{Entry, Epoch, Key, NodeId, Version};
+use kvsim_core::{SyncPolicy, Time};
 
 fn version(number: u64) -> RecordBody {
     let version = Version { time: Time(number), coordinator: NodeId(1), counter: 0 };

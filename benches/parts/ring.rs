@@ -3,7 +3,7 @@
 use std::hint::black_box;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::Ring;
+use kvsim_core::Ring;
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Stage, Topology, TopologyRecord};
 use kvsim_core::types::NodeId;

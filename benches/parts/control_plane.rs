@@ -5,8 +5,8 @@
 #![expect(clippy::unwrap_used, reason = "a benchmark may stop on what cannot happen")]
 
 use criterion::{Criterion, SamplingMode, Throughput, criterion_group, criterion_main};
-use kvsim::Cluster;
 use kvsim_core::types::Duration;
+use kvsim_sim::Cluster;
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 /// A cluster whose leader is elected and whose members know each other.

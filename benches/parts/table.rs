@@ -6,7 +6,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::Time;
+use kvsim_core::Time;
 use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::MemoryDisk;
 use kvsim_core::storage::store::{PutResult, Store, StoreOptions};

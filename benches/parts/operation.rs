@@ -6,7 +6,7 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use kvsim::Time;
+use kvsim_core::Time;
 use kvsim_core::protocol::message::{Refusal, Reply, Request};
 use kvsim_core::protocol::operation::{NodeList, Operation, Outcome, Step};
 use kvsim_core::ring::topology::{Need, ReadPlan, WritePlan};

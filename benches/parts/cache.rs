@@ -4,7 +4,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::Value;
+use kvsim_core::Value;
 use kvsim_core::storage::cache::{Cache, CacheLimit};
 use kvsim_core::types::Key;
 

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::{Builder, KeyValueStore, SyncPolicy};
+use kvsim_core::{Builder, KeyValueStore, SyncPolicy};
 
 const KEYS: usize = 10_000;
 const MANY_KEYS: usize = 200_000;
