@@ -461,7 +461,7 @@ impl Election {
     }
 
     fn enter_term(&mut self, term: u64, vote: Option<NodeId>, out: &mut ElectionOutbox) {
-        debug_assert!(term > self.state.term, "terms only rise");
+        assert!(term > self.state.term, "terms only rise");
         self.state.term = term;
         self.state.vote = vote;
         self.leader = None;

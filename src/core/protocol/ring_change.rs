@@ -156,14 +156,14 @@ enum ChangeMachine {
 impl RingChange {
     /// Starts `change` on `topology`, which must have no change in progress.
     pub fn new(topology: Arc<Topology>, change: Change, now: Time) -> RingChange {
-        debug_assert!(topology.stage().is_none(), "one change at a time");
+        assert!(topology.stage().is_none(), "one change at a time");
         let mut record = topology.next_record();
         let staying = |leaves: &dyn Fn(NodeId) -> bool| {
             topology.record().members.iter().filter(|member| !leaves(member.id)).cloned().collect()
         };
         match change {
             Change::Add(member) => {
-                debug_assert_eq!(member.id, record.next_node, "node numbers are never reused");
+                assert_eq!(member.id, record.next_node, "node numbers are never reused");
                 record.next_node = NodeId(member.id.0 + 1);
                 record.change = Some((Stage::Fencing, record.members.iter().cloned().chain([member]).collect()));
             }
@@ -182,7 +182,7 @@ impl RingChange {
 
     /// Continues the change that is in progress in `topology`, after a crash of the leader or of the whole process.
     pub fn resume(topology: Arc<Topology>, now: Time) -> RingChange {
-        debug_assert!(topology.stage().is_some(), "there is a change to resume");
+        assert!(topology.stage().is_some(), "there is a change to resume");
         Rebalance::resumed().start(topology, now)
     }
 

@@ -231,7 +231,7 @@ impl<const ROTATE: u32> Hasher for TokenHasher<ROTATE> {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        debug_assert!(false, "a key hashes as one u64, not as {} bytes", bytes.len());
+        unreachable!("a key hashes as one u64, not as {} bytes", bytes.len());
     }
 
     fn write_u64(&mut self, token: u64) {

@@ -277,7 +277,7 @@ impl Agent {
     }
 
     fn begin(&mut self, now: Time, mut machine: RingChange, task: Option<LeaderTask>, out: &mut AgentOutbox) {
-        debug_assert!(self.active.is_none(), "one change at a time (MOVE-5)");
+        assert!(self.active.is_none(), "one change at a time (MOVE-5)");
         machine.configure(self.options.change_timeout, self.limits);
         self.active =
             Some(ActiveChange { id: self.next_change(), machine, task, proposed: None, runs: BTreeMap::new() });

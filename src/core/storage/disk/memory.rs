@@ -276,7 +276,7 @@ impl DiskFile for Mutex<FileContent> {
 
     fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         // An fsync never fails on this disk, so there is nothing to rewrite.
-        debug_assert!(lock(self).bytes[offset as usize..].starts_with(bytes), "a rewrite changes the file");
+        assert!(lock(self).bytes[offset as usize..].starts_with(bytes), "a rewrite changes the file");
         Ok(())
     }
 

@@ -295,7 +295,7 @@ impl Store {
             match copied.find(|(at, _)| *at == from) {
                 Some((_, MovedRecord::Entry(key))) => self.table.lock(key.token()).relocate(&key, from, to),
                 Some((_, MovedRecord::Control(body))) => self.control().relocate(from, to, &body),
-                None => debug_assert!(false, "the log moved a record at {from} that was not kept"),
+                None => unreachable!("the log moved a record at {from} that was not kept"),
             }
         })?;
 

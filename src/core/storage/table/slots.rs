@@ -116,7 +116,7 @@ struct PackedSlot {
 
 impl PackedSlot {
     fn new(Slot { version, expires, tombstone, has_lineage, has_intent, at }: Slot) -> PackedSlot {
-        debug_assert!(at.length <= LENGTH, "the log takes no record of {} bytes", at.length);
+        assert!(at.length <= LENGTH, "the log takes no record of {} bytes", at.length);
         let tombstone_flag = if tombstone { TOMBSTONE } else { 0 };
         let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
         let lineage_flag = if has_lineage { HAS_LINEAGE } else { 0 };
