@@ -40,7 +40,7 @@ impl Effects {
         Effects { needs_gossip: true, needs_leader: true, ..Effects::default() }
     }
 
-    #[cfg_attr(not(debug_assertions), inline(always))]
+    #[inline(always)]
     pub(super) fn observe(&mut self, world: &World, observation: Observation) {
         match observation {
             Observation::Sent { envelope: &Envelope { from, to, request_id, body: Body::Request(_), .. }, .. } => {

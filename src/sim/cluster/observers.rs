@@ -39,7 +39,7 @@ pub(super) struct Observers {
 
 impl Sink for Observers {
     // Each caller names its observation. Inlined, the readers' `match`es fold to the few calls that it needs.
-    #[cfg_attr(not(debug_assertions), inline(always))]
+    #[inline(always)]
     fn observe(&mut self, world: &World, observation: Observation) {
         self.trace.observe(world, observation);
         let has_held =

@@ -26,7 +26,7 @@ pub(in crate::cluster) struct ProcessNotes {
 }
 
 impl Checkers {
-    #[cfg_attr(not(debug_assertions), inline(always))]
+    #[inline(always)]
     pub fn observe(&mut self, world: &World, observation: Observation, has_held: HasHeld) {
         match observation {
             Observation::Played => self.on_played(),

@@ -52,7 +52,7 @@ pub(in crate::cluster) struct Metrics {
 }
 
 impl Sink for Metrics {
-    #[cfg_attr(not(debug_assertions), inline(always))]
+    #[inline(always)]
     fn observe(&mut self, world: &World, observation: Observation) {
         match observation {
             Observation::Refused(op) => self.ended(None, OperationKind::of(op), OpStatus::Failed, Duration::ZERO),

@@ -17,7 +17,7 @@ use crate::cluster::world::World;
 use crate::cluster::world::observation::{ChangeOrigin, Crash, FaultUnit, LossCause, Observation, Sink};
 
 impl Sink for Trace {
-    #[cfg_attr(not(debug_assertions), inline(always))]
+    #[inline(always)]
     fn observe(&mut self, world: &World, observation: Observation) {
         let now = world.now;
         match observation {
