@@ -1,12 +1,12 @@
 //! The phi accrual failure detector: estimates from a peer's silence how likely it is that the peer has failed.
 //!
-//! An observer keeps the last [`WINDOW`] intervals between a peer's heartbeats. If they follow an exponential
+//! An observer keeps a moving average of the intervals between a peer's heartbeats. If they follow an exponential
 //! distribution, a live peer stays silent for a time `t` with probability `exp(-t / mean)`. Phi is the negative decimal
 //! logarithm of that: `t / (mean * ln 10)`. So a conviction at phi 1 is wrong once in ten times, and at phi 8 once in a
 //! hundred million. Phi 8 is reached 18.42 mean intervals after the last heartbeat (Hayashibara et al., "The phi
 //! Accrual Failure Detector", 2004, with Cassandra's distribution).
 //!
-//! The detector trusts its caller's clock. An observer that was paused must call [`ArrivalWindow::forgive`].
+//! The detector trusts its caller's clock. An observer that was paused must call [`Arrivals::forgive`].
 
 use std::f64::consts::LN_10;
 
@@ -15,8 +15,9 @@ use crate::types::{Duration, Time};
 #[cfg(test)]
 mod tests;
 
-/// The number of intervals that are remembered. At ten heartbeats per second, a new rate is learned in six seconds.
-pub(crate) const WINDOW: usize = 64;
+/// The time constant of the moving average, in heartbeats. At ten heartbeats per second, the mean covers two thirds of
+/// the way to a new rate in about seven seconds.
+const TIME_CONSTANT: u32 = 64;
 
 /// The settings of the failure detector.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -31,7 +32,7 @@ pub struct DetectorOptions {
     /// The upper bound of the mean. Without it, a peer whose only interval was a long one would stay unsuspected for
     /// 18 such intervals after its death.
     pub most_mean: Duration,
-    /// The upper bound of one interval, so that a partition does not distort the mean. At most 71 minutes.
+    /// The upper bound of one interval, so that a partition does not distort the mean.
     pub longest_interval: Duration,
 }
 
@@ -60,21 +61,20 @@ impl DetectorOptions {
     }
 }
 
-/// The recent intervals between one peer's heartbeats, in whole microseconds, so that their sum is exact.
+/// The arrival times of one peer's heartbeats. Every node has one for every other node, so it keeps no samples.
 #[derive(Clone, Debug)]
-pub(crate) struct ArrivalWindow {
+pub(crate) struct Arrivals {
     last: Time,
-    sum: u64,
-    /// A ring buffer.
-    intervals: [u32; WINDOW],
-    /// The number of intervals ever recorded.
-    count: usize,
+    /// The exponentially weighted mean of the intervals, in microseconds.
+    mean: f64,
+    /// The number of intervals recorded, up to [`TIME_CONSTANT`].
+    count: u32,
 }
 
-impl ArrivalWindow {
-    /// Creates a window as if the first heartbeat had arrived `now`.
-    pub fn new(now: Time) -> ArrivalWindow {
-        ArrivalWindow { last: now, sum: 0, intervals: [0; WINDOW], count: 0 }
+impl Arrivals {
+    /// Starts as if the first heartbeat had arrived `now`.
+    pub fn new(now: Time) -> Arrivals {
+        Arrivals { last: now, mean: 0.0, count: 0 }
     }
 
     /// Records a heartbeat.
@@ -82,17 +82,17 @@ impl ArrivalWindow {
         let interval = now.since(self.last).min(options.longest_interval);
         self.last = self.last.max(now);
 
-        let Ok(interval) = u32::try_from(interval.as_micros()) else { return };
-        let oldest = std::mem::replace(&mut self.intervals[self.count % WINDOW], interval);
-        self.sum = self.sum - u64::from(oldest) + u64::from(interval);
-        self.count += 1;
+        // The first intervals have equal weights, so a new peer's rate is learned quickly. Once the count stops
+        // growing, each heartbeat reduces the weight of all earlier ones.
+        self.count = (self.count + 1).min(TIME_CONSTANT);
+        self.mean += (interval.as_micros() as f64 - self.mean) / f64::from(self.count);
     }
 
     /// Returns phi for the silence until `now`. The higher it is, the more likely the peer has failed.
     pub(crate) fn phi(&self, now: Time, options: &DetectorOptions) -> f64 {
-        let mean = match self.count.min(WINDOW) {
+        let mean = match self.count {
             0 => options.first_interval.as_micros() as f64,
-            count => options.bounded(self.sum as f64 / count as f64),
+            _ => options.bounded(self.mean),
         };
         now.since(self.last).as_micros() as f64 / (mean * LN_10)
     }

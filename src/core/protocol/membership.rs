@@ -128,7 +128,7 @@ pub struct MemberView {
     /// The member's name, once it is known.
     pub label: Option<Arc<str>>,
     pub state: MemberState,
-    /// See [`ArrivalWindow::phi`](super::detector::ArrivalWindow::phi). It is 0 for the node itself.
+    /// See [`Arrivals::phi`](super::detector::Arrivals::phi). It is 0 for the node itself.
     pub phi: f64,
     /// Zero until gossip about the member arrives.
     pub incarnation: u64,

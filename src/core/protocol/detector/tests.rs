@@ -1,5 +1,3 @@
-use std::collections::VecDeque;
-
 use proptest::prelude::*;
 
 use super::*;
@@ -13,7 +11,7 @@ const OPTIONS: DetectorOptions = DetectorOptions {
 };
 
 /// The first microsecond after `last` at which `arrivals` convicts.
-fn conviction(arrivals: &ArrivalWindow, last: Time, options: &DetectorOptions) -> Duration {
+fn conviction(arrivals: &Arrivals, last: Time, options: &DetectorOptions) -> Duration {
     let (mut before, mut after) = (0, 10_000_000_000);
     while after - before > 1 {
         let middle = (before + after) / 2;
@@ -23,8 +21,8 @@ fn conviction(arrivals: &ArrivalWindow, last: Time, options: &DetectorOptions) -
     Duration::from_micros(after)
 }
 
-fn regular(interval: u64, beats: u64) -> (ArrivalWindow, Time) {
-    let mut arrivals = ArrivalWindow::new(Time(0));
+fn regular(interval: u64, beats: u64) -> (Arrivals, Time) {
+    let mut arrivals = Arrivals::new(Time(0));
     for beat in 1..=beats {
         arrivals.record(Time(beat * interval), &OPTIONS);
     }
@@ -53,26 +51,41 @@ fn conviction_formula_matches_phi() {
 
 #[test]
 fn irregular_heartbeats_use_mean_interval() {
-    let mut arrivals = ArrivalWindow::new(Time(0));
+    let mut arrivals = Arrivals::new(Time(0));
     let mut now = Time(0);
     for beat in 0..128 {
         now = now.plus(Duration::from_micros(if beat % 2 == 0 { 20_000 } else { 180_000 }));
         arrivals.record(now, &OPTIONS);
     }
     let means = conviction(&arrivals, now, &OPTIONS).as_micros() as f64 / 100_000.0;
-    assert!((means - 18.420_68).abs() < 0.02, "{means}");
+    // The last interval is a long one, and has the highest weight.
+    assert!((18.42..18.42 * 1.01).contains(&means), "{means}");
+}
+
+/// An unweighted mean would hardly move after so many heartbeats.
+#[test]
+fn mean_adapts_to_new_rate() {
+    for (old, new) in [(100_000, 200_000), (200_000, 100_000)] {
+        let (mut arrivals, mut now) = regular(old, 10_000);
+        for _ in 0..200 {
+            now = now.plus(Duration::from_micros(new));
+            arrivals.record(now, &OPTIONS);
+        }
+        let means = conviction(&arrivals, now, &OPTIONS).as_micros() as f64 / new as f64;
+        assert!((means - 18.42).abs() < 18.42 * 0.05, "{means} means of {new} us");
+    }
 }
 
 #[test]
 fn new_peer_uses_first_interval() {
-    let arrivals = ArrivalWindow::new(Time(5));
+    let arrivals = Arrivals::new(Time(5));
     let silence = conviction(&arrivals, Time(5), &OPTIONS);
     assert!(silence.as_micros().abs_diff(1_842_068) <= 1, "{silence:?}");
 }
 
 #[test]
 fn burst_does_not_cause_early_conviction() {
-    let mut arrivals = ArrivalWindow::new(Time(0));
+    let mut arrivals = Arrivals::new(Time(0));
     for _ in 0..1_000 {
         arrivals.record(Time(7), &OPTIONS);
     }
@@ -92,7 +105,7 @@ fn old_partition_does_not_delay_detection() {
 #[test]
 fn late_heartbeat_delays_conviction_within_bound() {
     let options = DetectorOptions::default();
-    let mut arrivals = ArrivalWindow::new(Time(0));
+    let mut arrivals = Arrivals::new(Time(0));
     arrivals.record(Time::after_start(Duration::SECOND), &options);
     assert_eq!(conviction(&arrivals, Time::after_start(Duration::SECOND), &options), Duration::from_micros(4_605_171));
 }
@@ -110,27 +123,28 @@ fn observer_pause_does_not_raise_phi() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(500) })]
 
-    /// The running sum matches a window kept as a plain list.
+    /// The running mean matches a weighted sum over all intervals.
     #[test]
-    fn window_matches_naive_model(
+    fn mean_matches_naive_model(
         intervals in prop::collection::vec(prop_oneof![0..300_000u64, 0..5_000_000u64], 0..300),
         silence in 0..20_000_000u64,
     ) {
-        let mut arrivals = ArrivalWindow::new(Time(0));
-        let mut window = VecDeque::new();
+        let mut arrivals = Arrivals::new(Time(0));
+        let mut samples: Vec<(f64, f64)> = Vec::new();
         let mut now = Time(0);
         for interval in intervals {
             now = now.plus(Duration::from_micros(interval));
             arrivals.record(now, &OPTIONS);
-            window.push_back(interval.min(1_000_000));
-            if window.len() > WINDOW {
-                window.pop_front();
+            if samples.len() >= 64 {
+                for (weight, _) in &mut samples {
+                    *weight *= 63.0 / 64.0;
+                }
             }
+            samples.push((1.0, interval.min(1_000_000) as f64));
         }
-        let mean = match window.len() {
-            0 => 100_000.0,
-            count => (window.iter().sum::<u64>() as f64 / count as f64).max(1_000.0),
-        };
+        let weights: f64 = samples.iter().map(|(weight, _)| weight).sum();
+        let sum: f64 = samples.iter().map(|(weight, interval)| weight * interval).sum();
+        let mean = if samples.is_empty() { 100_000.0 } else { (sum / weights).max(1_000.0) };
         let phi = arrivals.phi(now.plus(Duration::from_micros(silence)), &OPTIONS);
         let expected = silence as f64 / mean / std::f64::consts::LN_10;
         prop_assert!((phi - expected).abs() <= 1e-9 * expected.max(1.0), "{phi} is not {expected}");
@@ -139,7 +153,7 @@ proptest! {
     /// Longer silence is never less suspicious, and a clock that runs back does no harm.
     #[test]
     fn phi_rises_with_silence(times in prop::collection::vec(0..10_000_000u64, 0..100), a: u32, b: u32) {
-        let mut arrivals = ArrivalWindow::new(Time(0));
+        let mut arrivals = Arrivals::new(Time(0));
         for time in times {
             arrivals.record(Time(time), &OPTIONS);
         }

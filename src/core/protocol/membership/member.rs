@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::record::MemberState::{self, Down, Left, Suspect, Up};
 use super::record::{MemberRecord, MemberUpdate};
 use super::{MemberView, MembershipEvent, MembershipOptions};
-use crate::protocol::detector::ArrivalWindow;
+use crate::protocol::detector::Arrivals;
 use crate::types::{Duration, NodeId, Time};
 
 /// Another member, as one observer knows it.
@@ -16,7 +16,7 @@ pub struct RemoteMember {
     pub record: MemberRecord,
     /// The time at which the observer learned that the member has left or was removed.
     pub ended_at: Time,
-    arrivals: ArrivalWindow,
+    arrivals: Arrivals,
     suspicion: Suspicion,
     /// The verdict of an isolated observer. It acts on it, but does not gossip it. The next heartbeat clears it.
     local_state: MemberState,
@@ -35,7 +35,7 @@ impl RemoteMember {
     /// Creates a member that has not been heard of yet.
     pub fn new(node: NodeId, now: Time) -> RemoteMember {
         let record = MemberRecord::default();
-        let arrivals = ArrivalWindow::new(now);
+        let arrivals = Arrivals::new(now);
         let suspicion = Suspicion { since: now, ..Suspicion::default() };
         RemoteMember { node, label: None, record, ended_at: now, arrivals, suspicion, local_state: Up }
     }
@@ -88,7 +88,7 @@ impl RemoteMember {
         if is_reborn || self.record.heartbeat > old.heartbeat {
             if is_reborn || before >= Down {
                 // The gap says nothing about the usual interval, and would make the next silence look normal.
-                self.arrivals = ArrivalWindow::new(now);
+                self.arrivals = Arrivals::new(now);
             } else {
                 self.arrivals.record(now, &options.detector);
             }

@@ -410,3 +410,9 @@ mod long {
         assert_crash_is_detected(1_000..21_000, 10);
     }
 }
+
+/// A simulated cluster of 1,000 nodes has a million of these, so each byte costs a megabyte.
+#[test]
+fn member_state_is_small() {
+    assert!(size_of::<RemoteMember>() <= 128, "{} bytes", size_of::<RemoteMember>());
+}

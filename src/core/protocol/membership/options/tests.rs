@@ -31,8 +31,5 @@ fn default_options_are_consistent() {
     assert!(probe_one_in > 0);
     let DetectorOptions { convict_at, first_interval, least_mean, most_mean, longest_interval } = detector;
     assert!(convict_at.is_finite() && convict_at > 0.0);
-    assert!(
-        [interval, least_mean, first_interval, most_mean, longest_interval, Duration::from_micros(u32::MAX.into())]
-            .is_sorted()
-    );
+    assert!([interval, least_mean, first_interval, most_mean, longest_interval].is_sorted());
 }
