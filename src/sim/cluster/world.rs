@@ -17,6 +17,7 @@ pub mod host;
 pub(super) mod lifecycle;
 mod logs;
 pub(super) mod network;
+mod node_map;
 pub mod observation;
 pub(super) mod queue;
 mod remedies;
@@ -24,7 +25,7 @@ mod request_delays;
 pub(super) mod transport;
 pub(super) mod trap;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -43,6 +44,7 @@ use self::event::SimEvent;
 use self::faults::Faults;
 use self::host::{Host, HostProcess};
 use self::network::Network;
+use self::node_map::NodeMap;
 use self::queue::EventQueue;
 use crate::api::recording::Label;
 use crate::api::{Absence, Error, QueueCounts};
@@ -67,9 +69,9 @@ pub(crate) struct World {
     pub(crate) dir: ClusterDir,
     pub(crate) now: Time,
     pub(crate) network: Network,
-    pub(crate) nodes: BTreeMap<NodeId, Host>,
+    pub(crate) nodes: NodeMap<Host>,
     /// The label of every node that ever existed, for the trace.
-    pub(crate) labels: BTreeMap<NodeId, Arc<str>>,
+    pub(crate) labels: NodeMap<Arc<str>>,
     /// The newest committed topology. A node's own topology may be older.
     pub(crate) topology: Arc<Topology>,
     pub(crate) faults: Faults,
@@ -115,8 +117,8 @@ impl World {
         World {
             now: Time(0),
             network: Network::new(config.latency.clone(), &streams),
-            nodes: BTreeMap::new(),
-            labels: BTreeMap::new(),
+            nodes: NodeMap::default(),
+            labels: NodeMap::default(),
             topology: Arc::new(Topology::empty(config.replicas, config.vnodes)),
             faults: Faults::default(),
             newest: Version::ZERO,

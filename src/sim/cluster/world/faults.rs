@@ -321,7 +321,9 @@ impl World {
         let id = self.find(label)?;
         let is_on = fault.is_some();
         set_or_remove(&mut self.faults.disks, id, fault);
-        self.nodes.entry(id).and_modify(|host| host.had_disk_fault |= is_on);
+        if let Some(host) = self.nodes.get_mut(&id) {
+            host.had_disk_fault |= is_on;
+        }
         self.faults.disk_failures.remove(&id);
         self.apply_disk_fault(id);
 

@@ -170,11 +170,11 @@ impl World {
         number: u64,
         sink: &mut impl Sink,
     ) -> bool {
-        let id = envelope.to;
+        let is_down = self.is_down(envelope.to);
         if envelope.travels() {
-            self.network.arrived(!self.is_down(id));
+            self.network.arrived(!is_down);
         }
-        if self.is_down(id) {
+        if is_down {
             sink.observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped });
             return false;
         }

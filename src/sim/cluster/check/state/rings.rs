@@ -90,7 +90,7 @@ fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> V
     let mut violations = Vec::new();
     for &token in probes {
         let owners = naive.owners(token);
-        for (&id, label) in &world.labels {
+        for (&id, label) in world.labels.iter() {
             if world.topology.is_replica(id, token) != owners.contains(id) {
                 let (found, expected) =
                     if owners.contains(id) { ("no replica", "a replica") } else { ("a replica", "no replica") };
