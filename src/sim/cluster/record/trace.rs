@@ -142,12 +142,12 @@ impl Trace {
         // Messages are most of the events, and their names are not worth reading.
         let what = if let EventTopic::Message(kind) = what { kind as u64 } else { xxh3_64(what.name().as_bytes()) };
         let fields = [at, node, peer, number, digest, kind as u64, what, key.map_or(0, |key| key.token().0)];
+        self.hash_numbers(fields);
+    }
 
-        let mut bytes = [[0; 8]; 8];
-        for (bytes, field) in bytes.iter_mut().zip(fields) {
-            *bytes = field.to_le_bytes();
-        }
-        self.hash = xxh3_64_with_seed(bytes.as_flattened(), self.hash);
+    #[inline]
+    fn hash_numbers<const N: usize>(&mut self, numbers: [u64; N]) {
+        self.hash = xxh3_64_with_seed(numbers.map(u64::to_le_bytes).as_flattened(), self.hash);
     }
 
     /// Returns the hash of all events so far.

@@ -35,14 +35,17 @@ impl Sink for Trace {
             Observation::Duplicated(envelope) => {
                 self.record_message(now, envelope, [envelope.from, envelope.to], EventKind::Duplicate, 0);
             }
+            Observation::Receiving { envelope, number, .. } if envelope.travels() => {
+                // The message was hashed when it was sent, so its number identifies it.
+                self.hash_numbers([now.0, number]);
+                self.keep_message(now, envelope, [envelope.to, envelope.from], EventKind::Deliver);
+            }
             Observation::Receiving { envelope, .. } => {
-                let kind = if envelope.travels() { EventKind::Deliver } else { EventKind::Local };
-                self.record_message(now, envelope, [envelope.to, envelope.from], kind, 0);
+                self.record_message(now, envelope, [envelope.to, envelope.from], EventKind::Local, 0);
             }
             // Even chatter is kept here, to show all that a paused node has missed.
             Observation::Lost { envelope, cause: LossCause::Unread, .. } => {
-                let what = EventTopic::Message(envelope.kind());
-                self.record(message_event(now, envelope, [envelope.to, envelope.from], EventKind::Drop, what));
+                self.record(message_event(now, envelope, [envelope.to, envelope.from], EventKind::Drop));
             }
             Observation::Lost { envelope, cause, .. } => {
                 let kind = if cause == LossCause::Cut { EventKind::Cut } else { EventKind::Drop };
@@ -65,7 +68,7 @@ impl Sink for Trace {
 }
 
 impl Trace {
-    /// Adds a message. Chatter counts only in the hash: three idle nodes send a hundred a second.
+    /// Hashes a message, and keeps it among the latest events.
     fn record_message(
         &mut self,
         now: Time,
@@ -75,11 +78,18 @@ impl Trace {
         digest: u64,
     ) {
         let numbers = [now.0, node.0.into(), peer.0.into(), message_number(envelope), digest];
-        let what = EventTopic::Message(envelope.kind());
-        self.hash_fields(numbers, kind, what, envelope.key());
+        self.hash_fields(numbers, kind, EventTopic::Message(envelope.kind()), envelope.key());
+        self.keep_message(now, envelope, [node, peer], kind);
+    }
+
+    /// Keeps a message unless it is chatter: three idle nodes send a hundred of those per second.
+    ///
+    /// A delivery has its own copy of the details, because the send event may be evicted first.
+    #[inline(always)]
+    fn keep_message(&mut self, now: Time, envelope: &Envelope, ends: [NodeId; 2], kind: EventKind) {
         if !self.is_hash_only && !envelope.is_chatter() {
             self.total += 1;
-            self.keep(TraceEvent { digest, ..message_event(now, envelope, [node, peer], kind, what) });
+            self.keep(message_event(now, envelope, ends, kind));
         }
     }
 
@@ -249,15 +259,9 @@ fn end_topic(origin: &ChangeOrigin, is_complete: bool) -> EventTopic {
 
 /// Describes a message as `node` sees it. `peer` is the node at the other end.
 #[inline(always)]
-fn message_event(
-    now: Time,
-    envelope: &Envelope,
-    [node, peer]: [NodeId; 2],
-    kind: EventKind,
-    what: EventTopic,
-) -> TraceEvent {
+fn message_event(now: Time, envelope: &Envelope, [node, peer]: [NodeId; 2], kind: EventKind) -> TraceEvent {
     TraceEvent {
-        what,
+        what: EventTopic::Message(envelope.kind()),
         peer: Some(peer),
         key: envelope.key().cloned(),
         number: message_number(envelope),
