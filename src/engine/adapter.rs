@@ -195,6 +195,8 @@ impl Answer {
     /// Returns the report of `request`, without its duration.
     pub fn into_report(self, request: &Request) -> OpReport {
         let Answer { value, version, ttl, existed, replicas, acks, needed } = self;
+        let replicas = replicas.into_iter().map(Arc::from).collect();
+        let acks = acks.into_iter().map(Arc::from).collect();
         if request.is_write() {
             let report = WriteReport::new(request.key, version.unwrap_or(Version::ZERO));
             OpReport::Written(WriteReport { replicas, acks, needed, existed, value, ..report })

@@ -1,5 +1,7 @@
 //! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it arrives or is lost.
 
+use std::sync::Arc;
+
 use kvsim_core::protocol::transaction::Phase;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage, TracedPhase};
@@ -207,7 +209,7 @@ fn note(TracedMessage { kind, sent, end, .. }: &TracedMessage, started: Time) ->
 fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
     let took = timespan(trace.took);
     let quorum =
-        |acks: &[String], all, needed| format!("{} ({} of {all}, {needed} needed)", acks.join(" "), acks.len());
+        |acks: &[Arc<str>], all, needed| format!("{} ({} of {all}, {needed} needed)", acks.join(" "), acks.len());
     match &trace.answer {
         Ok(OpReport::Written(write)) => {
             let all = write.replicas.len();

@@ -3,6 +3,7 @@
 //! Each line of a put's output is built in a single string, because a script may print a million of them.
 
 use std::fmt::{self, Display, Write};
+use std::sync::Arc;
 
 use kvsim_core::types::{Duration, Level, Time};
 use kvsim_sim::api::{AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport, WriteReport};
@@ -239,7 +240,7 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     }
 
     let mut faulty = Vec::new();
-    for node in report.replicas.iter().filter(|node| !stored_on.contains(&node.as_str())) {
+    for node in report.replicas.iter().filter(|node| !stored_on.contains(&node.as_ref())) {
         let is_hinted = report.hinted.contains(node);
         let why = match report.unreachable.iter().find(|(unreachable, _)| unreachable == node) {
             Some((_, why)) => why.to_string(),
@@ -249,7 +250,7 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
             None => "not confirmed".to_owned(),
         };
         let hint = if is_hinted { ", hint kept" } else { "" };
-        faulty.push(((why, hint), node.as_str()));
+        faulty.push(((why, hint), node.as_ref()));
     }
     for ((why, hint), nodes) in group_by_key(faulty) {
         let _ = write!(line, "; {} {} {why}{hint}", nodes.join(" "), if nodes.len() == 1 { "is" } else { "are" });
@@ -262,7 +263,7 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     out.dim(&line);
 }
 
-fn needed(needed: usize, replicas: &[String]) -> impl Display {
+fn needed(needed: usize, replicas: &[Arc<str>]) -> impl Display {
     let words = if needed == Level::Quorum.need(replicas.len()) { "quorum" } else { "waited for" };
     fmt::from_fn(move |f| write!(f, "{words} {needed}"))
 }

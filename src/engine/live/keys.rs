@@ -243,7 +243,7 @@ impl LiveClient {
         let version = response.version()?;
         let Quorum { replicas, acks, needed } = self.quorum_info(key, node, response)?;
         let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
-        let unreachable = silent.map(|node| (node.label, Absence::Down)).collect();
+        let unreachable = silent.map(|node| (node.label.into(), Absence::Down)).collect();
         let existed = !is_delete || response.existed()?;
         let took = self.http.now().duration_since(started);
         Ok(WriteReport { replicas, acks, unreachable, needed, existed, took, ..WriteReport::new(key, version) })
@@ -343,12 +343,14 @@ impl LiveClient {
 
         if !self.config.is_static {
             // The node and the client disagree on the replicas, so the client's ring may be old.
-            if replicas != self.routing.locate(key).replicas {
+            let expected = self.routing.locate(key).replicas;
+            if !replicas.iter().map(|node| &**node).eq(&expected) {
                 self.refresh_at = Time(0);
             }
         } else if replicas.len() < 2 {
             // A static ring is the client's own, and so are the names in it.
-            return Ok(Quorum { replicas: vec![node.label.clone()], acks: vec![node.label.clone()], needed });
+            let replicas = vec![node.label.as_str().into()];
+            return Ok(Quorum { acks: replicas.clone(), replicas, needed });
         } else if !self.notes.contains(&not_static(node, replicas.len())) {
             self.notes.push(not_static(node, replicas.len()));
         }

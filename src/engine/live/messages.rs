@@ -5,6 +5,8 @@
 //!
 //! The body of `POST /txn` is in [`transaction`](super::transaction).
 
+use std::sync::Arc;
+
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kvsim_core::protocol::wire::PeerAddr;
@@ -194,9 +196,9 @@ pub(crate) struct WriteReply {
 /// The replicas that took part in a request for one key. They are in headers, since the body may be the value.
 pub(crate) struct Quorum {
     /// The replicas of the key, in preference order.
-    pub replicas: Vec<String>,
+    pub replicas: Vec<Arc<str>>,
     /// The replicas that answered before the client got its response, in order of arrival.
-    pub acks: Vec<String>,
+    pub acks: Vec<Arc<str>>,
     /// The number of answers needed.
     pub needed: usize,
 }
@@ -211,7 +213,7 @@ impl Quorum {
     }
 
     pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Quorum, BadField> {
-        let labels = |list: &str| Some(list.split_terminator(',').map(str::to_owned).collect());
+        let labels = |list: &str| Some(list.split_terminator(',').map(Arc::from).collect());
         Ok(Quorum {
             replicas: header(headers, &REPLICAS, labels)?,
             acks: header(headers, &ACKS, labels)?,

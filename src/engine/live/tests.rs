@@ -158,7 +158,7 @@ fn request_goes_to_primary_with_options() {
     };
     let written = client.write(&Key::new(&key).unwrap(), Some(b"v"), &options).unwrap();
     assert_eq!(written.stored_on(), ["a"], "not the node that was asked");
-    assert_eq!((written.replicas, written.needed), (vec!["b".to_owned(), "a".to_owned()], 1));
+    assert_eq!((written.replicas, written.needed), (vec!["b".into(), "a".into()], 1));
     assert_eq!(written.version.to_string(), "7.1.2");
     let path = format!("/kv/{}?consistency=", keys::percent_encoded(&key));
     assert_eq!(b.asked("PUT"), [format!("PUT {path}all&timeout=400000us&ttl=5000us")]);

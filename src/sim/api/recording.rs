@@ -195,7 +195,7 @@ pub enum RecordedEvent {
         op: u64,
         #[cfg_attr(test, ts(type = "'ok' | 'failed' | 'indeterminate'"))]
         outcome: &'static str,
-        acks: Vec<String>,
+        acks: Vec<Label>,
         #[serde(skip_serializing_if = "Option::is_none")]
         version: Option<AsText<Version>>,
         #[serde(skip_serializing_if = "Option::is_none")]

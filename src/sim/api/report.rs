@@ -24,6 +24,8 @@ pub use node_state::{NodeState, stage_name};
 pub use servers::*;
 pub use storage::*;
 
+use std::sync::Arc;
+
 use kvsim_core::protocol::operation::Effect;
 use kvsim_core::protocol::ring_change::RepairStats;
 use kvsim_core::protocol::transaction::Phase;
@@ -50,13 +52,13 @@ pub struct WriteReport {
     /// The key.
     pub key: Vec<u8>,
     /// The key's preference list.
-    pub replicas: Vec<String>,
+    pub replicas: Vec<Arc<str>>,
     /// The replicas that acknowledged before the response, in arrival order. Real engines may list fewer than `needed`.
-    pub acks: Vec<String>,
+    pub acks: Vec<Arc<str>>,
     /// The other replicas that stored the write before its command ended. Only a simulated session knows them.
-    pub late: Vec<String>,
+    pub late: Vec<Arc<str>>,
     /// The replicas that could not acknowledge, each with the reason.
-    pub unreachable: Vec<(String, Absence)>,
+    pub unreachable: Vec<(Arc<str>, Absence)>,
     /// The number of acknowledgements needed.
     pub needed: usize,
     /// The version written; zero if the engine does not report one.
@@ -68,7 +70,7 @@ pub struct WriteReport {
     /// True if a delete found a value.
     pub existed: bool,
     /// The replicas for which the coordinator had stored a hint when it answered.
-    pub hinted: Vec<String>,
+    pub hinted: Vec<Arc<str>>,
     /// The latency of the write.
     pub took: std::time::Duration,
 }
@@ -111,7 +113,7 @@ impl WriteReport {
         let replicas = self.replicas.iter().filter(|node| self.acks.contains(node) || self.late.contains(node));
         // During a ring change, a new owner may acknowledge too.
         let others = self.acks.iter().filter(|node| !self.replicas.contains(node));
-        replicas.chain(others).map(String::as_str).collect()
+        replicas.chain(others).map(Arc::as_ref).collect()
     }
 }
 
@@ -123,9 +125,9 @@ pub struct ReadReport {
     /// The value, if one is visible.
     pub value: Option<Value>,
     /// The key's preference list.
-    pub replicas: Vec<String>,
+    pub replicas: Vec<Arc<str>>,
     /// The replicas that answered: first the one whose version was used, then the others in order of arrival.
-    pub acks: Vec<String>,
+    pub acks: Vec<Arc<str>>,
     /// The number of answers needed.
     pub needed: usize,
     /// The version read, tombstones included.
@@ -136,7 +138,7 @@ pub struct ReadReport {
     /// [`read_with_ttl`](super::Backend::read_with_ttl).
     pub ttl: Option<std::time::Duration>,
     /// The replicas that read repair updated before the answer.
-    pub repaired: Vec<String>,
+    pub repaired: Vec<Arc<str>>,
     /// The write that a stale read missed. Only a simulated cluster knows it.
     pub missed: Option<MissedWrite>,
     /// Acknowledged writes of the key that the read found hidden by newer versions.

@@ -301,6 +301,10 @@ impl World {
         self.labels.get(&node).cloned().unwrap_or_else(|| self.label(node).into())
     }
 
+    pub(crate) fn shared_labels(&self, nodes: &[NodeId]) -> Vec<Label> {
+        nodes.iter().map(|node| self.shared_label(*node)).collect()
+    }
+
     /// Returns the reason why the log of a node takes no writes, if there is one.
     pub(crate) fn wal_absence(&self, id: NodeId) -> Option<Absence> {
         let is_full = self.wal_error(id)?.code() == ErrorCode::DiskFull;

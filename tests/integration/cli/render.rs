@@ -25,8 +25,8 @@ use kvsim_sim::api::{
 const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
 const TERMINAL: TextStyle = TextStyle { terminal: true, color: false, width: 80 };
 
-fn labels(ids: &str) -> Vec<String> {
-    ids.split_whitespace().map(str::to_owned).collect()
+fn labels<T: From<&'static str>>(ids: &'static str) -> Vec<T> {
+    ids.split_whitespace().map(T::from).collect()
 }
 
 fn version() -> Version {
@@ -54,7 +54,7 @@ fn write(key: &[u8]) -> WriteReport {
 fn without_its_primary() -> WriteReport {
     WriteReport {
         acks: labels("node1"),
-        unreachable: vec![("node2".to_owned(), Absence::Down)],
+        unreachable: vec![("node2".into(), Absence::Down)],
         hinted: labels("node2"),
         needed: 1,
         ..write(b"apple")

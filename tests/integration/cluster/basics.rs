@@ -41,7 +41,7 @@ fn put_get_delete() {
     let mut cluster = cluster_of(3, ClusterConfig::default());
     let written = cluster.put(b"apple", b"1", &PLAIN).unwrap();
     assert_eq!((written.needed, written.acks.len(), written.existed, written.newer), (2, 2, false, None));
-    assert_eq!(written.replicas, cluster.locate(b"apple").unwrap().replicas);
+    assert_eq!(written.replicas.join(" "), cluster.locate(b"apple").unwrap().replicas.join(" "));
     assert_eq!(written.acks[0], written.replicas[0], "the coordinator is the first replica and answers first");
     assert!(
         (Duration::from_micros(600)..Duration::from_millis(5)).contains(&Duration::from(written.took)),
@@ -50,7 +50,7 @@ fn put_get_delete() {
     );
     let read = cluster.get(b"apple", &PLAIN).unwrap();
     assert_eq!((read.value, read.version), (Some((*b"1").into()), Some(written.version)));
-    assert_eq!(read.repaired, Vec::<String>::new());
+    assert_eq!(read.repaired, []);
     let deleted = cluster.delete(b"apple", &PLAIN).unwrap();
     assert!(deleted.existed && deleted.version > written.version);
     let read = cluster.get(b"apple", &PLAIN).unwrap();
@@ -81,7 +81,7 @@ fn any_node_can_coordinate() {
     for node in ["node1", "node2", "node3", "node4", "node5"] {
         let via = RequestOptions { via: Some(node.to_owned()), ..PLAIN };
         let written = cluster.put(b"key", node.as_bytes(), &via).unwrap();
-        assert_eq!(written.replicas, replicas);
+        assert_eq!(written.replicas.join(" "), replicas.join(" "));
         assert_eq!(cluster.get(b"key", &via).unwrap().value, Some(node.as_bytes().into()));
     }
     let stranger = RequestOptions { via: Some("NODE1".to_owned()), ..PLAIN };

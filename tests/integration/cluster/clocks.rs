@@ -147,7 +147,7 @@ fn read_repairs_a_version_from_the_future() {
     cluster.kill("node1").unwrap();
     cluster.rig().skew_all(0);
     cluster.restart("node3").unwrap();
-    assert_eq!(cluster.get(b"apple", &via("node3", Level::Quorum)).unwrap().repaired, ["node3"]);
+    assert_eq!(cluster.get(b"apple", &via("node3", Level::Quorum)).unwrap().repaired, ["node3".into()]);
 }
 
 #[test]

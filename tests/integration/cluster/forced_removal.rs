@@ -405,7 +405,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
         let (nodes, of) = (3 + rng.below(5), 1 + rng.below(5));
         let mut cluster = cluster_of(nodes as u32, copies(of as u8, seed));
         let mut down: Vec<u64> = Vec::new();
-        let mut puts: Vec<(String, u64, Vec<String>)> = Vec::new();
+        let mut puts: Vec<(String, u64, Vec<_>)> = Vec::new();
         for step in 0..60 {
             let node = 1 + rng.below(nodes);
             let label = format!("node{node}");
@@ -434,7 +434,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
         let labels: Vec<String> = down.iter().map(|node| format!("node{node}")).collect();
         let held = cluster.inspect().keys(None).unwrap();
         // The last put of each key that a survivor confirmed; a later one may have reached it after the answer.
-        puts.retain(|(_, _, acks)| acks.iter().any(|node| !labels.contains(node)));
+        puts.retain(|(_, _, acks)| acks.iter().any(|node| !labels.contains(&node.to_string())));
         let newest: BTreeMap<String, u64> = puts.into_iter().map(|(key, step, _)| (key, step)).collect();
         let report = cluster.remove_nodes(&labels, true).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(report.between_others, Some(0), "seed {seed}");

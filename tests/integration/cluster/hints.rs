@@ -26,7 +26,7 @@ fn missed(config: ClusterConfig) -> Cluster {
     cluster.advance(NOTICED);
     for key in 0..5 {
         let report = cluster.put(format!("key{key}").as_bytes(), b"new", &via("node1")).unwrap();
-        assert_eq!((report.acks.len(), report.hinted), (2, vec!["node2".to_owned()]));
+        assert_eq!((report.acks.len(), report.hinted), (2, vec!["node2".into()]));
     }
     cluster
 }

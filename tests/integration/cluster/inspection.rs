@@ -216,11 +216,11 @@ fn explain_traces_every_message() {
     let mut cluster = cluster_of(3, small(1));
     let story = explain(&mut cluster, "explain put apple 1");
     let Ok(OpReport::Written(report)) = &story.answer else { panic!("{:?}", story.answer) };
-    assert_eq!(story.coordinator, report.replicas[0]);
-    assert_eq!((story.took, &story.placement.replicas), (report.took.into(), &report.replicas));
+    assert_eq!(story.coordinator, *report.replicas[0]);
+    assert_eq!((story.took, story.placement.replicas.join(" ")), (report.took.into(), report.replicas.join(" ")));
     let asked: Vec<&str> =
         story.messages.iter().filter(|message| message.kind == MessageKind::Put).map(|message| &*message.to).collect();
-    let (mut asked, mut replicas) = (asked, report.replicas.iter().map(String::as_str).collect::<Vec<_>>());
+    let (mut asked, mut replicas) = (asked, report.replicas.iter().map(|node| &**node).collect::<Vec<_>>());
     asked.sort_unstable();
     replicas.sort_unstable();
     assert_eq!(asked, replicas, "every replica is asked, the coordinator's own too");

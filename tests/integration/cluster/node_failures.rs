@@ -78,7 +78,7 @@ fn read_repair_spreads_minority_write() {
     cluster.restart("node2").unwrap();
     let read = cluster.get(b"key", &at(Level::All)).unwrap();
     assert_eq!(read.value, Some((*b"alone").into()));
-    assert!(!read.repaired.is_empty() && !read.repaired.contains(&"node3".to_owned()), "{read:?}");
+    assert!(!read.repaired.is_empty() && !read.repaired.contains(&"node3".into()), "{read:?}");
     cluster.kill("node3").unwrap();
     assert_eq!(cluster.get(b"key", &PLAIN).unwrap().value, Some((*b"alone").into()));
     assert_sound(&mut cluster);

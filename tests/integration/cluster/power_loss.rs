@@ -199,7 +199,7 @@ fn recovering_node_serves_no_reads() {
         let error = cluster.get(key.as_bytes(), &PLAIN).unwrap_err();
         assert!(error.to_string().contains("node1: recovering"), "{error}");
     }
-    assert_eq!(cluster.get(b"key1", &at(Level::One)).unwrap().acks, ["node2"]);
+    assert_eq!(cluster.get(b"key1", &at(Level::One)).unwrap().acks, ["node2".into()]);
     let report = cluster.restart("node3").unwrap();
     assert_eq!(report.notes, ["node1 may have lost data, so it was restored from the other replicas"]);
     assert_eq!(cluster.get(b"key1", &at(Level::All)).unwrap().value, Some((*b"newer").into()));

@@ -67,8 +67,8 @@ impl Service for Fake {
         _: ClientConnection,
     ) -> Result<OpReport, Error> {
         let asked = format!("{:?}{}", options.level, timeout.map_or(String::new(), |timeout| format!(" {timeout:?}")));
-        let replicas = vec!["a".to_owned(), "b".to_owned()];
-        let acks = vec!["b".to_owned()];
+        let replicas = vec!["a".into(), "b".into()];
+        let acks = vec!["b".into()];
         let (version, existed) = match action {
             KeyAction::Get => {
                 self.note(format!("get {asked}"));
@@ -102,7 +102,12 @@ impl Service for Fake {
                 (version, false)
             }
             KeyAction::Change(_) if key.bytes() == b"timeout" => {
-                return Err(Error::WriteTimeout { needed: 2, acks, missing: Vec::new(), remedy: None });
+                return Err(Error::WriteTimeout {
+                    needed: 2,
+                    acks: vec!["b".to_owned()],
+                    missing: Vec::new(),
+                    remedy: None,
+                });
             }
             KeyAction::Change(change) => {
                 let mut held = self.held.lock().unwrap();

@@ -96,7 +96,7 @@ impl NodeLoop {
         ClientAnswer { key, outcome, planned, existed, is_write, effect, .. }: ClientAnswer,
     ) -> Result<OpReport, Error> {
         let now = self.now().wall;
-        let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node)).collect();
+        let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node).into()).collect();
         let replicas = names(planned.replicas.as_slice());
         let needed = usize::from(planned.needed);
         match outcome {

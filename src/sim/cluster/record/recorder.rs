@@ -372,7 +372,7 @@ impl Recorder {
         let node = world.shared_label(client.coordinator);
         let what = OperationKind::of(&request.op).name();
         let needed = request.level.need(replicas.len());
-        let replicas = replicas.iter().map(|node| world.shared_label(*node)).collect();
+        let replicas = world.shared_labels(replicas);
         let token = format!("{:016x}", key.token().0);
         let key = text(key);
         let value = match &request.op {
@@ -390,18 +390,17 @@ impl Recorder {
 
     fn on_end(&mut self, world: &World, OperationId(op): OperationId, key: &Key, answer: &Result<OpReport, Error>) {
         let (acks, version, value, missed) = match answer {
-            Ok(OpReport::Written(write)) => (&write.acks[..], Some(write.version), None, None),
-            Ok(OpReport::Read(read)) => (&read.acks[..], read.version, read.value.as_ref(), read.missed.as_ref()),
+            Ok(OpReport::Written(write)) => (write.acks.clone(), Some(write.version), None, None),
+            Ok(OpReport::Read(read)) => (read.acks.clone(), read.version, read.value.as_ref(), read.missed.as_ref()),
             Err(
                 Error::WriteTimeout { acks, .. } | Error::ReadTimeout { acks, .. } | Error::ReplicaDisks { acks, .. },
-            ) => (&acks[..], None, None, None),
-            Ok(OpReport::Committed(_)) | Err(_) => (&[][..], None, None, None),
+            ) => (acks.iter().map(|node| node.as_str().into()).collect(), None, None, None),
+            Ok(OpReport::Committed(_)) | Err(_) => (Vec::new(), None, None, None),
         };
         let value = value.map(ShortValue::text);
         let error = answer.as_ref().err().map(|error| error.code().name());
         let outcome = OpStatus::of(answer).name();
-        let end =
-            || RecordedEvent::End { op, outcome, acks: acks.to_vec(), version: version.map(AsText), value, error };
+        let end = || RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
         self.tape.push(GroupId::Operation(op), world.now, end);
 
         // A read has a version too, but `writer_of` must find only the operation that wrote it.

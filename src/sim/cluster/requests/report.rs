@@ -24,16 +24,16 @@ pub(super) fn write_report(
     // A replica of which nothing is known to be wrong may just be late.
     let unreachable = silent.filter_map(|id| {
         let why = why_silent(world, id, Some(node)).or_else(|| world.wal_absence(id))?;
-        Some((world.label(id), why))
+        Some((world.shared_label(id), why))
     });
     let report = WriteReport {
-        replicas: world.labels_of(replicas),
-        acks: world.labels_of(acks.as_slice()),
+        replicas: world.shared_labels(replicas),
+        acks: world.shared_labels(acks.as_slice()),
         unreachable: unreachable.collect(),
         needed: usize::from(answer.planned.needed),
         newer: *newer,
         existed: answer.existed,
-        hinted: world.labels_of(answer.hinted.as_slice()),
+        hinted: world.shared_labels(answer.hinted.as_slice()),
         took: world.now.duration_since(started),
         ..WriteReport::new(&answer.key, *version)
     };
@@ -74,13 +74,13 @@ pub(super) fn read_report(
     OpReport::Read(ReadReport {
         key: key.bytes().to_vec(),
         value,
-        replicas: world.labels_of(answer.planned.replicas.as_slice()),
-        acks: world.labels_of(acks.as_slice()),
+        replicas: world.shared_labels(answer.planned.replicas.as_slice()),
+        acks: world.shared_labels(acks.as_slice()),
         needed: usize::from(answer.planned.needed),
         version: entry.and_then(Entry::written_at),
         expires: entry.and_then(|entry| entry.expires),
         ttl: entry.and_then(|entry| entry.ttl(world.now_at(node))).map(Into::into),
-        repaired: world.labels_of(repaired.as_slice()),
+        repaired: world.shared_labels(repaired.as_slice()),
         missed,
         lost: loss_reports(world, lost.iter()),
         took: world.now.duration_since(started),

@@ -97,7 +97,7 @@ impl Recorder {
     fn follow_on_ring(&mut self, world: &World, key: &Key) -> KeyReplicas {
         let replicas = world.topology.replicas(key.token()).as_slice();
         self.follow(world, key, replicas);
-        KeyReplicas { key: text(key), replicas: replicas.iter().map(|node| world.shared_label(*node)).collect() }
+        KeyReplicas { key: text(key), replicas: world.shared_labels(replicas) }
     }
 
     pub fn follows(&self, key: &Key) -> bool {
