@@ -7,7 +7,6 @@
 //! completions, man pages).
 
 mod help;
-mod queries;
 mod run;
 mod shared;
 mod support;
@@ -17,8 +16,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand, value_parser};
 use clap_complete::Shell;
+use kvsim_core::types::MAX_NODES;
 
 pub use self::run::print_error;
 use self::shared::{
@@ -28,11 +28,11 @@ use self::shared::{
 use crate::benchmark;
 use crate::command::capacity_flags::ResendFlags;
 use crate::command::cluster_flags::{ClusterFlags, ReplicasFlag, SeedFlag, VnodesFlag};
-use crate::command::{FileAccess, escape, grammar, script_header, topics};
+use crate::command::{FileAccess, escape, grammar, script_header, topics, units};
 use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
-use crate::repl::{self, OutputFormat, SessionStatus};
+use crate::repl::{OutputFormat, SessionStatus};
 use crate::server::node;
 
 /// Runs the program with the arguments of this process, and returns its exit code.
@@ -56,15 +56,12 @@ pub fn main() -> ExitCode {
 
 /// Returns the definition of all arguments.
 fn command() -> Command {
-    Cli::command().subcommands(queries::specs().map(queries::subcommand))
+    Cli::command()
 }
 
 /// Validates the arguments, then runs the subcommand.
 fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<SessionStatus> {
     check_subcommand(matches).map_err(invalid)?;
-    if let Some(query) = queries::read(matches) {
-        return Ok(repl::run_query(&query, format)?);
-    }
 
     let mut cli = Cli::from_arg_matches(matches)?;
     if let Some(action) = &cli.action {
@@ -314,6 +311,21 @@ enum CliCommand {
         #[command(flatten)]
         trust: TrustFlag,
     },
+    /// Show how evenly keys spread over the nodes, for several numbers of virtual nodes
+    #[command(after_help = "Example: kvsim balance --nodes 5 --vnodes 1,16,256\nMore: kvsim guide ring")]
+    Balance {
+        /// Number of nodes [default: 10]
+        #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=MAX_NODES as i64))]
+        nodes: Option<u16>,
+        /// Numbers of virtual nodes to compare [default: 1,8,32,128]
+        // With the full path of `Vec`, clap parses the list as one value.
+        #[arg(long, value_name = "LIST", value_parser = vnode_counts)]
+        vnodes: Option<std::vec::Vec<u16>>,
+        #[command(flatten)]
+        replicas: ReplicasFlag,
+        #[command(flatten)]
+        format: FormatFlag,
+    },
     /// Print a shell completion script
     Completions {
         /// The shell
@@ -362,6 +374,7 @@ impl CliCommand {
             Self::Client { vnodes, request, format, bail, trust, .. } => {
                 SharedFlags { cluster: ClusterFlags { vnodes, ..no_cluster }, request, format, bail, trust, ..none }
             }
+            Self::Balance { format, .. } => SharedFlags { format, ..none },
             Self::Completions { .. } | Self::Guide { .. } | Self::Man { .. } | Self::Help { .. } => none,
         }
     }
@@ -452,6 +465,11 @@ impl Cli {
         };
         Err(problem.to_owned())
     }
+}
+
+/// Parses the `--vnodes` of `kvsim balance`.
+fn vnode_counts(text: &str) -> Result<Vec<u16>, String> {
+    units::vnode_counts(text).ok_or_else(|| format!("expected {}", units::VNODE_COUNTS_FORM))
 }
 
 /// Parses the argument of `kvsim guide` into the text of that page, or of the page that covers that topic.

@@ -48,7 +48,7 @@ pub use execute::execute;
 pub(crate) use execute::{admin_name, repeat_dump, take_ended};
 pub(crate) use files::FileAccess;
 pub use grammar::Command;
-pub(crate) use grammar::{Effect, Query};
+pub(crate) use grammar::Effect;
 pub use parse::{ParsedCommand, parse};
 pub(crate) use response::ProgressFn;
 pub use response::{Milestone, Response};

@@ -51,7 +51,6 @@ pub mod guide;
 
 // The hidden modules are public only for `src/main.rs` and the tests.
 mod benchmark;
-mod calculators;
 #[doc(hidden)]
 pub mod cli;
 #[doc(hidden)]

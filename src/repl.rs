@@ -65,7 +65,7 @@ use self::lines::Script;
 pub use self::options::SessionOptions;
 pub use self::output::{OutputFormat, Printer, stdout_style, with_escape_codes};
 use self::progress::NoProgress;
-pub(crate) use self::query::{run_curve, run_query};
+pub(crate) use self::query::{run_balance, run_curve};
 pub(crate) use self::real::{remove_prefix, run_connected, run_engines};
 pub use self::sandbox::save_seed;
 pub(crate) use self::sandbox::{demo, lesson};

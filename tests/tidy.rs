@@ -15,7 +15,7 @@ const LAYERS: &[&[&str]] = &[
     // kvsim
     &["cli"],
     &["repl"],
-    &["benchmark", "calculators"],
+    &["benchmark"],
     &["server"],
     &["page"],
     &["command"],

@@ -2,7 +2,7 @@
 
 use clap::error::ErrorKind;
 
-use super::{command, queries};
+use super::command;
 use crate::command::grammar::HelpSubject;
 use crate::command::help;
 use crate::command::wrap::fold;
@@ -11,11 +11,8 @@ use crate::repl;
 
 /// Returns the text of `kvsim --help`: what a beginner needs, on one screen of 80 by 24.
 pub(super) fn first_screen() -> String {
-    let calculators = queries::specs().map(|spec| format!("  kvsim {:<13}{}\n", spec.name, spec.brief));
-    let text = format!("{BASICS}\nCalculators:\n{}\n{MORE}", String::from_iter(calculators));
-
     let width = repl::stdout_style().width;
-    let lines = text.lines().flat_map(|line| fold(line, width, if line.starts_with(' ') { 6 } else { 0 }));
+    let lines = FIRST_SCREEN.lines().flat_map(|line| fold(line, width, if line.starts_with(' ') { 6 } else { 0 }));
     lines.map(|line| line + "\n").collect()
 }
 
@@ -46,7 +43,7 @@ pub(super) fn text(word: &str) -> Result<String, clap::Error> {
     Err(clap::Error::raw(ErrorKind::InvalidValue, text))
 }
 
-const BASICS: &str = "\
+const FIRST_SCREEN: &str = "\
 A distributed key-value store for learning: use it, break it, rewind it.
 
   kvsim              open the prompt with three nodes in ./kvsim-data
@@ -56,9 +53,8 @@ A distributed key-value store for learning: use it, break it, rewind it.
   kvsim ui           watch a cluster in the browser
   kvsim run FILE     run a script; kvsim -c 'put a 1; get a' runs one line
   kvsim node PORT    run a node as a real process; kvsim client talks to it
-";
+  kvsim balance      show how evenly keys spread over the nodes
 
-const MORE: &str = "\
 Options: --nodes N, --replicas N, --data-dir DIR, --ephemeral (keep no files)
 kvsim help all lists all commands and options; kvsim help quorum explains a term
 ";

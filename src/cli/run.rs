@@ -5,6 +5,7 @@ use std::process::{self, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{Diagnostic, ErrorCode};
 
 use super::{Cli, CliCommand, command, help};
@@ -66,6 +67,9 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             let static_vnodes = flags.is_static.then_some(shared.config().vnodes);
             let settings = EngineSettings { static_vnodes, ..shared.engine_settings() };
             repl::run_connected(&EngineUrl::of_peers(&flags.peers), &settings, &typed(flags.commands))?
+        }
+        CliCommand::Balance { nodes, vnodes, replicas, .. } => {
+            repl::run_balance(&BalanceOptions { nodes, vnodes, replicas: replicas.value }, format)?
         }
         CliCommand::Completions { shell } => {
             let mut script = Vec::new();

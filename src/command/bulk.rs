@@ -14,7 +14,6 @@ use kvsim_sim::api::summary::down_note;
 use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
 
 use self::input::{FileProblem, Input, Pair, Records};
-pub(crate) use self::lines::{max_line, quoted_field};
 use self::window::{FailedPut, PutWindow};
 use super::error::{CommandError, lines_are};
 use super::grammar::{FileFormat, FileLayout};
@@ -124,7 +123,7 @@ pub(super) fn load(
 
 fn open(path: &Path, layout: &FileLayout, max_value: usize) -> Result<Box<dyn Records>, FileProblem> {
     // Escaping expands a byte to at most six in JSON, versus four in the native format.
-    let input = Input::open(path, 2 * max_line(max_value))?;
+    let input = Input::open(path, 2 * lines::max_line(max_value))?;
     Ok(match layout.format.or(FileFormat::of(path)) {
         None => Box::new(lines::LineReader::new(input, max_value)),
         Some(FileFormat::Csv) => Box::new(table::TableReader::new(input, b',', layout)),

@@ -30,7 +30,7 @@ pub enum UsageError {
     BadArgument { command: &'static str, usage: String, typed: String, expected: &'static str },
     /// A latency distribution is malformed. `at` counts characters from 1.
     BadLatency { typed: String, at: usize, expected: &'static str },
-    /// A value of a [`Query`](super::Query) or a setting is wrong, or conflicts with another.
+    /// The value of a flag or a setting is wrong, or conflicts with another.
     BadQuery { command: &'static str, problem: String, hint: String },
     /// The command has no such flag.
     UnknownFlag { command: &'static str, usage: String, typed: String, nearest: Option<&'static str> },

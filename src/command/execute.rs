@@ -229,6 +229,10 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
             show_named(backend.inspection()?, name, is_key, verbose)?
         }
         InspectCommand::Stats => Response::Stats(backend.inspection()?.stats_report()?),
+        InspectCommand::Balance(options) => {
+            let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("balance"))?;
+            Response::Balance(cluster.inspect().balance(&options)?)
+        }
         InspectCommand::Ring { key, tokens, verbose } => {
             let key = key.map(Key::new).transpose()?;
             Response::Ring { ring: backend.inspection()?.ring_report(), key, tokens, verbose }

@@ -1,4 +1,4 @@
-//! The answer to a [`Query`](super::Query), as data. Text, JSON, SVG and the browser page are all rendered from it.
+//! A result with a table and plots, such as a benchmark curve. Text, JSON, SVG and the page are all rendered from it.
 
 use serde_json::Value;
 
@@ -66,11 +66,6 @@ impl Figure {
     /// Returns a cell with a number, shown with three significant digits.
     pub(crate) fn number(field: &'static str, heading: &'static str, number: f64) -> Figure {
         Figure::new(field, heading, number, numbers::significant(number))
-    }
-
-    /// Returns a cell with a number from 0 to 1, shown as a percentage.
-    pub(crate) fn chance(field: &'static str, heading: &'static str, chance: f64) -> Figure {
-        Figure::new(field, heading, chance, numbers::chance(chance))
     }
 
     /// Returns a cell with words.

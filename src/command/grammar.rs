@@ -7,7 +7,6 @@ mod args;
 mod command;
 mod files;
 mod listings;
-mod query;
 mod table;
 
 use std::path::PathBuf;
@@ -18,7 +17,6 @@ pub(crate) use command::{
     DataCommand, FaultCommand, FileFormat, FileLayout, InspectCommand, OperatorCommand, SessionCommand, TimeCommand,
     TransactionCommand,
 };
-pub(crate) use query::Query;
 pub use table::SPECS;
 
 use kvsim_core::types::{Duration, Level, Version, named_enum};
@@ -185,8 +183,8 @@ named_enum! {
         DiskState = "one of full, slow, failing, ok",
         /// A stage of a ring change.
         Stage = "one of fencing, copying, reading, retiring, settled",
-        /// A value that the command itself checks. `file:` in it names a file.
-        Text = "text",
+        /// Numbers of virtual nodes: `1,16,256`.
+        VnodeCounts = units::VNODE_COUNTS_FORM,
         /// A kind of event.
         EventKind = "a kind of event (elect, suspect, answer; help events names them)",
     }
@@ -207,6 +205,7 @@ impl ArgKind {
             Self::Integer => as_typed(text.parse::<i64>().is_ok()),
             Self::Version => as_typed(text.parse::<Version>().is_ok()),
             Self::Level => as_typed(level(text).is_some()),
+            Self::VnodeCounts => as_typed(units::vnode_counts(text).is_some()),
             Self::Mix => as_typed(units::mix(text).is_some()),
             Self::Size => as_typed(units::size(text).is_some()),
             Self::Exponent => as_typed(units::exponent(text).is_some()),
@@ -240,16 +239,11 @@ impl ArgKind {
             Self::Lesson if typed.bytes().all(|byte| byte.is_ascii_digit()) => vec![],
             Self::Lesson => vec![typed.into()],
             Self::Latency => Vec::from_iter(paths::named_by(typed)),
-            // Either `file:PATH`, or words such as `w=file:PATH`.
-            Self::Text => {
-                let values = typed.split_whitespace().filter_map(|word| Some(word.split_once('=')?.1));
-                values.chain([typed]).filter_map(paths::named_by).collect()
-            }
             Self::Node | Self::NewNode | Self::Key | Self::Value | Self::Command | Self::Operation => vec![],
             Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],
             Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
             Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => vec![],
-            Self::Failover | Self::Integer | Self::Version | Self::Transaction => vec![],
+            Self::Failover | Self::Integer | Self::Version | Self::Transaction | Self::VnodeCounts => vec![],
             Self::Size | Self::Exponent | Self::Workload | Self::Clients | Self::Setting | Self::FileFormat => vec![],
         }
     }
@@ -269,8 +263,6 @@ named_enum! {
         Break = "break",
         /// Virtual time, and clients that work while it passes.
         Time = "time",
-        /// Commands that help to choose a store. Each is also a subcommand of the program.
-        Choose = "choose",
         /// Commands that teach or measure, and leave the cluster alone.
         Learn = "learn",
         /// The session itself.
@@ -287,7 +279,6 @@ impl HelpGroup {
             HelpGroup::Look => "Look at the cluster",
             HelpGroup::Break => "Inject faults",
             HelpGroup::Time => "Control time",
-            HelpGroup::Choose => "Calculators",
             HelpGroup::Learn => "Learn and measure",
             HelpGroup::Session => "The session",
         }

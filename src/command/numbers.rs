@@ -44,21 +44,6 @@ pub(crate) fn significant(number: f64) -> String {
     }
 }
 
-/// Formats a probability: `43.9 %`, `99.97 %`, `0.150 %`, `7.35e-12`. Only certainty is `100 %`.
-pub(crate) fn chance(chance: f64) -> String {
-    match chance {
-        0.0 | 1.0 => format!("{} %", chance.abs() * 100.0),
-        ..0.000_01 => format!("{chance:.2e}"),
-        0.999_999..1.0 => ">99.9999 %".to_owned(),
-        0.99..1.0 => {
-            // Show digits up to the first non-nine, to avoid rounding to 100 %.
-            let decimals = (-libm::log10(1.0 - chance).floor() - 2.0).max(2.0) as usize;
-            format!("{:.decimals$} %", chance * 100.0)
-        }
-        _ => format!("{} %", significant(chance * 100.0)),
-    }
-}
-
 /// Formats `part` as a percentage of `whole`; `0.0 %` if `whole` is zero.
 pub(super) fn share(part: u64, whole: u64) -> String {
     percent(part as f64 / whole as f64)

@@ -1,6 +1,7 @@
 //! Renders responses as text or JSON. Nothing here writes to a stream.
 
 mod axis;
+mod balance;
 mod clients;
 mod explain;
 mod faults;

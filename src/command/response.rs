@@ -1,6 +1,7 @@
 //! The responses of commands, as data. [`render`](super::render) turns them into text or JSON.
 
 use kvsim_core::types::{Duration, Key, Levels, Time, Value, named_enum};
+use kvsim_sim::api::balance::BalanceReport;
 use kvsim_sim::api::{
     AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport,
     Explanation, FailoverReport, FaultReport, HealReport, InFlightReport, LeaderReport, LogReport, MembersReport,
@@ -26,7 +27,9 @@ pub enum Response {
     /// `plan`
     #[serde(skip)]
     Planned(RingPlan),
-    /// `compare`, `balance` and the other queries
+    /// `balance`
+    Balance(BalanceReport),
+    /// `benchmark --curve`, and the benchmarks and comparisons of real engines
     #[serde(skip)]
     Findings(Box<super::findings::Findings>),
     /// `explain` for a put, get, incr or commit. `put` is the value written. For a commit, `key` is the transaction
@@ -450,6 +453,7 @@ impl Response {
             Response::Checked { report, .. } => &report.notes,
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
+            Response::Balance(report) => &report.notes,
             Response::Configured(change) | Response::Replayed { change, .. } => &change.notes,
             Response::Loaded(load) => &load.notes,
             Response::Consistency { notes, .. } => notes,

@@ -30,7 +30,6 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("nodes", &["cluster", "servers", "status", "ping"]),
     ("where", &["find", "locate", "getendpoints"]),
     ("explain", &["trace", "tracing", "why"]),
-    ("compare", &["advise", "choose"]),
     ("kill", &["stop", "crash", "shutdown", "fail"]),
     ("restart", &["start", "boot", "up", "revive"]),
     ("partition", &["split", "cut", "isolate"]),

@@ -3,7 +3,7 @@
 //! Durations and sizes are exact: there is no floating point and no overflow.
 //! Each parser returns `None` for invalid input.
 
-use kvsim_core::types::{Duration, Time};
+use kvsim_core::types::{Duration, MAX_VNODES, Time};
 
 /// The longest duration that can be typed: a hundred years. The sum of a few of them does not overflow.
 pub const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -16,6 +16,9 @@ pub(crate) const DURATION_FORM: &str = "a duration with a unit, up to 100 years 
 
 /// Describes the input of [`size`] in error messages.
 pub(crate) const SIZE_FORM: &str = "a size (100, 64KiB, 1MiB)";
+
+/// Describes the input of [`vnode_counts`] in error messages.
+pub(crate) const VNODE_COUNTS_FORM: &str = "a list of up to 8 numbers from 1 to 4096 (1,16,256)";
 
 /// Parses `10ms` or `1.5s`. The units are us, ms, s, m, h and d. The result must be whole microseconds, up to
 /// [`MAX_DURATION`].
@@ -89,6 +92,22 @@ pub(crate) fn whole_number(text: &str) -> Option<u64> {
     text.replace(',', "").parse().ok()
 }
 
+/// Parses numbers of virtual nodes, `1,16,256`, and returns them sorted and deduplicated.
+pub(crate) fn vnode_counts(text: &str) -> Option<Vec<u16>> {
+    let mut counts = Vec::new();
+    for number in text.split(',') {
+        let count: u16 = number.parse().ok()?;
+        // Without the rule against a leading zero, `1,024` would be read as 1 and 24.
+        if number.starts_with('0') || !(1..=MAX_VNODES).contains(&count) {
+            return None;
+        }
+        counts.push(count);
+    }
+    counts.sort_unstable();
+    counts.dedup();
+    (counts.len() <= MAX_VNODE_COUNTS).then_some(counts)
+}
+
 /// Parses the weight of a node: above 0, and at most 4,096.
 pub(crate) fn weight(text: &str) -> Option<f64> {
     text.parse().ok().filter(|weight| *weight > 0.0 && *weight <= 4096.0)
@@ -130,7 +149,7 @@ pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
 }
 
 /// Parses a number without a sign or an exponent.
-pub(crate) fn decimal(text: &str) -> Option<f64> {
+fn decimal(text: &str) -> Option<f64> {
     // `parse` would also accept a sign, an exponent, `inf` and `NaN`.
     if !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         return None;
@@ -160,6 +179,9 @@ fn decimal_times(number: &str, factor: u64) -> Option<u64> {
     let rest = u64::try_from(parts / scale).ok()?;
     whole.parse::<u64>().ok()?.checked_mul(factor)?.checked_add(rest)
 }
+
+/// The most rings that `balance` compares. The largest ring takes seconds to build.
+const MAX_VNODE_COUNTS: usize = 8;
 
 /// The most digits on each side of the point.
 /// That is enough for any `u64`, and the product with any unit fits in a `u128`.

@@ -84,22 +84,14 @@ impl Console {
         }
 
         let name = input.name().map(str::to_owned);
-        let target = self.target_of_query(&mut input, driver);
         let stopwatch = (self.is_timing && input.parsed.is_ok()).then(MonotonicClock::start);
-        let mut result = self.answer(session, input, driver);
+        let result = self.answer(session, input, driver);
         self.output.end_progress();
         if let Err(CommandError::Output(error)) = result {
             return Err(error);
         }
         driver.show(&mut self.output, name.as_deref(), &result)?;
 
-        if let (Ok(Response::Findings(findings)), Some(target)) = (&result, target) {
-            result = target.write_findings(findings);
-            match &result {
-                Ok(saved) => self.output.answer_as_note(saved),
-                Err(_) => driver.show(&mut self.output, name.as_deref(), &result)?,
-            }
-        }
         self.report(session.take_reports(), driver)?;
         if let Some(stopwatch) = stopwatch {
             self.output.notice(&format!("{} wall clock", timespan(stopwatch.elapsed())));
@@ -152,10 +144,9 @@ impl Console {
             }
         }
 
-        // Key commands are bounded by their timeout, and queries draw their own progress bar.
+        // Key commands are bounded by their timeout.
         if let Ok(ParsedCommand { spec, command, .. }) = &input.parsed
             && command.keys().is_empty()
-            && !matches!(command, Command::Session(SessionCommand::Query(_)))
         {
             self.output.start_spinner(spec.name);
         }
@@ -174,19 +165,6 @@ impl Console {
         let target = SaveTarget::new(&path, remedy, |question| confirmed || ask(driver, question))?;
         self.output.start_spinner("save");
         session.save(&target, &mut PrintedProgress { output: &mut self.output, driver })
-    }
-
-    /// Validates a query's `--save` target before running it.
-    fn target_of_query(&self, input: &mut Input, driver: &mut dyn Driver) -> Option<SaveTarget> {
-        let mut target = None;
-        input.check(|parsed, _| {
-            if let Command::Session(SessionCommand::Query(query)) = &parsed.command {
-                target =
-                    SaveTarget::of_query(query, "kvsim>", self.data_dir.as_deref(), |question| ask(driver, question))?;
-            }
-            Ok(())
-        });
-        target
     }
 
     /// Refuses a new file in the data directory, and `load -` or `dump -` if their stream is in use.

@@ -1,22 +1,20 @@
-//! Runs [`crate::calculators`] queries such as `compare`, and benchmark curves, as subcommands.
+//! Runs the subcommands that print one result without opening a session: `balance` and `benchmark --curve`.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use super::save::SaveTarget;
-use super::{CtrlC, OutputFormat, Printer, ReplError, SessionStatus, editor, interrupt};
-use crate::benchmark::{Curve, Settings};
-use crate::calculators;
-use crate::command::capacity_flags::CapacityFlags;
-use crate::command::findings::Findings;
-use crate::command::{CommandError, Query, Response};
+use kvsim_sim::api::balance::{BalanceOptions, BalanceReport};
 
-/// Answers a query from the command line, without a session.
-pub(crate) fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ReplError> {
-    let target = SaveTarget::of_query(query, "kvsim", None, editor::confirm)?;
-    let interrupt = CtrlC::listen();
-    let findings = calculators::answer(query, None, interrupt.flag());
-    report(query.spec.name, findings, target, format)
+use super::save::SaveTarget;
+use super::{CtrlC, OutputFormat, Printer, ReplError, SessionStatus, interrupt};
+use crate::benchmark::{Curve, Settings};
+use crate::command::capacity_flags::CapacityFlags;
+use crate::command::{CommandError, Response};
+
+/// Runs `kvsim balance`.
+pub(crate) fn run_balance(options: &BalanceOptions, format: OutputFormat) -> Result<SessionStatus, ReplError> {
+    let report = BalanceReport::without_cluster(options).map_err(CommandError::from)?;
+    status_after(Printer::standard(format, false).answer("balance", &Response::Balance(report)))
 }
 
 /// Runs `kvsim benchmark --curve`, and optionally saves the result.
@@ -27,43 +25,33 @@ pub(crate) fn run_curve(
     format: OutputFormat,
 ) -> Result<SessionStatus, ReplError> {
     let command = format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(&settings.cluster));
-    let target = save.map(|path| SaveTarget::of_findings(path, command, None, editor::confirm)).transpose()?;
+    let target = save.map(SaveTarget::of_findings).transpose()?;
     let interrupt = CtrlC::listen();
-    let findings = curve.measure(settings, &interrupt.flag());
-    let findings =
-        findings.map_err(|error| if error.is_interrupt() { interrupt::stopped("benchmark") } else { error.into() });
-    report("benchmark", findings, target, format)
-}
-
-/// Prints and saves the findings of the command `name`, or prints its error.
-fn report(
-    name: &'static str,
-    findings: Result<Findings, CommandError>,
-    target: Option<SaveTarget>,
-    format: OutputFormat,
-) -> Result<SessionStatus, ReplError> {
     let mut output = Printer::standard(format, false);
-    let findings = match findings {
+    let findings = match curve.measure(settings, &interrupt.flag()) {
         Ok(findings) => findings,
+        Err(error) if error.is_interrupt() => {
+            output.failure(Some("benchmark"), &interrupt::stopped("benchmark"), None);
+            return Ok(SessionStatus::Interrupted);
+        }
         Err(error) => {
-            output.failure(Some(name), &error, None);
-            return Ok(match error {
-                CommandError::Stopped { .. } => SessionStatus::Interrupted,
-                CommandError::Usage(_) => SessionStatus::WrongArguments,
-                _ => SessionStatus::Failed,
-            });
+            output.failure(Some("benchmark"), &error.into(), None);
+            return Ok(SessionStatus::Failed);
         }
     };
 
     // Both are tried before either error is returned, so that one failure does not lose the findings.
-    let saved = target.map(|target| target.write_findings(&findings));
+    let saved = target.map(|target| target.write_findings(&command, &findings));
     let response = Response::Findings(Box::new(findings));
-    let printed = output.answer(name, &response);
+    let printed = output.answer("benchmark", &response);
     if let Some(saved) = saved {
         output.answer_as_note(&saved?);
     }
+    status_after(printed)
+}
 
-    // A reader that goes away, such as `head`, is not an error.
+/// Returns the status after printing a result. A reader that goes away, such as `head`, is not an error.
+fn status_after(printed: io::Result<()>) -> Result<SessionStatus, ReplError> {
     match printed {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
         _ => Ok(SessionStatus::Done),

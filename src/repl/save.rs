@@ -11,7 +11,7 @@ use super::lines::file_name;
 use super::{editor, verdict};
 use crate::command::files::{is_data_dir, parent, sync_name, temporary_beside};
 use crate::command::findings::Findings;
-use crate::command::{CommandError, Query, Response, escape};
+use crate::command::{CommandError, Response, escape};
 use crate::page::{self, FindingsPage, PageData, svg};
 
 /// A session in every form in which it can be saved.
@@ -34,8 +34,6 @@ pub struct SavedScript {
 pub struct SaveTarget {
     path: PathBuf,
     may_replace: bool,
-    /// For a query, its command line without the flags that do not affect the result.
-    command: String,
 }
 
 impl SaveTarget {
@@ -58,7 +56,7 @@ impl SaveTarget {
         if exists && !confirm(&format!("Overwrite {}? [y/N] ", escape::path(path))) {
             return Err(not_written(path, "the file exists", remedy));
         }
-        Ok(SaveTarget { path: path.to_owned(), may_replace: exists, command: String::new() })
+        Ok(SaveTarget { path: path.to_owned(), may_replace: exists })
     }
 
     /// Checks the program's `--save`, before the run. Asks on a terminal if the file exists.
@@ -130,38 +128,13 @@ impl SaveTarget {
         self.write_text(&page::html(&PageData::Findings(&page)), OPEN_IT, vec![])
     }
 
-    /// Checks the `--save` of a query that was typed after `prompt`, if it has one.
-    pub fn of_query(
-        query: &Query,
-        prompt: &str,
-        data_dir: Option<&Path>,
-        confirm: impl FnOnce(&str) -> bool,
-    ) -> Result<Option<SaveTarget>, CommandError> {
-        let Some(path) = query.text("--save").map(Path::new) else { return Ok(None) };
-        let mut words = vec![prompt.to_owned(), query.spec.name.to_owned()];
-        words.extend(query.arguments.iter().map(|argument| escape::word(argument.as_bytes())));
-        for (name, value) in query.flags.iter().filter(|(name, _)| !["--save", "--threads"].contains(name)) {
-            words.push((*name).to_owned());
-            if query.spec.flag(name).is_some_and(|flag| flag.value.is_some()) {
-                words.push(escape::word(value.as_bytes()));
-            }
-        }
-        SaveTarget::of_findings(path, words.join(" "), data_dir, confirm).map(Some)
-    }
-
-    /// Checks the file for the findings of `command`.
-    pub fn of_findings(
-        path: &Path,
-        command: String,
-        data_dir: Option<&Path>,
-        confirm: impl FnOnce(&str) -> bool,
-    ) -> Result<SaveTarget, CommandError> {
+    /// Like [`SaveTarget::of_flag`], for a benchmark curve.
+    pub fn of_findings(path: &Path) -> Result<SaveTarget, CommandError> {
         if !["html", "svg"].contains(&&*extension(path)) {
             let endings = "use the extension .html (a page) or .svg (a picture)";
             return Err(not_written(path, "a result cannot be saved in this format", endings));
         }
-        check_outside(path, data_dir)?;
-        Ok(SaveTarget { command, ..SaveTarget::new(path, REMOVE_IT, confirm)? })
+        SaveTarget::of_flag(path, None)
     }
 
     /// Saves a session atomically. If only the final directory fsync fails, the new file remains.
@@ -187,11 +160,11 @@ impl SaveTarget {
         }
     }
 
-    /// Saves a query's result, as [`SaveTarget::write`] saves a session.
-    pub fn write_findings(&self, findings: &Findings) -> Result<Response, CommandError> {
+    /// Saves the result of `command`, as [`SaveTarget::write`] saves a session.
+    pub fn write_findings(&self, command: &str, findings: &Findings) -> Result<Response, CommandError> {
         let (text, hint) = match &*extension(&self.path) {
-            "svg" => (svg::findings(findings), "it shows the plots; a .html file also has the tables"),
-            _ => (page::html(&PageData::Findings(&FindingsPage::new(&self.command, findings))), OPEN_IT),
+            "svg" => (svg::findings(findings), "it shows the plot; a .html file also has the table"),
+            _ => (page::html(&PageData::Findings(&FindingsPage::new(command, findings))), OPEN_IT),
         };
         self.write_text(&text, hint, vec![])
     }

@@ -35,7 +35,6 @@ use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::save::{SaveTarget, SessionExport};
 use super::{CtrlC, SessionOptions};
-use crate::calculators;
 use crate::command::cluster_flags::DEFAULT_NODES;
 use crate::command::grammar::{BulkCommand, SessionCommand, TimeCommand};
 use crate::command::numbers::{duration_literal, plural};
@@ -121,10 +120,6 @@ impl Simulation {
             }
             Command::Session(SessionCommand::Replay { vnodes }) => self.set_vnodes(vnodes, progress),
             Command::Session(SessionCommand::Reset { confirmed }) => self.reset(confirmed, progress),
-            Command::Session(SessionCommand::Query(query)) => {
-                let findings = calculators::answer(&query, Some(self.cluster()), self.interrupt.flag());
-                findings.map(|findings| Response::Findings(Box::new(findings)))
-            }
             _ => return self.apply(typed, parsed, progress),
         };
         if let (Ok(Response::Travelled { notes, .. }), Some(name)) = (&mut result, transaction)

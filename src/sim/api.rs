@@ -7,6 +7,7 @@
 //! Tests: `tests/integration/conformance.rs` runs one suite on every backend.
 
 pub mod backend;
+pub mod balance;
 pub mod latency;
 pub mod movement;
 mod open_transactions;

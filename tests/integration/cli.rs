@@ -2,9 +2,9 @@
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
+mod balance;
 pub(crate) mod bank;
 mod benchmark;
-mod calculators;
 mod check;
 mod demo;
 mod directory;

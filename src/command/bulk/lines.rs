@@ -120,7 +120,7 @@ impl Records for LineReader {
 }
 
 /// Returns the maximum line length: every byte escaped as `\xHH`, plus a TTL, a byte order mark and CRLF.
-pub(crate) const fn max_line(max_value: usize) -> usize {
+pub(super) const fn max_line(max_value: usize) -> usize {
     BYTE_ORDER_MARK.len() + 4 * (Key::MAX_LEN + max_value) + "\t\"\"\t\"\"\r\n".len() + TTL_FIELD.len() + MAX_TTL_LEN
 }
 
@@ -146,7 +146,7 @@ pub fn parse_line(line: &[u8], max_value: usize) -> Result<Pair, &'static str> {
 }
 
 /// Returns the first field of a line in the quoted form, and the bytes after it. Returns `None` for any other line.
-pub(crate) fn quoted_field(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+fn quoted_field(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     escape::unquote(b'"', line.strip_prefix(b"\t\"")?)
 }
 

@@ -4,7 +4,7 @@ use kvsim_core::types::Key;
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use proptest::prelude::*;
 
-use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, parse_line};
+use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, max_line, parse_line};
 use super::*;
 use crate::command::files::BYTE_ORDER_MARK;
 use crate::command::units;

@@ -7,7 +7,7 @@ use std::vec::IntoIter;
 use kvsim_core::types::{CacheMode, Condition, KeyChange};
 use kvsim_sim::api::RequestOptions;
 
-use super::{ArgKind, Command, DataCommand, Effect, Flag, HelpSubject, Need, Query, SessionCommand, Spec, level};
+use super::{ArgKind, Command, DataCommand, Effect, Flag, HelpSubject, Need, Spec, level};
 use crate::command::split::Word;
 use crate::command::{UsageError, escape, paths, suggest, units};
 
@@ -203,12 +203,6 @@ impl Args {
             (None, Some(value)) => DataCommand::Put { key, value, options },
             (None, None) => DataCommand::Delete { key, options },
         }))
-    }
-
-    /// Takes all arguments and flags as a [`Query`].
-    pub(super) fn query(&mut self) -> Result<Command, UsageError> {
-        let flags = self.flags.drain(..).map(|(name, value)| (name, into_text(value))).collect();
-        Ok(Command::Session(SessionCommand::Query(Query { spec: self.spec, arguments: self.texts(), flags })))
     }
 
     pub(super) fn missing(&self, name: &'static str) -> UsageError {

@@ -5,12 +5,12 @@
 use std::path::{Path, PathBuf};
 
 use kvsim_core::types::{Duration, KeyChange, Level, Time, Value};
+use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{
     ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, OperationKind, RequestOptions, Setting, SettingName,
 };
 
 use super::HelpSubject;
-use super::query::Query;
 
 /// A parsed command, grouped by what it needs. Each group is executed by one match that has no wildcard.
 #[derive(Clone, Debug)]
@@ -128,6 +128,8 @@ pub enum InspectCommand {
     Stats,
     /// `ring [KEY] [--tokens]`
     Ring { key: Option<Vec<u8>>, tokens: bool, verbose: bool },
+    /// `balance [--nodes N] [--vnodes LIST] [--replicas N]`
+    Balance(BalanceOptions),
     /// `members [--as NODE]`
     Members { seen_by: Option<String> },
     /// `leader`
@@ -250,8 +252,6 @@ pub enum SessionCommand {
     Demo { chapter: Option<u64> },
     /// `benchmark [OPS]`
     Benchmark { ops: Option<u64> },
-    /// `compare`, `balance` and `plan --bandwidth`, which the calculators answer.
-    Query(Query),
 }
 
 impl Command {
@@ -299,7 +299,7 @@ impl Command {
             Command::Bulk(B::Keys | B::Count)
             | Command::Transaction(X::Begin { .. } | X::Switch { .. } | X::Abort { .. })
             | Command::Inspect(I::Where { .. } | I::Nodes | I::Show | I::ShowNamed { .. } | I::Stats | I::Ring { .. })
-            | Command::Inspect(I::Leader | I::Metrics)
+            | Command::Inspect(I::Leader | I::Metrics | I::Balance(_))
             | Command::Operator(O::PlanAddNode { .. } | O::Repair | O::ClearData { .. } | O::Consistency { .. })
             | Command::Fault(F::Heal { .. } | F::Drop { .. } | F::Duplicate { .. } | F::Latency { .. })
             | Command::Time(T::Advance { .. } | T::WaitFailover | T::Step { .. } | T::GoTo { .. } | T::Clients(_))
@@ -314,7 +314,6 @@ impl Command {
             Command::Bulk(BulkCommand::Dump { path, .. }) | Command::Session(SessionCommand::Save { path, .. }) => {
                 Some(path)
             }
-            Command::Session(SessionCommand::Query(query)) => query.text("--save").map(Path::new),
             _ => None,
         }
     }
@@ -332,7 +331,7 @@ impl Command {
             S::ClearScreen | S::Timing { .. } | S::History { .. } | S::Exit | S::Demo { .. } | S::Benchmark { .. } => {
                 true
             }
-            S::Help { .. } | S::Back { .. } | S::Replay { .. } | S::CheckHistory | S::Query(_) => false,
+            S::Help { .. } | S::Back { .. } | S::Replay { .. } | S::CheckHistory => false,
             S::Save { .. } | S::Source { .. } | S::Lesson { .. } | S::Redo { .. } | S::Reset { .. } => false,
         }
     }

@@ -2,13 +2,14 @@
 //!
 //! Each row starts with the help group, the name, the required capability, and the effect on the cluster.
 
-use kvsim_core::types::KeyChange;
+use kvsim_core::types::{KeyChange, MAX_COPIES, MAX_NODES};
+use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{
     ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, Load, OperationKind, Setting, SettingName, Ycsb,
 };
 
 use super::Effect::{self, Looks, Reads, Waits, Writes};
-use super::HelpGroup::{self, Break, Choose, Data, Learn, Look, Ring, Session, Time};
+use super::HelpGroup::{self, Break, Data, Learn, Look, Ring, Session, Time};
 use super::files::{dump, load};
 use super::listings;
 use super::{
@@ -161,19 +162,12 @@ pub static SPECS: &[Spec] = &[
             }
             Ok(Command::Operator(OperatorCommand::RemoveNode { ids, force }))
         }),
-    command(Ring, "plan", Need::Administration, Looks, "show what adding or removing a node would move", &[required("addnode|removenode", ArgKind::RingChange), optional("ID", ArgKind::NewNode)])
+    command(Ring, "plan", Need::Administration, Looks, "show what adding or removing a node would move", &[required("addnode|removenode", ArgKind::RingChange), required("ID", ArgKind::NewNode)])
         .on_nodes("run kvsim in your shell to plan on a simulated cluster")
         .repeats(1)
-        .flags(&[
-            WEIGHT,
-            setting("--vnodes", "LIST", "virtual nodes to compare (8,32,128, and the session's)"),
-            setting("--replicas", "N", "replicas of each key (the session's)"),
-            setting("--bandwidth", "RATE", "the rate at which one node can send or receive (100MB/s)"),
-            SAVE,
-        ])
-        .summary("Shows what adding or removing a node would move. Changes nothing. With --bandwidth, it estimates \
-                  the time for several numbers of virtual nodes, and ID is optional.")
-        .example("fill 100; plan addnode node4 --bandwidth 1KB/s")
+        .flags(&[WEIGHT])
+        .summary("Shows what adding or removing a node would move. Changes nothing.")
+        .example("fill 100; plan addnode node4")
         .build(build_plan),
     command(Ring, "repair", Need::Administration, Writes, "bring all replicas up to date", &[])
         .on_engines("use heal or restart, then wait failover")
@@ -230,6 +224,18 @@ pub static SPECS: &[Spec] = &[
             let verbose = args.has(VERBOSE.name);
             Ok(Command::Inspect(InspectCommand::Ring { key: args.optional_bytes(), tokens, verbose }))
         }),
+    command(Look, "balance", Need::Inspection, Looks, "show how evenly keys spread over the nodes", &[])
+        .on_nodes("use show, or run kvsim balance in your shell")
+        .flags(&[
+            option("--nodes", required("N", ArgKind::Count), "uses node1 to nodeN instead of the session's nodes"),
+            option("--vnodes", required("LIST", ArgKind::VnodeCounts), "virtual nodes to compare (1,8,32,128, and the session's)"),
+            option("--replicas", required("N", ArgKind::Count), "replicas of each key (the session's)"),
+        ])
+        .summary("Shows how evenly the keys spread with different numbers of virtual nodes, and with hash mod N. \
+                  A bar is a node's load: its copies divided by its fair share. The spread is the standard \
+                  deviation of the loads. Changes nothing.")
+        .example("balance --nodes 5 --vnodes 1,16,256")
+        .build(build_balance),
     command(Look, "members", Need::Inspection, Looks, "show each node's view of the cluster", &[])
         .flags(&[AS])
         .summary("Shows which nodes are believed to be up, suspect or down. Phi says how likely it is that a node has failed; at 8 it is suspected.")
@@ -350,49 +356,6 @@ pub static SPECS: &[Spec] = &[
             let fault = args.optional(|name| DiskFault::ALL.into_iter().find(|fault| fault.name() == name));
             Ok(Command::Fault(FaultCommand::Disk { id, fault }))
         }),
-    command(Choose, "compare", Need::Session, Looks, "compare latency and stale reads for each quorum size", &[])
-        .on_nodes(IN_THE_SHELL)
-        .aliases(&["predict"])
-        .flags(&[
-            PRESET,
-            LATENCY,
-            ROUND_TRIPS,
-            DELAYS,
-            setting("--reads", "HOW", "the replicas that a read asks: all, needed (only R), or hedge:D (R, and all after D); the default is hedge:10ms, as in kvsim, or the session's --hedge"),
-            setting("--replicas", "LIST", "replicas of a key, such as 3,5 (3, or the session's; with a limit, 1 to 5, or up to 2K + 1 for --survive K)"),
-            setting("--within", "D", "counts fresh and stale reads this long after a write (0ms)"),
-            setting("--read-p999", "D", "limit: 999 of 1,000 reads take at most this long"),
-            setting("--write-p999", "D", "limit: 999 of 1,000 writes take at most this long"),
-            setting("--read-p99", "D", "limit: 99 of 100 reads take at most this long"),
-            setting("--write-p99", "D", "limit: 99 of 100 writes take at most this long"),
-            setting("--stale", "P%", "limit: at most this share of reads is stale; 0% means never"),
-            setting("--survive", "K", "limit: with K dead nodes, reads and writes work and no acknowledged write is lost"),
-            TRIALS,
-            SEED,
-            THREADS,
-            SAVE,
-        ])
-        .summary("Estimates latency and stale reads for each N, R and W. A key has N replicas. A read waits for R of \
-                  them, a write for W. With limits, it finds the cheapest choice that meets them. By default it uses \
-                  the delays of the simulated network.")
-        .example("compare --preset lnkd-disk --trials 100k"),
-    command(Choose, "balance", Need::Session, Looks, "show how evenly keys spread over the nodes", &[])
-        .on_nodes(IN_THE_SHELL)
-        .flags(&[
-            setting("--nodes", "LIST", "cluster sizes, such as 10,100 (12, or the session's nodes)"),
-            setting("--vnodes", "LIST", "virtual nodes to compare (1,8,32,128, and the session's)"),
-            setting("--replicas", "N", "replicas of each key (3, or the session's)"),
-            setting("--weights", "LIST", "weights of the first nodes, such as 2,2,0.5; the others have 1"),
-            setting("--keys", "KEYS", "counts keys: a number (100M), file:PATH with one key per line, or session"),
-            setting("--zipf", "S", "counts requests: key number i gets a share of 1/i^S (try 0.99)"),
-            switch("--time", "also measures the wall-clock time of a lookup"),
-            SEED,
-            THREADS,
-            SAVE,
-        ])
-        .summary("Shows how evenly keys spread over the nodes. Counts every copy of a key. With --replicas 1 it \
-                  compares the ring with jump hash, rendezvous hashing and Maglev: load, keys moved, memory.")
-        .example("balance --nodes 10 --vnodes 1,16,256"),
     command(Time, "advance", Need::Time, Waits, "let virtual time pass", &[required("D", ArgKind::Duration)])
         .summary("Lets virtual time pass. On a real engine it waits.")
         .example("advance 5s")
@@ -516,16 +479,26 @@ pub static SPECS: &[Spec] = &[
         .build(|_| Ok(Command::Session(SessionCommand::Exit))),
 ];
 
-/// Builds a dry run on the cluster. With any flag but `--weight`, it builds a query that estimates the change instead.
-fn build_plan(args: &mut Args) -> Result<Command, UsageError> {
-    if args.spec.flags.iter().any(|flag| flag.name != WEIGHT.name && args.has(flag.name)) {
-        return args.query();
+fn build_balance(args: &mut Args) -> Result<Command, UsageError> {
+    let nodes = args.flag("--nodes", count);
+    if nodes.is_some_and(|nodes| !(1..=MAX_NODES).contains(&nodes)) {
+        return Err(args.bad_flag("--nodes", "must be from 1 to 1024"));
     }
+    let replicas = args.flag("--replicas", count);
+    if replicas.is_some_and(|replicas| !(1..=MAX_COPIES).contains(&replicas)) {
+        return Err(args.bad_flag("--replicas", "must be from 1 to 7"));
+    }
+    Ok(Command::Inspect(InspectCommand::Balance(BalanceOptions {
+        nodes: nodes.map(|nodes| nodes as u16),
+        vnodes: args.flag("--vnodes", units::vnode_counts),
+        replicas: replicas.map(|replicas| replicas as u8),
+    })))
+}
 
+fn build_plan(args: &mut Args) -> Result<Command, UsageError> {
     let is_addnode = args.text()? == "addnode";
     let ids = args.texts();
     match &ids[..] {
-        [] => Err(args.missing("ID")),
         [id] if is_addnode => {
             Ok(Command::Operator(OperatorCommand::PlanAddNode { id: id.clone(), weight: args.weight() }))
         }
@@ -648,8 +621,7 @@ fn count(text: &str) -> Option<usize> {
     whole_number(text).map(|number| usize::try_from(number).unwrap_or(usize::MAX))
 }
 
-/// Starts a specification.
-/// By default the example is the bare name, and the command is a [`Query`](crate::command::Query).
+/// Starts a specification, which must be completed with `build`. By default the example is the bare name.
 const fn command(
     group: HelpGroup,
     name: &'static str,
@@ -658,7 +630,6 @@ const fn command(
     brief: &'static str,
     arguments: &'static [Argument],
 ) -> Spec {
-    let build = Args::query;
     Spec {
         name,
         aliases: &[],
@@ -673,7 +644,7 @@ const fn command(
         brief,
         summary: "",
         example: name,
-        build,
+        build: |args| unreachable!("the row of {} has no `build`", args.spec.name),
     }
 }
 
@@ -729,20 +700,10 @@ const fn option(name: &'static str, value: Argument, summary: &'static str) -> F
     Flag { name, value: Some(value), summary }
 }
 
-/// Returns a flag whose value the command itself checks.
-const fn setting(name: &'static str, value: &'static str, summary: &'static str) -> Flag {
-    option(name, required(value, ArgKind::Text), summary)
-}
-
 const CLOCKS_AND_DISKS: &str = "run kvsim in your shell to inject faults into simulated clocks and disks";
 const INSIDE_NODES: &str = "use stats for the counters, or run kvsim to look inside a simulated node";
-const IN_THE_SHELL: &str = "run it in your shell, with kvsim in front";
 const OMIT_ARGUMENT: &str = "omit the argument, or use where KEY and get KEY --via NODE";
 const REAL_TIME: &str = "real nodes run in real time: advance D waits";
-
-const SAVE: Flag = option("--save", FILE, "saves the result as a page (.html) or a picture (.svg)");
-const SEED: Flag = setting("--seed", "N", "the seed of all random numbers (1, or the session's)");
-const THREADS: Flag = setting("--threads", "N", "threads to use (all cores); the results do not depend on it");
 
 const COLUMN: Argument = required("COLUMN", ArgKind::Value);
 const FILE_FORMAT: Flag = option(
@@ -772,25 +733,6 @@ const VERBOSE: Flag = switch("--verbose", "also prints hashes, versions and epoc
 const AS: Flag = option("--as", NAMED_NODE, "shows the view of this node, which must be up");
 const VIA: Flag =
     option("--via", NAMED_NODE, "the node that coordinates the request, instead of the first replica that is up");
-
-const PRESET: Flag = setting(
-    "--preset",
-    "NAME",
-    "published delays: lnkd-ssd and lnkd-disk (LinkedIn), ymmr (Yammer), wan (75 ms between data centres)",
-);
-const LATENCY: Flag = setting(
-    "--latency",
-    "SPEC",
-    "the one-way delay of a message, in ms: const:1, uniform:1,3, exp:RATE, pareto:XM,ALPHA, mix:P%PART+.., or file:PATH with one measured time per line",
-);
-const ROUND_TRIPS: Flag =
-    option("--round-trips", FILE, "measured times from a coordinator to one replica and back, in ms, one per line");
-const DELAYS: Flag = setting(
-    "--delays",
-    "SPECS",
-    "individual delays, 'w=SPEC a=SPEC r=SPEC s=SPEC': a write to a replica, its acknowledgement, a read, its response",
-);
-const TRIALS: Flag = setting("--trials", "N", "random writes and reads for each N (1M)");
 
 /// Lists the kinds by subject: control plane, ring changes, processes and faults, operations, messages, disks.
 const EVENT_KINDS_NAMED: &str = "shows only this kind: meet, suspect, refuted, dead, return, raise, left, removed, elect, \

@@ -50,7 +50,8 @@ fn every_command_parses_with_all_arguments() {
         ArgKind::Offset => "-400ms",
         ArgKind::DiskState => "Full",
         ArgKind::Stage => "copying",
-        ArgKind::Key | ArgKind::NodeOrKey | ArgKind::Path | ArgKind::Lesson | ArgKind::Text => "x",
+        ArgKind::Key | ArgKind::NodeOrKey | ArgKind::Path | ArgKind::Lesson => "x",
+        ArgKind::VnodeCounts => "1,16",
         ArgKind::Value => "7",
         ArgKind::EventKind => "elect",
     };

@@ -36,11 +36,3 @@ fn rounds_to_three_significant_digits() {
     assert_eq!(numbers.map(significant).join(" "), expected);
     assert_eq!([f64::NAN, f64::NEG_INFINITY].map(significant), ["NaN", "-inf"]);
 }
-
-#[test]
-fn chance_never_rounds_to_0_or_100() {
-    let chances = [0.0, -0.0, 7.354e-12, 0.0015, 0.439, 0.9997, 0.999_96, 0.999_998_9, 1.0 - 1e-12, 1.0];
-    let expected = "0 %|0 %|7.35e-12|0.150 %|43.9 %|99.97 %|99.996 %|99.9999 %|>99.9999 %|100 %";
-    assert_eq!(chances.map(chance).join("|"), expected);
-    assert!((1..300).all(|power| !chance(1.0 - 0.9_f64.powi(power)).starts_with("100")));
-}

@@ -157,7 +157,7 @@ fn suggested_line_parses() {
         ("info memory", "stats"),
         ("flushall", "clear --data"),
         ("fetch a -q", "get a -q"),
-        ("kvsim compare --trials 1k", "compare --trials 1k"),
+        ("kvsim balance --nodes 5", "balance --nodes 5"),
         ("kvsim demo --no-pause", "demo"),
     ];
     for (typed, expected) in suggestions {

@@ -158,6 +158,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         // No wildcard: a new variant that serde skips must get an arm of its own.
         Response::Where { .. }
         | Response::Count { .. }
+        | Response::Balance(_)
         | Response::ClearScreen
         | Response::KeyCopies { .. }
         | Response::Members(_)

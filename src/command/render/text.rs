@@ -10,8 +10,8 @@ use kvsim_sim::api::{AdminResult, CheckReport, EventReport, InFlightReport, Powe
 
 use super::writer::TEXT_WIDTH;
 use super::{
-    TextStyle, TextWriter, TimeBase, clients, explain, faults, findings, group_by_key, membership, metrics, nodes,
-    ring, ring_change, settings, show, storage, transaction, verdict,
+    TextStyle, TextWriter, TimeBase, balance, clients, explain, faults, findings, group_by_key, membership, metrics,
+    nodes, ring, ring_change, settings, show, storage, transaction, verdict,
 };
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
@@ -128,6 +128,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::History(lines) => list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}")),
         Response::Dumped { size, .. } => dumped(out, *size),
         Response::Help(subject) => help_text(out, *subject),
+        Response::Balance(report) => balance::text(out, report),
         Response::Findings(findings) => findings::text(out, findings),
         Response::Saved { path, bytes, what, .. } => saved(out, path, *bytes, what),
         Response::Marked { solved, exercises, unsolved, missing } => {

@@ -446,9 +446,6 @@ struct Teacher {
 impl Driver for Teacher {
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         match &parsed.command {
-            Command::Session(SessionCommand::Query(query)) if query.has("--save") => {
-                Err(not_here("--save", "a chapter"))
-            }
             command if command.needs_terminal() || command.runs_lines() || command.written_file().is_some() => {
                 Err(not_here(parsed.spec.name, "a chapter"))
             }

@@ -245,6 +245,14 @@ pub(crate) fn lost_keys_note(nodes: &str, lost: &[Key]) -> Option<String> {
     Some(format!("lost with {nodes}: the newest version of {keys} ({})", first_names(&names, NAMED_KEYS)))
 }
 
+/// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and the next ones.
+/// `members` must be sorted by label.
+pub(super) fn owners_by_modulo(members: &[Member], copies: usize, token: Token) -> Replicas {
+    let Some(first) = token.0.checked_rem(members.len() as u64) else { return Replicas::NONE };
+    let (before, from) = members.split_at(first as usize);
+    from.iter().chain(before).take(copies).map(|member| member.id).collect()
+}
+
 /// The members before or after a change, with two ways to place keys on them.
 #[derive(Debug)]
 struct MemberSet {
@@ -262,11 +270,8 @@ impl MemberSet {
         MemberSet { ring, copies: members.len().min(copies.into()).min(MAX_COPIES), members }
     }
 
-    /// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and the next ones.
     fn by_modulo(&self, key: &Key) -> Replicas {
-        let Some(first) = key.token().0.checked_rem(self.members.len() as u64) else { return Replicas::NONE };
-        let (before, from) = self.members.split_at(first as usize);
-        from.iter().chain(before).take(self.copies).map(|member| member.id).collect()
+        owners_by_modulo(&self.members, self.copies, key.token())
     }
 
     /// Returns the primaries of a key here and `after`: first on the ring, then with `hash mod N` placement.
@@ -446,7 +451,7 @@ impl RingPlan {
 ///
 /// A new owner copies from the replica that it replaces. Otherwise it merges the old replicas that are up, and the
 /// one with the lowest ID counts as the donor.
-pub fn transfers(old: &Replicas, new: &Replicas, is_up: &dyn Fn(NodeId) -> bool) -> Vec<(NodeId, NodeId)> {
+fn transfers(old: &Replicas, new: &Replicas, is_up: &dyn Fn(NodeId) -> bool) -> Vec<(NodeId, NodeId)> {
     let losers = old.without(new);
     let gainers = new.without(old);
     let up = |node: &&NodeId| is_up(**node);

@@ -169,7 +169,7 @@ pub fn primary_shares(ring: &Ring) -> BTreeMap<NodeId, f64> {
 }
 
 /// Returns the share of the hash space for which each node is among the first `copies` replicas.
-fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
+pub(super) fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
     let mut hashes: BTreeMap<NodeId, u128> = BTreeMap::new();
     for (range, owners) in ring.ranges() {
         // A range includes both ends. The whole ring has 2^64 hashes, which is one more than a u64 holds.
@@ -194,7 +194,7 @@ pub fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<Node
 ///
 /// Shares are proportional to weights, but a node holds at most one copy of a key. So no share exceeds
 /// `1 / replicas`, and the lighter nodes divide the excess among themselves.
-pub fn fair_shares(weights: &[f64], replicas: usize) -> Vec<f64> {
+pub(super) fn fair_shares(weights: &[f64], replicas: usize) -> Vec<f64> {
     let replicas = replicas.min(weights.len());
     let mut heaviest_first = weights.to_vec();
     heaviest_first.sort_by(|one, other| other.total_cmp(one));
@@ -231,6 +231,11 @@ pub(super) fn balance(members: impl Iterator<Item = (u16, Option<u64>)>, replica
     // The shares add up to less than 1 while a node is down.
     let total = counted / shares.iter().sum::<f64>();
     let loads: Vec<f64> = copies.iter().zip(shares).map(|(copies, share)| copies / (share * total)).collect();
+    spread_and_maximum(&loads)
+}
+
+/// Returns the standard deviation of `loads` from the fair load of 1, and the highest load.
+pub(super) fn spread_and_maximum(loads: &[f64]) -> (f64, f64) {
     let variance = loads.iter().map(|load| (load - 1.0) * (load - 1.0)).sum::<f64>() / loads.len() as f64;
-    (variance.sqrt(), loads.into_iter().fold(0.0, f64::max))
+    (variance.sqrt(), loads.iter().copied().fold(0.0, f64::max))
 }

@@ -26,6 +26,7 @@ use super::record::recorder::logs::{describe, describe_loss};
 use super::replies::Replies;
 use super::world::World;
 use super::{EventKind, WorkloadState};
+use crate::api::balance::{BalanceInput, BalanceOptions, BalanceReport};
 use crate::api::recording::Recording;
 use crate::api::summary::{copies_by_node, down_note, outage_note};
 use crate::api::{
@@ -169,6 +170,27 @@ impl<'a> Inspector<'a> {
     /// Returns true if a change is in progress, or is about to be tried again.
     pub fn is_changing(&self) -> bool {
         !self.changes.is_idle()
+    }
+
+    /// Places the keys on rings with several numbers of virtual nodes. O(keys) for each ring.
+    ///
+    /// # Errors
+    /// An [interrupt](super::SessionControl::set_interrupt) ends it.
+    pub fn balance(&self, options: &BalanceOptions) -> Result<BalanceReport, Error> {
+        let world = self.world;
+        let input = BalanceInput {
+            members: world.ring_members().to_vec(),
+            vnodes: world.config.vnodes,
+            replicas: world.config.replicas,
+            keys: world.scan_keys()?.keys,
+        };
+        let report = input.measure(options, &|| world.check_interrupt())?;
+        let notes = down_note(
+            &world.down_nodes(),
+            "keys that only it holds are not counted",
+            "keys that only they hold are not counted",
+        );
+        Ok(BalanceReport { notes, ..report })
     }
 
     /// Does a dry run of `Cluster::add_node`, with the same errors. It reads the values that would move. O(keys).

@@ -66,16 +66,7 @@ fn script_cannot_read_outside_sandbox() {
     let home = Home::new();
     let absolute = home.path("data").display().to_string().replace('\\', "/");
     for file in ["../data", "sub/../../data", "missing/../../data", ".git/data", "../missing", &absolute, "~/data"] {
-        let commands = [
-            "load FILE",
-            "source FILE",
-            "lesson FILE",
-            "latency file:FILE",
-            "balance --keys file:FILE",
-            "compare --latency file:FILE",
-            "compare --round-trips FILE",
-            "compare --delays 'w=const:1 r=file:FILE'",
-        ];
+        let commands = ["load FILE", "source FILE", "lesson FILE", "latency file:FILE"];
         let output = home.run(&["run", SCRIPT], &commands.join("\n").replace("FILE", file));
         assert_eq!(refusals(&output), commands.len(), "{output}");
     }
@@ -99,8 +90,8 @@ fn script_cannot_write_outside_sandbox() {
     for file in
         ["../new.html", "../course/new.html", ".new.html", ".git/new.html", "old.html", "../old.html", "~/new.html"]
     {
-        let output = home.run(&["run", SCRIPT], &format!("dump {file}; save {file} --yes; compare --save {file}"));
-        assert_eq!(refusals(&output), 3, "{output}");
+        let output = home.run(&["run", SCRIPT], &format!("dump {file}; save {file} --yes"));
+        assert_eq!(refusals(&output), 2, "{output}");
     }
     assert_eq!(count_files(home.0.path()), before);
     for file in ["old.html", "work/old.html"] {
@@ -237,13 +228,12 @@ fn tilde_is_the_home_directory() {
     let home = Home::new();
     let commands = [
         "load ~/data; dump ~/new.tsv; put a 1; back; latency file:~/data; save ~/new.kvsim; source ~/course/script",
-        "balance --keys file:~/data --vnodes 1; compare --trials 1k --round-trips ~/data --save ~/new.svg",
-        "compare --trials 1k --delays 'w=1 r=file:~/data'; lesson ~/course/script",
+        "save ~/new.svg; lesson ~/course/script",
     ];
     let arguments = ["--latency=file:~/data", "--save=~/new.jsonl", "--data-dir=~/d", "-c", &commands.join("; ")];
     let output = home.run(&arguments, "count");
     assert!(!output.contains("KV-E"), "{output}");
-    home.run(&["compare", "--trials", "1k", "--save=~/new.html"], "");
+    home.run(&["-c", "count", "--save=~/new.html"], "");
     for name in ["new.tsv", "new.kvsim", "new.svg", "new.jsonl", "new.html", "d"] {
         assert!(home.path(name).exists(), "{name}");
     }
@@ -289,9 +279,16 @@ fn dash_is_refused_where_it_cannot_work() {
         let output = home.run(arguments, script);
         assert!(output.contains(refusal), "{arguments:?}: {output}");
     }
-    let others = "save -; source -; lesson -; latency file:-; compare --save -; compare --round-trips -";
-    assert_eq!(home.run(&["-c", others], "").matches("'-' is not a file name").count(), 6);
+    let others = "save -; source -; lesson -; latency file:-";
+    assert_eq!(home.run(&["-c", others], "").matches("'-' is not a file name").count(), 4);
     assert!(!home.path("work/-").exists());
+}
+
+#[test]
+fn missing_latency_file_is_one_error() {
+    let output = Home::new().run(&["--latency", "file:no", "-c", "count"], "");
+    assert_eq!((output.matches("KV-E").count(), output.lines().count()), (1, 2), "{output}");
+    assert!(output.trim_end().ends_with("hint: check the name and the permissions"), "{output}");
 }
 
 #[test]

@@ -146,7 +146,7 @@ fn unsupported_shared_flags_are_rejected() {
         ("ui --no-open --format text", "ui does not take --format"),
         ("node 8081 --seed 2", "node does not take --seed"),
         ("--seed=2 --bail node 8081", "node does not take --seed"),
-        ("--bail predict", "compare does not take --bail"),
+        ("--bail balance", "balance does not take --bail"),
         ("--nodes 2 --demo", "--demo does not take --nodes"),
         ("--nodes 2 run --demo x", "run --demo does not take --nodes"),
         ("--vnodes 2 run x --connect etcd://a", "--connect does not take --vnodes"),
@@ -194,10 +194,9 @@ fn man_pages_cover_program_and_subcommands() {
     assert!(!benchmark.contains("max\\-value"), "{benchmark}");
     let unknown = kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
     assert_eq!(unknown.status.code(), Some(2));
-    assert!(
-        text(&unknown.stderr)
-            .contains("expected one of run, demo, lesson, ui, benchmark, check, node, client, completions, guide, man")
-    );
+    assert!(text(&unknown.stderr).contains(
+        "expected one of run, demo, lesson, ui, benchmark, check, node, client, balance, completions, guide, man"
+    ));
 }
 
 #[test]

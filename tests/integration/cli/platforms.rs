@@ -18,7 +18,7 @@ fn new_node_needs_a_name_that_windows_accepts() {
     for name in ["node.4", "aux1", "a.aux", "com", "com10"] {
         assert!(KeyValueStore::new().add_server(name).unwrap());
     }
-    let output = run("plan addnode aux --vnodes 8", &[]);
+    let output = run("plan addnode aux", &[]);
     assert!(text(&output.stderr).contains("KV-E132"), "{output:?}");
 }
 
@@ -67,7 +67,7 @@ fn every_reader_names_utf_16_and_directories() {
     fs::write(folder.path().join("wide"), &utf_16).unwrap();
     fs::create_dir(folder.path().join("sub")).unwrap();
     for (file, problem) in [("./wide", "is UTF-16"), ("./sub", "is a directory")] {
-        for reader in ["run|@", "lesson|@", "check|@", "-c|load @", "-c|latency file:@", "balance|--keys|file:@"] {
+        for reader in ["run|@", "lesson|@", "check|@", "-c|load @", "-c|latency file:@"] {
             let output = kvsim(folder.path()).args(reader.replace('@', file).split('|')).output().unwrap();
             assert!(!output.status.success() && text(&output.stderr).contains(problem), "{reader}: {output:?}");
         }
@@ -81,7 +81,7 @@ fn byte_order_mark_is_no_part_of_the_first_line() {
     let folder = tempdir().unwrap();
     let answers = ["1\n2\n", "\u{feff}1\r\n2\r\n"].map(|lines| {
         fs::write(folder.path().join("numbers"), lines).unwrap();
-        let commands = "latency file:numbers; balance --keys file:numbers";
+        let commands = "latency file:numbers; put a 1";
         text(&kvsim(folder.path()).args(["-c", commands]).assert().success().get_output().stdout)
     });
     assert_eq!(answers[0], answers[1]);

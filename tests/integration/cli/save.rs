@@ -506,39 +506,29 @@ fn overwriting_keeps_links_and_permissions() {
     assert!(metadata.len() > 0 && metadata.permissions().mode() & 0o777 == 0o600);
 }
 
-const COMPARE: &str = "compare --preset lnkd-disk --trials 2000";
+const CURVE: [&str; 5] = ["benchmark", "--curve", "nodes", "--nodes", "1"];
 
 #[test]
-fn analysis_saves_from_cli_and_prompt() {
-    let words: Vec<_> = COMPARE.split(' ').collect();
-    let (svg, output) = saved("a.svg", &words);
+fn curve_is_saved_as_picture_or_page() {
+    let (svg, output) = saved("a.svg", &CURVE);
     assert!(svg.contains("<polyline") && output.contains("saved a.svg"), "{output}");
-    assert_eq!(saved("a.html", &words).0, saved("b.html", &[&words[..], &["--threads", "1"]].concat()).0);
-
-    let folder = tempdir().unwrap();
-    let (code, output) =
-        run(folder.path(), &["-c", &format!("{COMPARE} --save a.svg; save b.svg; {COMPARE} --save a.html")]);
-    assert_eq!(code, 0, "{output}");
-    let read = |name| fs::read_to_string(folder.path().join(name)).unwrap();
-    assert_eq!(read("a.svg"), read("b.svg"));
-    assert!(read("a.html").contains(&format!(r#""command":"kvsim> {COMPARE}""#)));
+    assert!(saved("a.html", &CURVE).0.contains(r#""command":"kvsim benchmark --curve nodes"#));
 }
 
 #[test]
-fn save_path_is_checked_before_analysis() {
+fn save_path_is_checked_before_curve() {
     let folder = tempdir().unwrap();
     fs::write(folder.path().join("old.svg"), "old").unwrap();
-    fs::write(folder.path().join("lesson.kvsim"), "# A lesson\n\ncompare --save a.svg\n").unwrap();
-    let assert_refused = |arguments: &[&str], why| {
-        let (_, output) = run(folder.path(), arguments);
+    run(folder.path(), &["--data-dir", "data", "-c", "count"]);
+    for (name, why) in [
+        ("old.svg", "the file exists"),
+        ("a.edn", "or .svg"),
+        ("no/a.svg", "its directory"),
+        ("data/a.svg", "inside the data directory"),
+    ] {
+        let (_, output) = run(folder.path(), &[&CURVE[..], &["--save", name]].concat());
         assert!(output.contains(why) && !output.contains('┤'), "{output}");
-    };
-    for (name, why) in [("old.svg", "the file exists"), ("a.jsonl", "or .svg"), ("no/a.svg", "its directory")] {
-        assert_refused(&["compare", "--save", name], why);
-        assert_refused(&["-c", &format!("compare --save {name}")], why);
     }
-    assert_refused(&["--data-dir", "data", "-c", "compare --save data/a.svg"], "inside the data directory");
-    assert_refused(&["lesson", "lesson.kvsim"], "a chapter");
     assert_eq!(fs::read_to_string(folder.path().join("old.svg")).unwrap(), "old");
 }
 

@@ -87,7 +87,7 @@ fn commands_that_list_all_keys_stop() {
     let mut cluster = filled(10, 1);
     let interrupt = Arc::new(AtomicBool::new(false));
     cluster.session().set_interrupt(Arc::clone(&interrupt));
-    for line in ["keys", "keys node1", "count", "show", "stats", "nodes", "plan addnode node4"] {
+    for line in ["keys", "keys node1", "count", "show", "stats", "nodes", "balance", "plan addnode node4"] {
         interrupt.store(true, Ordering::Relaxed);
         let error = run(&mut cluster, command(line), || {}).0.unwrap_err();
         assert!(matches!(error, CommandError::Stopped { .. }), "{line}: {error}");

@@ -182,8 +182,8 @@ pub const FORMS: &[&str] = &[
 pub const LOOKS: &[&str] = &[
     "stats", "stats", "check", "check", "check --all", "count", "keys", "keys NODE", "nodes", "show", "show NODE", "show GOOD_KEY",
     "where GOOD_KEY", "ring", "ring GOOD_KEY", "ring --tokens", "members", "members --as NODE", "leader", "metrics", "log NODE", "cache NODE", "events", "clock",
-    "plan addnode node6", "plan removenode NODE", "plan removenode NODE --bandwidth 1MB/s --vnodes 8", "consistency",
-    "balance --keys session --vnodes 8", "compare --trials 1k", "history", "help", "lesson", "clear",
+    "plan addnode node6", "plan removenode NODE", "consistency",
+    "balance", "balance --nodes 4 --vnodes 8", "history", "help", "lesson", "clear",
 ];
 
 /// Of one script, so that none takes long.

@@ -19,7 +19,7 @@ fn table(field: &'static str) -> FigureTable {
             Figure::count("hidden", "", 7),
             Figure::count("r", "R", r),
             Figure::number("", "read\np99.9 ms", 0.657 * r as f64),
-            Figure::chance("", "fresh at once", 0.439),
+            Figure::new("", "fresh at once", 0.439, "43.9 %"),
             Figure::words("", "why", why),
         ]
     };

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { assertAccessible, json, pageTest, save, serve, shows } from "./browser.js";
 
-const COMPARE = "compare --preset lnkd-disk --trials 20000";
+const CURVE = "benchmark --curve nodes --nodes 2";
+const CLIENTS = "clients 2 --for 1s --every 250ms; advance 2s";
 
 /** Fails unless the page has a plot, and the browser can draw all of them. */
 async function assertPlots(page) {
@@ -10,10 +11,10 @@ async function assertPlots(page) {
   await plots.evaluateAll((images) => Promise.all(images.map((image) => image.decode())));
 }
 
-pageTest("a saved answer has its command, headline, table and plots", async (page) => {
-  const [{ answer, rows }] = json(...COMPARE.split(" "));
-  await page.goto(save(...COMPARE.split(" ")));
-  assert.equal(await page.locator("code").textContent(), `kvsim ${COMPARE}`);
+pageTest("a saved curve has its command, headline, table and plot", async (page) => {
+  const [{ answer, rows }] = json(...CURVE.split(" "));
+  await page.goto(save(...CURVE.split(" ")));
+  await shows(page, "code", "kvsim benchmark --curve nodes");
   await shows(page, "h2", answer);
   assert.ok((await page.locator("tbody tr:has(th):has(td)").count()) >= rows.length);
   await assertPlots(page);
@@ -21,15 +22,14 @@ pageTest("a saved answer has its command, headline, table and plots", async (pag
 });
 
 pageTest("the transcript shows plots as pictures, saved and live", async (page, t) => {
-  await page.goto(save("-c", COMPARE));
+  await page.goto(save("-c", CLIENTS));
   await page.keyboard.press("End");
   await assertPlots(page);
-  assert.doesNotMatch(await page.locator(".answer").textContent(), /┤/);
+  assert.doesNotMatch(await page.locator(".transcript").textContent(), /┤/);
   await assertAccessible(page);
 
   await page.goto((await serve(t, "ui", "--no-open")).url);
-  await page.fill("#prompt", `${COMPARE}; ${COMPARE} --save a.svg`);
+  await page.fill("#prompt", CLIENTS);
   await page.keyboard.press("Enter");
   await assertPlots(page);
-  await shows(page, ".answer.error", "in a terminal");
 });

@@ -1,0 +1,67 @@
+//! `balance`: a table that compares rings, and a bar for each node of one ring.
+
+use anstyle::{AnsiColor, Style};
+use kvsim_sim::api::balance::{BalanceReport, BalanceRow};
+
+use super::TextWriter;
+use super::writer::TEXT_WIDTH;
+use crate::command::numbers::{counted, grouped, percent};
+use crate::command::wrap::{clipped, widest};
+
+pub(super) fn text(out: &mut TextWriter, report: &BalanceReport) {
+    let main = &report.rows[report.main_row];
+    let ring = main.vnodes.map_or(MODULO.to_owned(), |vnodes| counted(vnodes.into(), "virtual node"));
+    let keys = report.keys.map_or("the whole hash space".to_owned(), |keys| counted(keys, "key"));
+    let nodes = counted(report.ids.len() as u64, "node");
+    if report.primaries_only {
+        out.lead(&format!("With {ring}, the fullest primary has {:.2} times its fair share.", main.fullest));
+        out.dim(&format!("Placed {keys} on {nodes}. Each holds every key, so only primaries count."));
+    } else {
+        out.lead(&format!("With {ring}, the fullest node has {:.2} times its fair share.", main.fullest));
+        out.dim(&format!("Placed {keys} on {nodes}, with {}.", counted(report.replicas.into(), "replica")));
+    }
+    bars(out, &report.ids, main);
+
+    out.row("");
+    let cells = |row: &BalanceRow| {
+        let placement = row.vnodes.map_or(MODULO.to_owned(), |vnodes| grouped(vnodes.into()));
+        [placement, percent(row.spread), format!("{:.2}", row.fullest), percent(row.keys_moved)]
+    };
+    out.table(["vnodes", "spread", "fullest", "keys moved"], 1, report.rows.iter().map(cells));
+    out.dim(&format!("The moved keys are those that get a new primary if {} joins.", report.joiner));
+}
+
+/// Draws the load of each node. A large cluster shows only its fullest and its emptiest nodes.
+fn bars(out: &mut TextWriter, ids: &[String], row: &BalanceRow) {
+    let width = out.style.width.clamp(MIN_WIDTH, TEXT_WIDTH);
+    let labels = ids.iter().map(|id| clipped(id, width / 3));
+    let mut nodes: Vec<(String, f64)> = labels.zip(row.loads.iter().copied()).collect();
+    let hidden = nodes.len().saturating_sub(MAX_BARS);
+    if hidden > 0 {
+        nodes.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+        nodes.drain(MAX_BARS / 2..MAX_BARS / 2 + hidden);
+    }
+
+    let label_width = widest(nodes.iter().map(|(label, _)| label));
+    let load_width = format!("{:.2}", row.fullest).len();
+    let columns = width - label_width - load_width - 2;
+    let length = |load: f64| (load / row.fullest * columns as f64).round() as usize;
+
+    out.row("");
+    for (nth, (label, load)) in nodes.iter().enumerate() {
+        if hidden > 0 && nth == MAX_BARS / 2 {
+            out.dim(&format!(".. {}", counted(hidden as u64, "more node")));
+        }
+        out.spans([
+            (Style::new(), format!("{label:label_width$} ")),
+            (AnsiColor::Cyan.on_default(), format!("{:columns$}", "█".repeat(length(*load)))),
+            (Style::new(), format!(" {load:load_width$.2}")),
+        ]);
+    }
+}
+
+const MODULO: &str = "hash mod N";
+/// More bars do not fit on one screen with the table.
+const MAX_BARS: usize = 10;
+/// Leaves room for a bar between the longest label and the highest load.
+const MIN_WIDTH: usize = 30;

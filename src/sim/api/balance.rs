@@ -1,0 +1,221 @@
+//! Measures how evenly rings with different numbers of virtual nodes spread keys.
+//!
+//! Each row comes from a [`Ring`] like the one that the nodes use, so it agrees with `stats` and `addnode` on a cluster
+//! with those settings. Without keys, the shares are exact fractions of the hash space.
+//!
+//! Tests: `tests/integration/cli/balance.rs`.
+
+use std::collections::BTreeMap;
+
+use kvsim_core::ring::{Member, Ring};
+use kvsim_core::types::{DEFAULT_COPIES, DEFAULT_VNODES, Key, MAX_VNODES, NodeId, Token};
+use serde::Serialize;
+
+use super::Error;
+use super::movement::owners_by_modulo;
+use super::summary::{copies_by_node, fair_shares, shares, spread_and_maximum};
+
+/// The rings to compare. A field that is `None` comes from the cluster.
+#[derive(Clone, Debug)]
+pub struct BalanceOptions {
+    /// Replaces the cluster's nodes with `node1` to `nodeN`. At least 1.
+    pub nodes: Option<u16>,
+    /// The numbers of virtual nodes per node: at least one, in ascending order.
+    pub vnodes: Option<Vec<u16>>,
+    /// The number of replicas per key, from 1 to 7.
+    pub replicas: Option<u8>,
+}
+
+/// The balance of several rings of the same nodes.
+#[derive(Debug, Serialize)]
+pub struct BalanceReport {
+    /// The labels of the nodes.
+    pub ids: Vec<String>,
+    /// The number of replicas per key.
+    pub replicas: u8,
+    /// True if every node holds every key. All rings would then look the same, so the rows count only primaries.
+    pub primaries_only: bool,
+    /// The number of keys, or `None` if the rows cover the whole hash space.
+    pub keys: Option<u64>,
+    /// The node whose join [`BalanceRow::keys_moved`] describes.
+    pub joiner: String,
+    /// One row for each number of virtual nodes, then one for `hash mod N`.
+    pub rows: Vec<BalanceRow>,
+    /// The index of the row with the cluster's own number of virtual nodes, or else with the highest number.
+    #[serde(skip)]
+    pub main_row: usize,
+    /// Names the nodes whose keys could not be counted.
+    #[serde(skip)]
+    pub notes: Vec<String>,
+}
+
+/// The balance of one placement of the keys.
+#[derive(Debug, Serialize)]
+pub struct BalanceRow {
+    /// The virtual nodes of a node of weight 1, or `None` for `hash mod N`.
+    pub vnodes: Option<u16>,
+    /// The standard deviation of the loads.
+    pub spread: f64,
+    /// The highest load.
+    pub fullest: f64,
+    /// The share of the keys that get a new primary when a node joins, from 0 to 1.
+    pub keys_moved: f64,
+    /// Each node's share of all copies, in the order of [`BalanceReport::ids`].
+    pub shares: Vec<f64>,
+    /// Each node's share divided by its fair share.
+    #[serde(skip)]
+    pub loads: Vec<f64>,
+}
+
+impl BalanceReport {
+    /// Measures rings without a cluster, using the default settings.
+    pub fn without_cluster(options: &BalanceOptions) -> Result<BalanceReport, Error> {
+        let input =
+            BalanceInput { members: Vec::new(), vnodes: DEFAULT_VNODES, replicas: DEFAULT_COPIES, keys: Vec::new() };
+        input.measure(options, &|| Ok(()))
+    }
+}
+
+/// The nodes, settings and keys of a cluster.
+pub(crate) struct BalanceInput {
+    pub members: Vec<Member>,
+    /// The virtual nodes of a member of weight 1.
+    pub vnodes: u16,
+    pub replicas: u8,
+    pub keys: Vec<Key>,
+}
+
+impl BalanceInput {
+    /// Builds and measures each ring. The only errors are those of `check_interrupt`.
+    pub fn measure(
+        mut self,
+        options: &BalanceOptions,
+        check_interrupt: &dyn Fn() -> Result<(), Error>,
+    ) -> Result<BalanceReport, Error> {
+        if options.nodes.is_some() || self.members.is_empty() {
+            let nodes = u32::from(options.nodes.unwrap_or(EXAMPLE_NODES));
+            self.members = (1..=nodes).map(|number| self.numbered_member(number)).collect();
+        }
+        self.replicas = options.replicas.unwrap_or(self.replicas);
+        let vnode_counts = options.vnodes.clone().unwrap_or_else(|| self.default_vnode_counts());
+        let joiner = self.joiner();
+
+        let mut rows = Vec::new();
+        for &vnodes in &vnode_counts {
+            check_interrupt()?;
+            rows.push(self.ring_row(vnodes, &joiner));
+        }
+        rows.push(self.modulo_row(&joiner));
+
+        let own_row = vnode_counts.iter().position(|vnodes| *vnodes == self.vnodes);
+        Ok(BalanceReport {
+            ids: self.members.iter().map(|member| member.label.to_string()).collect(),
+            replicas: self.replicas,
+            primaries_only: self.is_fully_replicated(),
+            keys: (!self.keys.is_empty()).then_some(self.keys.len() as u64),
+            joiner: joiner.label.to_string(),
+            rows,
+            main_row: own_row.unwrap_or(vnode_counts.len() - 1),
+            notes: Vec::new(),
+        })
+    }
+
+    fn ring_row(&self, vnodes: u16, joiner: &Member) -> BalanceRow {
+        let mut members: Vec<Member> = self.members.iter().map(|member| self.scaled(member, vnodes)).collect();
+        let held = self.held_by_node(&members, self.counted_replicas());
+
+        // On a ring, the joiner is the new primary of every key that gets one.
+        members.push(self.scaled(joiner, vnodes));
+        let keys_moved = self.held_by_node(&members, 1).get(&joiner.id).copied().unwrap_or(0.0);
+        self.row(Some(vnodes), &held, keys_moved)
+    }
+
+    /// Returns the fraction of the keys that each node holds on the ring of `members`.
+    fn held_by_node(&self, members: &[Member], replicas: u8) -> BTreeMap<NodeId, f64> {
+        let ring = Ring::of_members(members, replicas);
+        if self.keys.is_empty() {
+            return shares(&ring, replicas.into());
+        }
+        let copies = copies_by_node(&self.keys, &ring, replicas.into());
+        copies.into_iter().map(|(node, copies)| (node, copies as f64 / self.keys.len() as f64)).collect()
+    }
+
+    fn modulo_row(&self, joiner: &Member) -> BalanceRow {
+        let mut before = self.members.clone();
+        before.sort_by(|one, other| one.label.cmp(&other.label));
+        let mut after = before.clone();
+        after.insert(before.partition_point(|member| member.label < joiner.label), joiner.clone());
+
+        let tokens: Vec<Token> = if self.keys.is_empty() {
+            // The placements on N and N + 1 nodes repeat after N(N + 1) hashes, so these stand for all hashes.
+            (0..(before.len() * after.len()) as u64).map(Token).collect()
+        } else {
+            self.keys.iter().map(Key::token).collect()
+        };
+
+        let mut held = BTreeMap::new();
+        let mut moved = 0_u64;
+        for &token in &tokens {
+            for node in owners_by_modulo(&before, self.counted_replicas().into(), token).as_slice() {
+                *held.entry(*node).or_default() += 1.0;
+            }
+            if owners_by_modulo(&before, 1, token) != owners_by_modulo(&after, 1, token) {
+                moved += 1;
+            }
+        }
+        self.row(None, &held, moved as f64 / tokens.len() as f64)
+    }
+
+    /// Summarizes the amounts that the nodes hold, which may be in any unit.
+    fn row(&self, vnodes: Option<u16>, held: &BTreeMap<NodeId, f64>, keys_moved: f64) -> BalanceRow {
+        let total: f64 = held.values().sum();
+        let share_of = |member: &Member| held.get(&member.id).map_or(0.0, |amount| amount / total);
+        let shares: Vec<f64> = self.members.iter().map(share_of).collect();
+
+        let weights: Vec<f64> = self.members.iter().map(|member| f64::from(member.vnodes)).collect();
+        let fair = fair_shares(&weights, self.counted_replicas().into());
+        let loads: Vec<f64> = shares.iter().zip(fair).map(|(share, fair)| share / fair).collect();
+        let (spread, fullest) = spread_and_maximum(&loads);
+        BalanceRow { vnodes, spread, fullest, keys_moved, shares, loads }
+    }
+
+    fn is_fully_replicated(&self) -> bool {
+        usize::from(self.replicas) >= self.members.len()
+    }
+
+    fn counted_replicas(&self) -> u8 {
+        if self.is_fully_replicated() { 1 } else { self.replicas }
+    }
+
+    fn default_vnode_counts(&self) -> Vec<u16> {
+        let mut counts = vec![1, 8, 32, 128, self.vnodes];
+        counts.sort_unstable();
+        counts.dedup();
+        counts
+    }
+
+    /// Returns `member` with the same weight, on a ring where weight 1 stands for `vnodes` virtual nodes.
+    fn scaled(&self, member: &Member, vnodes: u16) -> Member {
+        let weight = f64::from(member.vnodes) / f64::from(self.vnodes);
+        let scaled = (weight * f64::from(vnodes)).round() as u16;
+        Member { vnodes: scaled.clamp(1, MAX_VNODES), ..member.clone() }
+    }
+
+    /// Returns the next `nodeN` whose label is free.
+    fn joiner(&self) -> Member {
+        let is_taken = |label: &str| self.members.iter().any(|member| member.label.eq_ignore_ascii_case(label));
+        let mut number = self.members.len() as u32 + 1;
+        while is_taken(&self.numbered_member(number).label) {
+            number += 1;
+        }
+        let highest_id = self.members.iter().map(|member| member.id.0).max().unwrap_or(0);
+        Member { id: NodeId(highest_id + 1), ..self.numbered_member(number) }
+    }
+
+    fn numbered_member(&self, number: u32) -> Member {
+        Member { id: NodeId(number), label: format!("node{number}").into(), vnodes: self.vnodes }
+    }
+}
+
+/// The number of nodes if neither the options nor the cluster have any.
+const EXAMPLE_NODES: u16 = 10;
