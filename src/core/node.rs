@@ -583,12 +583,6 @@ impl Node {
         self.local.takes_rare_branches = on;
     }
 
-    /// Makes the coordinator follow the model of Bailis et al.: read from all replicas, respond without waiting for
-    /// read repair, and never retry. Quorum reads and writes are then no longer linearizable (KV-5).
-    pub fn set_asks_all_once(&mut self, on: bool) {
-        self.coordinator.asks_all_once = on;
-    }
-
     /// Declares that all nodes read the same clock. A version that is even slightly in the future must then predate a
     /// backward clock step, and must not hide a new write.
     pub fn share_clock(&mut self) {

@@ -337,12 +337,6 @@ impl Ring {
         self.tokens.iter().zip(&self.owners).filter_map(|(token, owners)| Some((*token, *owners.as_slice().first()?)))
     }
 
-    /// Returns the memory used by the ring's tables, in bytes.
-    #[doc(hidden)]
-    pub fn bytes(&self) -> usize {
-        size_of_val(&*self.tokens) + size_of_val(&*self.owners) + size_of_val(&*self.index.first)
-    }
-
     /// Returns a hash of the tokens and owners, to check that nodes at the same epoch agree (RING-7). O(tokens).
     #[doc(hidden)]
     pub fn fingerprint(&self) -> u64 {

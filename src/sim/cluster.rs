@@ -86,7 +86,6 @@ pub use workload::WorkloadState;
 pub use world::capacity::{Capacity, ServiceTime};
 pub use world::clients::MAX_IN_FLIGHT;
 pub use world::config::{Backing, ClusterConfig, TestOptions};
-pub use world::delays;
 pub use world::trap::{Trap, TrapEffect, TrapEvent};
 
 /// A simulated cluster that you can break. It runs on the caller's thread, and the same seed gives the same run.

@@ -60,8 +60,6 @@ pub(super) struct Coordinator {
     resends: ResendBudget,
     /// See [`ResendOptions::hedge`].
     pub hedge: Option<Duration>,
-    /// See [`Node::set_asks_all_once`](super::Node::set_asks_all_once).
-    pub asks_all_once: bool,
 }
 
 /// The current time and the node's lower layers, lent to the coordinator for one call.
@@ -82,7 +80,6 @@ impl Coordinator {
             procedures: Procedures::default(),
             resends: ResendBudget::new(options.budget),
             hedge: options.hedge,
-            asks_all_once: false,
         }
     }
 
@@ -253,9 +250,6 @@ impl Coordinator {
         task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
         let mut get = Box::new(Operation::get(plan, repair, key, cache, absent, cx.now.monotonic, deadline));
         get.hedge_after(cx.now.monotonic, self.hedge);
-        if self.asks_all_once {
-            get.ask_all();
-        }
         Ok(get)
     }
 
@@ -328,8 +322,7 @@ impl Coordinator {
             }
         }
 
-        // Without retries there is nothing to do before the deadline.
-        let wanted = if self.asks_all_once { task.request.deadline } else { operation.wake_at() };
+        let wanted = operation.wake_at();
         self.tasks.park(cx.now, (task, operation), wanted);
     }
 

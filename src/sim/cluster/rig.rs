@@ -65,13 +65,6 @@ impl Rig<'_> {
         self.world.end_campaign_faults(self.observers);
     }
 
-    /// Gives the messages of reads and writes their own delays, which replace those of the network and the disks.
-    ///
-    /// `data_centres` assigns each node to a data centre.
-    pub fn set_delays(&mut self, delays: super::delays::Delays, data_centres: &[(&str, usize)]) -> Result<(), Error> {
-        self.world.set_delays(delays, data_centres)
-    }
-
     /// Gives all nodes this capacity from now on.
     pub fn set_capacity(&mut self, capacity: Capacity) {
         self.world.config.capacity = Some(capacity);

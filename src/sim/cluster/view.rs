@@ -26,7 +26,7 @@ use super::world::disk_faults::DiskFailure;
 use super::world::host::HostProcess;
 use super::{ClusterConfig, TestOptions};
 use crate::api::latency::Latency;
-use crate::api::{Error, Fault, OperationCounts, QueueCounts, StoredKeys};
+use crate::api::{Fault, OperationCounts, QueueCounts, StoredKeys};
 
 /// A read-only view of the world, and of what the cluster's own checkers know. It shows more than any node sees.
 ///
@@ -469,24 +469,9 @@ impl<'a> WorldView<'a> {
         self.world.down_nodes()
     }
 
-    /// Returns the time of the next event.
-    pub fn next_event_at(&self) -> Option<Time> {
-        self.world.queue.next_at()
-    }
-
     /// Returns the keys whose newest version has a visible value, and the number of copies on each node.
     pub fn stored_keys(&self) -> StoredKeys {
         self.world.stored_keys()
-    }
-
-    /// Like [`WorldView::stored_keys`], but an interrupt ends it.
-    pub fn scan_keys(&self) -> Result<StoredKeys, Error> {
-        self.world.scan_keys()
-    }
-
-    /// Returns a function that reads the size of a key with its value, in bytes. Several threads can call it.
-    pub fn size_reader(&self) -> impl Fn(&Key) -> Result<Option<u64>, Error> + Sync + use<'a> {
-        self.world.size_reader()
     }
 
     /// Returns how many client operations have ended, by outcome.

@@ -8,7 +8,6 @@ pub mod clients;
 pub(super) mod config;
 pub(super) mod control_plane;
 pub(super) mod data;
-pub mod delays;
 pub mod disk_faults;
 pub(super) mod disks;
 pub mod event;
@@ -21,7 +20,6 @@ mod node_map;
 pub mod observation;
 pub(super) mod queue;
 mod remedies;
-mod request_delays;
 pub(super) mod transport;
 pub(super) mod trap;
 
@@ -96,7 +94,6 @@ pub(crate) struct World {
     disk_rng: Rng,
     /// Draws the damage that power losses and bit rot do.
     crash_rng: Rng,
-    delays: Option<request_delays::RequestDelays>,
     /// The time of the newest clock record in the logs.
     pub(crate) clock_logged: Time,
     /// The newest time and term in the logs, if the cluster was opened from them. They tell its sessions apart.
@@ -133,7 +130,6 @@ impl World {
             service_rng: streams.stream("service"),
             disk_rng: streams.stream("disk"),
             crash_rng: streams.stream("crash"),
-            delays: None,
             clock_logged: Time(0),
             reopened_after: None,
             interrupt,

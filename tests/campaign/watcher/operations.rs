@@ -472,7 +472,7 @@ fn wrong_first_request(
         return mismatch(format!("{alive} live replicas in its view"), quorum);
     }
     // A rare branch takes live replicas for dead, and then the order among all dead ones decides.
-    if is_alive(sent.to) || world.test_options.rare_branches || world.test_options.asks_all_once {
+    if is_alive(sent.to) || world.test_options.rare_branches {
         return None;
     }
     mismatch("a replica that it believes dead", "a live one")
@@ -507,7 +507,6 @@ fn is_all_well(world: &WorldView, client: &PendingClient) -> bool {
     world.faults_delay_nothing()
         && config.latency == Latency::NETWORK
         && !test_options.rare_branches
-        && !test_options.asks_all_once
         && config.capacity.is_none()
         && config.resends.hedge == Some(WIDEN_AFTER)
         && world.topology.epoch() == client.epoch

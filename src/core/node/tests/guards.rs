@@ -28,21 +28,6 @@ fn joiner_needs_new_name_and_room() {
 }
 
 #[test]
-fn get_asks_all_replicas_if_told_to() {
-    let replicas_asked = |asks_all| {
-        let mut net = Net::of(3, 1);
-        net.node(1).set_asks_all_once(asks_all);
-        net.begin_get(1, "apple", Level::Quorum);
-        let mut outputs = Vec::new();
-        net.node(1).swap_outputs(&mut outputs);
-        let is_request =
-            |output: &&NodeOutput| matches!(output, NodeOutput::Send(sent) if matches!(sent.body, Body::Request(_)));
-        outputs.iter().filter(is_request).count()
-    };
-    assert_eq!([false, true].map(replicas_asked), [2, 3]);
-}
-
-#[test]
 fn removal_of_silent_node_needs_force() {
     let remove = |leaver: MemberHealth, forced| {
         let health = |node| if node == NodeId(2) { leaver } else { MemberHealth::UP };

@@ -141,13 +141,6 @@ impl Operation {
         }
     }
 
-    /// Makes a get ask all replicas for their values at once, and repair only after its answer.
-    pub(crate) fn ask_all(&mut self) {
-        let get = self.as_get();
-        get.is_blocking = false;
-        get.read.ask_all();
-    }
-
     /// Like [`Operation::replan_put`], for a get. If it is already writing back, the winner stays.
     pub(crate) fn replan_get(&mut self, plan: ReadPlan, repair_plan: WritePlan, may_keep_answers: bool) -> bool {
         let get = self.as_get();

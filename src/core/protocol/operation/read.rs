@@ -141,13 +141,6 @@ impl QuorumRead {
         }
     }
 
-    /// Asks all replicas for their values.
-    pub fn ask_all(&mut self) {
-        for replica in self.progress.iter_mut() {
-            replica.ask(true);
-        }
-    }
-
     /// Resends the request to each of `nodes` that has not replied.
     pub fn ask_again(&mut self, nodes: NodeList) {
         self.progress.set_state(Due, |replica| replica.state == Sent && nodes.contains(replica.node));

@@ -149,8 +149,6 @@ pub struct TestOptions {
     pub table_shards: usize,
     /// Makes nodes take rare branches on purpose.
     pub rare_branches: bool,
-    /// Makes coordinators ask every replica exactly once, as the model behind `compare` assumes.
-    pub asks_all_once: bool,
     /// Derives the random draws for each message and commit from the seed, the time and the item itself. Removing one
     /// request then changes little else, so a race survives shrinking.
     pub draws_per_message: bool,
@@ -164,7 +162,6 @@ impl Default for TestOptions {
             segment_bytes: 64 << 20,
             table_shards: 64,
             rare_branches: false,
-            asks_all_once: false,
             draws_per_message: false,
         }
     }

@@ -88,20 +88,6 @@ impl World {
         self.stored_keys().keys.len() as u64
     }
 
-    /// Returns a function that reads the size of a key with its value, in bytes. Several threads can call it.
-    pub(crate) fn size_reader(&self) -> impl Fn(&Key) -> Result<Option<u64>, Error> + Sync {
-        let stores = BTreeMap::from_iter(self.processes().map(|(id, process)| (id, process.replica().store())));
-        let topology = &self.topology;
-        move |key| {
-            for store in topology.replicas(key.token()).as_slice().iter().filter_map(|node| stores.get(node)) {
-                if let Some(value) = store.peek(key)?.and_then(|entry| entry.value) {
-                    return Ok(Some((key.bytes().len() + value.len()) as u64));
-                }
-            }
-            Ok(None)
-        }
-    }
-
     /// Reads a node's value of a key, bypassing its cache.
     pub(crate) fn stored_value(&self, node: NodeId, key: &Key) -> Result<Option<Value>, Error> {
         let Some(store) = self.store(node) else { return Ok(None) };

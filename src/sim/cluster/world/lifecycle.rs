@@ -246,7 +246,6 @@ impl World {
         node.observe();
         node.set_limits(self.test_options.limits);
         node.set_rare_branches(self.test_options.rare_branches);
-        node.set_asks_all_once(self.test_options.asks_all_once);
 
         let newest = recovered.newest.unwrap_or(Version::ZERO);
         self.newest = self.newest.max(newest).max(node.replica().topology().record().cleared_before);

@@ -51,8 +51,6 @@ impl World {
             self.disk_rng = self.streams.for_event("commit", &[self.now.0, id.0.into()]);
         }
         let delay = times(latency.sample(&mut self.disk_rng), slowness);
-        // The delays of `set_delays` replace those of the disks.
-        let delay = if self.delays.is_some() { Duration::ZERO } else { delay };
         let ends = self.now.plus(delay);
         if let Some(process) = self.process_mut(id) {
             process.commit_ends = ends;
@@ -152,7 +150,6 @@ impl World {
             self.queue.schedule(leaves.plus(delay), duplicate);
         }
 
-        let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
         let delay = match self.spring_trap(&envelope, leaves.since(self.now).plus(delay), number, sink) {
             TrapFate::Arrives(delay) => delay,
             TrapFate::Lost => return self.lose_message(&envelope, number, LossCause::Dropped, sink),
