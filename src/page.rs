@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use self::layers::{Layer, RingSettings};
 use crate::command::Response;
-use crate::command::findings::{FigureTable, Findings};
+use crate::command::findings::Findings;
 use crate::command::numbers::counted;
 use crate::command::render::{Column, TextStyle, text};
 
@@ -46,7 +46,7 @@ pub enum PageData<'a> {
     },
     /// The page shows real nodes, read-only.
     Watch,
-    /// The page shows the result of a calculator such as `compare`.
+    /// The page shows a benchmark curve, or the verdict on a history.
     Findings(&'a FindingsPage),
 }
 
@@ -57,42 +57,29 @@ impl PageData<'_> {
     }
 }
 
-/// A result with tables and plots, ready for display.
+/// A result with a table and plots, ready for display.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct FindingsPage {
     /// It begins with `kvsim`, or with `kvsim>` if it was typed at the prompt.
     command: String,
     headline: String,
-    tables: Vec<PageTable>,
+    /// Empty if there is no table.
+    columns: Vec<Column>,
     #[cfg_attr(test, ts(type = "Array<PlotImage>"))]
     plots: Vec<PlotImage>,
     remarks: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-struct PageTable {
-    title: String,
-    /// The number of columns that name a row.
-    key_columns: usize,
-    columns: Vec<Column>,
-}
-
 impl FindingsPage {
-    /// Draws the plots, and escapes the text as for a terminal.
+    /// Draws the plot, and escapes the text as for a terminal.
     pub fn new(command: &str, findings: &Findings) -> FindingsPage {
         let shown = |text: &str| escape::escaped(text.as_bytes());
-        let table = |table: &FigureTable| PageTable {
-            title: shown(&table.title),
-            key_columns: table.key_columns,
-            columns: Column::all(table),
-        };
         FindingsPage {
             command: shown(command),
             headline: shown(&findings.headline),
-            tables: findings.tables.iter().map(table).filter(|table| !table.columns.is_empty()).collect(),
-            plots: findings.plots.iter().map(svg::plot).collect(),
+            columns: findings.table.iter().flat_map(Column::all).collect(),
+            plots: findings.plot.iter().map(svg::plot).collect(),
             remarks: findings.remarks.iter().map(|remark| shown(remark)).collect(),
         }
     }
@@ -106,7 +93,7 @@ impl FindingsPage {
         if verdict.anomalies.lost_writes > 0 {
             headline = format!("{}; {headline}", counted(verdict.anomalies.lost_writes, "lost write"));
         }
-        FindingsPage { command: command.to_owned(), headline, tables: Vec::new(), plots, remarks: lines.collect() }
+        FindingsPage { command: command.to_owned(), headline, columns: Vec::new(), plots, remarks: lines.collect() }
     }
 }
 

@@ -187,8 +187,8 @@ impl Experiment<'_> {
             counted(keys.into(), "key"),
             counted(value_bytes as u64, "byte"),
         );
-        let tables = vec![FigureTable { field: "rows", title: String::new(), key_columns: 1, rows }];
-        Findings { headline, tables, plots: vec![plot], remarks: vec![assumptions], ..Findings::default() }
+        let table = Some(FigureTable { field: "rows", rows });
+        Findings { headline, table, plot: Some(plot), remarks: vec![assumptions], ..Findings::default() }
     }
 }
 
@@ -235,9 +235,9 @@ fn idle_nodes_remark<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Op
 }
 
 /// `labels` are those of the vertical and the horizontal axis.
-fn plot(labels: [&str; 2], scale: Scale, curves: Vec<(String, Vec<(f64, f64)>)>) -> Plot {
+fn plot(labels: [&str; 2], y_scale: Scale, curves: Vec<(String, Vec<(f64, f64)>)>) -> Plot {
     let [title, x_label] = labels.map(str::to_owned);
-    Plot::Lines { title, x_label, scales: (Scale::Linear, scale), curves, bands: Vec::new() }
+    Plot { title, x_label, y_scale, curves, bands: Vec::new() }
 }
 
 /// The utilisation at which a node counts as saturated.

@@ -1,35 +1,31 @@
-//! A result with a table and plots, such as a benchmark curve. Text, JSON, SVG and the page are all rendered from it.
+//! A result with a table and a plot, such as a benchmark curve. Text, JSON, SVG and the page are all rendered from it.
 
 use serde_json::Value;
 
 use super::numbers;
 
-/// An answer with tables and plots.
+/// A headline with optional details.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
     /// A short summary of the result.
     pub headline: String,
     /// Top-level JSON fields, such as the inputs.
     pub fields: Vec<(&'static str, Value)>,
-    /// The main table comes first.
-    pub tables: Vec<FigureTable>,
-    /// A terminal shows the first plot, a saved file all of them.
-    pub plots: Vec<Plot>,
+    /// The figures.
+    pub table: Option<FigureTable>,
+    /// A plot of the figures.
+    pub plot: Option<Plot>,
     /// Notes on how to read the numbers, and where they come from.
     pub remarks: Vec<String>,
     /// True if the findings include a failed check.
     pub has_failed: bool,
 }
 
-/// A table whose rows all have the same columns.
-#[derive(Clone, Debug, Default)]
+/// A table whose rows all have the same columns. The first column identifies a row.
+#[derive(Clone, Debug)]
 pub struct FigureTable {
-    /// Its name in JSON, where it is a list of objects. The main table is `rows`.
+    /// Its name in JSON, where it is a list of objects.
     pub field: &'static str,
-    /// The line above the table. It may be empty.
-    pub title: String,
-    /// The number of leading columns that identify a row. They repeat when a wide table is split.
-    pub key_columns: usize,
     /// The cells.
     pub rows: Vec<Vec<Figure>>,
 }
@@ -37,7 +33,7 @@ pub struct FigureTable {
 /// One cell of a table.
 #[derive(Clone, Debug)]
 pub struct Figure {
-    /// The column's name in JSON. If it is empty, JSON leaves the column out.
+    /// The column's name in JSON.
     pub field: &'static str,
     /// The column's heading, with `\n` between its lines. If it is empty, only JSON has the column.
     pub heading: &'static str,
@@ -74,33 +70,19 @@ impl Figure {
     }
 }
 
-/// A chart.
+/// A line chart. Its horizontal axis is linear.
 #[derive(Clone, Debug)]
-pub enum Plot {
-    /// At most eight named curves over two axes, each with its points from left to right. A point whose height is
-    /// not a number leaves a gap.
-    ///
-    /// `title` describes the vertical axis and `x_label` the horizontal one. `scales` has the horizontal scale first.
-    /// `bands` are labelled spans of the horizontal axis.
-    Lines {
-        title: String,
-        x_label: String,
-        scales: (Scale, Scale),
-        curves: Vec<(String, Vec<(f64, f64)>)>,
-        bands: Vec<(f64, f64, String)>,
-    },
-    /// Horizontal bars that start at zero, each with its label, its length and the text beside it.
-    ///
-    /// `limit` is a labelled line across the bars, such as a mean.
-    Bars { title: String, bars: Vec<(String, f64, String)>, limit: Option<(f64, String)> },
-}
-
-impl Plot {
-    /// Returns the title, which says what the plot shows.
-    pub(crate) fn title(&self) -> &str {
-        let (Plot::Lines { title, .. } | Plot::Bars { title, .. }) = self;
-        title
-    }
+pub struct Plot {
+    /// Describes the vertical axis.
+    pub title: String,
+    /// Describes the horizontal axis.
+    pub x_label: String,
+    /// The scale of the vertical axis.
+    pub y_scale: Scale,
+    /// At most three named curves, each with its points from left to right. A height that is NaN leaves a gap.
+    pub curves: Vec<(String, Vec<(f64, f64)>)>,
+    /// Labelled spans of the horizontal axis.
+    pub bands: Vec<(f64, f64, String)>,
 }
 
 /// The scale of an axis. A logarithmic one leaves out points at or below zero.
@@ -110,6 +92,4 @@ pub enum Scale {
     Linear,
     /// Logarithmic, base 10.
     Log,
-    /// Logarithmic, and 1 is shown as 100 %.
-    LogPercent,
 }

@@ -24,7 +24,7 @@ mod transaction;
 mod verdict;
 mod writer;
 
-pub(crate) use axis::{PlotLayout, bar_scale};
+pub(crate) use axis::PlotLayout;
 pub(crate) use clients::{clients_with_plots, frequent_error};
 pub use explain::diagram;
 pub(crate) use explain::{is_same_loss, participants};

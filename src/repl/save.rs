@@ -163,7 +163,10 @@ impl SaveTarget {
     /// Saves the result of `command`, as [`SaveTarget::write`] saves a session.
     pub fn write_findings(&self, command: &str, findings: &Findings) -> Result<Response, CommandError> {
         let (text, hint) = match &*extension(&self.path) {
-            "svg" => (svg::findings(findings), "it shows the plot; a .html file also has the table"),
+            "svg" => (
+                svg::plots(&findings.headline, findings.plot.as_slice()),
+                "it shows the plot; a .html file also has the table",
+            ),
             _ => (page::html(&PageData::Findings(&FindingsPage::new(command, findings))), OPEN_IT),
         };
         self.write_text(&text, hint, vec![])

@@ -23,32 +23,28 @@ impl PlotLayout {
     /// Chooses round ticks that divide the horizontal axis into at most `x_steps` parts. A linear vertical axis
     /// includes zero.
     pub(crate) fn new(
-        (x_scale, y_scale): (Scale, Scale),
+        y_scale: Scale,
         curves: &[(String, Vec<(f64, f64)>)],
         bands: &[(f64, f64, String)],
         x_steps: usize,
     ) -> PlotLayout {
-        let is_shown = |(x, y): &&(f64, f64)| can_show(x_scale, *x) && can_show(y_scale, *y);
+        let is_shown = |(x, y): &&(f64, f64)| can_show(Scale::Linear, *x) && can_show(y_scale, *y);
         let points = curves.iter().flat_map(|(_, points)| points).filter(is_shown);
         let (mut xs, mut ys): (Vec<f64>, Vec<f64>) = points.copied().unzip();
-        let gaps = curves.iter().flat_map(|(_, points)| points).filter(|(x, y)| can_show(x_scale, *x) && y.is_nan());
+        let gaps =
+            curves.iter().flat_map(|(_, points)| points).filter(|(x, y)| can_show(Scale::Linear, *x) && y.is_nan());
         xs.extend(gaps.map(|(x, _)| *x));
         xs.extend(bands.iter().flat_map(|(from, to, _)| [*from, *to]));
         if can_show(y_scale, 0.0) {
             ys.push(0.0);
         }
-        let x = Axis::new(x_scale, &xs, x_steps).trimmed(&xs);
+        let x = Axis::new(Scale::Linear, &xs, x_steps).trimmed(&xs);
         let y = Axis::new(y_scale, &ys, Y_STEPS);
 
         let curves = curves.iter().map(|(name, points)| {
-            // A logarithmic axis cannot show zero. The legend says why such a curve is missing.
-            let is_zero = is_log(y_scale) && !points.is_empty() && points.iter().all(|(_, y)| *y == 0.0);
             let place = |point: &(f64, f64)| (x.place(point.0), y.place(point.1));
             let parts = points.split(|(_, y)| y.is_nan()).map(|part| part.iter().filter(is_shown).map(place).collect());
-            (
-                if is_zero { format!("{name} (always 0)") } else { name.clone() },
-                parts.filter(|part: &Stroke| !part.is_empty()).collect(),
-            )
+            (name.clone(), parts.filter(|part: &Stroke| !part.is_empty()).collect())
         });
         PlotLayout {
             x_ticks: x.labels(),
@@ -57,13 +53,6 @@ impl PlotLayout {
             bands: bands.iter().map(|(from, to, label)| (x.place(*from), x.place(*to), label.clone())).collect(),
         }
     }
-}
-
-/// Returns a function that scales bar lengths to 0..=1. An infinite bar fills the axis.
-pub(crate) fn bar_scale(bars: &[(String, f64, String)], limit: Option<&(f64, String)>) -> impl Fn(f64) -> f64 + use<> {
-    let lengths = bars.iter().map(|bar| bar.1).chain(limit.map(|limit| limit.0));
-    let longest = lengths.filter(|length| length.is_finite()).fold(0.0, f64::max);
-    move |length| if length > 0.0 { (length / longest).min(1.0) } else { 0.0 }
 }
 
 struct Axis {
@@ -76,7 +65,7 @@ impl Axis {
     /// Returns an axis around `values` with a tick at each end.
     fn new(scale: Scale, values: &[f64], max_steps: usize) -> Axis {
         let max_steps = max_steps.max(2) as i32;
-        let ticks = if is_log(scale) {
+        let ticks = if scale == Scale::Log {
             log_ticks(extent(values), max_steps)
         } else {
             // Whole numbers get no ticks between them.
@@ -98,20 +87,14 @@ impl Axis {
     }
 
     fn place(&self, value: f64) -> f64 {
-        let scaled = |value| if is_log(self.scale) { libm::log10(value) } else { value };
+        let scaled = |value| if self.scale == Scale::Log { libm::log10(value) } else { value };
         let low = scaled(self.ends.0);
         let high = scaled(self.ends.1);
         ((scaled(value) - low) / (high - low)).clamp(0.0, 1.0)
     }
 
     fn labels(&self) -> Vec<(f64, String)> {
-        // Tiny chances are easier to read as powers of ten. One axis has one unit.
-        let is_tiny = self.ticks.iter().any(|tick| *tick != 0.0 && tick.abs() < 0.9e-6);
-        let label = |tick: f64| match self.scale {
-            Scale::LogPercent if !is_tiny => shortest(tick * 100.0) + " %",
-            _ => shortest(tick),
-        };
-        self.ticks.iter().map(|tick| (self.place(*tick), label(*tick))).collect()
+        self.ticks.iter().map(|tick| (self.place(*tick), shortest(*tick))).collect()
     }
 }
 
@@ -154,9 +137,7 @@ fn log_ticks((low, high): (f64, f64), max_steps: i32) -> Vec<f64> {
     // Both divisions round up: the ticks must cover all decades in at most `max_steps` steps.
     let stride = (top - bottom - 1) / max_steps + 1;
     let steps = (top - bottom - 1) / stride + 1;
-    // Anchor the end nearest 1: probabilities end at 100 %, and counts start at 1.
-    let first = if top <= 0 { top - steps * stride } else { bottom };
-    (0..=steps).map(|step| power(first + step * stride)).collect()
+    (0..=steps).map(|step| power(bottom + step * stride)).collect()
 }
 
 /// Formats a round number with as few digits as it needs.
@@ -177,11 +158,7 @@ fn extent(values: &[f64]) -> (f64, f64) {
 }
 
 fn can_show(scale: Scale, value: f64) -> bool {
-    value.abs() <= MAX_VALUE && (value >= MAX_VALUE.recip() || !is_log(scale))
-}
-
-fn is_log(scale: Scale) -> bool {
-    matches!(scale, Scale::Log | Scale::LogPercent)
+    value.abs() <= MAX_VALUE && (value >= MAX_VALUE.recip() || scale == Scale::Linear)
 }
 
 const Y_STEPS: usize = 6;

@@ -210,10 +210,10 @@ fn plots(report: &ClientsReport) -> Vec<Plot> {
     };
     let bands =
         report.faults.iter().take(MAX_BANDS).map(|span| (seconds(span.from), seconds(span.to), span.fault.clone()));
-    let plot = |title: &str, scale, curves| Plot::Lines {
+    let plot = |title: &str, y_scale, curves| Plot {
         title: title.to_owned(),
         x_label: "seconds since the clients started".to_owned(),
-        scales: (Scale::Linear, scale),
+        y_scale,
         curves,
         bands: bands.clone().collect(),
     };

@@ -14,18 +14,15 @@ pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
     let width = out.style.width;
     out.lead(&findings.headline);
 
-    for table in &findings.tables {
-        for (nth, part) in parts(&Column::all(table), table.key_columns, width).iter().enumerate() {
+    if let Some(table) = &findings.table {
+        for part in parts(&Column::all(table), width) {
             out.row("");
-            if nth == 0 && !table.title.is_empty() {
-                out.line(&table.title);
-            }
-            draw_table(out, part, width);
+            draw_table(out, &part, width);
         }
     }
-    if let Some(first) = findings.plots.first() {
+    if let Some(plot) = &findings.plot {
         out.row("");
-        plot::draw(out, first, width);
+        plot::draw(out, plot, width);
     }
     if !findings.remarks.is_empty() {
         out.row("");
@@ -41,18 +38,15 @@ pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
     }
 }
 
-/// Returns the headline, the top-level fields, and a list per table. Same-named tables share a list.
+/// Returns the headline, the top-level fields, and the table as a list of objects.
 pub(super) fn json(findings: &Findings) -> Value {
-    let row = |row: &Vec<Figure>| -> Value {
-        row.iter().filter(|cell| !cell.field.is_empty()).map(|cell| (cell.field, cell.value.clone())).collect()
-    };
+    let row = |row: &Vec<Figure>| -> Value { row.iter().map(|cell| (cell.field, cell.value.clone())).collect() };
     let mut object = json!({ "answer": findings.headline });
     for (field, value) in &findings.fields {
         object[field] = value.clone();
     }
-    for FigureTable { field, .. } in findings.tables.iter().filter(|table| !table.field.is_empty()) {
-        let tables = findings.tables.iter().filter(|table| table.field == *field);
-        object[field] = tables.flat_map(|table| &table.rows).map(row).collect();
+    if let Some(table) = &findings.table {
+        object[table.field] = table.rows.iter().map(row).collect();
     }
     object
 }
@@ -96,17 +90,16 @@ impl Column {
     }
 }
 
-/// Cuts a table into parts that fit `width`. Each has the key columns and at least one other.
-fn parts(columns: &[Column], key_columns: usize, width: usize) -> Vec<Vec<&Column>> {
-    // Keep at least one non-key column, or nothing would be drawn.
-    let (keys, others) = columns.split_at(key_columns.min(columns.len().saturating_sub(1)));
+/// Cuts a table into parts that fit `width`. Each has the first column and at least one other.
+fn parts(columns: &[Column], width: usize) -> Vec<Vec<&Column>> {
+    let Some((key, others)) = columns.split_first() else { return Vec::new() };
     let mut parts: Vec<Vec<&Column>> = Vec::new();
     for column in others {
         match parts.last_mut() {
             Some(part) if table_width(part, WRAP_WIDTH) + GAP.len() + column.width(WRAP_WIDTH) <= width => {
                 part.push(column);
             }
-            _ => parts.push(keys.iter().chain([column]).collect()),
+            _ => parts.push(vec![key, column]),
         }
     }
     parts

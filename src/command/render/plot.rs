@@ -3,20 +3,18 @@
 use anstyle::{AnsiColor, Style};
 use console::{Alignment, measure_text_width, pad_str};
 
-use super::{PlotLayout, TextWriter, bar_scale};
+use super::{PlotLayout, TextWriter};
 use crate::command::findings::Plot;
 use crate::command::wrap::{clipped, widest};
 
 pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
     let width = width.clamp(MIN_WIDTH, MAX_WIDTH);
-    out.line(plot.title());
-    match plot {
-        Plot::Lines { x_label, scales, curves, bands, .. } => {
-            let layout = PlotLayout::new(*scales, curves, bands, width / 10);
-            draw_curves(out, &layout, x_label, width);
-            draw_legend(out, &layout, width);
-        }
-        Plot::Bars { bars, limit, .. } => draw_bars(out, bars, limit.as_ref(), width),
+    out.line(&plot.title);
+    let layout = PlotLayout::new(plot.y_scale, &plot.curves, &plot.bands, width / 10);
+    draw_curves(out, &layout, &plot.x_label, width);
+    // The title says what a single curve shows.
+    if layout.curves.len() > 1 {
+        draw_legend(out, &layout, width);
     }
 }
 
@@ -79,13 +77,6 @@ fn draw_x_axis(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, margin:
 }
 
 fn draw_legend(out: &mut TextWriter, layout: &PlotLayout, width: usize) {
-    if let [(name, _)] = &layout.curves[..] {
-        if !name.is_empty() {
-            out.spans([(PENS[0].1.on_default(), "⠒⠒ ".to_owned()), (Style::new(), clipped(name, width - 3))]);
-        }
-        return;
-    }
-
     let names: Vec<_> = layout.curves.iter().map(|(name, _)| clipped(name, width - 3)).collect();
     let entries: Vec<_> = names.iter().zip(PENS).collect();
     let room = widest(&names) + 3;
@@ -95,34 +86,6 @@ fn draw_legend(out: &mut TextWriter, layout: &PlotLayout, width: usize) {
             let name = pad_str(name, if nth + 1 < line.len() { room } else { 0 }, Alignment::Left, None);
             [(color.on_default().bold(), letter.to_string()), (Style::new(), format!(": {name}"))]
         }));
-    }
-}
-
-fn draw_bars(out: &mut TextWriter, bars: &[(String, f64, String)], limit: Option<&(f64, String)>, width: usize) {
-    let texts: Vec<_> = bars.iter().map(|(_, _, text)| clipped(text, width / 3)).collect();
-    let text_width = widest(&texts);
-    // At least a quarter of the width is left for the bars.
-    let labels: Vec<_> = bars.iter().map(|(label, _, _)| clipped(label, width * 3 / 4 - text_width - 2)).collect();
-    let label_width = widest(&labels);
-    let columns = width - label_width - text_width - 2;
-
-    let place = bar_scale(bars, limit);
-    // The longest bar ends in the middle of the last column, where a line can be drawn.
-    let eighths = |length| (place(length) * (8 * columns - 4) as f64).round() as usize;
-    if let Some((length, label)) = limit {
-        out.row(&flag(width, label_width + 1 + eighths(*length) / 8, label));
-    }
-    for ((label, text), (_, length, _)) in labels.iter().zip(&texts).zip(bars) {
-        let cell = |column: usize| match limit {
-            Some((limit, _)) if eighths(*limit) / 8 == column && length > limit => '▒',
-            Some((limit, _)) if eighths(*limit) / 8 == column => '┊',
-            _ => BLOCKS[eighths(*length).saturating_sub(8 * column).min(8)],
-        };
-        out.spans([
-            (Style::new(), pad_str(label, label_width + 1, Alignment::Left, None).into_owned()),
-            (PENS[0].1.on_default(), (0..columns).map(cell).collect()),
-            (Style::new(), pad_str(text, text_width + 1, Alignment::Right, None).into_owned()),
-        ]);
     }
 }
 
@@ -139,19 +102,6 @@ fn band_label(start: usize, length: usize, label: &str, width: usize) -> String 
         format!("{:indent$}{label} {}", "", shade(length), indent = left - needed)
     } else {
         format!("{:start$}{SHADE} {label} {}", "", shade(length.saturating_sub(needed + 3)))
-    }
-}
-
-/// Returns a row that labels the vertical line at `column`, on whichever side fits within `width`.
-fn flag(width: usize, column: usize, label: &str) -> String {
-    let left = column.saturating_sub(1);
-    let right = width.saturating_sub(column + 2);
-    let label = clipped(label, left.max(right));
-    let length = measure_text_width(&label);
-    if length <= right {
-        format!("{}┌ {label}", " ".repeat(column))
-    } else {
-        format!("{}{label} ┐", " ".repeat(left - length))
     }
 }
 
@@ -213,17 +163,7 @@ const MIN_ROWS: usize = 12;
 const LETTER_DISTANCE: usize = 16;
 const SHADE: char = '░';
 const DIM: Style = Style::new().dimmed();
-const PENS: [(char, AnsiColor); 8] = [
-    ('a', AnsiColor::Cyan),
-    ('b', AnsiColor::Yellow),
-    ('c', AnsiColor::Green),
-    ('d', AnsiColor::Magenta),
-    ('e', AnsiColor::BrightBlue),
-    ('f', AnsiColor::Red),
-    ('g', AnsiColor::BrightMagenta),
-    ('h', AnsiColor::BrightRed),
-];
-const BLOCKS: [char; 9] = [' ', '▏', '▎', '▍', '▌', '▋', '▊', '▉', '█'];
+const PENS: [(char, AnsiColor); 3] = [('a', AnsiColor::Cyan), ('b', AnsiColor::Yellow), ('c', AnsiColor::Green)];
 /// The empty Braille pattern. All other characters of a canvas come before it in Unicode.
 const NO_DOTS: u32 = 0x2800;
 /// The bit of each dot, by row and column.

@@ -139,6 +139,6 @@ fn line(headline: String, fields: Vec<(&'static str, Value)>) -> Findings {
 }
 
 fn table(headline: String, rows: Vec<Vec<Figure>>) -> Findings {
-    let tables = vec![FigureTable { field: "nodes", title: String::new(), key_columns: 1, rows }];
-    Findings { headline, tables, ..Findings::default() }
+    let table = Some(FigureTable { field: "nodes", rows });
+    Findings { headline, table, ..Findings::default() }
 }

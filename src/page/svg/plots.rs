@@ -1,29 +1,29 @@
-//! The plots of [`Findings`] as SVG. The page shows these same pictures.
+//! Plots as SVG. The page shows these same pictures.
 
 use kvsim_core::types::escape;
 use kvsim_sim::api::recording::PlotImage;
 
-use super::{COLORS, INK, Point, Svg};
-use crate::command::findings::{Findings, Plot};
-use crate::command::render::{PlotLayout, bar_scale};
+use super::{COLORS, Point, Svg};
+use crate::command::findings::Plot;
+use crate::command::render::PlotLayout;
 use crate::command::wrap::{clipped, fold, widest};
 
 /// Draws the headline with all plots below it.
-pub fn findings(findings: &Findings) -> String {
+pub fn plots(headline: &str, plots: &[Plot]) -> String {
     let mut sheet = Sheet::new();
-    sheet.paragraph("headline", &findings.headline, 62, 26.0);
-    for plot in &findings.plots {
+    sheet.paragraph("headline", headline, 62, 26.0);
+    for plot in plots {
         sheet.y += 20.0;
         sheet.plot(plot);
     }
-    sheet.finish(&findings.headline)
+    sheet.finish(headline)
 }
 
 /// Draws one plot for the page.
 pub fn plot(plot: &Plot) -> PlotImage {
     let mut sheet = Sheet::new();
     sheet.plot(plot);
-    PlotImage { title: escape::escaped(plot.title().as_bytes()), svg: sheet.finish(plot.title()).into() }
+    PlotImage { title: escape::escaped(plot.title.as_bytes()), svg: sheet.finish(&plot.title).into() }
 }
 
 /// A picture that grows downwards.
@@ -46,34 +46,24 @@ impl Sheet {
     }
 
     fn plot(&mut self, plot: &Plot) {
-        self.paragraph("bold", plot.title(), 78, ROW);
+        self.paragraph("bold", &plot.title, 78, ROW);
         self.y += 6.0;
-        match plot {
-            Plot::Lines { x_label, scales, curves, bands, .. } => {
-                let layout = PlotLayout::new(*scales, curves, bands, 8);
-                self.legend(&layout);
-                self.curves(&layout, x_label);
-            }
-            Plot::Bars { bars, limit, .. } => self.bars(bars, limit.as_ref()),
-        }
+        let layout = PlotLayout::new(plot.y_scale, &plot.curves, &plot.bands, 8);
+        self.legend(&layout);
+        self.curves(&layout, &plot.x_label);
     }
 
     fn legend(&mut self, layout: &PlotLayout) {
-        let names: Vec<_> = layout.curves.iter().map(|(name, _)| clipped(name, 80)).collect();
-        let entries: Vec<_> = names.iter().zip(PENS).filter(|(name, _)| !name.is_empty()).collect();
-        let room = width(&names) + 78.0;
-
-        // The entries take as few lines as they need, and are then spread evenly over those lines.
-        let max_per_line = (((RIGHT - LEFT) / room) as usize).max(1);
-        let lines = entries.len().div_ceil(max_per_line);
-        let per_line = entries.len().div_ceil(lines.max(1)).max(1);
-        for line in entries.chunks(per_line) {
-            let y = self.row(ROW);
-            for (nth, (name, (color, dashes))) in line.iter().enumerate() {
-                let x = LEFT + room * nth as f64;
-                self.stroke(&[(x, y), (x + 30.0, y)], color, 2.5, dashes);
-                self.body.text((x + 37.0, y), "small", name);
-            }
+        // The title says what a single curve shows.
+        if layout.curves.len() < 2 {
+            return;
+        }
+        let room = width(layout.curves.iter().map(|(name, _)| name)) + 78.0;
+        let y = self.row(ROW);
+        for (nth, ((name, _), (color, dashes))) in layout.curves.iter().zip(PENS).enumerate() {
+            let x = LEFT + room * nth as f64;
+            self.stroke(&[(x, y), (x + 30.0, y)], color, 2.5, dashes);
+            self.body.text((x + 37.0, y), "small", &clipped(name, 20));
         }
     }
 
@@ -112,37 +102,6 @@ impl Sheet {
         self.y = bottom + 50.0;
     }
 
-    fn bars(&mut self, bars: &[(String, f64, String)], limit: Option<&(f64, String)>) {
-        let labels: Vec<_> = bars.iter().map(|(label, ..)| clipped(label, 44)).collect();
-        let texts: Vec<_> = bars.iter().map(|(.., text)| clipped(text, 28)).collect();
-        let left = LEFT + width(&labels) + GAP;
-        let right = RIGHT - width(&texts) - GAP;
-        let place = bar_scale(bars, limit);
-        let x = |length: f64| left + place(length) * (right - left);
-        let height = (CURVES_HEIGHT / bars.len() as f64).clamp(18.0, 34.0).round();
-        // The label of the limit takes a row above the bars.
-        let top = self.y + if limit.is_some() { ROW } else { 0.0 };
-        let bottom = top + height * bars.len() as f64;
-
-        for (nth, ((label, text), (_, length, _))) in labels.iter().zip(&texts).zip(bars).enumerate() {
-            let y = top + height * (nth as f64 + 0.5);
-            self.body.text((left - GAP, y), "end small", label);
-            self.stroke(&[(left, y), (right, y)], TRACK, height * 0.7, SOLID);
-            self.stroke(&[(left, y), (x(*length), y)], COLORS[0], height * 0.7, SOLID);
-            if let Some((limit, _)) = limit
-                && length > limit
-            {
-                self.stroke(&[(x(*limit), y), (x(*length), y)], COLORS[1], height * 0.7, SOLID);
-            }
-            self.body.text((RIGHT, y), "end dim", text);
-        }
-
-        if let Some((length, label)) = limit {
-            self.flag(x(*length), bottom, label);
-        }
-        self.y = bottom;
-    }
-
     /// Shades a span from the next row down to `bottom`. The label is left-aligned with it if it fits.
     fn band(&mut self, (from, to): (f64, f64), bottom: f64, label: &str) {
         let y = self.row(ROW);
@@ -151,18 +110,6 @@ impl Sheet {
         let size = format!(r#"width="{:.1}" height="{:.1}""#, (to - from).max(1.0), bottom - top);
         self.body.add(&format!(r#"<rect x="{from:.1}" y="{top:.1}" {size} fill="{AXIS}" fill-opacity="0.2"/>"#));
         self.body.text(((from + 4.0).min(RIGHT - width([&label])), y), "small", &label);
-    }
-
-    /// Draws a line from the next row down to `bottom`, with its label on the side that has room.
-    fn flag(&mut self, x: f64, bottom: f64, label: &str) {
-        let y = self.row(ROW);
-        let label = clipped(label, 42);
-        self.stroke(&[(x, y - 7.0), (x, bottom)], INK, 1.0, "3 3");
-        if x + width([&label]) < RIGHT {
-            self.body.text((x + 6.0, y), "small", &label);
-        } else {
-            self.body.text((x - 6.0, y), "end small", &label);
-        }
     }
 
     fn paragraph(&mut self, class: &str, text: &str, columns: usize, line_height: f64) {
@@ -200,19 +147,9 @@ const CURVES_HEIGHT: f64 = 270.0;
 const MAX_DOTS: usize = 12;
 const AXIS: &str = "#8c959f";
 const GRID: &str = "#e1e4e8";
-const TRACK: &str = "#f1f3f5";
 const SOLID: &str = "none";
 /// Colours and dashes. Dashes distinguish curves in print and where they overlap.
-const PENS: [(&str, &str); 8] = [
-    (COLORS[0], SOLID),
-    (COLORS[1], "13 4"),
-    (COLORS[2], "6 2"),
-    (COLORS[3], "11 3 2 3"),
-    (COLORS[4], "2.5 2.5"),
-    (COLORS[5], "6 6"),
-    (INK, "9 2.5 2 2.5 2 2.5"),
-    (AXIS, "2.5 6"),
-];
+const PENS: [(&str, &str); 3] = [(COLORS[0], SOLID), (COLORS[1], "13 4"), (COLORS[2], "6 2")];
 
 #[cfg(test)]
 mod tests;

@@ -72,7 +72,7 @@ impl TimeAxis {
         };
         let shown = |number: u64| (number - seconds_before * Duration::SECOND.as_micros()) as f64 / unit;
         let whole = [(shown(first), shown(last), String::new())];
-        let layout = PlotLayout::new((Scale::Linear, Scale::Linear), &[], &whole, 8);
+        let layout = PlotLayout::new(Scale::Linear, &[], &whole, 8);
         let x = |place: f64| LEFT + place * (RIGHT - LEFT);
         let (left, right, _) = layout.bands.first()?;
         let ticks = layout.x_ticks.iter().map(|(place, label)| (x(*place), label.clone())).collect();

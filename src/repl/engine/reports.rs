@@ -121,6 +121,6 @@ pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)])
 }
 
 fn with_table(headline: String, rows: Vec<Vec<Figure>>, remarks: Vec<String>) -> Findings {
-    let tables = vec![FigureTable { field: "rows", title: String::new(), key_columns: 1, rows }];
-    Findings { headline, tables, remarks, ..Findings::default() }
+    let table = Some(FigureTable { field: "rows", rows });
+    Findings { headline, table, remarks, ..Findings::default() }
 }

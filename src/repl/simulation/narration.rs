@@ -5,7 +5,6 @@ use kvsim_sim::api::AdminResult;
 use kvsim_sim::api::recording::{AsText, RecordedEvent, ShortKey};
 use kvsim_sim::cluster::Cluster;
 
-use crate::command::findings::Findings;
 use crate::command::render::{TextStyle, clients_with_plots, text};
 use crate::command::{CommandResult, Response, escape};
 use crate::page::{self, svg};
@@ -55,10 +54,6 @@ pub fn command(text: &str) -> RecordedEvent {
 fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
     let style = TextStyle::default();
     let (bytes, plots) = match result {
-        Ok(Response::Findings(findings)) => {
-            let rest = Response::Findings(Box::new(Findings { plots: Vec::new(), ..(**findings).clone() }));
-            (text::render(&rest, style), findings.plots.iter().map(svg::plot).collect())
-        }
         Ok(Response::ClientsEnded(report)) => {
             let (text, plots) = clients_with_plots(report, style);
             (text, plots.iter().map(svg::plot).collect())
@@ -82,14 +77,12 @@ fn picture(response: &Response) -> Option<Picture> {
         Response::Explained { operation, key, put, explanation, .. } => {
             Picture::Svg(svg::explanation(operation.name(), key, put.as_deref(), explanation))
         }
-        Response::Findings(findings) => Picture::Svg(svg::findings(findings)),
         Response::ClientsEnded(report) => {
             let (_, plots) = clients_with_plots(report, TextStyle::default());
             if plots.is_empty() {
                 return None;
             }
-            let headline = "The clients over time".to_owned();
-            Picture::Svg(svg::findings(&Findings { headline, plots, ..Findings::default() }))
+            Picture::Svg(svg::plots("The clients over time", &plots))
         }
         _ => return None,
     })

@@ -11,7 +11,7 @@ export type Dots = { svg: string };
 
 export type ErrorReply = { command?: null, ok: boolean, code: string | null, message: string, problem: string, unchanged: boolean, hint: string | null, indeterminate: boolean };
 
-export type FindingsPage = { command: string, headline: string, tables: Array<PageTable>, plots: Array<PlotImage>, remarks: Array<string> };
+export type FindingsPage = { command: string, headline: string, columns: Array<Column>, plots: Array<PlotImage>, remarks: Array<string> };
 
 export type Layer = Arcs | Dots | Walk | Moved;
 
@@ -23,8 +23,6 @@ export type PageData = { "mode": "saved", recordings: Array<Recording>, layers: 
   | { "mode": "live", lessons: Array<string>, opening: string }
   | { "mode": "watch" }
   | { "mode": "findings" } & FindingsPage;
-
-export type PageTable = { title: string, key_columns: number, columns: Array<Column> };
 
 export type Panel = { title: string, subtitle: string, reason: string, strip: string, strip_size: [number, number], dial: string, flow: string, flow_size: [number, number] };
 

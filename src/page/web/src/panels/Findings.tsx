@@ -1,9 +1,9 @@
-// The answer of `kvsim compare` and its like. src/page/svg/plots.rs draws the plots.
-import type { FindingsPage, PageTable, PlotImage } from "../recording";
+// A benchmark curve, or the verdict on a history. src/page/svg/plots.rs draws the plots.
+import type { Column, FindingsPage, PlotImage } from "../recording";
 import { ThemeButton } from "./Header";
 import { classes } from "./parts";
 
-export function Findings({ command, headline, tables, plots, remarks }: FindingsPage) {
+export function Findings({ command, headline, columns, plots, remarks }: FindingsPage) {
   return (
     <>
       <header>
@@ -15,9 +15,7 @@ export function Findings({ command, headline, tables, plots, remarks }: Findings
       <main class="findings">
         <code class="note">{command}</code>
         <h2>{withUnits(headline)}</h2>
-        {tables.map((table) => (
-          <Table {...table} />
-        ))}
+        {columns.length > 0 && <Table columns={columns} />}
         {plots.map((plot) => (
           <Figure {...plot} />
         ))}
@@ -41,10 +39,9 @@ export const Figure = ({ title, svg }: PlotImage) => (
   </figure>
 );
 
-const Table = ({ title, key_columns, columns }: PageTable) => (
+const Table = ({ columns }: { columns: Column[] }) => (
   <figure tabIndex={0}>
     <table>
-      {title && <caption>{title}</caption>}
       <thead>
         <tr>
           {columns.map(({ heading, has_words }) => (
@@ -58,8 +55,8 @@ const Table = ({ title, key_columns, columns }: PageTable) => (
         {columns[0].cells.map((_, row) => (
           <tr>
             {columns.map(({ cells, has_words }, i) => {
-              const Cell = i < key_columns && cells[row] ? "th" : "td";
-              return <Cell class={classes({ words: has_words, long: cells[row].length > 24 })}>{cells[row]}</Cell>;
+              const Cell = i === 0 ? "th" : "td";
+              return <Cell class={classes({ words: has_words })}>{cells[row]}</Cell>;
             })}
           </tr>
         ))}
