@@ -194,7 +194,7 @@ impl Settings {
     /// Checks that the cluster can run the workloads, and that the data is within [`MAX_DATA_BYTES`].
     pub fn validate(&self) -> Result<(), UsageError> {
         let refuse = |problem: &str, hint: &str| {
-            Err(UsageError::BadQuery { command: "benchmark", problem: problem.to_owned(), hint: hint.to_owned() })
+            Err(UsageError::BadSetting { command: "benchmark", problem: problem.to_owned(), hint: hint.to_owned() })
         };
 
         if self.cluster.nodes == 0 {

@@ -31,7 +31,7 @@ pub enum UsageError {
     /// A latency distribution is malformed. `at` counts characters from 1.
     BadLatency { typed: String, at: usize, expected: &'static str },
     /// The value of a flag or a setting is wrong, or conflicts with another.
-    BadQuery { command: &'static str, problem: String, hint: String },
+    BadSetting { command: &'static str, problem: String, hint: String },
     /// The command has no such flag.
     UnknownFlag { command: &'static str, usage: String, typed: String, nearest: Option<&'static str> },
     /// A flag lacks its value, has a value that it does not take, is repeated, or conflicts with another.
@@ -92,7 +92,7 @@ impl UsageError {
             | Self::UnknownFlag { command, .. }
             | Self::BadFlag { command, .. }
             | Self::NotHere { command, .. }
-            | Self::BadQuery { command, .. } => Some(command),
+            | Self::BadSetting { command, .. } => Some(command),
             Self::NoClients => Some("clients"),
             Self::NotConfirmed { command } => command.split(' ').next(),
             Self::NodeOrKey { .. } => Some("del"),
@@ -141,7 +141,7 @@ impl UsageError {
                     .hint("for example latency uniform:1,3")
             }
             Self::NoClients => error("no clients are running".to_owned()).hint("clients 10 starts some"),
-            Self::BadQuery { command, problem, hint } => error(format!("{command}: {problem}")).hint(hint),
+            Self::BadSetting { command, problem, hint } => error(format!("{command}: {problem}")).hint(hint),
             Self::UnknownFlag { command, usage, typed, nearest } => error(format!("{command} has no flag '{typed}'"))
                 .hint(format!(
                     "{} (a value that begins with -- goes in quotes, or after --)",

@@ -341,7 +341,7 @@ fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, Comman
     if matches!(setting, Setting::Queue(_) | Setting::Shed(Some(_))) && !has_queues {
         let problem = format!("{} requires a capacity: without one, no request waits", setting.name().name());
         let hint = "set one first, such as config capacity 1000".to_owned();
-        return Err(UsageError::BadQuery { command: "config", problem, hint }.into());
+        return Err(UsageError::BadSetting { command: "config", problem, hint }.into());
     }
     Ok(Response::Configured(cluster.session().configure(setting)?))
 }

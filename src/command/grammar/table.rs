@@ -608,7 +608,7 @@ fn config(args: &mut Args) -> Result<Command, UsageError> {
     match settings::parse(name, &String::from_utf8_lossy(&value)) {
         Ok(Setting::Vnodes(vnodes)) => Ok(Command::Session(SessionCommand::Replay { vnodes })),
         Ok(setting) => Ok(Command::Time(TimeCommand::Configure(setting))),
-        Err(expected) => Err(UsageError::BadQuery {
+        Err(expected) => Err(UsageError::BadSetting {
             command: args.spec.name,
             problem: format!("'{}' is not a valid value for {}: {expected}", escape::abbreviated(&value), name.name()),
             hint: "config lists the current values".to_owned(),
