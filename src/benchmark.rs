@@ -7,16 +7,15 @@
 //! Each workload first writes all keys and warms up caches and allocators. This setup is not measured.
 //!
 //! Metrics:
-//! - `ops` counts successful operations on one key. A batch of 64 counts as 64, and a transaction as one. For `addnode`
-//!   it counts the copies that move.
+//! - `ops` counts successful operations on one key. For `addnode` it counts the copies that move.
 //! - The hit rate covers the replicas' caches, during both the warm-up and the measurement.
 //! - A latency is the time between two responses, so it includes building the request and checking the response. The
 //!   loop is closed: a thread sends its next request only after the previous response.
-//! - Every read is verified. Writing workloads also read all keys back, except simulated `mixed` and `cas`.
+//! - Every read is verified. Writing workloads also read all keys back, except simulated `mixed`.
 //! - Periodic fsyncs run during the measurement. The final fsync, when the store is closed, is not measured.
 //!
-//! Caveats: all nodes share one process, its cores and its disk. Cold reads miss kvsim's cache, but not the operating
-//! system's. A killed process leaves its scratch directory behind; the directory name contains the process id.
+//! Caveats: all nodes share one process, its cores and its disk. A killed process leaves its scratch directory behind;
+//! the directory name contains the process id.
 //!
 //! Tests: `benchmark/tests.rs`; `tests/integration/cli/benchmark.rs` checks the formats,
 //! `tests/integration/embedded/durability.rs` that counted writes reach the files.

@@ -78,6 +78,27 @@ fn batches(criterion: &mut Criterion) {
     group.finish();
 }
 
+/// Writes that depend on what the store holds, without contention.
+fn updates(criterion: &mut Criterion) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let store = store(KeyValueStore::builder().directory(directory.path()));
+    let value = Some(&[b'v'; 100][..]);
+    let mut group = criterion.benchmark_group("store/update");
+    group.bench_function("compare_and_set", |bench| {
+        bench.iter(|| assert!(store.compare_and_set("key0", value, value).expect("a response")));
+    });
+    group.bench_function("transaction of two keys", |bench| {
+        bench.iter(|| {
+            let transfer = store.transaction(|txn| {
+                txn.increment("from", -1)?;
+                txn.increment("to", 1)
+            });
+            transfer.expect("a commit")
+        });
+    });
+    group.finish();
+}
+
 /// What takes longer the more keys there are.
 fn all_keys(criterion: &mut Criterion) {
     let store = store(KeyValueStore::builder());
@@ -99,6 +120,6 @@ fn all_keys(criterion: &mut Criterion) {
 criterion_group! {
     name = benches;
     config = Criterion::default().sample_size(20).warm_up_time(Duration::from_secs(1));
-    targets = single, batches, all_keys
+    targets = single, batches, updates, all_keys
 }
 criterion_main!(benches);

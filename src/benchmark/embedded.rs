@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvsim_core::embedded::{KeyValueStore, Txn};
+use kvsim_core::embedded::KeyValueStore;
 use kvsim_core::storage::directory::{ClockKind, Directory, Manifest};
 use kvsim_core::storage::wal::{Wal, WalOptions};
 use kvsim_core::types::rng::Rng;
@@ -31,7 +31,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     }
 
     let data = &run.data;
-    let worker = |rng| StoreWorker { workload, store: &store, data, rng, batch: Vec::new(), round: 0 };
+    let worker = |rng| StoreWorker { workload, store: &store, data, rng, value: Vec::new(), round: 0 };
     let mut workers: Vec<_> = (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
     let before = cache_counts(&store);
     let mut measured = workers::measure(&mut workers, run);
@@ -39,7 +39,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
         measured.hit_rate = cache_counts(&store).hit_rate_since(before);
     }
 
-    if !matches!(workload, BenchWorkload::Read | BenchWorkload::ReadCold) {
+    if workload != BenchWorkload::Read {
         // The threads write the same keys in no fixed order, so any round may be the last.
         measured.failures.merge(read_all(&store, run, |_, _| true)?);
     }
@@ -120,12 +120,11 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
 /// Opens the run's store, adding nodes if it has none.
 fn open(run: &WorkloadRun<'_>) -> Result<KeyValueStore, Error> {
     let config = &run.settings.cluster;
-    let cache_entries = if run.workload == BenchWorkload::ReadCold { 0 } else { config.cache_entries };
     let store = KeyValueStore::builder()
         .directory(&run.directory)
         .replicas(config.replicas)
         .vnodes(config.vnodes)
-        .cache_entries(cache_entries)
+        .cache_entries(config.cache_entries)
         .sync(config.sync)
         .read_level(config.levels.read)
         .write_level(config.levels.write)
@@ -162,8 +161,8 @@ fn read_all(store: &KeyValueStore, run: &WorkloadRun, right: impl Fn(u32, u32) -
         for (key, value) in keys.zip(values) {
             match run.data.round(key, value.as_deref()) {
                 Ok(round) if right(key, round) => {}
-                Ok(_) => failures.add(1, || format!("key {key} has an outdated value")),
-                Err(problem) => failures.add(1, || problem),
+                Ok(_) => failures.add(|| format!("key {key} has an outdated value")),
+                Err(problem) => failures.add(|| problem),
             }
         }
         run.show(f64::from(first) / f64::from(run.data.len()));
@@ -177,8 +176,8 @@ struct StoreWorker<'a> {
     store: &'a KeyValueStore,
     data: &'a Dataset,
     rng: Rng,
-    /// The keys and values of the last write, kept to reuse their allocations.
-    batch: Vec<(u32, Vec<u8>)>,
+    /// The value of the last write, kept to reuse its allocation.
+    value: Vec<u8>,
     round: u32,
 }
 
@@ -190,52 +189,26 @@ impl StoreWorker<'_> {
         self.data.round(key, value.as_deref())
     }
 
-    /// Chooses the keys and values of `ops` writes.
-    fn choose_writes(&mut self, ops: u64) {
-        self.batch.resize_with(ops as usize, Default::default);
-        for (key, value) in &mut self.batch {
-            *key = self.data.choose(&mut self.rng);
-            self.round = self.round.wrapping_add(1);
-            self.data.fill(*key, self.round, value);
-        }
-    }
-
-    fn transact(&mut self) -> Result<(), String> {
-        self.choose_writes(2);
-        let read_and_write = |txn: &mut Txn| {
-            let olds = self.batch.iter().map(|(key, _)| txn.get(self.data.key(*key)));
-            let olds = olds.collect::<Result<Vec<_>, _>>()?;
-            self.batch.iter().try_for_each(|(key, value)| txn.set(self.data.key(*key), value)).map(|()| olds)
-        };
-        let olds = self.store.transaction(read_and_write).map_err(|error| error.to_string())?;
-        self.batch.iter().zip(olds).try_for_each(|((key, _), old)| self.data.round(*key, old.as_deref()).map(drop))
-    }
-
-    fn write(&mut self, ops: u64) -> Result<(), String> {
-        self.choose_writes(ops);
-        let pairs = self.batch.iter().map(|(key, value)| (self.data.key(*key), value));
-        let written = match &self.batch[..] {
-            [(key, value)] if self.workload != BenchWorkload::WriteBatched => {
-                self.store.set(self.data.key(*key), value)
-            }
-            _ => self.store.set_many(pairs),
-        };
-        written.map_err(|error| error.to_string())
+    /// Writes a new value to a random key.
+    fn write(&mut self) -> Result<(), String> {
+        let key = self.data.choose(&mut self.rng);
+        self.round = self.round.wrapping_add(1);
+        self.data.fill(key, self.round, &mut self.value);
+        self.store.set(self.data.key(key), &self.value).map_err(|error| error.to_string())
     }
 }
 
 impl Worker for StoreWorker<'_> {
-    fn call(&mut self, ops: u64) -> Result<(), String> {
+    fn call(&mut self) -> Result<(), String> {
         match self.workload {
-            BenchWorkload::Read | BenchWorkload::ReadCold => match self.read()? {
+            BenchWorkload::Read => match self.read()? {
                 // Read-only workloads see only the preloaded round 0.
                 0 => Ok(()),
                 round => Err(format!("read a value of round {round}, which was never written")),
             },
             // Other threads write too, so any round will do.
             BenchWorkload::Mixed if self.rng.next_u64() >> 63 == 1 => self.read().map(drop),
-            BenchWorkload::Transaction => self.transact(),
-            _ => self.write(ops),
+            _ => self.write(),
         }
     }
 }

@@ -22,7 +22,7 @@ pub struct Flags {
     pub all: bool,
 
     /// Instead, plot a curve for simulated nodes with limited capacity, in virtual time
-    #[arg(long, value_enum, conflicts_with_all = ["workloads", "all", "ops", "threads", "in_flight"])]
+    #[arg(long, value_enum, conflicts_with_all = ["workloads", "all", "ops", "threads"])]
     pub curve: Option<Curve>,
 
     /// Operations per workload [default: as many as fit in one second]
@@ -40,10 +40,6 @@ pub struct Flags {
     /// Client threads of the library
     #[arg(long, value_name = "N", default_value_t = DEFAULT_THREADS, value_parser = value_parser!(u16).range(1..=MAX_THREADS))]
     pub threads: u16,
-
-    /// Puts per batch in write_batched
-    #[arg(long, value_name = "N", default_value_t = DEFAULT_IN_FLIGHT, value_parser = value_parser!(u16).range(1..=MAX_IN_FLIGHT))]
-    pub in_flight: u16,
 }
 
 named_enum! {
@@ -65,22 +61,14 @@ named_enum! {
     #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
     #[value(rename_all = "snake_case")]
     pub enum BenchWorkload {
-        /// Puts, one at a time
+        /// Puts
         Write = "write",
         /// Gets
         Read = "read",
         /// Half puts, half gets
         Mixed = "mixed",
-        /// Conditional writes (simulated cluster only)
-        Cas = "cas",
         /// One more node joins (simulated cluster only)
         Addnode = "addnode",
-        /// Puts, --in-flight at a time (library only)
-        WriteBatched = "write_batched",
-        /// Gets with the cache off (library only)
-        ReadCold = "read_cold",
-        /// Transactions that read and write two keys (library only)
-        Transaction = "transaction",
         /// Log records read at startup (library only)
         Recovery = "recovery",
     }
@@ -111,14 +99,14 @@ named_enum! {
 impl BenchWorkload {
     /// Returns true if the workload sends gets. Such a workload starts with warm caches, and reports their hit rate.
     pub fn has_gets(self) -> bool {
-        matches!(self, Self::Read | Self::ReadCold | Self::Mixed)
+        matches!(self, Self::Read | Self::Mixed)
     }
 
     fn runs_on(self, target: Target) -> bool {
         match self {
             Self::Write | Self::Read | Self::Mixed => true,
-            Self::Cas | Self::Addnode => target == Target::Simulated,
-            Self::WriteBatched | Self::ReadCold | Self::Transaction | Self::Recovery => target == Target::Library,
+            Self::Addnode => target == Target::Simulated,
+            Self::Recovery => target == Target::Library,
         }
     }
 }
@@ -138,8 +126,6 @@ pub struct Settings {
     pub value_bytes: usize,
     /// Client threads of the library, at least 1.
     pub threads: usize,
-    /// Operations of a batch, at least 1.
-    pub in_flight: usize,
     /// The format of the results.
     pub format: Format,
     /// The parent of the scratch directory.
@@ -159,7 +145,6 @@ impl Settings {
             keys: DEFAULT_KEYS,
             value_bytes: DEFAULT_VALUE_BYTES,
             threads: usize::from(DEFAULT_THREADS),
-            in_flight: usize::from(DEFAULT_IN_FLIGHT),
             format,
             temporary: std::env::temp_dir(),
         }
@@ -186,7 +171,6 @@ impl Settings {
             keys: flags.keys,
             value_bytes: flags.value_size,
             threads: usize::from(flags.threads),
-            in_flight: usize::from(flags.in_flight),
             ..Settings::simulated(flags.ops, cluster, format)
         }
     }
@@ -228,11 +212,6 @@ impl Settings {
         usize::from(self.cluster.replicas).min(self.cluster.nodes)
     }
 
-    /// Returns the operations in one call of a workload.
-    pub fn in_flight_of(&self, workload: BenchWorkload) -> usize {
-        if workload == BenchWorkload::WriteBatched { self.in_flight } else { 1 }
-    }
-
     /// Returns the number of replicas that must answer a read.
     pub fn read_quorum(&self) -> usize {
         self.cluster.levels.read.need(self.replicas())
@@ -260,7 +239,6 @@ const DEFAULT_WORKLOADS: [BenchWorkload; 3] = [BenchWorkload::Write, BenchWorklo
 const DEFAULT_KEYS: u32 = 10_000;
 const DEFAULT_VALUE_BYTES: usize = 100;
 const DEFAULT_THREADS: u16 = 2;
-const DEFAULT_IN_FLIGHT: u16 = 64;
 /// The limit on keys × value size × replicas, because the simulated cluster keeps its WALs in memory. Keep in sync with
 /// the `--keys` help and `guide/speed.md`.
 const MAX_DATA_BYTES: u64 = 100_000_000;
@@ -270,5 +248,3 @@ const MAX_OPS: u64 = 1_000_000_000;
 const MAX_KEYS: i64 = 10_000_000;
 /// More threads would mostly measure the scheduler.
 const MAX_THREADS: i64 = 256;
-/// `set_many` never has more puts in flight.
-const MAX_IN_FLIGHT: i64 = 256;

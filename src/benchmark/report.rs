@@ -36,7 +36,6 @@ impl Row<'_> {
             BenchWorkload::Addnode if let Some(share) = self.measured.moved_share => {
                 format!("{name} ({} of copies)", percent(share))
             }
-            BenchWorkload::WriteBatched => format!("{name} ({} per call)", self.settings.in_flight),
             BenchWorkload::Recovery => format!("{name} (log records)"),
             _ => name.to_owned(),
         }
@@ -62,7 +61,8 @@ impl Row<'_> {
             "name": workload.name(),
             "engine": if target == Target::Simulated { "sim" } else { "inline" },
             "threads": if is_single_threaded { 1 } else { settings.threads },
-            "in_flight": settings.in_flight_of(workload),
+            // Each thread waits for its response.
+            "in_flight": 1,
             "ops": measured.ops,
             "keys": settings.keys,
             "value_bytes": settings.value_bytes,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kvsim_core::types::rng::Rng;
-use kvsim_sim::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, RequestOptions};
+use kvsim_sim::api::{Error, RequestOptions};
 use kvsim_sim::cluster::{Backing, Cluster};
 
 use super::dataset::Dataset;
@@ -61,7 +61,7 @@ fn measure_join(client: &mut Client, run: &WorkloadRun<'_>) -> Measurement {
             measured.record(report.copied, workers::now() - begin);
             measured.moved_share = Some(report.copied as f64 / report.copies.max(1) as f64);
         }
-        Err(error) => measured.failures.add(1, || error.to_string()),
+        Err(error) => measured.failures.add(|| error.to_string()),
     }
     measured.failures.merge(client.read_all(run));
     measured
@@ -91,7 +91,7 @@ impl Client<'_> {
         run.begin("reading back");
         for key in (0..self.data.len()).take_while(|_| !run.is_stopped()) {
             if let Err(problem) = self.get(key) {
-                failures.add(1, || problem);
+                failures.add(|| problem);
             }
             run.show(f64::from(key) / f64::from(self.data.len()));
         }
@@ -105,18 +105,6 @@ impl Client<'_> {
         self.cluster.put(self.data.key(key), &self.value, &self.options).map(|_| ())
     }
 
-    /// Writes the key's next value, on the condition that it has the last one.
-    fn compare_and_set(&mut self, key: u32) -> Result<(), Error> {
-        let round = &mut self.rounds[key as usize];
-        self.data.fill(key, *round, &mut self.value);
-        let condition = Condition::Value(self.value[..].into());
-        *round = round.wrapping_add(1);
-        self.data.fill(key, *round, &mut self.value);
-
-        let change = KeyChange::Write { value: Some(self.value[..].into()), condition };
-        self.cluster.call(KeyRequest::new(self.data.key(key), KeyAction::Change(change), &self.options)?).map(drop)
-    }
-
     fn get(&mut self, key: u32) -> Result<(), String> {
         let report = self.cluster.get(self.data.key(key), &self.options).map_err(|error| error.to_string())?;
         let round = self.data.round(key, report.value.as_deref())?;
@@ -126,14 +114,12 @@ impl Client<'_> {
 }
 
 impl Worker for Client<'_> {
-    fn call(&mut self, _: u64) -> Result<(), String> {
+    fn call(&mut self) -> Result<(), String> {
         let key = self.data.choose(&mut self.order);
-        let written = match self.workload {
-            BenchWorkload::Read => return self.get(key),
-            BenchWorkload::Mixed if self.order.next_u64() >> 63 == 1 => return self.get(key),
-            BenchWorkload::Cas => self.compare_and_set(key),
-            _ => self.put(key),
-        };
-        written.map_err(|error| error.to_string())
+        match self.workload {
+            BenchWorkload::Read => self.get(key),
+            BenchWorkload::Mixed if self.order.next_u64() >> 63 == 1 => self.get(key),
+            _ => self.put(key).map_err(|error| error.to_string()),
+        }
     }
 }

@@ -46,9 +46,9 @@ fn entries(folder: &Path) -> usize {
 
 #[test]
 fn defaults_match_the_help() {
-    let Settings { length, keys, value_bytes, threads, in_flight, .. } = parse("");
+    let Settings { length, keys, value_bytes, threads, .. } = parse("");
     assert_eq!(length, RunLength::Time(Duration::from_secs(1)));
-    assert_eq!((keys, value_bytes, threads, in_flight), (10_000, 100, 2, 64));
+    assert_eq!((keys, value_bytes, threads), (10_000, 100, 2));
 }
 
 /// The setup alone takes longer than this duration. A key that was not loaded would fail when it is read back.
@@ -69,11 +69,10 @@ fn short_recovery_reads_all_keys() {
     assert!(object["results"][0]["ops"].as_u64() >= Some(3 * 300), "{object}");
 }
 
-/// The last row is `read_cold`, which never has a cache.
 #[test]
 fn both_targets_use_the_configured_cache() {
-    for (cache_entries, expected) in [(0, [false; 5]), (1_000, [true, true, true, true, false])] {
-        let mut settings = parse("read mixed read_cold --ops 200 --keys 50");
+    for (cache_entries, expected) in [(0, [false; 4]), (1_000, [true; 4])] {
+        let mut settings = parse("read mixed --ops 200 --keys 50");
         settings.cluster.cache_entries = cache_entries;
         let (_, object, _) = run_quietly(&settings, &Arc::default());
         let rows = object["results"].as_array().unwrap();
@@ -137,8 +136,7 @@ fn size_limit_counts_every_replica() {
 #[test]
 fn stopped_run_removes_its_directory() {
     let folder = tempfile::tempdir().unwrap();
-    let settings =
-        Settings { length: RunLength::Ops(1_000_000_000), ..in_folder(folder.path(), "write_batched read_cold") };
+    let settings = Settings { length: RunLength::Ops(1_000_000_000), ..in_folder(folder.path(), "write") };
     let stop = Arc::new(AtomicBool::new(false));
     let (ok, object, notes) = thread::scope(|scope| {
         let run = scope.spawn(|| run_quietly(&settings, &stop));
@@ -174,7 +172,7 @@ fn every_workload_honors_stop_flag() {
 #[test]
 fn in_memory_run_needs_no_directory() {
     let missing = Path::new("/there/is/no/such/place");
-    let (ok, object, _) = run_quietly(&in_folder(missing, "cas"), &Arc::new(false.into()));
+    let (ok, object, _) = run_quietly(&in_folder(missing, "addnode"), &Arc::new(false.into()));
     assert_eq!((ok, &object["results"][0]["engine"]), (true, &serde_json::json!("sim")));
     let (mut results, mut notes) = (Vec::new(), Vec::new());
     let refused =

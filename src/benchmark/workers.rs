@@ -12,8 +12,8 @@ use super::WorkloadRun;
 
 /// The requests of one thread.
 pub trait Worker: Send {
-    /// Makes one call of `ops` operations. An error describes what failed.
-    fn call(&mut self, ops: u64) -> Result<(), String>;
+    /// Performs one operation. An error describes what failed.
+    fn call(&mut self) -> Result<(), String>;
 }
 
 /// The length of a phase of a workload.
@@ -100,8 +100,8 @@ pub struct Failures {
 }
 
 impl Failures {
-    pub fn add(&mut self, ops: u64, failure: impl FnOnce() -> String) {
-        self.count += ops;
+    pub fn add(&mut self, failure: impl FnOnce() -> String) {
+        self.count += 1;
         self.first.get_or_insert_with(failure);
     }
 
@@ -194,31 +194,28 @@ fn run_thread<W: Worker>(
     run: &WorkloadRun,
 ) -> (Instant, Instant, Measurement) {
     let mut measured = Measurement::default();
-    let batch = run.settings.in_flight_of(run.workload) as u64;
     let mut sent = 0;
-    let mut unreported = 0;
     let begin = now();
     let mut last = begin;
 
-    while let Some(ops) = length.next_batch(batch, sent, last - begin) {
+    while length.next_batch(1, sent, last - begin).is_some() {
         if measured.failures.count >= MAX_FAILURES || run.is_stopped() {
             break;
         }
 
-        let outcome = worker.call(ops);
+        let outcome = worker.call();
         // Read the clock only once per call, because its overhead would skew cached reads.
         let end = now();
         match outcome {
-            Ok(()) => measured.record(ops, end - last),
-            Err(failure) => measured.failures.add(ops, || failure),
+            Ok(()) => measured.record(1, end - last),
+            Err(failure) => measured.failures.add(|| failure),
         }
-        sent += ops;
+        sent += 1;
         last = end;
 
         // An update after every call would make the threads contend for the counter.
-        unreported += ops;
-        if unreported >= REPORT_EVERY {
-            done.fetch_add(std::mem::take(&mut unreported), Ordering::Relaxed);
+        if sent.is_multiple_of(REPORT_EVERY) {
+            done.fetch_add(REPORT_EVERY, Ordering::Relaxed);
         }
     }
     (begin, last, measured)

@@ -26,18 +26,14 @@ workload                        ops/s  p50 us  p99 us  cache hits
 write                       1,545,595    1.50     250
 read                        1,545,595    1.50     250
 mixed                       1,545,595    1.50     250        99 %
-cas                         1,545,595    1.50     250
 addnode (16.7 % of copies)  1,545,595       -       -
 
 library: 2 client threads, sync interval, files in /tmp
-workload                         ops/s  p50 us  p99 us  cache hits
-write                        1,545,595    1.50     250
-read                         1,545,595    1.50     250
-mixed                        1,545,595    1.50     250        99 %
-write_batched (64 per call)  1,545,595    1.50     250
-read_cold                    1,545,595    1.50     250
-transaction                  1,545,595    1.50     250
-recovery (log records)       1,545,595       -       -
+workload                    ops/s  p50 us  p99 us  cache hits
+write                   1,545,595    1.50     250
+read                    1,545,595    1.50     250
+mixed                   1,545,595    1.50     250        99 %
+recovery (log records)  1,545,595       -       -
 
 wall-clock times on a separate cluster; your data is unchanged
 ";
@@ -51,5 +47,5 @@ wall-clock times on a separate cluster; your data is unchanged
 fn narrow_terminal_keeps_throughput() {
     let page = page(TextStyle { terminal: true, color: false, width: 40 });
     assert!(page.lines().all(|line| line.len() <= 40), "{page}");
-    assert_eq!(page.matches("1,545,595").count(), 12, "{page}");
+    assert_eq!(page.matches("1,545,595").count(), 8, "{page}");
 }

@@ -10,7 +10,7 @@ use std::process::Output;
 use crate::cli::{fields, kvsim, parsed, text};
 use serde_json::{Value, json};
 
-const NAMES: &str = "write read mixed cas addnode write read mixed write_batched read_cold transaction recovery";
+const NAMES: &str = "write read mixed addnode write read mixed recovery";
 const FIELDS: &str = "name,engine,threads,in_flight,ops,keys,value_bytes,replicas,read_quorum,write_quorum,sync,\
                       ops_per_sec,p50_us,p99_us,p999_us,hit_rate,moved_share";
 
@@ -47,10 +47,10 @@ fn json_has_all_workloads_and_fields() {
         let mut expected: Vec<&str> = FIELDS.split(',').collect();
         expected.sort_unstable();
         assert_eq!(fields(row), expected);
-        let is_simulated = index < 5;
+        let is_simulated = index < 4;
         assert_eq!(row["engine"], if is_simulated { "sim" } else { "inline" });
         assert_eq!(row["threads"], if is_simulated || name == "recovery" { 1 } else { 2 });
-        assert_eq!(row["in_flight"], if name == "write_batched" { 64 } else { 1 });
+        assert_eq!(row["in_flight"], 1);
         assert_eq!((&row["keys"], &row["value_bytes"], &row["sync"]), (&json!(500), &json!(100), &json!("interval")));
         assert_eq!(
             [&row["replicas"], &row["read_quorum"], &row["write_quorum"]],
@@ -209,7 +209,6 @@ fn invalid_arguments_exit_2() {
     let folder = tempfile::tempdir().unwrap();
     for arguments in [
         "put",
-        "write-batched",
         "write --all",
         "--ops 0",
         "--ops -1",
@@ -219,8 +218,6 @@ fn invalid_arguments_exit_2() {
         "--value-size 1048577",
         "--threads 0",
         "--threads 257",
-        "--in-flight 0",
-        "--in-flight 257",
         "--nodes 0",
         "--replicas 2 --consistency three",
         "--format xml",
@@ -266,7 +263,7 @@ fn missing_tmpdir_exits_1() {
     let errors = crate::cli::objects(&output.stderr);
     assert_eq!((&errors[0]["command"], &errors[0]["ok"]), (&json!("benchmark"), &json!(false)));
     // What needs no files runs without.
-    let output = run(&["cas", "--ops", "10", "--keys", "5"]);
+    let output = run(&["addnode", "--ops", "10", "--keys", "5"]);
     assert_eq!(output.status.code(), Some(0));
 }
 

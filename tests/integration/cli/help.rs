@@ -119,7 +119,7 @@ fn help_covers_commands_and_terms() {
 #[test]
 fn subcommand_help_hides_unsupported_flags() {
     let benchmark = printed("benchmark --help");
-    for listed in ["--in-flight <N>", "--seed <N>", "--sync <POLICY>", "--cache-entries <N>", "--read <LEVEL>"] {
+    for listed in ["--threads <N>", "--seed <N>", "--sync <POLICY>", "--cache-entries <N>", "--read <LEVEL>"] {
         assert!(benchmark.contains(listed), "{listed} is not in\n{benchmark}");
     }
     for refused in ["--data-dir", "--ephemeral", "--recover", "--max-value", "--bail"] {
@@ -175,8 +175,12 @@ fn shared_flags_work_before_the_subcommand() {
 fn completions_cover_commands_flags_and_values() {
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         let script = printed(&format!("completions {shell}"));
-        // Those two shells' scripts offer no values.
-        let words: &[&str] = if matches!(shell, "elvish" | "powershell") { &[] } else { &["write_batched", "quorum"] };
+        // fish completes only the values of flags, and the other two shells no values at all.
+        let words: &[&str] = match shell {
+            "bash" | "zsh" => &["recovery", "quorum"],
+            "fish" => &["quorum"],
+            _ => &[],
+        };
         for word in ["benchmark", "data-dir"].iter().chain(words) {
             assert!(script.contains(word), "{word} is not in {shell}'s");
         }
@@ -190,7 +194,7 @@ fn man_pages_cover_program_and_subcommands() {
         assert!(page.contains(part), "{part} is not in\n{page}");
     }
     let benchmark = printed("man benchmark");
-    assert!(benchmark.contains(".TH kvsim-benchmark 1") && benchmark.contains("in\\-flight"), "{benchmark}");
+    assert!(benchmark.contains(".TH kvsim-benchmark 1") && benchmark.contains("value\\-size"), "{benchmark}");
     assert!(!benchmark.contains("max\\-value"), "{benchmark}");
     let unknown = kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
     assert_eq!(unknown.status.code(), Some(2));
