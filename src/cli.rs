@@ -26,7 +26,7 @@ use self::shared::{
     SharedFlags, StorageFlags, SyncFlag, TrustFlag,
 };
 use crate::benchmark;
-use crate::command::capacity_flags::ResendFlags;
+use crate::command::capacity_flags::HedgeFlag;
 use crate::command::cluster_flags::{ClusterFlags, ReplicasFlag, SeedFlag, VnodesFlag};
 use crate::command::{FileAccess, escape, grammar, script_header, topics, units};
 use crate::engine::live;
@@ -294,7 +294,7 @@ enum CliCommand {
         #[command(flatten)]
         request: RequestFlags,
         #[command(flatten)]
-        resends: ResendFlags,
+        hedge: HedgeFlag,
     },
     /// Connect the prompt to running nodes
     Client {
@@ -367,8 +367,8 @@ impl CliCommand {
                 SharedFlags { cluster, storage, request, format, save, started, connected, ..none }
             }
             Self::Check { format, save, .. } => SharedFlags { format, save, ..none },
-            Self::Node { storage, replicas, vnodes, request, resends, .. } => {
-                let cluster = ClusterFlags { replicas, vnodes, capacity: resends.into(), ..no_cluster };
+            Self::Node { storage, replicas, vnodes, request, hedge, .. } => {
+                let cluster = ClusterFlags { replicas, vnodes, capacity: hedge.into(), ..no_cluster };
                 SharedFlags { storage, request, cluster, ..none }
             }
             Self::Client { vnodes, request, format, bail, trust, .. } => {

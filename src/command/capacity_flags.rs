@@ -1,10 +1,9 @@
-//! Flags for simulated node capacity, hedged reads and re-sends. They are part of
+//! Flags for simulated node capacity and hedged reads. They are part of
 //! [`ClusterFlags`](super::cluster_flags::ClusterFlags).
 
 use std::fmt;
 
 use kvsim_core::types::Duration;
-use kvsim_sim::api::ResendOptions;
 use kvsim_sim::cluster::{Capacity, ClusterConfig, ServiceTime};
 
 use super::numbers::duration_literal;
@@ -36,28 +35,24 @@ pub struct CapacityFlags {
 
     /// With --capacity: drop queued requests whose operation began longer ago than this [default: off]
     #[arg(long, value_name = "D|off", value_parser = delay)]
-    shed: Option<OrOff<Duration>>,
+    shed: Option<DelayOrOff>,
 
     #[command(flatten)]
-    pub resends: ResendFlags,
+    pub hedge: HedgeFlag,
 }
 
-/// The values that were given for a coordinator's extra requests.
+/// `--hedge`, which a real node takes too.
 #[derive(clap::Args, Clone, Copy, PartialEq, Debug, Default)]
 #[command(next_help_heading = HEADING)]
-pub struct ResendFlags {
+pub struct HedgeFlag {
     /// A read asks further replicas after this time [default: 10ms]
-    #[arg(long, value_name = "D|off", value_parser = delay)]
-    hedge: Option<OrOff<Duration>>,
-
-    /// Re-sends and hedged reads that a busy replica may get, as a share of its requests; off is no limit [default: 10%]
-    #[arg(long, value_name = "P%|off", value_parser = share)]
-    resend_budget: Option<OrOff<f64>>,
+    #[arg(id = "hedge", long, value_name = "D|off", value_parser = delay)]
+    value: Option<DelayOrOff>,
 }
 
-/// A value, or `None` for the word `off`.
+/// A delay, or `None` for the word `off`.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct OrOff<T>(pub(super) Option<T>);
+pub(super) struct DelayOrOff(pub(super) Option<Duration>);
 
 impl CapacityFlags {
     /// Returns the flags that reproduce `config`, omitting defaults.
@@ -73,11 +68,8 @@ impl CapacityFlags {
             bandwidth: capacity.bandwidth,
             miss_cost: unless_usual(capacity.miss_cost, usual.miss_cost),
             queue: unless_usual(capacity.queue, usual.queue),
-            shed: unless_usual(capacity.shed, usual.shed).map(OrOff),
-            resends: ResendFlags {
-                hedge: unless_usual(config.resends.hedge, ResendOptions::default().hedge).map(OrOff),
-                resend_budget: unless_usual(config.resends.budget, ResendOptions::default().budget).map(OrOff),
-            },
+            shed: unless_usual(capacity.shed, usual.shed).map(DelayOrOff),
+            hedge: HedgeFlag { value: unless_usual(config.hedge, ClusterConfig::default().hedge).map(DelayOrOff) },
         }
     }
 
@@ -90,16 +82,13 @@ impl CapacityFlags {
             miss_cost: self.miss_cost.or(other.miss_cost),
             queue: self.queue.or(other.queue),
             shed: self.shed.or(other.shed),
-            resends: ResendFlags {
-                hedge: self.resends.hedge.or(other.resends.hedge),
-                resend_budget: self.resends.resend_budget.or(other.resends.resend_budget),
-            },
+            hedge: HedgeFlag { value: self.hedge.value.or(other.hedge.value) },
         }
     }
 
     /// Returns an error for a flag that would have no effect.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        let of_queue = CapacityFlags { resends: ResendFlags::default(), ..*self };
+        let of_queue = CapacityFlags { hedge: HedgeFlag::default(), ..*self };
         match of_queue.given().next() {
             Some((name, _)) if self.capacity.is_none() => {
                 Err(format!("--{name} requires --capacity, such as --capacity 1000"))
@@ -110,10 +99,7 @@ impl CapacityFlags {
 
     /// Returns the name and the value of each flag that was given.
     fn given(self) -> impl Iterator<Item = (&'static str, String)> {
-        let off = || "off".to_owned();
-        let delay = |OrOff(delay): OrOff<Duration>| delay.map_or_else(off, duration_literal);
-        // Rounding turns 7.000000000000001 into 7.
-        let percent = |share: f64| format!("{}%", (share * 1e12).round() / 1e10);
+        let delay = |DelayOrOff(delay): DelayOrOff| delay.map_or_else(|| "off".to_owned(), duration_literal);
         let flags = [
             ("capacity", self.capacity.map(|rate| rate.to_string())),
             ("service", self.service.map(|service| service.name().to_owned())),
@@ -121,8 +107,7 @@ impl CapacityFlags {
             ("miss-cost", self.miss_cost.map(duration_literal)),
             ("queue", self.queue.map(|places| places.to_string())),
             ("shed", self.shed.map(delay)),
-            ("hedge", self.resends.hedge.map(delay)),
-            ("resend-budget", self.resends.resend_budget.map(|OrOff(share)| share.map_or_else(off, percent))),
+            ("hedge", self.hedge.value.map(delay)),
         ];
         flags.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
@@ -141,20 +126,16 @@ impl CapacityFlags {
     }
 }
 
-impl ResendFlags {
-    /// Returns the settings of hedged reads and re-sends.
-    pub(crate) fn options(&self) -> ResendOptions {
-        let usual = ResendOptions::default();
-        ResendOptions {
-            hedge: self.hedge.map_or(usual.hedge, |hedge| hedge.0),
-            budget: self.resend_budget.map_or(usual.budget, |budget| budget.0),
-        }
+impl HedgeFlag {
+    /// Returns the delay before a hedged read; `None` if hedging is off.
+    pub(crate) fn delay(&self) -> Option<Duration> {
+        self.value.map_or(ClusterConfig::default().hedge, |hedge| hedge.0)
     }
 }
 
-impl From<ResendFlags> for CapacityFlags {
-    fn from(resends: ResendFlags) -> CapacityFlags {
-        CapacityFlags { resends, ..CapacityFlags::default() }
+impl From<HedgeFlag> for CapacityFlags {
+    fn from(hedge: HedgeFlag) -> CapacityFlags {
+        CapacityFlags { hedge, ..CapacityFlags::default() }
     }
 }
 
@@ -192,17 +173,12 @@ fn miss_cost(text: &str) -> Result<Duration, &'static str> {
         .ok_or("expected a duration from 0ms to 1s (100us, 5ms)")
 }
 
-pub(super) fn delay(text: &str) -> Result<OrOff<Duration>, &'static str> {
+pub(super) fn delay(text: &str) -> Result<DelayOrOff, &'static str> {
+    if text == "off" {
+        return Ok(DelayOrOff(None));
+    }
     let delay = units::duration(text).filter(|delay| (Duration::from_micros(1)..=MAX_DELAY).contains(delay));
-    or_off(text, delay).ok_or("expected a duration from 1us to 1h (10ms, 1s), or off")
-}
-
-fn share(text: &str) -> Result<OrOff<f64>, &'static str> {
-    or_off(text, units::percent(text).map(|percent| percent / 100.0)).ok_or("expected 0% to 100%, or off")
-}
-
-fn or_off<T>(text: &str, value: Option<T>) -> Option<OrOff<T>> {
-    (text == "off" || value.is_some()).then_some(OrOff(value))
+    delay.map(|delay| DelayOrOff(Some(delay))).ok_or("expected a duration from 1us to 1h (10ms, 1s), or off")
 }
 
 const HEADING: &str = "Busy nodes (kvsim guide load)";

@@ -92,7 +92,7 @@ impl ClusterFlags {
             seed: self.seed.value.unwrap_or(usual.seed),
             latency: self.latency.clone().unwrap_or(usual.latency),
             capacity: self.capacity.node_capacity(),
-            resends: self.capacity.resends.options(),
+            hedge: self.capacity.hedge.delay(),
             ..usual
         }
     }

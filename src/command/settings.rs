@@ -4,13 +4,13 @@ use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, MAX_VNODES};
 use kvsim_sim::api::{Setting, SettingName};
 
-use super::capacity_flags::{self, OrOff};
+use super::capacity_flags::{self, DelayOrOff};
 use super::numbers::duration_literal;
 use super::units;
 
 /// Parses the value of a setting. An error says what was expected.
 pub(crate) fn parse(name: SettingName, text: &str) -> Result<Setting, String> {
-    let delay = || capacity_flags::delay(text).map(|OrOff(delay)| delay);
+    let delay = || capacity_flags::delay(text).map(|DelayOrOff(delay)| delay);
     Ok(match name {
         SettingName::CacheEntries => Setting::CacheEntries(cache_entries(text)?),
         SettingName::Sync => Setting::Sync(sync(text)?),

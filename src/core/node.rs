@@ -68,7 +68,6 @@ use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome, Hints};
 use crate::protocol::hlc::{HybridClock, is_from_future};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::NodeList;
-use crate::protocol::resends::ResendOptions;
 use crate::protocol::ring_change::{Change, RingChange};
 use crate::protocol::transaction::{Conclusion, Phase};
 use crate::protocol::witness::Witness;
@@ -162,7 +161,8 @@ pub struct NodeConfig {
     pub contact: Option<NodeId>,
     pub agent: AgentOptions,
     pub hints: HintOptions,
-    pub resends: ResendOptions,
+    /// The delay before a read asks additional replicas. `None` disables hedging.
+    pub hedge: Option<Duration>,
     /// The highest term in any WAL, if all nodes start together. No vote can be in flight then, so a node that has lost
     /// its vote may safely vote in later terms.
     pub newest_term: Option<u64>,
@@ -258,7 +258,7 @@ impl Node {
         agent.set_condition(replica.condition());
 
         let mut node = Node {
-            coordinator: Coordinator::new(config.resends),
+            coordinator: Coordinator::new(config.hedge),
             control: ControlPlane::new(agent, witness),
             handoff: HintedHandoff::new(config.hints),
             local: Local::new(now, run, replica, clock, rng),
@@ -572,7 +572,7 @@ impl Node {
         self.local.replica.resize_cache(CacheLimit::Entries(entries))
     }
 
-    /// Sets [`ResendOptions::hedge`] for later reads.
+    /// Sets [`NodeConfig::hedge`] for later reads.
     pub fn set_hedge(&mut self, hedge: Option<Duration>) {
         self.coordinator.hedge = hedge;
     }

@@ -48,7 +48,7 @@ pub mod message;
 pub mod operation;
 pub mod pacing;
 pub(crate) mod quorum;
-pub mod resends;
+pub(crate) mod resends;
 pub mod ring_change;
 #[cfg(test)]
 mod testing;

@@ -22,7 +22,6 @@ pub mod workload;
 pub use kvsim_core::error::{Absence, Error};
 pub use kvsim_core::protocol::hints::{HintCounts, HintOptions, HintOutcome};
 pub use kvsim_core::protocol::membership::MemberState;
-pub use kvsim_core::protocol::resends::ResendOptions;
 pub use kvsim_core::storage::StorageError;
 pub use kvsim_core::types::{Condition, Diagnostic, ErrorCode, KeyChange, KeyWrite, Transaction};
 

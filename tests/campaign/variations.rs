@@ -135,11 +135,10 @@ fn limit_capacity(plan: &mut SeedPlan, rng: &mut Rng) {
         load_near_capacity(plan, usual.rate);
     }
 
-    let resends = &mut plan.config.resends;
-    resends.hedge = pick(rng, &[resends.hedge, resends.hedge, resends.hedge, Some(ms(1)), Some(ms(200)), None]);
-    resends.budget = pick(rng, &[resends.budget, resends.budget, resends.budget, None]);
+    let hedge = plan.config.hedge;
+    plan.config.hedge = pick(rng, &[hedge, hedge, hedge, Some(ms(1)), Some(ms(200)), None]);
     // The reads of a lone quorum must get past the nodes that stay out.
-    if resends.hedge.is_none() {
+    if plan.config.hedge.is_none() {
         plan.outage = None;
     }
 }

@@ -39,9 +39,8 @@ fn header_sets_cluster_options() {
 /// A saved script has to repeat its session.
 #[test]
 fn capacity_flags_survive_a_script() {
-    let flags = " --capacity 1500 --service exp --bandwidth 2000B/s --miss-cost 2ms --queue 7 --shed 900ms --hedge off \
-                 --resend-budget 7%";
-    for flags in [flags, " --hedge 2ms --resend-budget off", ""] {
+    let flags = " --capacity 1500 --service exp --bandwidth 2000B/s --miss-cost 2ms --queue 7 --shed 900ms --hedge off";
+    for flags in [flags, " --hedge 2ms", ""] {
         let config = read(flags, &FileAccess::Any).unwrap().config(ClusterConfig::default());
         assert_eq!(CapacityFlags::of(&config).to_string(), flags);
     }

@@ -38,7 +38,7 @@ use crate::protocol::operation::{
     Effect, Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, Unavailable, believed_dead,
 };
 use crate::protocol::quorum::{Tally, VoteResult};
-use crate::protocol::resends::{ResendBudget, ResendOptions};
+use crate::protocol::resends::ResendBudget;
 use crate::protocol::transaction::{StepFailure, StepSuccess};
 use crate::ring::topology::{Need, Topology};
 use crate::types::sync::Arc;
@@ -58,7 +58,7 @@ pub(super) struct Coordinator {
     shared_reads: SharedReads,
     procedures: Procedures,
     resends: ResendBudget,
-    /// See [`ResendOptions::hedge`].
+    /// See [`NodeConfig::hedge`](super::NodeConfig::hedge).
     pub hedge: Option<Duration>,
 }
 
@@ -71,15 +71,15 @@ pub(super) struct Context<'a> {
 }
 
 impl Coordinator {
-    pub(super) fn new(options: ResendOptions) -> Coordinator {
+    pub(super) fn new(hedge: Option<Duration>) -> Coordinator {
         Coordinator {
             tasks: Tasks::default(),
             next_task: 0,
             updates: UpdateQueues::default(),
             shared_reads: SharedReads::default(),
             procedures: Procedures::default(),
-            resends: ResendBudget::new(options.budget),
-            hedge: options.hedge,
+            resends: ResendBudget::default(),
+            hedge,
         }
     }
 

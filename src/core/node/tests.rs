@@ -125,7 +125,7 @@ impl Net {
             contact: None,
             agent: AgentOptions::default(),
             hints: HintOptions::default(),
-            resends: ResendOptions::default(),
+            hedge: Some(crate::protocol::operation::WIDEN_AFTER),
             newest_term: None,
             is_alone: false,
             witness: Witness::default(),

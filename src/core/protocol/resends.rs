@@ -35,28 +35,12 @@
 use std::collections::BTreeMap;
 
 use super::message::Request;
-use super::operation::{NodeList, RETRY_EVERY, WIDEN_AFTER};
+use super::operation::{NodeList, RETRY_EVERY};
 use crate::types::{Duration, NodeId, Time};
 
-/// The settings of a coordinator's hedged reads and re-sends.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub struct ResendOptions {
-    /// The delay before a read asks additional replicas. `None` disables hedging.
-    pub hedge: Option<Duration>,
-    /// The allowed ratio of extra requests to first requests at a busy replica, from 0 to 1. `None` means no limit.
-    pub budget: Option<f64>,
-}
-
-impl Default for ResendOptions {
-    fn default() -> ResendOptions {
-        ResendOptions { hedge: Some(WIDEN_AFTER), budget: Some(0.1) }
-    }
-}
-
 /// The budget of one coordinator. All times are monotonic.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ResendBudget {
-    share: Option<f64>,
     replicas: BTreeMap<NodeId, ReplicaLoad>,
 }
 
@@ -85,11 +69,6 @@ pub(crate) struct SentRequests {
 }
 
 impl ResendBudget {
-    /// Returns a full budget. `share` is [`ResendOptions::budget`].
-    pub fn new(share: Option<f64>) -> ResendBudget {
-        ResendBudget { share, replicas: BTreeMap::new() }
-    }
-
     /// Returns true if an operation may send `request`, and records it as sent. `is_retry` marks resends and hedges.
     #[inline]
     pub(crate) fn admit(
@@ -100,7 +79,6 @@ impl ResendBudget {
         request: &Request,
         is_retry: bool,
     ) -> bool {
-        let Some(share) = self.share else { return true };
         let unknown = ReplicaLoad { tokens: MAX_TOKENS, last_sent: Time(0), answered: None, fastest: Duration::MAX };
         let replaces_silent = is_retry && !sent.asked.contains(to) && self.has_silent(now, sent.asked);
         let replica = self.replicas.entry(to).or_insert(unknown);
@@ -120,7 +98,7 @@ impl ResendBudget {
             sent.extra.retain(|(node, _)| *node != to);
             sent.extra.push((to, now));
         } else {
-            replica.tokens = MAX_TOKENS.min(replica.tokens + share);
+            replica.tokens = MAX_TOKENS.min(replica.tokens + TOKENS_PER_REQUEST);
             if !is_retry {
                 sent.asked_at = now;
                 sent.extra.clear();
@@ -202,6 +180,8 @@ impl SentRequests {
     }
 }
 
+/// A busy replica gets one extra request for every ten first requests.
+const TOKENS_PER_REQUEST: f64 = 0.1;
 /// Enough for the retries of a few operations, and too few to keep a replica busy.
 const MAX_TOKENS: f64 = 10.0;
 /// Queueing delay varies widely. With a smaller factor, hedges lengthen the queues of a nearly saturated cluster.

@@ -180,7 +180,7 @@ impl NodeDir {
             contact,
             agent: AgentOptions { change_timeout: CHANGE_TIMEOUT, ..AgentOptions::default() },
             hints: self.settings.config.hints,
-            resends: self.settings.config.resends,
+            hedge: self.settings.config.hedge,
             newest_term: None,
             is_alone: self.settings.is_alone,
             witness: Witness::from_text(&self.directory.read_note(Note::Marks)?),

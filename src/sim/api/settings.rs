@@ -1,7 +1,7 @@
 //! The settings that the command line gives to every kind of cluster, and those that `config` changes.
 
 use kvsim_core::protocol::hints::HintOptions;
-use kvsim_core::protocol::resends::ResendOptions;
+use kvsim_core::protocol::operation::WIDEN_AFTER;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, Duration, Level, Levels, named_enum};
 use serde::Serialize;
@@ -29,8 +29,8 @@ pub struct ClusterSettings {
     pub recover_prefix: bool,
     /// The settings of hinted handoff.
     pub hints: HintOptions,
-    /// The settings of hedged reads and re-sends.
-    pub resends: ResendOptions,
+    /// The delay before a read asks additional replicas. `None` disables hedging.
+    pub hedge: Option<Duration>,
 }
 
 impl Default for ClusterSettings {
@@ -45,7 +45,7 @@ impl Default for ClusterSettings {
             max_value: DEFAULT_MAX_VALUE,
             recover_prefix: false,
             hints: HintOptions::default(),
-            resends: ResendOptions::default(),
+            hedge: Some(WIDEN_AFTER),
         }
     }
 }

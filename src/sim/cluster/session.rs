@@ -128,7 +128,7 @@ impl SessionControl<'_> {
             Setting::Queue(queue) => config.capacity = config.capacity.map(|old| Capacity { queue, ..old }),
             Setting::Shed(shed) => config.capacity = config.capacity.map(|old| Capacity { shed, ..old }),
             Setting::Hedge(hedge) => {
-                config.resends.hedge = hedge;
+                config.hedge = hedge;
                 nodes.values_mut().filter_map(|host| host.node_mut()).for_each(|node| node.set_hedge(hedge));
             }
             Setting::Timeout(timeout) => config.timeout = timeout,

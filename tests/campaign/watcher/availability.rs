@@ -52,7 +52,7 @@ impl Watcher {
         let was_refused_late = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
         let was_held_up = || world.clock_set_back() > half_time && was_refused_late();
 
-        let hedges_in_time = world.config.resends.hedge.is_some_and(|hedge| hedge <= MAX_HEDGE);
+        let hedges_in_time = world.config.hedge.is_some_and(|hedge| hedge <= MAX_HEDGE);
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
                 self.hit(Probe::ServedDespiteFaults, u64::from(!world.faults_are_off()));

@@ -508,7 +508,7 @@ fn is_all_well(world: &WorldView, client: &PendingClient) -> bool {
         && config.latency == Latency::NETWORK
         && !test_options.rare_branches
         && config.capacity.is_none()
-        && config.resends.hedge == Some(WIDEN_AFTER)
+        && config.hedge == Some(WIDEN_AFTER)
         && world.topology.epoch() == client.epoch
         && world.topology.stage().is_none()
         && world.topology.replicas(client.request.key.token()).as_slice().iter().all(is_sound)

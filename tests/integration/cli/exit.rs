@@ -79,7 +79,6 @@ fn wrong_capacity_flags_name_their_range() {
         ("--capacity 9 --queue 0", "from 1 to 1M"),
         ("--capacity 9 --shed 0s", "from 1us to 1h"),
         ("--hedge never", "or off"),
-        ("--resend-budget 101%", "0% to 100%"),
         ("--shed 1s", "--shed requires --capacity"),
         ("--capacity 9 node 8080", "node does not take --capacity"),
         ("--capacity 9 --engine kvsim", "--engine does not take --capacity"),

@@ -2,17 +2,17 @@
 
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Level};
+use kvsim_core::protocol::operation::WIDEN_AFTER;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::api::{
-    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, ResendOptions, Ycsb,
-};
+use kvsim_sim::api::{ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, Ycsb};
 use kvsim_sim::cluster::{Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, ServiceTime};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};
 
-const UNHEDGED: ResendOptions = ResendOptions { hedge: None, budget: Some(0.1) };
+const HEDGED: Option<Duration> = Some(WIDEN_AFTER);
+const UNHEDGED: Option<Duration> = None;
 
 fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -27,13 +27,13 @@ fn exponential() -> Capacity {
 }
 
 /// Returns a cluster without the watcher, which would make these long runs several times slower.
-fn open(nodes: usize, capacity: Capacity, resends: ResendOptions) -> Cluster {
-    let config = ClusterConfig { nodes, capacity: Some(capacity), resends, ..ClusterConfig::default() };
+fn open(nodes: usize, capacity: Capacity, hedge: Option<Duration>) -> Cluster {
+    let config = ClusterConfig { nodes, capacity: Some(capacity), hedge, ..ClusterConfig::default() };
     Cluster::open(config, Backing::Memory).unwrap().0
 }
 
 fn busy(nodes: usize, capacity: Capacity) -> Cluster {
-    open(nodes, capacity, ResendOptions::default())
+    open(nodes, capacity, HEDGED)
 }
 
 fn reads(rate: usize, duration: Duration) -> ClientsOptions {
@@ -143,14 +143,14 @@ fn only_a_cache_miss_costs_extra() {
 #[test]
 #[ignore = "slow"]
 fn hedging_hides_a_slow_replica() {
-    let p99 = |resends| {
-        let mut cluster = open(6, exponential(), resends);
+    let p99 = |hedge| {
+        let mut cluster = open(6, exponential(), hedge);
         cluster.inject(Fault::Latency(Latency::Constant { ms: 0.05 })).unwrap();
         cluster.slow("node1", 10.0).unwrap();
         ms(run(&mut cluster, reads(150, seconds(100))).operations[1].p99)
     };
     let unhedged = p99(UNHEDGED);
-    let hedged = p99(ResendOptions::default());
+    let hedged = p99(HEDGED);
     assert!((55.0..85.0).contains(&unhedged) && (13.0..18.0).contains(&hedged), "{unhedged} {hedged}");
 }
 
@@ -158,14 +158,12 @@ fn hedging_hides_a_slow_replica() {
 #[test]
 #[ignore = "slow"]
 fn budget_keeps_hedging_from_collapsing() {
-    let last_seconds = |resends| {
+    let last_seconds = |hedge| {
         let options = ClientsOptions { every: Some(seconds(20)), ..reads(1_200, seconds(25)) };
-        run(&mut open(3, exponential(), resends), options).intervals.pop().unwrap()
+        run(&mut open(3, exponential(), hedge), options).intervals.pop().unwrap()
     };
-    let unlimited = last_seconds(ResendOptions { budget: None, ..ResendOptions::default() });
-    assert!(unlimited.goodput() < 0.05 * 1_200.0, "{unlimited:?}");
-    for resends in [UNHEDGED, ResendOptions::default()] {
-        let interval = last_seconds(resends);
+    for hedge in [UNHEDGED, HEDGED] {
+        let interval = last_seconds(hedge);
         assert!(interval.failures == 0 && interval.p99 < Some(Duration::from_millis(45)), "{interval:?}");
     }
     let unhedged = run(&mut open(3, exponential(), UNHEDGED), reads(1_200, seconds(25))).total;
@@ -176,13 +174,11 @@ fn budget_keeps_hedging_from_collapsing() {
 #[test]
 #[ignore = "slow"]
 fn busy_node_gets_few_resends() {
-    let copies = |budget| {
-        let mut cluster = open(1, fixed(), ResendOptions { budget, ..ResendOptions::default() });
-        assert_near(run(&mut cluster, puts_at_all(120, seconds(5))).total.goodput(), 1_000.0, 1.0);
-        let queues = cluster.inspect().metrics().queues.unwrap();
-        queues.copies as f64 / queues.served as f64
-    };
-    assert!(copies(None) > 1.9 && copies(Some(0.1)) < 0.15);
+    let mut cluster = busy(1, fixed());
+    assert_near(run(&mut cluster, puts_at_all(120, seconds(5))).total.goodput(), 1_000.0, 1.0);
+    let queues = cluster.inspect().metrics().queues.unwrap();
+    let copies = queues.copies as f64 / queues.served as f64;
+    assert!(copies < 0.15, "{copies}");
 }
 
 /// A fixed share of hedges would fail most of the reads that ask the dead node.
@@ -366,8 +362,8 @@ fn operations_in_flight_count_per_coordinator() {
 #[test]
 fn read_asks_further_replicas_at_its_hedge() {
     let took = |hedge: Option<u64>| {
-        let resends = ResendOptions { hedge: hedge.map(Duration::from_millis), ..ResendOptions::default() };
-        let mut cluster = cluster_of(3, ClusterConfig { resends, ..small(1) });
+        let hedge = hedge.map(Duration::from_millis);
+        let mut cluster = cluster_of(3, ClusterConfig { hedge, ..small(1) });
         let second = cluster.locate(b"k").unwrap().replicas.swap_remove(1);
         cluster.pause(&second).unwrap();
         let answer = cluster.get(b"k", &RequestOptions::default());
@@ -451,9 +447,9 @@ fn read_asks_as_many_replicas_as_its_level() {
 #[test]
 fn early_hedge_is_not_slower() {
     let p99 = |hedge| {
-        let resends = ResendOptions { hedge: Some(Duration::from_millis(hedge)), ..ResendOptions::default() };
+        let hedge = Some(Duration::from_millis(hedge));
         let latency = Latency::Uniform { from: 1.0, to: 3.0 };
-        let config = ClusterConfig { nodes: 3, latency, resends, ..ClusterConfig::default() };
+        let config = ClusterConfig { nodes: 3, latency, hedge, ..ClusterConfig::default() };
         let mut cluster = Cluster::open(config, Backing::Memory).unwrap().0;
         cluster.kill("node2").unwrap();
         ms(run(&mut cluster, reads(500, seconds(2))).total.p99.unwrap())

@@ -269,10 +269,15 @@ fn kill_ends_pause() {
 #[test]
 #[ignore = "slow"]
 fn paused_node_queue_is_bounded() {
-    // Only unlimited re-sends can fill the queue.
-    let resends = kvsim_sim::api::ResendOptions { budget: None, ..Default::default() };
-    let mut cluster = cluster_of(3, ClusterConfig { timeout: Duration::from_secs(5), resends, ..small(1) });
+    let mut cluster = cluster_of(3, ClusterConfig { timeout: Duration::from_secs(5), ..small(1) });
     cluster.pause("node3").unwrap();
+    // A coordinator limits its requests in flight, so it takes several rounds to fill the queue.
+    for _ in 0..3 {
+        for key in 0..3_000 {
+            cluster.start_put(format!("{key}").as_bytes(), b"0", &via("node1", Level::Quorum)).unwrap();
+        }
+        cluster.advance(Duration::from_millis(20));
+    }
     let started: Vec<_> = (0..3_000)
         .map(|key| cluster.start_put(format!("{key}").as_bytes(), b"1", &via("node1", Level::All)).unwrap())
         .collect();

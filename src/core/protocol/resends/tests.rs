@@ -20,8 +20,8 @@ fn ask(budget: &mut ResendBudget, count: usize) -> Vec<SentRequests> {
 }
 
 /// Returns a budget that has seen one instant reply from its replica.
-fn on_fast_network(share: f64) -> ResendBudget {
-    let mut budget = ResendBudget::new(Some(share));
+fn on_fast_network() -> ResendBudget {
+    let mut budget = ResendBudget::default();
     ask(&mut budget, 1);
     budget.on_answer(Time(1), REPLICA, Time(1));
     budget
@@ -34,19 +34,19 @@ fn retry(budget: &mut ResendBudget, operations: &mut [SentRequests], now: Time) 
 
 #[test]
 fn busy_replica_gets_only_its_share() {
-    let mut budget = on_fast_network(0.25);
+    let mut budget = on_fast_network();
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(40), REPLICA, ms(0));
     assert_eq!(retry(&mut budget, &mut waiting, ms(79)), 0, "they would only wait in the same queue");
     assert_eq!(retry(&mut budget, &mut waiting, ms(80)), 10);
     assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 0);
-    ask(&mut budget, 20);
+    ask(&mut budget, 55);
     assert_eq!(retry(&mut budget, &mut waiting, ms(150)), 5);
 }
 
 #[test]
 fn idle_replica_gets_every_resend() {
-    let mut budget = on_fast_network(0.1);
+    let mut budget = on_fast_network();
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(2), REPLICA, ms(1));
     // This reply arrives out of order.
@@ -57,7 +57,7 @@ fn idle_replica_gets_every_resend() {
 
 #[test]
 fn wait_counts_from_the_last_resend() {
-    let mut budget = on_fast_network(0.1);
+    let mut budget = on_fast_network();
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(20), REPLICA, ms(0));
     assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 100);
@@ -66,7 +66,7 @@ fn wait_counts_from_the_last_resend() {
 
 #[test]
 fn slow_network_is_no_queue() {
-    let mut budget = ResendBudget::new(Some(0.1));
+    let mut budget = ResendBudget::default();
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(200), REPLICA, ms(0));
     assert_eq!(retry(&mut budget, &mut waiting, ms(210)), 100);
@@ -75,7 +75,7 @@ fn slow_network_is_no_queue() {
 /// The coordinator may have started during an overload, and never have seen a quick answer.
 #[test]
 fn extra_request_waits_for_the_fastest_answer() {
-    let (other, mut budget) = (NodeId(3), ResendBudget::new(Some(0.1)));
+    let (other, mut budget) = (NodeId(3), ResendBudget::default());
     let mut waiting = ask(&mut budget, 100);
     assert!(budget.admit(ms(0), &mut SentRequests::new(ms(0), ms(1_000)), other, &get(), false));
     let answer = |budget: &mut ResendBudget, from, now| {
@@ -95,7 +95,7 @@ fn extra_request_waits_for_the_fastest_answer() {
 fn last_chance_needs_time_for_its_answer() {
     // The ten operations that have taken the tokens wait 200 ms from then.
     for (took, expected) in [(200, [10, 90, 10]), (600, [0, 0, 0])] {
-        let mut budget = on_fast_network(0.1);
+        let mut budget = on_fast_network();
         let mut waiting = ask(&mut budget, 100);
         let sent = [450, 620, 660].map(|now| {
             budget.on_answer(ms(now), REPLICA, ms(now).minus(Duration::from_millis(took)));
@@ -107,7 +107,7 @@ fn last_chance_needs_time_for_its_answer() {
 
 #[test]
 fn silent_replica_is_probed_until_it_answers() {
-    let mut budget = on_fast_network(0.1);
+    let mut budget = on_fast_network();
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(1), REPLICA, ms(0));
     assert_eq!(retry(&mut budget, &mut waiting, ms(300)), 1 + 10);
@@ -118,7 +118,7 @@ fn silent_replica_is_probed_until_it_answers() {
 
 #[test]
 fn first_write_needs_no_token() {
-    let mut budget = ResendBudget::new(Some(0.0));
+    let mut budget = ResendBudget::default();
     let mut waiting = ask(&mut budget, 100);
     retry(&mut budget, &mut waiting, ms(10));
 
@@ -131,11 +131,4 @@ fn first_write_needs_no_token() {
     assert!(!budget.admit(ms(20), &mut sent, REPLICA, &put, true));
     sent.next_attempt();
     assert!(budget.admit(ms(30), &mut sent, REPLICA, &put, true));
-}
-
-#[test]
-fn budget_can_be_turned_off() {
-    let mut budget = ResendBudget::new(None);
-    let mut waiting = ask(&mut budget, 100);
-    assert_eq!(retry(&mut budget, &mut waiting, ms(10)), 100);
 }

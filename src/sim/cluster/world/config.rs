@@ -11,7 +11,7 @@ use kvsim_core::types::{Duration, Levels, Limits, MAX_COPIES, MAX_VNODES};
 
 use super::capacity::Capacity;
 use crate::api::latency::Latency;
-use crate::api::{ClusterSettings, Error, ResendOptions, Setting, SettingName};
+use crate::api::{ClusterSettings, Error, Setting, SettingName};
 
 /// The settings of a simulated cluster. Most are command-line flags, with the same defaults.
 #[derive(Clone, Debug)]
@@ -43,8 +43,8 @@ pub struct ClusterConfig {
     pub capacity: Option<Capacity>,
     /// The settings of hinted handoff.
     pub hints: HintOptions,
-    /// The settings of hedged reads and re-sends.
-    pub resends: ResendOptions,
+    /// The delay before a read asks additional replicas. `None` disables hedging.
+    pub hedge: Option<Duration>,
 }
 
 impl Default for ClusterConfig {
@@ -60,7 +60,7 @@ impl Default for ClusterConfig {
             max_value: shared.max_value,
             recover_prefix: shared.recover_prefix,
             hints: shared.hints,
-            resends: shared.resends,
+            hedge: shared.hedge,
             nodes: 0,
             seed: 1,
             latency: Latency::NETWORK,
@@ -91,7 +91,7 @@ impl ClusterConfig {
             SettingName::Capacity => Setting::Capacity(self.capacity.map(|capacity| capacity.rate)),
             SettingName::Queue => Setting::Queue(capacity.queue),
             SettingName::Shed => Setting::Shed(capacity.shed),
-            SettingName::Hedge => Setting::Hedge(self.resends.hedge),
+            SettingName::Hedge => Setting::Hedge(self.hedge),
             SettingName::Timeout => Setting::Timeout(self.timeout),
             SettingName::Vnodes => Setting::Vnodes(self.vnodes),
         }
@@ -109,7 +109,7 @@ impl ClusterConfig {
             max_value: self.max_value,
             recover_prefix: self.recover_prefix,
             hints: self.hints,
-            resends: self.resends,
+            hedge: self.hedge,
         }
     }
 }

@@ -220,7 +220,7 @@ impl World {
             contact: None,
             agent: self.test_options.agents.clone(),
             hints: self.config.hints,
-            resends: self.config.resends,
+            hedge: self.config.hedge,
             newest_term: None,
             is_alone: false,
             witness: Witness::default(),
