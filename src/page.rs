@@ -118,27 +118,6 @@ pub fn html(data: &PageData<'_>) -> String {
     include_str!("page/page.html").replacen(">KVSIM_DATA<", &format!(">{escaped}<"), 1)
 }
 
-/// Returns recordings as JSON Lines: each has a header, then one event per line.
-pub fn json_lines(recordings: &[Recording]) -> String {
-    #[derive(Serialize)]
-    #[serde(tag = "type", rename = "recording")]
-    struct HeaderLine<'a> {
-        #[serde(flatten)]
-        header: &'a RecordingHeader,
-    }
-
-    let mut lines = String::new();
-    for Recording { header, events } in recordings {
-        lines.push_str(&json(&HeaderLine { header }));
-        lines.push('\n');
-        for event in events {
-            lines.push_str(&json(event));
-            lines.push('\n');
-        }
-    }
-    lines
-}
-
 /// The state that a live page shows.
 #[derive(Debug, Default)]
 pub struct LiveState {

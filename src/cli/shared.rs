@@ -183,7 +183,7 @@ pub(super) struct TrustFlag {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct SaveFlag {
-    /// Save the run as a replay page (.html), a script (.kvsim), events (.jsonl), a picture (.svg) or a history (.edn)
+    /// Save the run as a replay page (.html), a script (.kvsim), a picture (.svg) or a history (.edn, .jsonl)
     #[arg(id = "save", long, value_name = "FILE", value_parser = path(), value_hint = ValueHint::FilePath)]
     pub(super) value: Option<PathBuf>,
 }

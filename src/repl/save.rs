@@ -40,8 +40,8 @@ impl SaveTarget {
     /// Validates a path. If the file exists, asks `confirm`, and fails with the hint `remedy` if the user declines.
     pub fn new(path: &Path, remedy: &'static str, confirm: impl FnOnce(&str) -> bool) -> Result<Self, CommandError> {
         if !["html", "kvsim", "jsonl", "svg", "edn"].contains(&&*extension(path)) {
-            let endings = "use the extension .html (a page), .kvsim (the commands), .jsonl (the events), .svg (a picture) \
-                           or .edn (the history)";
+            let endings = "use the extension .html (a page), .kvsim (the commands), .svg (a picture), \
+                           or .edn or .jsonl (the history)";
             return Err(not_written(path, "unknown file extension", endings));
         }
 
@@ -82,9 +82,9 @@ impl SaveTarget {
         Err(not_written(&self.path, "a session on a real engine cannot be saved in this format", endings))
     }
 
-    /// Returns true if the name asks for the history. On a simulated cluster, a plain `.jsonl` stands for the events.
+    /// Returns true if the name asks for the history.
     pub fn is_history(&self) -> bool {
-        extension(&self.path) == "edn" || self.path.to_string_lossy().to_ascii_lowercase().ends_with(".history.jsonl")
+        ["edn", "jsonl"].contains(&&*extension(&self.path))
     }
 
     pub fn is_script(&self) -> bool {
@@ -112,8 +112,8 @@ impl SaveTarget {
             "edn" => HistoryFormat::Edn,
             _ => HistoryFormat::JsonLines,
         };
-        let hint = format!("kvsim check {} checks it", escape::word(self.path.as_os_str().as_encoded_bytes()));
-        self.write_text(&history::write(recorded, format), &hint, notes)
+        let hint = "it has the history of what the clients saw, in Jepsen's format";
+        self.write_text(&history::write(recorded, format), hint, notes)
     }
 
     /// Saves the verdict that `command` gives as a page.
@@ -141,7 +141,6 @@ impl SaveTarget {
     pub fn write(&self, SessionExport { recordings, script, svg }: SessionExport) -> Result<Response, CommandError> {
         match &*extension(&self.path) {
             _ if self.is_history() => Err(not_written(&self.path, "this run has no history", "save it as .html")),
-            "jsonl" => self.write_text(&page::json_lines(&recordings), "kvsim guide page describes the events", vec![]),
             "svg" => {
                 self.write_text(&svg, "it shows the last addnode, removenode, where, ring, explain or plot", vec![])
             }

@@ -455,7 +455,7 @@ pub static SPECS: &[Spec] = &[
     command(Session, "save", Need::Session, Looks, "save the session as a page or a script", &[FILE])
         .on_nodes("open the address of a node in a browser to see the cluster")
         .flags(&[switch("--yes", "overwrites the file without asking")])
-        .summary("Saves the session. The file extension selects the format: .html for a replay page, .kvsim for a script, .jsonl for the events, .svg for a picture of the last addnode, removenode, where, ring, explain or plot, .edn or .history.jsonl for the history of what the clients saw.")
+        .summary("Saves the session. The file extension selects the format: .html for a replay page, .kvsim for a script, .svg for a picture of the last addnode, removenode, where, ring, explain or plot, .edn or .jsonl for the history of what the clients saw.")
         .example("put apple red; save apple.html")
         .build(|args| Ok(Command::Session(SessionCommand::Save { path: args.text()?.into(), confirmed: args.has("--yes") }))),
     command(Session, "reset", Need::Session, Writes, "start again with a new cluster", &[])

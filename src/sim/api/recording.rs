@@ -1,7 +1,7 @@
 //! The format of a recording: the events from which the page draws a session.
 //!
 //! The page reads them as JSON. A test generates its TypeScript types, `src/page/web/src/events.ts`, from the types
-//! here. The guide (`kvsim guide page`) describes each event.
+//! here.
 
 mod placement;
 #[cfg(test)]

@@ -46,7 +46,7 @@ struct Arguments {
     #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = ["text", "json"])]
     format: String,
 
-    /// With --seed: save the run as a replay page (.html), events (.jsonl) or a picture (.svg)
+    /// With --seed: save the run as a replay page (.html) or a picture (.svg)
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
 }

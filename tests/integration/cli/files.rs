@@ -230,11 +230,11 @@ fn tilde_is_the_home_directory() {
         "load ~/data; dump ~/new.tsv; put a 1; back; latency file:~/data; save ~/new.kvsim; source ~/course/script",
         "save ~/new.svg; lesson ~/course/script",
     ];
-    let arguments = ["--latency=file:~/data", "--save=~/new.jsonl", "--data-dir=~/d", "-c", &commands.join("; ")];
+    let arguments = ["--latency=file:~/data", "--save=~/run.html", "--data-dir=~/d", "-c", &commands.join("; ")];
     let output = home.run(&arguments, "count");
     assert!(!output.contains("KV-E"), "{output}");
     home.run(&["-c", "count", "--save=~/new.html"], "");
-    for name in ["new.tsv", "new.kvsim", "new.svg", "new.jsonl", "new.html", "d"] {
+    for name in ["new.tsv", "new.kvsim", "new.svg", "run.html", "new.html", "d"] {
         assert!(home.path(name).exists(), "{name}");
     }
 

@@ -375,11 +375,11 @@ fn exercise_can_change_virtual_nodes() {
 
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("own"), lesson).unwrap();
-    let commands = "lesson own; config vnodes 2; back 2; again; config vnodes; get a -q; save a.jsonl";
+    let commands = "lesson own; config vnodes 2; back 2; again; config vnodes; get a -q; save a.html";
     let output = kvsim(folder.path()).args(["--data-dir", "data", "-c", commands]).output().unwrap();
     assert!(text(&output.stderr).contains("only 1 change"), "{output:?}");
     assert!(text(&output.stdout).contains("vnodes 1\na node has 1 virtual node\n1\n"), "{output:?}");
-    let recording = fs::read_to_string(folder.path().join("a.jsonl")).unwrap();
+    let recording = fs::read_to_string(folder.path().join("a.html")).unwrap();
     assert!(recording.contains("Uneven.") && recording.contains("Make it even."));
 }
 

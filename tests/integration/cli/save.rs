@@ -32,7 +32,17 @@ fn saved(name: &str, arguments: &[&str]) -> (String, String) {
 }
 
 fn events(commands: &str) -> Vec<Value> {
-    objects(saved("a.jsonl", &["-c", commands]).0.as_bytes())
+    page_events(&saved("a.html", &["-c", commands]).0)
+}
+
+/// Returns the data that is embedded in a saved page.
+fn page_data(page: &str) -> Value {
+    parsed(page.split_once(r#"type="application/json">"#).unwrap().1.split_once('<').unwrap().0)
+}
+
+/// Returns the events of the first recording in a saved page.
+pub(super) fn page_events(page: &str) -> Vec<Value> {
+    page_data(page)["recordings"][0]["events"].as_array().unwrap().clone()
 }
 
 fn of<'a>(events: &'a [Value], kind: &'a str) -> impl DoubleEndedIterator<Item = &'a Value> {
@@ -44,7 +54,7 @@ fn counted(events: &[Value], field: &str) -> u64 {
 }
 
 fn assert_connected(events: &[Value]) {
-    assert!(events[1..].is_sorted_by_key(|event| event["virtual_us"].as_u64()));
+    assert!(events.is_sorted_by_key(|event| event["virtual_us"].as_u64()));
     let (mut messages, mut operations) = (BTreeSet::new(), BTreeSet::new());
     for event in events {
         match event["type"].as_str().unwrap() {
@@ -59,8 +69,12 @@ fn assert_connected(events: &[Value]) {
 
 #[test]
 fn lecture_recording_explains_lost_write() {
-    let events = events(LECTURE);
-    assert_eq!((LECTURE.lines().count(), &events[0]["title"]), (10, &json!("How a partition loses a write")));
+    let (file, _) = saved("a.html", &["-c", LECTURE]);
+    let events = page_events(&file);
+    assert_eq!(
+        (LECTURE.lines().count(), &page_data(&file)["recordings"][0]["title"]),
+        (10, &json!("How a partition loses a write"))
+    );
     assert_eq!(of(&events, "say").count(), 3);
     let lost = of(&events, "mark").find(|mark| mark["kind"] == "lost").unwrap();
     let value = |op: &Value| &of(&events, "start").find(|start| start["op"] == *op).unwrap()["value"];
@@ -75,11 +89,11 @@ fn lecture_recording_explains_lost_write() {
 #[test]
 fn recording_matches_command_output() {
     let (file, output) =
-        saved("a.jsonl", &["--format", "json", "-c", &format!("{ROUGH}; stats; leader; where a; clock")]);
-    let (events, answers) = (objects(file.as_bytes()), objects(output.as_bytes()));
+        saved("a.html", &["--format", "json", "-c", &format!("{ROUGH}; stats; leader; where a; clock")]);
+    let (events, answers) = (page_events(&file), objects(output.as_bytes()));
     let answer = |command: &str| answers.iter().find(|answer| answer["command"] == command).unwrap();
     assert_connected(&events);
-    assert_eq!(events[0]["event_hash"], answer("clock")["event_hash"]);
+    assert_eq!(page_data(&file)["recordings"][0]["event_hash"], answer("clock")["event_hash"]);
     for node in answer("stats")["nodes"].as_array().unwrap() {
         let last = |kind| of(&events, kind).rfind(|event| event["node"] == node["id"]).unwrap();
         assert_eq!([&last("node")["state"], &last("figures")["keys"]], [&node["state"], &node["keys"]]);
@@ -123,8 +137,8 @@ fn log_of(events: &[Value]) -> (u64, Vec<Value>) {
 #[test]
 fn recorded_log_reflects_power_loss() {
     let commands = format!("{} kill node1 --power-loss; restart node1", "put a 1; ".repeat(30));
-    let (file, output) = saved("a.jsonl", &["--sync", "never", "--format", "json", "-c", &commands]);
-    let events = objects(file.as_bytes());
+    let (file, output) = saved("a.html", &["--sync", "never", "--format", "json", "-c", &commands]);
+    let events = page_events(&file);
     let before = |text: &str| log_of(&events[..events.iter().position(|event| event["text"] == text).unwrap()]);
     let ((written, records), (left, _)) = (before("kill node1 --power-loss"), before("restart node1"));
     assert!(records.len() as u64 == written && left < written, "{left} of {written}");
@@ -140,8 +154,8 @@ fn recorded_log_and_cache_match_the_prompt() {
     for end in ["get b", "kill node1", "kill node1 --power-loss", "kill node1 --power-loss; restart node1; get b"] {
         let commands = format!("{start}; {end}; log node1 20{}", if end.ends_with('b') { "; cache node1" } else { "" });
         let (file, output) =
-            saved("a.jsonl", &["--nodes", "1", "--cache-entries", "2", "--format", "json", "-c", &commands]);
-        let (events, answers) = (objects(file.as_bytes()), objects(output.as_bytes()));
+            saved("a.html", &["--nodes", "1", "--cache-entries", "2", "--format", "json", "-c", &commands]);
+        let (events, answers) = (page_events(&file), objects(output.as_bytes()));
         let answer = |command: &str| answers.iter().find(|answer| answer["command"] == command);
 
         let log = answer("log").unwrap();
@@ -169,8 +183,8 @@ fn recorded_log_and_cache_match_the_prompt() {
 fn recorded_log_includes_earlier_sessions() {
     let folder = tempdir().unwrap();
     run(folder.path(), &["--data-dir", "data", "-c", &format!("{} del a; advance 1s", "put a 1; ".repeat(30))]);
-    run(folder.path(), &["--data-dir", "data", "-c", "save a.jsonl"]);
-    let (total, records) = log_of(&objects(&fs::read(folder.path().join("a.jsonl")).unwrap()));
+    run(folder.path(), &["--data-dir", "data", "-c", "save a.html"]);
+    let (total, records) = log_of(&page_events(&fs::read_to_string(folder.path().join("a.html")).unwrap()));
     assert!(total > 31 && records.len() == 20, "{total}");
     for part in [r#""put","1","a""#, r#""delete","","a""#, r#""clock""#] {
         assert!(json!(records).to_string().contains(part), "{records:?}");
@@ -189,13 +203,14 @@ fn saved_files_are_deterministic() {
 #[ignore = "slow"]
 fn recording_does_not_change_a_run() {
     for (seed, profile) in (1..).zip(Profile::ALL) {
-        let arguments = ["--seed", &seed.to_string(), "--profile", profile.name(), "--ops", "200", "--save", "a.jsonl"];
+        let arguments = ["--seed", &seed.to_string(), "--profile", profile.name(), "--ops", "200", "--save", "a.html"];
         let folder = tempdir().unwrap();
         let output = simulate::program(folder.path()).args(arguments).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        let events = objects(&fs::read(folder.path().join("a.jsonl")).unwrap());
+        let file = fs::read_to_string(folder.path().join("a.html")).unwrap();
+        let events = page_events(&file);
         let unrecorded = seed_run::play(&SeedPlan::draw(seed, profile, None, 200));
-        assert_eq!(events[0]["event_hash"], format!("{:016x}", unrecorded.hash));
+        assert_eq!(page_data(&file)["recordings"][0]["event_hash"], format!("{:016x}", unrecorded.hash));
         assert_connected(&events);
     }
 }
@@ -212,14 +227,22 @@ fn outage_has_one_count() {
     assert_eq!(report["total"]["failures"], failed + indeterminate);
     assert_eq!(report["frequent_error"]["count"], failed.max(indeterminate));
 
-    let (recording, output) = saved("a.jsonl", &["-c", commands]);
+    let (recording, output) = saved("a.html", &["-c", commands]);
     assert!(
         output.contains(&format!(" per second), {failed} failed, {indeterminate} indeterminate\nmost")),
         "{output}"
     );
-    let events = objects(recording.as_bytes());
+    let events = page_events(&recording);
     let on_page = ["ok", "failed", "indeterminate"].map(|field| counted(&events, field));
     assert_eq!(on_page, [put["ok"].as_u64().unwrap() + get["ok"].as_u64().unwrap(), failed, indeterminate]);
+}
+
+#[test]
+fn jsonl_file_has_the_history() {
+    let (file, output) = saved("a.jsonl", &["-c", "put a 1"]);
+    let events = objects(file.as_bytes());
+    assert_eq!(events.iter().map(|event| &event["type"]).collect::<Vec<_>>(), ["invoke", "ok"]);
+    assert!(output.contains("the history of what the clients saw"), "{output}");
 }
 
 #[test]
@@ -257,9 +280,10 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
          advance {half}s; explain put apple red --via node2; heal; kill node2; advance {half}s; advance 2s; metrics",
         half = seconds / 2
     );
-    let (file, output) = saved("a.jsonl", &["--nodes", "5", "--format", "json", "-c", &commands]);
-    assert!(file.len() + include_str!("../../../src/page/page.html").len() < 1_000_000, "{} bytes", file.len());
-    let (events, answers) = (objects(file.as_bytes()), objects(output.as_bytes()));
+    let (file, output) = saved("a.html", &["--nodes", "5", "--format", "json", "-c", &commands]);
+    let bytes = page_data(&file)["recordings"].to_string().len();
+    assert!(bytes + include_str!("../../../src/page/page.html").len() < 1_000_000, "{bytes} bytes");
+    let (events, answers) = (page_events(&file), objects(output.as_bytes()));
     assert_connected(&events);
     let metrics = answers.iter().find(|answer| answer["command"] == "metrics").unwrap();
     let ok: u64 = metrics["operations"].as_array().unwrap().iter().map(|kind| kind["ok"].as_u64().unwrap()).sum();
@@ -269,7 +293,7 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
     let ops: Vec<_> = of(&events, "start").map(|start| &start["op"]).collect();
     let kept = of(&events, "mark").filter(|mark| ops.contains(&&mark["ops"][0])).count() as u64;
     let [stale, lost, failed] = ["stale", "lost", "failed"].map(|kind| counted(&events, kind));
-    let marked = kept + events[0]["only_counted"].as_u64().unwrap();
+    let marked = kept + page_data(&file)["recordings"][0]["only_counted"].as_u64().unwrap();
     let errors = failed + counted(&events, "indeterminate");
     assert!((stale + lost..=stale + lost + errors).contains(&marked), "{marked}");
     assert_eq!(of(&events, "start").filter(|start| start["sample"] == false).count(), 1);
@@ -312,13 +336,13 @@ fn save_replays_to_the_live_recording() {
     }
     let (_, expected) = run(
         live.path(),
-        &["--data-dir", "data", "-c", &format!("{commands}; save a.jsonl; save a.svg; clock"), "--save", "b.svg"],
+        &["--data-dir", "data", "-c", &format!("{commands}; save a.html; save a.svg; clock"), "--save", "b.svg"],
     );
     let (_, found) =
-        run(replayed.path(), &["--data-dir", "data", "-c", &format!("{commands}; save a.jsonl; save a.svg; clock")]);
+        run(replayed.path(), &["--data-dir", "data", "-c", &format!("{commands}; save a.html; save a.svg; clock")]);
     let hash = |output: &str| output.lines().find(|line| line.contains("event hash")).unwrap().to_owned();
     assert_eq!(hash(&found), hash(&expected));
-    for name in ["a.jsonl", "a.svg"] {
+    for name in ["a.html", "a.svg"] {
         assert!(fs::read(live.path().join(name)).unwrap() == fs::read(replayed.path().join(name)).unwrap(), "{name}");
     }
 }
@@ -375,8 +399,7 @@ fn save_rejects_existing_or_invalid_paths() {
 fn values_are_escaped_in_markup() {
     let hostile = "</script><script>alert(1)</script><!--";
     let (page, _) = saved("a.html", &["-c", &format!("put '{hostile}' '{hostile}'")]);
-    let data = page.split_once(r#"type="application/json">"#).unwrap().1.split_once('<').unwrap().0;
-    let data = parsed(data);
+    let data = page_data(&page);
     assert_eq!(of(data["recordings"][0]["events"].as_array().unwrap(), "start").next().unwrap()["value"], hostile);
     for commands in ["put <b>& <i>; where <b>&", "explain put <b>& <i>"] {
         let (svg, _) = saved("a.svg", &["-c", commands]);
@@ -415,7 +438,7 @@ fn dots_follow_the_stored_keys() {
         "fill 30; addnode node4; kill node1; removenode node1 --force; ring",
     ] {
         let (page, _) = saved("a.html", &["-c", commands]);
-        let data = parsed(page.split_once(r#"type="application/json">"#).unwrap().1.split_once('<').unwrap().0);
+        let data = page_data(&page);
         let last = |kind| of(data["recordings"][0]["events"].as_array().unwrap(), kind).last().unwrap()["id"].clone();
         let name = format!("dots/{}/{}", last("ring").as_str().unwrap(), last("keys").as_str().unwrap());
         let dots = data["layers"][&name]["svg"].as_str().unwrap();
@@ -439,10 +462,11 @@ fn each_chapter_gets_own_recording() {
     let folder = tempdir().unwrap();
     let path = folder.path().join("two.kvsim");
     fs::write(&path, format!("{LECTURE}# chapter: Two\n# with: --nodes 5\nput a 1  # answers not shown\n")).unwrap();
-    let events = objects(saved("a.jsonl", &["run", "--demo", path.to_str().unwrap()]).0.as_bytes());
-    let second = &events[events.iter().position(|event| event["title"] == "Two").unwrap()..];
+    let data = page_data(&saved("a.html", &["run", "--demo", path.to_str().unwrap()]).0);
+    let recordings = data["recordings"].as_array().unwrap();
+    assert_eq!((recordings.len(), &recordings[1]["title"]), (2, &json!("Two")));
+    let second = recordings[1]["events"].as_array().unwrap();
     assert_eq!(["node", "command", "answer"].map(|kind| of(second, kind).count()), [5, 1, 0]);
-    assert_eq!(of(&events, "recording").count(), 2);
     assert!(run(folder.path(), &["run", "two.kvsim"]).1.contains("kvsim run --demo gives each its own"));
     assert!(saved("a.kvsim", &["demo", "4"]).0.contains("\nget apple --consistency one "));
 }

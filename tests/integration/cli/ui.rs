@@ -15,6 +15,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::lessons::{SOLUTIONS, exercises};
+use super::save::page_events;
 use crate::cli::{kvsim, parsed};
 
 struct Ui {
@@ -163,12 +164,12 @@ fn browser_without_token_gets_a_sentence() {
 
 #[test]
 fn streamed_updates_match_recording() {
-    let mut ui = Ui::start(&[concat!(env!("CARGO_MANIFEST_DIR"), "/examples/lecture.kvsim"), "--save", "a.jsonl"]);
+    let mut ui = Ui::start(&[concat!(env!("CARGO_MANIFEST_DIR"), "/examples/lecture.kvsim"), "--save", "a.html"]);
     for line in ["clients 5 --for 200ms; advance 50ms", "advance 1s", "kill node1", "back", "'open"] {
         ui.run(line);
     }
     assert!(ui.run("put a 1")["keep"].as_u64() > Some(100) && ui.count("lost write") == 2);
-    assert_eq!(ui.end("a.jsonl").lines().skip(1).map(parsed).collect::<Vec<_>>(), ui.events);
+    assert_eq!(page_events(&ui.end("a.html")), ui.events);
 }
 
 /// The server refuses these steps before the session sees them.

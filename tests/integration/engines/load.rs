@@ -46,9 +46,9 @@ fn refused_line_names_the_later_ones() {
     let server = Server::redis();
     server.cli("ACL SETUSER app on nopass ~app:* +@all");
     fs::write(server.folder.path().join("a.tsv"), "app:1\t1\nother\t2\napp:3\t3\nother:4\t4\n").unwrap();
-    let run = server.run_as("app", "load a.tsv --overwrite; save h.history.jsonl");
+    let run = server.run_as("app", "load a.tsv --overwrite; save h.jsonl");
     run.assert_advises("(the first line is acknowledged; later ones up to line 3 may be written too)");
-    let history = fs::read_to_string(server.folder.path().join("h.history.jsonl")).unwrap();
+    let history = fs::read_to_string(server.folder.path().join("h.jsonl")).unwrap();
     assert_eq!([history.matches("\"ok\"").count(), history.matches("\"fail\"").count()], [2, 2], "{history}");
     assert!(history.lines().all(|event| event.contains("\"node\":\"127.0.0.1:")), "{history}");
 }

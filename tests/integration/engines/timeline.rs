@@ -32,7 +32,7 @@ fn names_faults_and_nodes(engine: &str) {
     let folder = tempfile::tempdir().unwrap();
     // The ring change is refused, so it is no fault.
     let commands = "addnode node1; put a 1; kill node2; get a --via node2; restart node2; pause node3; \
-                    save h.history.jsonl; save h.edn; save session.html";
+                    save h.jsonl; save h.edn; save session.html";
     Run::in_folder(folder.path(), &["--engine", engine, "--timeout", PATIENT], commands);
 
     let events = saved_events(folder.path());
@@ -60,7 +60,7 @@ fn names_faults_and_nodes(engine: &str) {
 fn indeterminate_request_keeps_its_node() {
     for engine in ["sim", "kvsim"] {
         let folder = tempfile::tempdir().unwrap();
-        let commands = "pause node2; put a 1 --via node2; save h.history.jsonl";
+        let commands = "pause node2; put a 1 --via node2; save h.jsonl";
         Run::in_folder(folder.path(), &["--engine", engine, "--timeout", "500ms"], commands);
         assert_eq!(saved_events(folder.path()), ["start-fault pause node2", "invoke write node2", "info write node2"]);
     }
@@ -69,7 +69,7 @@ fn indeterminate_request_keeps_its_node() {
 #[test]
 fn back_takes_fault_out_of_history() {
     let folder = tempfile::tempdir().unwrap();
-    let commands = "pause node2; kill node3; back; put a 1 --via node1; save h.history.jsonl";
+    let commands = "pause node2; kill node3; back; put a 1 --via node1; save h.jsonl";
     Run::in_folder(folder.path(), &[], commands);
     assert_eq!(saved_events(folder.path()), ["start-fault pause node2", "invoke write node1", "ok write node1"]);
 }
@@ -86,11 +86,11 @@ fn replay_page_places_the_proof() {
     }
 }
 
-/// Returns each event of `h.history.jsonl` in a few words.
+/// Returns each event of `h.jsonl` in a few words.
 fn saved_events(folder: &Path) -> Vec<String> {
     let words = |event: serde_json::Value| {
         let fields = if event["process"] == "nemesis" { &["f", "value"][..] } else { &["type", "f", "node"] };
         Vec::from_iter(fields.iter().map(|field| event[*field].as_str().unwrap_or("none"))).join(" ")
     };
-    cli::objects(&fs::read(folder.join("h.history.jsonl")).unwrap()).into_iter().map(words).collect()
+    cli::objects(&fs::read(folder.join("h.jsonl")).unwrap()).into_iter().map(words).collect()
 }

@@ -34,7 +34,7 @@ fn lost_writes_match_the_logs(engine: &str) {
     let mut session = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let clients = "clients --rate 1000 --for 14s --keys 30 --mix 0/100";
     let faults = "advance 1s; partition @primary:kvsim:client:0; wait failover; heal";
-    writeln!(session.stdin.as_ref().unwrap(), "{clients}; {faults}; check; save h.history.jsonl; nodes").unwrap();
+    writeln!(session.stdin.as_ref().unwrap(), "{clients}; {faults}; check; save h.jsonl; nodes").unwrap();
 
     let mut lines = BufReader::new(session.stdout.take().unwrap()).lines();
     let mut answer_to = |command: &str| {
@@ -47,7 +47,7 @@ fn lost_writes_match_the_logs(engine: &str) {
     drop(session.stdin.take());
     session.wait().unwrap();
 
-    let events = cli::objects(&fs::read(directory.path().join("h.history.jsonl")).unwrap());
+    let events = cli::objects(&fs::read(directory.path().join("h.jsonl")).unwrap());
     let text = |event: &Value, field: &str| event[field].as_str().unwrap().to_owned();
     let writes = || events.iter().filter(|event| event["type"] == "ok" && event["f"] == "write");
     let once = || writes().map(|event| text(event, "key")).filter(|key| key.starts_with("kvsim:client:once:"));

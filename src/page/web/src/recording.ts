@@ -1,4 +1,4 @@
-// The data of the page. Its types are generated from the Rust types; `kvsim guide page` describes the events.
+// The data of the page. Its types are generated from the Rust types.
 import type { RecordingHeader } from "./events";
 import type { Arcs, Dots, Moved, Update as UpdateBody, Walk } from "./messages";
 
