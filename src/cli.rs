@@ -271,16 +271,6 @@ enum CliCommand {
         #[command(flatten)]
         cluster: ClusterFlags,
     },
-    /// Check whether a recorded history of reads and writes is linearizable
-    #[command(after_help = CHECK_HELP, mut_arg("save", |flag| flag.help("Save the verdict as a page (.html)")))]
-    Check {
-        /// The history, in Jepsen's EDN or in JSON Lines
-        file: PathBuf,
-        #[command(flatten)]
-        format: FormatFlag,
-        #[command(flatten)]
-        save: SaveFlag,
-    },
     /// Run one cluster node as a process that serves HTTP on localhost. Data is kept in ./kvsim-node-PORT
     Node {
         #[command(flatten)]
@@ -366,7 +356,6 @@ impl CliCommand {
                 let storage = StorageFlags { cache_entries, sync, ..StorageFlags::default() };
                 SharedFlags { cluster, storage, request, format, save, started, connected, ..none }
             }
-            Self::Check { format, save, .. } => SharedFlags { format, save, ..none },
             Self::Node { storage, replicas, vnodes, request, hedge, .. } => {
                 let cluster = ClusterFlags { replicas, vnodes, capacity: hedge.into(), ..no_cluster };
                 SharedFlags { storage, request, cluster, ..none }
@@ -488,12 +477,6 @@ fn subcommand_name(name: &str) -> Result<String, String> {
     if names.contains(&name) { Ok(name.to_owned()) } else { Err(format!("expected one of {}", names.join(", "))) }
 }
 
-/// The end of `kvsim check --help`.
-const CHECK_HELP: &str = "\
-Exit codes: 0 linearizable, 1 not linearizable, 2 no valid history, 3 undecided.
-At the prompt, check takes no file: it checks the session.
-More: kvsim guide histories";
-
 /// The end of `--help` and of the man page.
 const AFTER_HELP: &str = "\
 Environment:
@@ -502,4 +485,4 @@ Environment:
   NO_COLOR        Disables colour, if set and not empty
 
 Exit codes: 0 success, 1 a command or a check failed, 2 invalid arguments,
-3 kvsim check could not decide. At the prompt, help lists the commands.";
+3 a check could not decide. At the prompt, help lists the commands.";

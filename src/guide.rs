@@ -33,7 +33,7 @@ pages! {
     load: "nodes that get busy: queues, joins, hot keys, retry storms",
     nodes: "real processes, HTTP, the prompt on live nodes",
     testing: "campaigns, invariants, planted bugs, guarantees",
-    histories: "checking what the clients of any store saw",
+    histories: "checking what the clients of a session saw",
     engines: "the same prompt on etcd, Valkey and Redis",
     storage: "logs, what survives a crash, the data directory",
     errors: "every error, and what to do",

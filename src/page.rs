@@ -85,8 +85,9 @@ impl FindingsPage {
     }
 
     /// Shows the verdict on a history, with its timeline and a picture of each proof.
-    pub fn of_verdict(command: &str, history: &RecordedHistory, verdict: &Verdict, notes: &[String]) -> FindingsPage {
-        let (text, plots) = verdict_with_pictures(history, verdict, notes);
+    pub fn of_verdict(command: &str, history: &RecordedHistory, notes: &[String]) -> FindingsPage {
+        let verdict = history.judge();
+        let (text, plots) = verdict_with_pictures(history, &verdict, notes);
         let mut lines = text.lines().map(str::to_owned);
         let mut headline = lines.next().unwrap_or_default();
         // Lost writes go in the headline; the other counts follow the pictures.
@@ -104,8 +105,7 @@ pub fn verdict_with_pictures(
     notes: &[String],
 ) -> (String, Vec<PlotImage>) {
     let rest = Box::new(Verdict { violations: Vec::new(), ..verdict.clone() });
-    let text =
-        text::render(&Response::Judged { verdict: rest, is_own: true, notes: notes.to_vec() }, TextStyle::default());
+    let text = text::render(&Response::Judged { verdict: rest, notes: notes.to_vec() }, TextStyle::default());
     let timeline = svg::timeline(history, &verdict.violations);
     let pictures = timeline.into_iter().chain(verdict.violations.iter().map(svg::violation));
     (String::from_utf8_lossy(&text).into_owned(), pictures.collect())

@@ -19,7 +19,6 @@
 //! Tests: `tests/integration/cli` (golden scripts), `tests/integration/fuzzing`, and each module's `tests.rs`.
 
 mod benchmark;
-mod check;
 mod complete;
 mod console;
 mod driver;
@@ -53,7 +52,6 @@ use std::path::PathBuf;
 
 use kvsim_sim::api::{Error, Servers};
 
-pub(crate) use self::check::check_history;
 use self::complete::KnownNames;
 use self::console::Console;
 use self::driver::Driver;

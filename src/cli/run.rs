@@ -61,7 +61,6 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             repl::run_curve(curve, &shared.benchmark(&flags), shared.save.value.as_deref(), format)?
         }
         CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(&flags)),
-        CliCommand::Check { file, .. } => repl::check_history(&file, format, shared.save.value.as_deref())?,
         CliCommand::Node { flags, .. } => node::run(&shared.node(flags, print_line)).map(done)?,
         CliCommand::Client { flags, .. } => {
             let static_vnodes = flags.is_static.then_some(shared.config().vnodes);

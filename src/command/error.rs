@@ -129,8 +129,6 @@ impl UsageError {
             Self::MissingArgument { command, usage, name, commented } => {
                 error(format!("{command} needs {name}")).hint(format!("usage: {usage}{}", comment_hint(*commented)))
             }
-            Self::ExtraArgument { command: "check", typed, .. } => error(format!("check does not take '{typed}'"))
-                .hint("it checks this session; to check a file, run kvsim check FILE in your shell"),
             Self::ExtraArgument { command, usage, typed } => error(format!("{command} does not take '{typed}'"))
                 .hint(format!("usage: {usage} (quote arguments that contain spaces)")),
             Self::BadArgument { command, usage, typed, expected } => {

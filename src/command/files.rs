@@ -120,17 +120,12 @@ pub(crate) fn read_hint(error: &io::Error) -> &'static str {
 
 /// Reads a whole file as text. Fails if it is larger than 16 MiB.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    read_text_within(path, MAX_TEXT_MIB)
-}
-
-/// Reads a whole file as text. Fails if it is larger than `max_mib` MiB.
-pub(crate) fn read_text_within(path: &Path, max_mib: u64) -> io::Result<String> {
-    let max_bytes = max_mib << 20;
+    let max_bytes = MAX_TEXT_MIB << 20;
     let mut bytes = Vec::new();
     // Read one extra byte to detect an oversized file.
     open(path)?.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
-        return Err(io::Error::other(format!("is larger than {max_mib} MiB")));
+        return Err(io::Error::other(format!("is larger than {MAX_TEXT_MIB} MiB")));
     }
     strip_byte_order_mark(&mut bytes)?;
     String::from_utf8(bytes).map_err(|_| io::Error::new(ErrorKind::InvalidData, "is not UTF-8"))

@@ -224,9 +224,9 @@ pub enum Response {
     /// `check`. With `lists` every invariant is listed.
     #[serde(skip)]
     Checked { report: CheckReport, lists: bool },
-    /// `kvsim check FILE` or a session's history check. `is_own` is true if kvsim recorded the history.
+    /// The verdict on a session's history.
     #[serde(skip)]
-    Judged { verdict: Box<Verdict>, is_own: bool, notes: Vec<String> },
+    Judged { verdict: Box<Verdict>, notes: Vec<String> },
     /// `timing`
     Timing { on: bool },
     /// `history`: numbered lines, oldest first. Empty without a terminal.
@@ -481,7 +481,7 @@ pub enum Milestone {
     Dumped(u64, u64),
     /// The percentage done of a ring change, a repair or a `check`.
     Percent(u8),
-    /// The lines that `kvsim check` has read or the operations that it has checked, and the total.
+    /// The keys that `check` has read back, and the total.
     Checked(u64, u64),
     /// The virtual time that `advance` or `goto` has covered, and the total.
     Advanced(Duration, Duration),

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
-use kvsim_sim::history::{self, HistoryFormat, RecordedHistory, Verdict};
+use kvsim_sim::history::{self, HistoryFormat, RecordedHistory};
 
 use super::lines::file_name;
 use super::{editor, verdict};
@@ -65,14 +65,6 @@ impl SaveTarget {
         SaveTarget::new(path, REMOVE_IT, editor::confirm)
     }
 
-    /// Like [`SaveTarget::of_flag`], for a result that can only be saved as a page.
-    pub fn of_page(path: &Path) -> Result<SaveTarget, CommandError> {
-        if extension(path) != "html" {
-            return Err(not_written(path, "a verdict cannot be saved in this format", "use the extension .html"));
-        }
-        SaveTarget::of_flag(path, None)
-    }
-
     /// Refuses the formats that only a simulated session has.
     pub fn check_for_engine(&self) -> Result<(), CommandError> {
         if ["edn", "jsonl", "html"].contains(&&*extension(&self.path)) {
@@ -106,26 +98,14 @@ impl SaveTarget {
         }
         let format = match &*extension(&self.path) {
             "html" => {
-                let verdict = recorded.judge(&mut |_| ());
-                return self.write_verdict(&format!("kvsim> check  # on {store}"), recorded, &verdict, &notes);
+                let page = FindingsPage::of_verdict(&format!("kvsim> check  # on {store}"), recorded, &notes);
+                return self.write_text(&page::html(&PageData::Findings(&page)), OPEN_IT, vec![]);
             }
             "edn" => HistoryFormat::Edn,
             _ => HistoryFormat::JsonLines,
         };
         let hint = "it has the history of what the clients saw, in Jepsen's format";
         self.write_text(&history::write(recorded, format), hint, notes)
-    }
-
-    /// Saves the verdict that `command` gives as a page.
-    pub fn write_verdict(
-        &self,
-        command: &str,
-        history: &RecordedHistory,
-        verdict: &Verdict,
-        notes: &[String],
-    ) -> Result<Response, CommandError> {
-        let page = FindingsPage::of_verdict(command, history, verdict, notes);
-        self.write_text(&page::html(&PageData::Findings(&page)), OPEN_IT, vec![])
     }
 
     /// Like [`SaveTarget::of_flag`], for a benchmark curve.

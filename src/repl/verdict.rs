@@ -8,7 +8,7 @@ use crate::command::{Response, escape};
 
 /// Checks a history that ends with a read of every key. `unread` is the number of those reads that failed.
 pub fn judge(history: &RecordedHistory, unread: usize) -> Response {
-    let verdict = history.judge(&mut |_| ());
+    let verdict = history.judge();
     let mut notes = caveats(history);
     if unread > 0 {
         let keys = counted(unread as u64, "key");
@@ -20,7 +20,7 @@ pub fn judge(history: &RecordedHistory, unread: usize) -> Response {
     if !verdict.violations.is_empty() {
         notes.push("line numbers refer to the file that save FILE.edn writes".to_owned());
     }
-    Response::Judged { verdict: Box::new(verdict), is_own: true, notes }
+    Response::Judged { verdict: Box::new(verdict), notes }
 }
 
 /// Describes the requests that are missing from a history.

@@ -7,7 +7,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `recorder` | records the history of a session |
-//! | `file`, `writer` | read and write a history in Jepsen's EDN or in JSON |
+//! | `writer` | writes a history in Jepsen's EDN or in JSON Lines |
 //! | `verdict` | checks a history key by key, using the modules below |
 //! | `anomalies` | finds stale reads and lost writes in registers and counters |
 //! | `outage` | finds the longest time without a success |
@@ -18,11 +18,10 @@
 //!
 //! Caveat: a verdict covers only this history. A store that passes may still violate linearizability in another run.
 //!
-//! Tests: the `tests.rs` beside the files compare with a brute-force search. `tests/integration/cli/check.rs` runs
-//! `kvsim check`, also on histories that Jepsen recorded.
+//! Tests: the `tests.rs` beside the files compare with a brute-force search. `tests/integration/histories.rs` checks
+//! histories that Jepsen recorded, and reads saved histories back.
 
 mod anomalies;
-mod file;
 mod outage;
 mod proof;
 mod recorder;
@@ -35,7 +34,6 @@ mod writer;
 mod zones;
 
 pub use anomalies::Anomalies;
-pub use file::read;
 pub use outage::Outage;
 pub use recorder::{HistoryRecorder, Ownership, RecordedHistory, Ticket};
 pub use verdict::{Omissions, Proof, Verdict, judge};
@@ -154,10 +152,3 @@ impl Moment {
         Some(self.time?.since(earlier.time?))
     }
 }
-
-/// The `f` field of kvsim's nemesis events. Their `value` is the fault's name.
-const START_FAULT: &str = "start-fault";
-const STOP_FAULT: &str = "stop-fault";
-/// The `f` field of events that mark an omitted key or a truncated history. Such a history must not pass.
-const LEFT_OUT: &str = "left-out";
-const FULL: &str = "history-full";

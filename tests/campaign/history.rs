@@ -86,7 +86,7 @@ fn period_from<'a>(start: Time, all: &[RecordedOp], reads: impl Iterator<Item = 
 /// # Errors
 /// A violation of `invariant`, with the time by which the history is known not to be linearizable.
 pub(super) fn judge_keys(invariant: Invariant, history: &[RecordedOp]) -> Result<usize, Violation> {
-    undecided_keys(invariant, &judge(history, &mut |_| ()))
+    undecided_keys(invariant, &judge(history))
 }
 
 fn undecided_keys(invariant: Invariant, verdict: &Verdict) -> Result<usize, Violation> {

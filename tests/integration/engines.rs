@@ -27,6 +27,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::cli::{self, kvsim, text};
+use crate::histories::{json_verdict, reader};
 
 #[test]
 #[ignore = "slow"]
@@ -246,15 +247,16 @@ fn steps_of_a_refused_transaction_do_not_run() {
 fn saved_history_gets_the_same_verdict() {
     let folder = tempfile::tempdir().unwrap();
     let stale = "put a 1 --consistency all; partition node3; put a 2 --via node1; get a --via node3 --consistency one";
-    let commands = format!("{stale}; heal; wait failover; check --history; save h.edn; save h.jsonl");
+    let commands = format!("{stale}; heal; wait failover; check --history; save h.edn; save h.jsonl; save h.html");
     for engine in ["sim", "kvsim"] {
         let folder = tempfile::tempdir_in(&folder).unwrap();
         let run = Run::in_folder(folder.path(), &["--engine", engine, "--timeout", PATIENT], &commands);
         assert_eq!(run.last("check")["stale_reads"], 1, "{engine}");
-        for file in ["h.edn", "h.jsonl"] {
-            let output = kvsim(folder.path()).args(["check", file, "--format", "json"]).output().unwrap();
-            assert_eq!(cli::parsed(&text(&output.stdout))["violations"], run.last("check")["violations"]);
+        let read = |file| std::fs::read_to_string(folder.path().join(file)).unwrap();
+        for events in [reader::edn(&read("h.edn")), reader::json_lines(&read("h.jsonl"))] {
+            assert_eq!(json_verdict(&events)["violations"], run.last("check")["violations"]);
         }
+        assert!(read("h.html").contains("A bar spans from a request"), "{engine}");
     }
 }
 

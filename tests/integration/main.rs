@@ -12,6 +12,7 @@ mod engines;
 #[path = "fuzzing/smoke.rs"]
 mod fuzz_smoke;
 pub mod fuzzing;
+mod histories;
 mod processes;
 
 // Cargo builds an example either as a program or as a test. `cli::simulate` needs the program, so its unit tests run here.

@@ -204,7 +204,7 @@ impl Run {
     /// When all threads are done: what they saw, and what is there now, must be explained by one order of the calls.
     fn judge(&self) {
         (0..KEYS).for_each(|key| self.read(key));
-        let verdict = judge(&self.calls.lock().unwrap(), &mut |_| ());
+        let verdict = judge(&self.calls.lock().unwrap());
         assert_eq!(verdict.is_linearizable(), Some(true), "{:#?}", verdict.violations);
         assert_copies(&self.store);
     }

@@ -122,7 +122,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Consistency { levels, set: true, .. } => out.line(&format!("consistency is now {levels}")),
         Response::Consistency { levels, set: false, .. } => out.line(&format!("consistency {levels}")),
         Response::Checked { report, lists } => checked(out, report, *lists),
-        Response::Judged { verdict, is_own, .. } => verdict::text(out, verdict, *is_own),
+        Response::Judged { verdict, .. } => verdict::text(out, verdict),
         Response::Timing { on: true } => out.line("timing is on"),
         Response::Timing { on: false } => out.line("timing is off"),
         Response::History(lines) => list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}")),

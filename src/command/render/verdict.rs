@@ -11,8 +11,8 @@ use crate::command::escape;
 use crate::command::numbers::{clock, counted, grouped, share, timespan};
 use crate::command::wrap::widest;
 
-/// Writes a verdict. Omits the recording hints if kvsim recorded the history itself (`is_own`).
-pub(super) fn text(out: &mut TextWriter, verdict: &Verdict, is_own: bool) {
+/// Writes a verdict.
+pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
     let Verdict { done, failed, indeterminate, keys, violated, undecided, .. } = verdict;
     match verdict.is_linearizable() {
         Some(true) => out.lead("linearizable"),
@@ -45,9 +45,6 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict, is_own: bool) {
     }
     for proof in &verdict.violations {
         violation(out, proof);
-        if !is_own {
-            recording_hint(out, proof);
-        }
     }
 }
 
@@ -162,16 +159,6 @@ fn violation(out: &mut TextWriter, violation: &Proof) {
     }
 }
 
-/// Adds hints for two common recording mistakes that look like violations.
-fn recording_hint(out: &mut TextWriter, proof: &Proof) {
-    if proof.suggests_initial_value {
-        out.dim("hint: if the key had a value when the test began, record it first, with the f initial");
-    }
-    if proof.operations.iter().any(|operation| operation.outcome == OpStatus::Failed) {
-        out.dim("hint: if the failed write only timed out, record it as info, not as fail");
-    }
-}
-
 /// Draws each operation as a bar from start to end. The axis shows order, not duration.
 fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
     let ProofDiagram { rows: operations, ticks, .. } = proof;
@@ -252,16 +239,17 @@ mod tests {
     /// Fourteen indeterminate writes could each explain the first read. Nothing explains the second.
     #[test]
     fn long_proof_fits_narrow_window() {
-        let event = |client, kind, function, value| {
-            format!("{{:process {client} :type :{kind} :f :{function} :value {value}}}\n")
-        };
-        let done = |function, value| event(0, "invoke", function, value) + &event(0, "ok", function, value);
-        let unanswered = String::from_iter((1..=14).map(|client| event(client, "invoke", "write", 1)));
-        let file = [done("write", 7), unanswered, done("read", 1), done("read", 7)].concat();
-        let verdict = history::judge(&history::read(&file, &mut |_| ()).unwrap().operations, &mut |_| ());
+        let value = |text: &str| Some(text.as_bytes().into());
+        let done = |start, action| RecordedOp::between(start, start + 1, b"k", action, OpStatus::Ok);
+        let unanswered =
+            |start| RecordedOp::between(start, 30, b"k", Action::Write(value("1")), OpStatus::Indeterminate);
+        let mut operations = vec![done(0, Action::Write(value("7")))];
+        operations.extend((2..16).map(unanswered));
+        operations.extend([done(20, Action::Read(value("1"))), done(22, Action::Read(value("7")))]);
+        let verdict = history::judge(&operations);
 
         let mut out = TextWriter::new(TextStyle { terminal: true, color: false, width: 40 });
-        text(&mut out, &verdict, false);
+        text(&mut out, &verdict);
         let printed = String::from_utf8(out.into_bytes()).unwrap();
         assert!(printed.lines().all(|line| line.chars().count() <= 40), "{printed}");
         assert!(

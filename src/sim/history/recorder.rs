@@ -49,7 +49,7 @@ pub struct Ticket {
     tick: u64,
 }
 
-/// The checkable part of a session's history, or a history read from a file.
+/// The checkable part of a session's history.
 #[derive(Debug, Default)]
 pub struct RecordedHistory {
     /// The operations, with their line numbers in a [saved file](super::write).
@@ -63,8 +63,8 @@ pub struct RecordedHistory {
 
 impl RecordedHistory {
     /// Calls [`judge`]. A history with omissions can fail, but cannot pass.
-    pub fn judge(&self, progress: &mut dyn FnMut(usize)) -> Verdict {
-        Verdict { omissions: self.omissions.clone(), ..judge(&self.operations, progress) }
+    pub fn judge(&self) -> Verdict {
+        Verdict { omissions: self.omissions.clone(), ..judge(&self.operations) }
     }
 }
 

@@ -6,7 +6,6 @@ use kvsim_core::types::Value;
 
 use super::anomalies::{Anomalies, Evidence};
 use super::outage::{Outage, longest_outage};
-use super::register::{Access, DoneWrites, ValueId, WritesByValue};
 use super::search::{Budget, Decision, decide};
 use super::{Action, OpStatus, RecordedOp, proof, register};
 
@@ -57,8 +56,6 @@ pub struct Proof {
     /// Operations on the key, sorted by start. No ordering of them explains the values read, regardless of the rest of
     /// the history.
     pub operations: Vec<RecordedOp>,
-    /// True if the key seems to have had a value before the history began.
-    pub suggests_initial_value: bool,
 }
 
 impl Verdict {
@@ -71,10 +68,10 @@ impl Verdict {
     }
 }
 
-/// Checks a history. After each key, calls `progress` with the number of operations checked so far.
+/// Checks a history.
 ///
 /// Takes O(n log n) for a key with unique, unconditional writes. Other keys may take several seconds.
-pub fn judge(history: &[RecordedOp], progress: &mut dyn FnMut(usize)) -> Verdict {
+pub fn judge(history: &[RecordedOp]) -> Verdict {
     let requests = || history.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)));
     let writes = || requests().filter(|operation| operation.action.is_write());
     let has = |outcome| move |operation: &&RecordedOp| operation.outcome == outcome;
@@ -96,11 +93,8 @@ pub fn judge(history: &[RecordedOp], progress: &mut dyn FnMut(usize)) -> Verdict
         by_key.entry(&operation.key).or_default().push(operation);
     }
 
-    let mut judged = 0;
     for (key, operations) in BTreeMap::from_iter(by_key) {
         judge_key(key, &operations, &mut verdict);
-        judged += operations.len();
-        progress(judged);
     }
     verdict
 }
@@ -128,25 +122,10 @@ fn judge_key(key: &Option<Value>, operations: &[&RecordedOp], verdict: &mut Verd
                 };
                 let mut operations = Vec::from_iter(proof.into_iter().map(|index| operations[index].clone()));
                 operations.sort_by_key(|operation| operation.start);
-                let suggests_initial_value = suggests_initial_value(&accesses);
-                verdict.violations.push(Proof { key: key.clone(), operations, suggests_initial_value });
+                verdict.violations.push(Proof { key: key.clone(), operations });
             }
         }
     }
-}
-
-/// Returns true if an access found a value that nobody had written yet, while an initial value could still be there.
-fn suggests_initial_value(accesses: &[Access]) -> bool {
-    let writes = WritesByValue::new(accesses);
-    let done_writes = DoneWrites::new(accesses);
-    let is_unexplained = |reader: &Access| {
-        // A compare-and-set may write the value that it expects, but cannot be its own source.
-        let first_write = |value| writes.of(value).iter().find(|write| write.index != reader.index);
-        let is_written = |value| first_write(value).is_some_and(|write| write.start <= reader.end);
-        reader.found().all(|value| value != ValueId::Nil && !is_written(value))
-    };
-    let readers = accesses.iter().filter(|access| access.is_done() && access.reads.is_some());
-    readers.filter(|reader| done_writes.before(reader.start).is_empty()).any(is_unexplained)
 }
 
 /// Adds the nearest write, even a failed one, of each value that `proof` reads but never writes. That shows where the

@@ -3,9 +3,7 @@
 use kvsim_core::types::{Value, escape};
 use serde_json::Value as Json;
 
-use super::{
-    Action, FULL, LEFT_OUT, Moment, Omissions, OpStatus, RecordedHistory, RecordedOp, START_FAULT, STOP_FAULT,
-};
+use super::{Action, Moment, Omissions, OpStatus, RecordedHistory, RecordedOp};
 
 /// The format of a history file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -128,3 +126,10 @@ fn literal(bytes: Option<&[u8]>, format: HistoryFormat) -> String {
     // Without control characters only quotes and backslashes need an escape, and EDN has the same two.
     Json::from(plain.map_or_else(|| escape::quoted(bytes), str::to_owned)).to_string()
 }
+
+/// The `f` field of kvsim's nemesis events. Their `value` is the fault's name.
+const START_FAULT: &str = "start-fault";
+const STOP_FAULT: &str = "stop-fault";
+/// The `f` field of events that mark an omitted key or a truncated history.
+const LEFT_OUT: &str = "left-out";
+const FULL: &str = "history-full";

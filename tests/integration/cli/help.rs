@@ -198,9 +198,11 @@ fn man_pages_cover_program_and_subcommands() {
     assert!(!benchmark.contains("max\\-value"), "{benchmark}");
     let unknown = kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
     assert_eq!(unknown.status.code(), Some(2));
-    assert!(text(&unknown.stderr).contains(
-        "expected one of run, demo, lesson, ui, benchmark, check, node, client, balance, completions, guide, man"
-    ));
+    assert!(
+        text(&unknown.stderr).contains(
+            "expected one of run, demo, lesson, ui, benchmark, node, client, balance, completions, guide, man"
+        )
+    );
 }
 
 #[test]
@@ -214,7 +216,6 @@ fn help_fits_80_columns() {
 #[test]
 fn shared_flags_have_help_for_their_subcommand() {
     let help = |subcommand| Vec::from_iter(printed(&format!("help {subcommand}")).split_whitespace()).join(" ");
-    assert!(help("check").contains("(.html)") && !help("check").contains(".svg"));
     assert!(!help("benchmark").contains("0 for none"));
     assert!(help("run").contains("0 for none") && help("run").contains(".kvsim"));
 }

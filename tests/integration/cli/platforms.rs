@@ -67,7 +67,7 @@ fn every_reader_names_utf_16_and_directories() {
     fs::write(folder.path().join("wide"), &utf_16).unwrap();
     fs::create_dir(folder.path().join("sub")).unwrap();
     for (file, problem) in [("./wide", "is UTF-16"), ("./sub", "is a directory")] {
-        for reader in ["run|@", "lesson|@", "check|@", "-c|load @", "-c|latency file:@"] {
+        for reader in ["run|@", "lesson|@", "-c|load @", "-c|latency file:@"] {
             let output = kvsim(folder.path()).args(reader.replace('@', file).split('|')).output().unwrap();
             assert!(!output.status.success() && text(&output.stderr).contains(problem), "{reader}: {output:?}");
         }

@@ -102,7 +102,7 @@ impl TestClients {
     /// What the history of the quorum keys says, and the surprises.
     pub(crate) fn judge(&self) {
         assert_eq!(self.surprises, Vec::<String>::new());
-        let verdict = self.history.history().judge(&mut |_| ());
+        let verdict = self.history.history().judge();
         assert_eq!((verdict.violations, verdict.undecided), (vec![], vec![]));
     }
 

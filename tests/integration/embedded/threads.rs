@@ -245,7 +245,7 @@ impl Scenario {
             let read = || Action::Read(store.get(contended(key)).unwrap().map(Into::into));
             history.seen.push(observe(ticks, key, read));
         }
-        let verdict = judge(&history.seen, &mut |_| ());
+        let verdict = judge(&history.seen);
         assert_eq!(verdict.is_linearizable(), Some(true), "{:#?}", verdict.violations);
         println!("{} observations are linearizable", history.seen.len());
         for (name, value) in &history.own {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use super::{PATIENT, Run};
-use crate::cli::{self, kvsim};
+use crate::cli::{self};
 
 #[test]
 fn simulated_history_names_faults_and_nodes() {
@@ -32,7 +32,7 @@ fn names_faults_and_nodes(engine: &str) {
     let folder = tempfile::tempdir().unwrap();
     // The ring change is refused, so it is no fault.
     let commands = "addnode node1; put a 1; kill node2; get a --via node2; restart node2; pause node3; \
-                    save h.jsonl; save h.edn; save session.html";
+                    save h.jsonl; save session.html";
     Run::in_folder(folder.path(), &["--engine", engine, "--timeout", PATIENT], commands);
 
     let events = saved_events(folder.path());
@@ -47,11 +47,9 @@ fn names_faults_and_nodes(engine: &str) {
     ];
     assert_eq!(events[1..], expected);
 
-    // No read has succeeded, so the history is undecided.
-    kvsim(folder.path()).args(["check", "h.edn", "--save", "file.html"]).assert().code(3);
     // On the simulator, `save` draws the whole session instead.
-    for page in if engine == "sim" { &["file.html"][..] } else { &["file.html", "session.html"] } {
-        let page = fs::read_to_string(folder.path().join(page)).unwrap();
+    if engine != "sim" {
+        let page = fs::read_to_string(folder.path().join("session.html")).unwrap();
         assert!([">node2 down", ">pause node3", "done, 1 failed, 0 indeterminate"].iter().all(|it| page.contains(it)));
     }
 }
@@ -81,7 +79,12 @@ fn replay_page_places_the_proof() {
                     get a --via node3 --consistency one; check --history; save session.html";
     Run::in_folder(folder.path(), &[], commands);
     let page = fs::read_to_string(folder.path().join("session.html")).unwrap();
-    for text in ["faults and requests over time", "operations of the proof for key a", "client 0 to node3 at 0."] {
+    for text in [
+        "faults and requests over time",
+        "operations of the proof for key a",
+        "client 0 to node3 at 0.",
+        "key a: no order of these",
+    ] {
         assert!(page.contains(text), "{text}");
     }
 }

@@ -66,7 +66,7 @@ fn history_is_linearizable_under_random_faults() {
     });
     let nodes = faults.settle();
     calls.extend(clients.read_all(&nodes));
-    let verdict = judge(&calls, &mut |_| ());
+    let verdict = judge(&calls);
     println!("{} operations, {} of them answered; {:?}", calls.len(), verdict.done, faults.counts);
     for call in calls.iter().filter(|call| verdict.violated.contains(&call.key)) {
         println!("{call:?}");

@@ -1,40 +1,39 @@
-use kvsim_sim::history::{judge, read};
+use kvsim_core::types::Time;
 
 use super::*;
 
-fn drawn(file: &str) -> String {
-    let history = read(file, &mut |_| ()).unwrap();
-    let verdict = judge(&history.operations, &mut |_| ());
-    timeline(&history, &verdict.violations).unwrap().svg.to_string()
+fn drawn(operations: Vec<RecordedOp>, faults: Vec<HistoryFault>) -> String {
+    let history = RecordedHistory { operations, faults, ..RecordedHistory::default() };
+    timeline(&history, &history.judge().violations).unwrap().svg.to_string()
 }
 
-/// Returns the events of a request that takes a millisecond.
-fn request(ms: u64, node: &str, function: &str, kind: &str) -> String {
-    let value = if function == "write" { "1" } else { "nil" };
-    let event = |kind, ms: u64| {
-        format!(
-            "{{:process 0 :type :{kind} :f :{function} :value {value} :node \"{node}\" :time {}}}\n",
-            ms * 1_000_000
-        )
-    };
-    event("invoke", ms) + &event(kind, ms + 1)
+fn at(ms: u64) -> Moment {
+    Moment { tick: ms + 1, time: Some(Time(ms * 1_000)) }
 }
 
-fn fault(ms: u64, function: &str, name: &str) -> String {
-    format!("{{:process :nemesis :f :{function}-fault :value \"{name}\" :time {}}}\n", ms * 1_000_000)
+/// Returns a request that takes a millisecond.
+fn request(ms: u64, node: &str, action: Action, outcome: OpStatus) -> RecordedOp {
+    let operation = RecordedOp::between(0, 0, b"k", action, outcome);
+    RecordedOp { node: Some(node.into()), start: at(ms), end: at(ms + 1), ..operation }
+}
+
+fn write(ms: u64, node: &str, outcome: OpStatus) -> RecordedOp {
+    request(ms, node, Action::Write(Some([b'1'].into())), outcome)
+}
+
+fn fault(name: &str, from_ms: u64, to_ms: u64) -> HistoryFault {
+    HistoryFault { fault: name.to_owned(), from: at(from_ms), to: Some(at(to_ms)) }
 }
 
 #[test]
 fn faults_and_requests_lie_at_their_times() {
-    let file = [
-        request(0, "n1", "write", "ok"),
-        fault(2_000, "start", "n2 <down>"),
-        request(3_000, "n2", "write", "fail"),
-        fault(4_000, "stop", "n2 <down>"),
-        request(6_000, "n2", "write", "info"),
-        request(7_999, "n1", "read", "ok"),
+    let operations = vec![
+        write(0, "n1", OpStatus::Ok),
+        write(3_000, "n2", OpStatus::Failed),
+        write(6_000, "n2", OpStatus::Indeterminate),
+        request(7_999, "n1", Action::Read(None), OpStatus::Ok),
     ];
-    let svg = drawn(&file.concat());
+    let svg = drawn(operations, vec![fault("n2 <down>", 2_000, 4_000)]);
     let x = |second: f64| LEFT + (RIGHT - LEFT) * second / 8.0;
     let begins_at = |color: &str, second: f64| {
         svg.lines().any(|line| line.contains(color) && line.starts_with(&format!("<path d=\"M{:.1} ", x(second))))
@@ -48,30 +47,25 @@ fn faults_and_requests_lie_at_their_times() {
 
 #[test]
 fn initial_value_is_no_request() {
-    let svg = drawn(
-        &(request(0, "n1", "initial", "ok") + &request(5, "n1", "write", "ok") + &request(9, "n1", "read", "ok")),
-    );
-    assert!(svg.contains("n1: 2 done"), "{svg}");
+    let initial = request(0, "n1", Action::Initial(None), OpStatus::Ok);
+    let svg = drawn(vec![initial, write(5, "n1", OpStatus::Ok)], Vec::new());
+    assert!(svg.contains("n1: 1 done"), "{svg}");
 }
 
 #[test]
 fn long_history_gives_small_picture() {
-    let step = |number: u64| {
-        let (ms, name) = (number * 10, format!("n{number}"));
-        fault(ms, "start", &name) + &request(ms, &name, "write", "ok") + &fault(ms + 2, "stop", &name)
-    };
-    let svg = drawn(&String::from_iter((0..2_000).map(step)));
+    let writes = (0..2_000).map(|number| write(number * 10, &format!("n{number}"), OpStatus::Ok));
+    let faults = (0..2_000).map(|number| fault(&format!("n{number}"), number * 10, number * 10 + 2));
+    let svg = drawn(writes.collect(), faults.collect());
     assert!(svg.len() < 30_000, "{} bytes", svg.len());
     assert!(svg.contains("1,984 other faults") && svg.contains("other nodes: 1,988 done"), "{svg}");
 }
 
 #[test]
 fn any_times_give_an_axis() {
-    let since_1970 = drawn(&request(1_700_000_000_123, "n1", "write", "ok"));
-    assert!(since_1970.contains("seconds after 1,700,000,000 s") && since_1970.contains(">0.123"), "{since_1970}");
-    let untimed = drawn("{:process :nemesis :f :start :time 5} {:process 0 :type :invoke :f :read}");
-    assert!(untimed.contains("the history has no times") && untimed.contains("all requests: 0 done"), "{untimed}");
-    let instant = drawn("{:process :nemesis :f :start} {:process 0 :type :invoke :f :read :time 7}");
-    assert!([since_1970, untimed, instant].iter().all(|svg| !svg.contains("NaN") && !svg.contains("inf")));
+    let late = drawn(vec![write(86_400_123, "n1", OpStatus::Ok)], Vec::new());
+    assert!(late.contains("seconds after 86,400 s") && late.contains(">0.123"), "{late}");
+    let instant = drawn(vec![RecordedOp { end: at(7), ..write(7, "n1", OpStatus::Ok) }], Vec::new());
+    assert!([late, instant].iter().all(|svg| !svg.contains("NaN") && !svg.contains("inf")));
     assert!(timeline(&RecordedHistory::default(), &[]).is_none());
 }

@@ -1,8 +1,6 @@
-use proptest::prelude::*;
-
 use super::*;
 use crate::api::{ErrorCode, ReadReport, WriteReport};
-use crate::history::{HistoryFormat, read, write};
+use crate::history::{HistoryFormat, write};
 
 fn unlimited() -> HistoryRecorder {
     HistoryRecorder::new(usize::MAX, Ownership::default())
@@ -61,14 +59,11 @@ fn key_with_ttl_keeps_history_from_passing() {
     let history = recorder.history();
     assert_eq!(history.omissions.inexpressible_keys, [Value::from(&b"expiring"[..])]);
     assert_eq!(Vec::from_iter(history.operations.iter().map(|operation| operation.line)), [1, 3]);
-    assert_eq!(history.judge(&mut |_| ()).is_linearizable(), None);
-    for format in [HistoryFormat::Edn, HistoryFormat::JsonLines] {
-        let saved = read(&write(&history, format), &mut |_| ()).unwrap();
-        assert_eq!((&saved.omissions, saved.faults.len()), (&history.omissions, 0));
-    }
+    assert_eq!(history.judge().is_linearizable(), None);
+    assert!(write(&history, HistoryFormat::Edn).contains(r#":f :left-out, :value "expiring""#));
 }
 
-/// Judges steps on one key: `=v` writes v, `+n` is an increment that returns n, and `v` reads v. A saved file must agree.
+/// Judges steps on one key: `=v` writes v, `+n` is an increment that returns n, and `v` reads v.
 fn decision(ownership: Ownership, steps: &str) -> Option<bool> {
     let name = "key";
     let mut recorder = HistoryRecorder::new(usize::MAX, ownership);
@@ -85,15 +80,7 @@ fn decision(ownership: Ownership, steps: &str) -> Option<bool> {
         record(&mut recorder, name, &action, &answer);
     }
 
-    let history = recorder.history();
-    for format in [HistoryFormat::Edn, HistoryFormat::JsonLines].into_iter().filter(|_| !history.operations.is_empty())
-    {
-        let saved = read(&write(&history, format), &mut |_| ()).unwrap();
-        // The proofs differ in their ticks.
-        let figures = |verdict| Verdict { violations: Vec::new(), ..verdict };
-        assert_eq!(figures(saved.judge(&mut |_| ())), figures(history.judge(&mut |_| ())), "{steps}");
-    }
-    history.judge(&mut |_| ()).is_linearizable()
+    recorder.history().judge().is_linearizable()
 }
 
 #[test]
@@ -130,7 +117,7 @@ fn any_early_read_may_show_the_initial_value() {
     record(&mut recorder, "a", &KeyAction::Get, &found(b"new"));
     recorder.end(write, written().as_ref(), Time(1));
     recorder.end(slow, found(b"old").as_ref(), Time(1));
-    assert_eq!(recorder.history().judge(&mut |_| ()).is_linearizable(), Some(true));
+    assert_eq!(recorder.history().judge().is_linearizable(), Some(true));
 }
 
 #[test]
@@ -144,7 +131,7 @@ fn condition_on_a_version_is_judged_by_its_value() {
         }
         let change = KeyChange::Write { value: None, condition: Condition::Version(version(expected)) };
         record(&mut recorder, "a", &KeyAction::Change(change), &written());
-        recorder.history().judge(&mut |_| ()).is_linearizable()
+        recorder.history().judge().is_linearizable()
     };
     assert_eq!([1, 2, 3].map(decision), [Some(false), Some(true), None]);
 }
@@ -173,7 +160,7 @@ fn restart_keeps_writes_that_may_still_come() {
     let read = recorder.begin(&key("a"), &KeyAction::Get, None, Time::after_start(Duration::SECOND));
     recorder.end(read, found(b"late").as_ref(), Time::after_start(Duration::SECOND));
 
-    let verdict = recorder.history().judge(&mut |_| ());
+    let verdict = recorder.history().judge();
     assert_eq!((verdict.is_linearizable(), verdict.done, verdict.indeterminate), (Some(true), 2, 1));
     assert_eq!(verdict.write_outage.unwrap().length, Duration::ZERO);
 }
@@ -194,42 +181,4 @@ fn unchanged_faults_prolong_no_request() {
     recorder.begin(&key("a"), &put(b"2"), None, Time(2));
     recorder.note_faults(Vec::new(), Time(9));
     assert_eq!(recorder.history().operations[1].end.time, Some(Time(2)));
-}
-
-proptest! {
-    /// Each step changes the faults, begins a write, or ends one of the requests that are open.
-    #[test]
-    fn saved_history_reads_back(steps in prop::collection::vec((0..8_usize, prop::collection::vec(any::<u8>(), 0..3)), 1..30)) {
-        let mut recorder = unlimited();
-        let mut open = vec![recorder.begin(&key("a \"key\""), &KeyAction::Delete, None, Time(0))];
-        for (now, (step, bytes)) in (1..).map(Time).zip(steps) {
-            match [written(), timed_out(), Err(Error::NoNodes)].get(step) {
-                Some(answer) if !open.is_empty() => recorder.end(open.remove(bytes.len() % open.len()), answer.as_ref(), now),
-                _ if step >= 6 => {
-                    let down = BTreeSet::from_iter(bytes.iter().map(|byte| format!("node{} down", byte % 3)));
-                    recorder.note_faults(down.into_iter().collect(), now);
-                }
-                _ => {
-                    let ticket = recorder.begin(&key("b"), &put(&bytes), None, now);
-                    recorder.note_node(ticket, &format!("node{step}"));
-                    open.push(ticket);
-                }
-            }
-        }
-
-        let history = recorder.history();
-        let recorded = &history.operations;
-        let facts =
-            |it: &RecordedOp| (it.client, it.node.clone(), it.key.clone(), it.outcome, it.line, it.start.time, it.end.time);
-        let period = |it: &HistoryFault| (it.fault.clone(), it.from.time, it.to.map(|to| to.time));
-        for format in [HistoryFormat::Edn, HistoryFormat::JsonLines] {
-            let RecordedHistory { operations: back, faults, .. } = read(&write(&history, format), &mut |_| ()).unwrap();
-            prop_assert_eq!(Vec::from_iter(faults.iter().map(period)), Vec::from_iter(history.faults.iter().map(period)));
-            prop_assert_eq!(Vec::from_iter(back.iter().map(facts)), Vec::from_iter(recorded.iter().map(facts)));
-            // Bytes that are no text are escaped, but different values stay different.
-            for (one, other) in (0..back.len()).flat_map(|one| (0..one).map(move |other| (one, other))) {
-                prop_assert_eq!(back[one].action == back[other].action, recorded[one].action == recorded[other].action);
-            }
-        }
-    }
 }

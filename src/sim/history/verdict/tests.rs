@@ -3,22 +3,18 @@ use kvsim_core::types::rng::Rng;
 use super::*;
 use crate::history::testing::{counted, ended, increment, is_linearizable, played, read, short, value, write};
 
-fn verdict(history: &[RecordedOp]) -> Verdict {
-    judge(history, &mut |_| ())
-}
-
 fn proof(history: &[RecordedOp]) -> Vec<RecordedOp> {
-    verdict(history).violations.remove(0).operations
+    judge(history).violations.remove(0).operations
 }
 
 #[test]
 fn keys_are_judged_apart() {
     let at = |key, operation| RecordedOp { key: value(key), ..operation };
     let mut history = vec![at(9, write(1, 1, 2)), at(8, read(0, 3, 4))];
-    assert_eq!(verdict(&history).is_linearizable(), Some(true));
+    assert_eq!(judge(&history).is_linearizable(), Some(true));
 
     history.extend((1..=5).map(|key| at(key, read(1, 3, 4))));
-    let verdict = verdict(&history);
+    let verdict = judge(&history);
     assert_eq!((verdict.is_linearizable(), verdict.keys), (Some(false), 7));
     assert_eq!(verdict.violated, Vec::from_iter((1..=5).map(value)));
     assert_eq!(verdict.violations.len(), MAX_PROOFS);
@@ -41,7 +37,7 @@ fn other_writes_cannot_refute_proof() {
     let mut proofs = 0;
     for _ in 0..10_000 {
         let history = short(&mut rng);
-        let verdict = verdict(&history);
+        let verdict = judge(&history);
         assert_eq!(
             (verdict.violated.is_empty(), verdict.undecided.len()),
             (is_linearizable(&history), 0),
@@ -89,15 +85,15 @@ fn unwritten_value_decides_hard_history() {
 fn history_without_a_read_is_undecided() {
     let unanswered = ended(OpStatus::Indeterminate, read(0, 3, 4));
     for history in [&[][..], &[ended(OpStatus::Failed, write(1, 1, 2))], &[write(1, 1, 2), unanswered]] {
-        assert_eq!(verdict(history).is_linearizable(), None, "{history:?}");
+        assert_eq!(judge(history).is_linearizable(), None, "{history:?}");
     }
-    assert_eq!(verdict(&[increment(Some(1), 1, 2)]).is_linearizable(), Some(true));
+    assert_eq!(judge(&[increment(Some(1), 1, 2)]).is_linearizable(), Some(true));
 }
 
 #[test]
 fn long_counter_is_decided_and_has_short_proof() {
     let mut history = counted(&mut Rng::from_seed(5), 4_000, 3, true);
-    assert_eq!(verdict(&history).is_linearizable(), Some(true));
+    assert_eq!(judge(&history).is_linearizable(), Some(true));
     history.push(read(1, 9_000, 9_001));
     assert_eq!(proof(&history).len(), 2);
 }
