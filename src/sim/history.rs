@@ -54,8 +54,8 @@ pub struct RecordedOp {
     pub client: u64,
     /// The node that the request was sent to, if that is known. No verdict depends on it.
     pub node: Option<Label>,
-    /// The key; `None` in a history of a single register.
-    pub key: Option<Value>,
+    /// The key.
+    pub key: Value,
     pub action: Action,
     pub outcome: OpStatus,
     /// The invocation.
@@ -68,9 +68,10 @@ pub struct RecordedOp {
 
 impl RecordedOp {
     /// Creates an operation from just its start and end ticks, which may come from any single zero-based clock.
+    /// A tick counts as a microsecond.
     pub fn between(start: u64, end: u64, key: &[u8], action: Action, outcome: OpStatus) -> RecordedOp {
-        let [start, end] = [start, end].map(|tick| Moment { tick: tick + 1, time: None });
-        RecordedOp { client: 0, node: None, key: Some(key.into()), action, outcome, start, end, line: 0 }
+        let [start, end] = [start, end].map(|tick| Moment { tick: tick + 1, time: Time(tick) });
+        RecordedOp { client: 0, node: None, key: key.into(), action, outcome, start, end, line: 0 }
     }
 }
 
@@ -142,13 +143,13 @@ impl NodeNames {
 pub struct Moment {
     /// The position in the order of all moments, from 1. Operations that share a tick are concurrent.
     pub tick: u64,
-    /// The time, if the history has timestamps.
-    pub time: Option<Time>,
+    /// The time on the session's clock.
+    pub time: Time,
 }
 
 impl Moment {
-    /// Returns the time that has passed since an `earlier` moment, if the history has times.
-    fn since(self, earlier: Moment) -> Option<Duration> {
-        Some(self.time?.since(earlier.time?))
+    /// Returns the time that has passed since an `earlier` moment.
+    fn since(self, earlier: Moment) -> Duration {
+        self.time.since(earlier.time)
     }
 }

@@ -61,10 +61,10 @@ fn period_from<'a>(start: Time, all: &[RecordedOp], reads: impl Iterator<Item = 
     let mut earlier = BTreeMap::new();
     for write in all.iter().filter(|operation| operation.outcome != OpStatus::Failed) {
         let Action::Write(value) = &write.action else { continue };
-        if write.start.time >= Some(start) {
+        if write.start.time >= start {
             history.push(write.clone());
         } else {
-            earlier.insert(value, write.outcome == OpStatus::Ok && write.end.time <= Some(start));
+            earlier.insert(value, write.outcome == OpStatus::Ok && write.end.time <= start);
         }
     }
 
@@ -91,12 +91,12 @@ pub(super) fn judge_keys(invariant: Invariant, history: &[RecordedOp]) -> Result
 
 fn undecided_keys(invariant: Invariant, verdict: &Verdict) -> Result<usize, Violation> {
     let known_by = |operations: &[RecordedOp]| {
-        operations.iter().filter(|it| it.outcome == OpStatus::Ok).filter_map(|it| it.end.time).max().unwrap_or_default()
+        operations.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end.time).max().unwrap_or_default()
     };
     let Some(proof) = verdict.violations.iter().min_by_key(|proof| known_by(&proof.operations)) else {
         return Ok(verdict.undecided.len());
     };
-    let subject = format!("the history of {}", String::from_utf8_lossy(proof.key.as_deref().unwrap_or_default()));
+    let subject = format!("the history of {}", String::from_utf8_lossy(&proof.key));
     let found = format!("no order for {}", counted(proof.operations.len() as u64, "operation"));
     Err(Violation::new(invariant, subject, found, "a linearizable one").happened_at(known_by(&proof.operations)))
 }
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn undecided_keys_are_counted() {
-        let verdict = Verdict { undecided: vec![Some(b"hot1".as_slice().into())], ..Verdict::default() };
+        let verdict = Verdict { undecided: vec![b"hot1".as_slice().into()], ..Verdict::default() };
         assert_eq!(undecided_keys(Invariant::Kv14, &verdict), Ok(1));
     }
 }

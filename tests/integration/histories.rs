@@ -118,9 +118,9 @@ fn assert_reads_back(history: &RecordedHistory) {
 
     for fault in &history.faults {
         let is_saved = |function: &str, time| {
-            events.iter().any(|event| {
-                event["f"] == function && event["value"] == fault.fault && Some(reader::time(event)) == time
-            })
+            events
+                .iter()
+                .any(|event| event["f"] == function && event["value"] == fault.fault && reader::time(event) == time)
         };
         assert!(is_saved("start-fault", fault.from.time), "{fault:?}");
         assert!(fault.to.is_none_or(|to| is_saved("stop-fault", to.time)), "{fault:?}");

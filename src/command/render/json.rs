@@ -222,12 +222,13 @@ fn verdict(verdict: &Verdict) -> Value {
     let outage = |it: &Outage| json!({ "from_us": it.from, "length_us": it.length, "key": text_or_null(&it.key) });
     let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
     let left_out = Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| String::from_utf8_lossy(key)));
-    let violation = |Proof { key, operations, .. }: &Proof| json!({ "key": text_or_null(key), "operations": list(operations, history_operation) });
+    let text = |key: &kvsim_core::types::Value| derived(String::from_utf8_lossy(key));
+    let violation = |Proof { key, operations }: &Proof| json!({ "key": text(key), "operations": list(operations, history_operation) });
     let anomalies = verdict.anomalies;
     json!({
         "linearizable": verdict.is_linearizable(),
         "done": verdict.done, "failed": verdict.failed, "indeterminate": verdict.indeterminate, "keys": verdict.keys,
-        "violated_keys": list(&verdict.violated, text_or_null), "undecided_keys": list(&verdict.undecided, text_or_null),
+        "violated_keys": list(&verdict.violated, text), "undecided_keys": list(&verdict.undecided, text),
         "lost_writes": anomalies.lost_writes, "vanished_values": anomalies.vanished_values,
         "unread_keys": anomalies.unread_keys, "unchecked_writes": anomalies.unchecked_writes,
         "written_once": { "checked": anomalies.sole_writes, "lost": anomalies.lost_sole_writes },

@@ -65,11 +65,11 @@ fn why_undecided(verdict: &Verdict) -> String {
 }
 
 /// Returns a phrase such as `: 2 of 10 keys (a, b)`. A history of one key needs none.
-fn which_keys(some: &[Option<Value>], all: u64) -> String {
+fn which_keys(some: &[Value], all: u64) -> String {
     if all == 1 {
         return String::new();
     }
-    let names: Vec<String> = some.iter().map(shown).collect();
+    let names: Vec<String> = some.iter().map(word).collect();
     format!(": {} of {} ({})", grouped(some.len() as u64), counted(all, "key"), first_names(&names, MAX_NAMED_KEYS))
 }
 
@@ -93,9 +93,9 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
         let values = counted(vanished_values, "vanished value");
         out.line(&format!("{values}: seen once, but the key's last read found an older value"));
     }
-    if stale_reads > 0 {
-        let age = max_staleness.map_or(String::new(), |age| format!(" for up to {}", timespan(age)));
-        out.line(&format!("{}: the value had been out of date{age}", counted(stale_reads, "stale read")));
+    if let Some(staleness) = max_staleness {
+        let age = timespan(staleness);
+        out.line(&format!("{}: the value had been out of date for up to {age}", counted(stale_reads, "stale read")));
     }
 
     // A key that was not read may hide any loss.
@@ -122,12 +122,15 @@ pub(crate) struct ProofDiagram<'a> {
 }
 
 impl ProofDiagram<'_> {
-    pub(crate) fn of(Proof { key, operations, .. }: &Proof) -> ProofDiagram<'_> {
-        let key = if key.is_some() { format!("key {}: ", shown(key)) } else { String::new() };
+    pub(crate) fn of(Proof { key, operations }: &Proof) -> ProofDiagram<'_> {
+        let key = word(key);
         let claim = match operations.len() as u64 {
-            1 => format!("{key}an operation found a value that nobody wrote"),
+            1 => format!("key {key}: an operation found a value that nobody wrote"),
             count => {
-                format!("{key}no order of these {} operations explains the values that were found", grouped(count))
+                format!(
+                    "key {key}: no order of these {} operations explains the values that were found",
+                    grouped(count)
+                )
             }
         };
 
@@ -219,7 +222,11 @@ pub(crate) fn operation_label(operation: &RecordedOp) -> String {
 }
 
 fn shown(value: &Option<Value>) -> String {
-    value.as_ref().map_or("(nil)".to_owned(), |value| escape::abbreviated(escape::word(value).as_bytes()))
+    value.as_ref().map_or("(nil)".to_owned(), word)
+}
+
+fn word(value: &Value) -> String {
+    escape::abbreviated(escape::word(value).as_bytes())
 }
 
 const AXIS: &str = "time →";

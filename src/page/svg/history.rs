@@ -46,8 +46,7 @@ fn circumstances(operation: &RecordedOp) -> String {
         return "before the first request".to_owned();
     }
     let node = operation.node.as_ref().map_or(String::new(), |node| format!(" to {}", short(node.as_bytes(), 21)));
-    let time = operation.start.time.map_or(String::new(), |time| format!(" at {} s", precise_clock(time)));
-    format!("client {}{node}{time}", operation.client)
+    format!("client {}{node} at {} s", operation.client, precise_clock(operation.start.time))
 }
 
 /// The edges of the bars, the middle of the first row, and the height of a row.

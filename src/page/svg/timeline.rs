@@ -42,10 +42,9 @@ pub fn timeline(history: &RecordedHistory, violations: &[Proof]) -> Option<PlotI
     Some(PlotImage { title: title.to_owned(), svg: svg.finish().into() })
 }
 
-/// Maps moments to x-coordinates by time, or by order if the history has no times.
+/// Maps moments to x-coordinates by time.
 struct TimeAxis {
-    has_times: bool,
-    /// The first and the last moment, in microseconds or in ticks.
+    /// The first and the last moment, in microseconds.
     ends: (u64, u64),
     /// Their x-coordinates.
     edges: (f64, f64),
@@ -55,35 +54,34 @@ struct TimeAxis {
 
 impl TimeAxis {
     fn of(history: &RecordedHistory) -> Option<TimeAxis> {
-        let has_times = requests(history).next()?.start.time.is_some();
+        // Faults alone are not worth a picture.
+        requests(history).next()?;
         let of_faults = history.faults.iter().flat_map(|fault| [Some(fault.from), fault.to]).flatten();
         let moments = requests(history).flat_map(|it| [it.start, it.end]).chain(of_faults);
-        let numbers = moments.filter_map(|moment| number(moment, has_times));
-        let first = numbers.clone().min()?;
-        let last = numbers.max()?.max(first + 1);
+        let times = moments.map(|moment| moment.time.0);
+        let first = times.clone().min()?;
+        let last = times.max()?.max(first + 1);
 
-        // Times since 1970 would give long labels that differ only in their last digits.
-        let seconds_before =
-            if has_times && first / 1_000 > last - first { first / Duration::SECOND.as_micros() } else { 0 };
-        let (unit, label) = match (has_times, seconds_before) {
-            (false, _) => (1.0, "events of clients: the history has no times".to_owned()),
-            (true, 0) => (Duration::SECOND.as_micros() as f64, "seconds".to_owned()),
-            (true, _) => (Duration::SECOND.as_micros() as f64, format!("seconds after {} s", grouped(seconds_before))),
+        // A short history late in a session would get long labels that differ only in their last digits.
+        let second = Duration::SECOND.as_micros();
+        let seconds_before = if first / 1_000 > last - first { first / second } else { 0 };
+        let label = match seconds_before {
+            0 => "seconds".to_owned(),
+            _ => format!("seconds after {} s", grouped(seconds_before)),
         };
-        let shown = |number: u64| (number - seconds_before * Duration::SECOND.as_micros()) as f64 / unit;
+        let shown = |time: u64| (time - seconds_before * second) as f64 / second as f64;
         let whole = [(shown(first), shown(last), String::new())];
         let layout = PlotLayout::new(Scale::Linear, &[], &whole, 8);
         let x = |place: f64| LEFT + place * (RIGHT - LEFT);
         let (left, right, _) = layout.bands.first()?;
         let ticks = layout.x_ticks.iter().map(|(place, label)| (x(*place), label.clone())).collect();
-        Some(TimeAxis { has_times, ends: (first, last), edges: (x(*left), x(*right)), ticks, label })
+        Some(TimeAxis { ends: (first, last), edges: (x(*left), x(*right)), ticks, label })
     }
 
-    /// Returns a moment's x-coordinate. Initial values and faults without a time go at the start.
+    /// Returns a moment's x-coordinate. Initial values go at the start.
     fn x(&self, moment: Moment) -> f64 {
         let (first, last) = self.ends;
-        let share =
-            number(moment, self.has_times).unwrap_or(first).saturating_sub(first) as f64 / (last - first) as f64;
+        let share = moment.time.0.saturating_sub(first) as f64 / (last - first) as f64;
         self.edges.0 + share * (self.edges.1 - self.edges.0)
     }
 
@@ -108,10 +106,6 @@ impl TimeAxis {
 
 fn requests(history: &RecordedHistory) -> impl Iterator<Item = &RecordedOp> + Clone {
     history.operations.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)))
-}
-
-fn number(moment: Moment, has_times: bool) -> Option<u64> {
-    if has_times { moment.time.map(|time| time.0) } else { Some(moment.tick) }
 }
 
 /// Groups faults into rows by name, in order of first occurrence. Any overflow shares the last row.
@@ -141,14 +135,13 @@ struct Lane {
 
 /// Returns a lane for each node, and one for the requests that have none.
 fn lanes(history: &RecordedHistory, axis: &TimeAxis) -> Vec<Lane> {
-    let has_nodes = requests(history).any(|operation| operation.node.is_some());
     // Sort by length first, so that node10 follows node9.
     let mut lanes: BTreeMap<(usize, &str), Lane> = BTreeMap::new();
     for operation in requests(history) {
         let key = match operation.node.as_deref() {
             Some(node) if lanes.len() < MAX_LANES || lanes.contains_key(&(node.len(), node)) => (node.len(), node),
             Some(_) => (usize::MAX - 1, "other nodes"),
-            None => (usize::MAX, if has_nodes { "no node" } else { "all requests" }),
+            None => (usize::MAX, "no node"),
         };
         let none = [0; COLUMNS];
         let new = || Lane { name: short(key.1.as_bytes(), 30), done: none, failed: none, indeterminate: none };
@@ -180,8 +173,8 @@ impl Sheet {
 
     fn proof(&mut self, violation: &Proof, axis: &TimeAxis) {
         let places: Vec<f64> = ProofDiagram::of(violation).rows.iter().map(|it| axis.x(it.start)).collect();
-        let key = violation.key.as_ref().map_or(String::new(), |key| format!(" for key {}", short(key, 40)));
-        self.caption(places.first().copied().unwrap_or(LEFT), &format!("operations of the proof{key}"));
+        let key = short(&violation.key, 40);
+        self.caption(places.first().copied().unwrap_or(LEFT), &format!("operations of the proof for key {key}"));
         for x in places {
             self.body.dot((x, self.y + 6.0), 6.0, INK);
         }

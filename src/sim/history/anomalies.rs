@@ -18,7 +18,7 @@ use super::{Action, RecordedOp};
 pub struct Anomalies {
     /// Reads that returned a value which was replaced before they began.
     pub stale_reads: u64,
-    /// The longest time from such a replacement to the start of the read, if the history has times.
+    /// The longest time from such a replacement to the start of the read, if a read was stale.
     pub max_staleness: Option<Duration>,
     /// Acknowledged writes that the last read of their key missed: it began after them, and returned an older value.
     pub lost_writes: u64,
@@ -61,7 +61,8 @@ impl Anomalies {
         };
         for (read, newer) in &found.stale {
             self.stale_reads += 1;
-            self.max_staleness = self.max_staleness.max(operations[*read].start.since(operations[*newer].end));
+            let staleness = operations[*read].start.since(operations[*newer].end);
+            self.max_staleness = self.max_staleness.max(Some(staleness));
         }
 
         let is_write = |index: &usize| operations[*index].action.is_write();

@@ -23,9 +23,9 @@ pub struct Outage {
     pub key: Option<Value>,
 }
 
-/// Returns the longest outage of the requests of one kind, or `None` if there are none or they have no times.
+/// Returns the longest outage of the requests of one kind, or `None` if there are none.
 pub(super) fn longest_outage(history: &[RecordedOp], is_of_kind: fn(&Action) -> bool) -> Option<Outage> {
-    let mut by_end = Vec::from_iter(history.iter().filter(|it| it.end.time.is_some() && is_of_kind(&it.action)));
+    let mut by_end = Vec::from_iter(history.iter().filter(|it| is_of_kind(&it.action)));
     by_end.sort_by_key(|operation| operation.end);
     let calm_ends = calm_ends(history, &by_end);
 
@@ -33,7 +33,7 @@ pub(super) fn longest_outage(history: &[RecordedOp], is_of_kind: fn(&Action) -> 
     let mut parts: HashMap<(Option<&Value>, usize), Vec<&RecordedOp>> = HashMap::new();
     for operation in by_end {
         let calm_times = calm_ends.partition_point(|end| *end <= operation.start);
-        for key in [None].into_iter().chain(operation.key.as_ref().map(Some)) {
+        for key in [None, Some(&operation.key)] {
             parts.entry((key, calm_times)).or_default().push(operation);
         }
     }
@@ -54,7 +54,7 @@ fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
     let mut failing_until: Option<Moment> = None;
     for failure in failures {
         if let Some(from) = failing_until
-            && failure.start.since(from) >= Some(MIN_CALM)
+            && failure.start.since(from) >= MIN_CALM
         {
             let next_success = successes.get(successes.partition_point(|success| *success <= from));
             if next_success.is_some_and(|success| *success < failure.start) {
@@ -89,7 +89,7 @@ fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
         };
         for (from, until) in spans {
             let from = last_success.map_or(*from, |success| success.max(*from));
-            let outage = Outage { from: from.time?, length: until.since(from)?, key: None };
+            let outage = Outage { from: from.time, length: until.since(from), key: None };
             if longest.as_ref().is_none_or(|longest| outage.length >= longest.length) {
                 longest = Some(outage);
             }
@@ -131,8 +131,8 @@ mod tests {
     fn outage_of_key(fails: fn(u64) -> bool) -> Outage {
         let tenth = |nth: u64| {
             let start = nth * 100_000;
-            let failure = fails(nth).then(|| RecordedOp { key: value(1), ..failed(start, start + 1) });
-            failure.into_iter().chain([RecordedOp { key: value(2), ..write(1, start + 2, start + 3) }])
+            let failure = fails(nth).then(|| RecordedOp { key: value(1).unwrap(), ..failed(start, start + 1) });
+            failure.into_iter().chain([RecordedOp { key: value(2).unwrap(), ..write(1, start + 2, start + 3) }])
         };
         longest_outage(&Vec::from_iter((1..100).flat_map(tenth)), Action::is_write).unwrap()
     }

@@ -81,7 +81,7 @@ impl HistoryRecorder {
         let new = HistoryRecorder::new(self.max_bytes, self.ownership.clone());
         let new = HistoryRecorder { last: self.last, clients: self.clients, faults, begins_late: true, ..new };
         let old = std::mem::replace(self, new);
-        let now = old.last.and_then(|last| last.time).unwrap_or_default();
+        let now = old.last.map(|last| last.time).unwrap_or_default();
         for (index, mut operation) in old.operations.into_iter().enumerate() {
             if operation.outcome != OpStatus::Indeterminate || !operation.action.is_write() {
                 continue;
@@ -92,7 +92,9 @@ impl HistoryRecorder {
             if old.expected_versions.contains_key(&index) {
                 operation.action = Action::Write(operation.action.written().flatten());
             }
-            self.inexpressible.extend(operation.key.clone().filter(|key| old.inexpressible.contains(key)));
+            if old.inexpressible.contains(&operation.key) {
+                self.inexpressible.insert(operation.key.clone());
+            }
             self.push(operation);
         }
     }
@@ -143,7 +145,7 @@ impl HistoryRecorder {
         let start = self.next_moment(now);
         let ticket = Ticket { index: self.operations.len(), tick: start.tick };
         let outcome = OpStatus::Indeterminate;
-        self.push(RecordedOp { client, node: None, key: Some(key), action, outcome, start, end: start, line: 0 });
+        self.push(RecordedOp { client, node: None, key, action, outcome, start, end: start, line: 0 });
         Some(ticket)
     }
 
@@ -219,7 +221,7 @@ impl HistoryRecorder {
         let mut operations = self.operations.clone();
         let mut inexpressible = self.inexpressible.clone();
         inexpressible.extend(self.replace_versions(&mut operations));
-        operations.retain(|operation| operation.key.as_ref().is_none_or(|key| !inexpressible.contains(key)));
+        operations.retain(|operation| !inexpressible.contains(&operation.key));
 
         let shared_keys = self.ownership.explain_values(&mut operations, self.begins_late);
         self.number_lines(&mut operations);
@@ -238,7 +240,7 @@ impl HistoryRecorder {
             return Vec::new();
         }
         let answers = self.operations.iter().zip(&self.versions).filter(|(_, version)| **version != Version::ZERO);
-        let values: HashMap<(&Option<Value>, Version), Option<Value>> = answers
+        let values: HashMap<(&Value, Version), Option<Value>> = answers
             .filter_map(|(it, version)| Some(((&it.key, *version), it.action.written().or_else(|| it.action.found())?)))
             .collect();
 
@@ -248,7 +250,7 @@ impl HistoryRecorder {
             match (values.get(&(&self.operations[*index].key, *version)), &mut operation.action) {
                 (Some(value), Action::CompareAndSet { expected, .. }) => expected.clone_from(value),
                 _ if operation.outcome == OpStatus::Failed => {}
-                _ => unknown.extend(operation.key.clone()),
+                _ => unknown.push(operation.key.clone()),
             }
         }
         unknown
@@ -292,7 +294,7 @@ impl HistoryRecorder {
     }
 
     fn next_moment(&mut self, now: Time) -> Moment {
-        *self.last.insert(Moment { tick: self.last.map_or(FIRST_TICK, |last| last.tick + 1), time: Some(now) })
+        *self.last.insert(Moment { tick: self.last.map_or(FIRST_TICK, |last| last.tick + 1), time: now })
     }
 }
 

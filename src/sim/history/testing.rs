@@ -7,8 +7,17 @@ use super::{Action, Moment, OpStatus, RecordedOp, number_value};
 
 /// Returns an operation whose ticks are also its microseconds.
 pub fn operation(action: Action, outcome: OpStatus, start: u64, end: u64) -> RecordedOp {
-    let moment = |tick| Moment { tick, time: Some(Time(tick)) };
-    RecordedOp { client: 0, node: None, key: None, action, outcome, start: moment(start), end: moment(end), line: 0 }
+    let moment = |tick| Moment { tick, time: Time(tick) };
+    RecordedOp {
+        client: 0,
+        node: None,
+        key: [b'k'].into(),
+        action,
+        outcome,
+        start: moment(start),
+        end: moment(end),
+        line: 0,
+    }
 }
 
 /// The value 0 stands for none.

@@ -24,15 +24,15 @@ pub struct Verdict {
     /// The number of keys.
     pub keys: u64,
     /// The keys that are not linearizable, in byte order.
-    pub violated: Vec<Option<Value>>,
+    pub violated: Vec<Value>,
     /// The keys on which the search gave up, in byte order.
-    pub undecided: Vec<Option<Value>>,
+    pub undecided: Vec<Value>,
     /// The proofs for the first three violated keys.
     pub violations: Vec<Proof>,
     pub anomalies: Anomalies,
-    /// The longest read outage, if the history has timestamps.
+    /// The longest read outage, if the history has reads.
     pub read_outage: Option<Outage>,
-    /// The longest write outage, if the history has timestamps.
+    /// The longest write outage, if the history has writes.
     pub write_outage: Option<Outage>,
     /// The requests of a session that are not in its history.
     pub omissions: Omissions,
@@ -52,7 +52,7 @@ pub struct Omissions {
 /// The proof that a key is not linearizable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Proof {
-    pub key: Option<Value>,
+    pub key: Value,
     /// Operations on the key, sorted by start. No ordering of them explains the values read, regardless of the rest of
     /// the history.
     pub operations: Vec<RecordedOp>,
@@ -88,7 +88,7 @@ pub fn judge(history: &[RecordedOp]) -> Verdict {
         ..Verdict::default()
     };
 
-    let mut by_key: HashMap<&Option<Value>, Vec<&RecordedOp>> = HashMap::new();
+    let mut by_key: HashMap<&Value, Vec<&RecordedOp>> = HashMap::new();
     for operation in history {
         by_key.entry(&operation.key).or_default().push(operation);
     }
@@ -99,7 +99,7 @@ pub fn judge(history: &[RecordedOp]) -> Verdict {
     verdict
 }
 
-fn judge_key(key: &Option<Value>, operations: &[&RecordedOp], verdict: &mut Verdict) {
+fn judge_key(key: &Value, operations: &[&RecordedOp], verdict: &mut Verdict) {
     let accesses = register::accesses(operations);
     let evidence = verdict.anomalies.add_key(operations, &accesses);
     verdict.keys += 1;

@@ -84,8 +84,8 @@ fn event(moment: Moment, operation: &RecordedOp, format: HistoryFormat) -> Strin
         Action::CompareAndSet { expected, new } => format!("[{}, {}]", text(expected), text(new)),
     };
 
-    let (process, key) = (operation.client, text(&operation.key));
-    let time = nanoseconds(moment, format);
+    let (process, key) = (operation.client, literal(Some(&operation.key), format));
+    let time = nanoseconds(moment);
     let node = operation.node.as_ref().map(|node| literal(Some(node.as_bytes()), format));
     match format {
         HistoryFormat::Edn => {
@@ -102,7 +102,7 @@ fn event(moment: Moment, operation: &RecordedOp, format: HistoryFormat) -> Strin
 }
 
 fn nemesis_event(moment: Moment, function: &str, name: &str, format: HistoryFormat) -> String {
-    let (name, time) = (literal(Some(name.as_bytes()), format), nanoseconds(moment, format));
+    let (name, time) = (literal(Some(name.as_bytes()), format), nanoseconds(moment));
     match format {
         HistoryFormat::Edn => {
             format!("{{:process :nemesis, :type :info, :f :{function}, :value {name}, :time {time}}}\n")
@@ -114,8 +114,8 @@ fn nemesis_event(moment: Moment, function: &str, name: &str, format: HistoryForm
     }
 }
 
-fn nanoseconds(moment: Moment, format: HistoryFormat) -> String {
-    moment.time.map_or_else(|| literal(None, format), |time| (u128::from(time.0) * 1_000).to_string())
+fn nanoseconds(moment: Moment) -> u128 {
+    u128::from(moment.time.0) * 1_000
 }
 
 /// Returns a string literal. Bytes that are not printable text are quoted as at the prompt first.

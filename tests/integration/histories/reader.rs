@@ -42,13 +42,14 @@ pub(crate) fn operations(events: &[Json]) -> Vec<RecordedOp> {
             continue;
         }
         let client = event["process"].as_u64().unwrap();
-        let moment = Moment { tick: line as u64, time: Some(time(event)) };
+        let moment = Moment { tick: line as u64, time: time(event) };
         if event["type"] == "invoke" {
             assert_eq!(open.insert(client, operations.len()), None, "the client is busy: {event}");
             operations.push(RecordedOp {
                 client,
                 node: event["node"].as_str().map(Into::into),
-                key: value(&event["key"]),
+                // The histories of Knossos have a single register.
+                key: event["key"].as_str().unwrap_or("register").as_bytes().into(),
                 action: action(event),
                 outcome: OpStatus::Indeterminate,
                 start: moment,

@@ -8,7 +8,7 @@ fn drawn(operations: Vec<RecordedOp>, faults: Vec<HistoryFault>) -> String {
 }
 
 fn at(ms: u64) -> Moment {
-    Moment { tick: ms + 1, time: Some(Time(ms * 1_000)) }
+    Moment { tick: ms + 1, time: Time(ms * 1_000) }
 }
 
 /// Returns a request that takes a millisecond.

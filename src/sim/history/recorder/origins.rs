@@ -38,8 +38,8 @@ impl Ownership {
     pub(super) fn explain_values(&self, operations: &mut Vec<RecordedOp>, begins_late: bool) -> Vec<Value> {
         let mut by_key: HashMap<&Value, Vec<&RecordedOp>> = HashMap::new();
         for operation in operations.iter() {
-            if let Some(key) = operation.key.as_ref().filter(|key| begins_late || self.is_shared(key)) {
-                by_key.entry(key).or_default().push(operation);
+            if begins_late || self.is_shared(&operation.key) {
+                by_key.entry(&operation.key).or_default().push(operation);
             }
         }
 
@@ -57,18 +57,18 @@ impl Ownership {
         // The initial writes overlap, so that any of them may win. That requires one client each.
         let count = initial.len() as u64;
         let first_client = operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
-        let moment = |tick| Moment { tick, time: Some(Time(0)) };
+        let moment = |tick| Moment { tick, time: Time(0) };
         let initial = (0..).zip(initial).map(|(nth, (key, value))| RecordedOp {
             client: first_client + nth,
             node: None,
-            key: Some(key),
+            key,
             action: Action::Initial(value),
             outcome: OpStatus::Ok,
             start: moment(1 + nth),
             end: moment(1 + nth + count),
             line: 0,
         });
-        operations.retain(|operation| operation.key.as_ref().is_none_or(|key| !changed.contains(key)));
+        operations.retain(|operation| !changed.contains(&operation.key));
         operations.splice(..0, initial);
         changed.into_iter().collect()
     }

@@ -180,5 +180,5 @@ fn unchanged_faults_prolong_no_request() {
     record(&mut recorder, "a", &put(b"1"), &written());
     recorder.begin(&key("a"), &put(b"2"), None, Time(2));
     recorder.note_faults(Vec::new(), Time(9));
-    assert_eq!(recorder.history().operations[1].end.time, Some(Time(2)));
+    assert_eq!(recorder.history().operations[1].end.time, Time(2));
 }

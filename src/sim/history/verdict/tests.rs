@@ -9,14 +9,14 @@ fn proof(history: &[RecordedOp]) -> Vec<RecordedOp> {
 
 #[test]
 fn keys_are_judged_apart() {
-    let at = |key, operation| RecordedOp { key: value(key), ..operation };
+    let at = |key, operation| RecordedOp { key: value(key).unwrap(), ..operation };
     let mut history = vec![at(9, write(1, 1, 2)), at(8, read(0, 3, 4))];
     assert_eq!(judge(&history).is_linearizable(), Some(true));
 
     history.extend((1..=5).map(|key| at(key, read(1, 3, 4))));
     let verdict = judge(&history);
     assert_eq!((verdict.is_linearizable(), verdict.keys), (Some(false), 7));
-    assert_eq!(verdict.violated, Vec::from_iter((1..=5).map(value)));
+    assert_eq!(verdict.violated, Vec::from_iter((1..=5).filter_map(value)));
     assert_eq!(verdict.violations.len(), MAX_PROOFS);
 }
 
