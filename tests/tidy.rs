@@ -117,7 +117,7 @@ fn every_file_is_compiled() {
         let is_declared =
             parents.any(|(_, text)| text.contains(&format!("mod {name};")) || text.contains(&format!("/{name}.rs\"]")));
         let is_program = ["lib", "main", "tidy"].contains(&name);
-        // The mutation run copies the planted bugs into the library.
+        // Only the copy that .ci/test-planted-bugs builds declares the planted bugs.
         assert!(is_declared || is_program || path == "tests/campaign/planted/bugs.rs", "no `mod` leads to {path}");
     }
 }

@@ -1,14 +1,13 @@
-//! Bugs of other systems, planted on purpose. Each must be caught by the checker that is named for it.
+//! Bugs that are planted on purpose. Each must be caught by the check that is named for it.
 //!
-//! The production code has none of them. The mutation run builds a copy of it, with the changes of `replacements.toml`
-//! and with this file as the module `planted`. In that build the environment variable `KVSIM_BUG` chooses a bug; a test
-//! may choose another.
+//! The production code has none of them. `.ci/test-planted-bugs` builds a copy of it, with the
+//! changes of `replacements.toml` and with this file as the module `planted`. In that build the
+//! environment variable `KVSIM_BUG` chooses a bug; a test may choose another.
 //!
-//! Names are those of the list of bugs that others had; `L` is for local ones. Some need a remark:
-//! - B06 breaks KV-5, of which KV-3 is the part that is judged at the read itself, so that one speaks first.
-//! - B12 has no counter to begin again, for versions are times. What a clock can forget at a restart is how far it had come.
-//! - B15 breaks WAL-3 as well: the record of the tombstone is still in the log, and stronger than the hint's.
-//! - B26, a node that serves while it replays its log, cannot be: there is no store before the whole log was replayed.
+//! `B` marks a bug that another system had, and `L` a local one. Some need a remark:
+//! - B06 breaks KV-5. KV-3 is the part of it that is checked at each read, and so fails first.
+//! - B12 has no counter to reset, because versions are times. The clock forgets its last reading.
+//! - B15 breaks WAL-3 as well: the tombstone is still in the log, and is newer than the hint.
 //!
 //! Caveat: one bug at a time, for the whole process.
 

@@ -273,19 +273,18 @@ impl Green {
 
 /// Runs the test with the bug, which fails, and without it, which passes.
 fn in_test(bug: Bug, name: &str) -> Found {
-    let program =
-        env::var("KVSIM_UNIT_TESTS").expect("the program of the library's tests, as .ci/test-planted-bugs gives it");
     let run = |planted: Option<Bug>| {
-        let mut command = Command::new(&program);
+        let mut command = Command::new(env!("CARGO"));
         command
-            .args(["--include-ignored", "--exact", name])
+            .args(["test", "--locked", "--package", "kvsim-core", "--lib"])
+            .args(["--", "--include-ignored", "--exact", name])
             .env_remove("KVSIM_BUG")
-            .env("PROPTEST_FAILURE_PERSISTENCE", "off");
+            .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
         if let Some(bug) = planted {
             command.env("KVSIM_BUG", bug.name());
         }
-        let output = command.output().expect("the program of the library's tests starts");
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        let output = command.output().expect("cargo starts");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
     let mut found = Found::default();
     let with = run(Some(bug));
