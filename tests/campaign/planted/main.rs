@@ -1,10 +1,9 @@
 //! Checks that each bug of `tests/campaign/planted/bugs.rs` is caught by its named check, and that the same seeds pass
 //! without the bug. `.ci/test-planted-bugs` builds the program with the bugs and runs this test.
 //!
-//! A bug of the cluster is looked for by the campaign, seed by seed from several starts, until its check speaks; where too
-//! much would have to come together for it, in a [scene](scenarios). One that no cluster can meet (its segments never roll,
-//! its files are never damaged) is looked for by the test of the library that tries all cases of it; that test runs in a
-//! process of its own.
+//! Most bugs are found by a campaign, which runs seeds from several starting points until the check fails. A bug that
+//! needs too many coincidences has a [scenario](scenarios). A bug that only a unit test catches says nothing about the
+//! campaigns, so it is planted only if its invariant has no other bug.
 //!
 //! Caveat: a seed that another check ends first is counted apart, and the search goes on behind it.
 
@@ -67,7 +66,6 @@ fn search(bug: Bug) -> Search {
         Bug::B06 => runs(Profile::Membership, 300, 1_000),
         Bug::B08 => runs(Profile::Network, 100, 200),
         Bug::B09 => runs(Profile::Network, 200, 50),
-        Bug::B10 => Search::Test("storage::store::tests::compaction::partial_compaction_keeps_tombstone"),
         Bug::B12 => runs(Profile::Skew, 300, 400),
         Bug::B14 => scene(scenarios::long_dead),
         Bug::B15 => scene(scenarios::late_hint),
@@ -79,8 +77,6 @@ fn search(bug: Bug) -> Search {
         Bug::B23 => scene(scenarios::lost_tail),
         Bug::B25 => scene(scenarios::stale_minority),
         Bug::B27 => Search::Test("storage::wal::tests::failed_sync_is_never_retried"),
-        Bug::B28 => Search::Test("storage::wal::recovery::tests::truncated_closed_segment_is_refused"),
-        Bug::B29 => Search::Test("storage::wal::tests::crash::crash_keeps_durable_prefix"),
         Bug::B30 => Search::Test("storage::wal::recovery::tests::recovery_survives_repeated_crashes"),
         Bug::B33 => runs(Profile::Network, 200, 50),
         Bug::B34 => scene(scenarios::noise),
@@ -90,14 +86,11 @@ fn search(bug: Bug) -> Search {
         Bug::L02 | Bug::L03 => runs(Profile::Network, 100, 20),
         Bug::L04 => runs(Profile::Network, 200, 50),
         Bug::L05 => Search::Test("storage::wal::recovery::tests::bit_flip_is_truncated_unless_synced"),
-        Bug::L06 => Search::Test("storage::record::tests::invalid_length_is_rejected"),
         Bug::L07 => runs(Profile::Network, 100, 20),
         Bug::L08 => Search::Runs(Runs { name: "network twice", kind: Kind::Twice(Profile::Network, 100), most: 20 }),
         Bug::L09 => runs(Profile::Network, 200, 50),
         Bug::L10 => runs(Profile::Disk, 300, 400),
         Bug::L11 => runs(Profile::Disk, 300, 400),
-        Bug::L12 => Search::Test("node::tests::expired_and_deleted_keys_are_purged"),
-        Bug::L13 => Search::Test("protocol::operation::tests::scripts::get_quorum"),
         Bug::L14 => scene(scenarios::late_commit),
         Bug::L15 | Bug::L16 | Bug::L19 | Bug::L20 | Bug::L25 => runs(Profile::Network, 200, 400),
         Bug::L17 | Bug::L18 | Bug::L22 | Bug::L24 => runs(Profile::Disk, 300, 400),
@@ -107,19 +100,10 @@ fn search(bug: Bug) -> Search {
         Bug::L21 => runs(Profile::Skew, 1_000, 100),
         Bug::L30 => Search::Test("node::tests::recovery::rolled_back_founder_waits_for_peers"),
         Bug::L31 => runs(Profile::Disk, 300, 400),
-        Bug::L32 => Search::Test("node::tests::recovery::lost_acknowledgement_does_not_count_after_restore"),
         Bug::L50 | Bug::L51 | Bug::L52 | Bug::L53 | Bug::L54 | Bug::L55 | Bug::L56 | Bug::L57 => {
             runs(Profile::Updates, 300, 400)
         }
-        Bug::L58 | Bug::L59 => Search::Test("node::tests::updates::floor_takes_over_from_a_ballot"),
-        Bug::L60 | Bug::L64 => Search::Test("node::tests::updates::ballot_survives_a_power_loss"),
-        Bug::L61 => Search::Test("node::tests::updates::late_accept_gets_no_vote_below_floor"),
-        Bug::L62 => Search::Test("node::tests::updates::joining_node_copies_the_ballot"),
-        Bug::L63 => Search::Test("node::tests::updates::ballot_outlives_a_put"),
-        Bug::L73 => Search::Test("node::tests::updates::get_aborts_a_pending_transaction"),
-        Bug::L70 | Bug::L71 | Bug::L72 | Bug::L74 | Bug::L75 | Bug::L76 | Bug::L77 | Bug::L78 | Bug::L79 | Bug::L80 => {
-            Search::Test("protocol::transaction::tests::random_schedules_are_strictly_serializable")
-        }
+        Bug::L74 => Search::Test("protocol::transaction::tests::random_schedules_are_strictly_serializable"),
         Bug::L81 => runs(Profile::Network, 20, 50),
         Bug::L82 => runs(Profile::Transactions, 20, 600),
         Bug::L83 => runs(Profile::Network, 20, 600),
@@ -127,7 +111,6 @@ fn search(bug: Bug) -> Search {
         Bug::L90 | Bug::L95 => runs(Profile::Membership, 300, 200),
         Bug::L91 | Bug::L92 => runs(Profile::Network, 200, 50),
         Bug::L93 | Bug::L94 => runs(Profile::Transactions, 300, 400),
-        Bug::L96 => Search::Test("protocol::election::tests::scripts::stale_proposal"),
     }
 }
 

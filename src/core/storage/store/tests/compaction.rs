@@ -83,7 +83,7 @@ fn compaction_steps_interleave_with_writes() {
     assert_eq!(contents(&store), before);
 }
 
-/// B10. The tombstone is below its floor, but the compaction does not include the oldest segment. The deleted value may
+/// The tombstone is below its floor, but the compaction does not include the oldest segment. The deleted value may
 /// still be there.
 #[test]
 fn partial_compaction_keeps_tombstone() {
