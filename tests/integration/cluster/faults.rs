@@ -7,12 +7,11 @@ use kvsim_campaign::watcher::Watch;
 use kvsim_core::protocol::membership::MembershipOptions;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::Duration;
-use kvsim_core::types::rng::Rng;
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{Fault, FaultInjection, NodeState};
 use kvsim_sim::cluster::ClusterConfig;
 
-use super::workload::{TestClients, assert_sound};
+use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};
 
 fn via(node: &str, level: Level) -> RequestOptions {
@@ -385,100 +384,6 @@ fn disk_fault_survives_power_loss() {
     cluster.set_disk("node1", None).unwrap();
     cluster.restart("node1").unwrap();
     assert_sound(&mut cluster);
-}
-
-/// Turns something on, or off.
-fn break_something(cluster: &mut Cluster, rng: &mut Rng, with_skew: bool) {
-    let node = format!("node{}", 1 + rng.below(5));
-    // Refusals, such as of a node that is down, are part of it.
-    match rng.below(if with_skew { 13 } else { 10 }) {
-        0 | 1 => {
-            let mut sides = vec![Vec::new(), Vec::new()];
-            (1..=5).for_each(|n| {
-                if let Some(side) = sides.get_mut(rng.below(3) as usize) {
-                    side.push(format!("node{n}"));
-                }
-            });
-            if sides.iter().all(|side| !side.is_empty()) {
-                cluster.partition(&sides, rng.below(3) == 0).unwrap();
-            }
-        }
-        2 => cluster.drop_messages(rng.below(30) as f64),
-        3 => drop(cluster.inject(Fault::Duplicate { percent: rng.below(30) as f64 }).unwrap()),
-        4 => {
-            let specs = ["const:1", "uniform:.1,20", "exp:.3", "mix:90%pareto:.3,1.5+10%const:80"];
-            drop(cluster.inject(Fault::Latency(Latency::parse(specs[rng.below(4) as usize]).unwrap())).unwrap());
-        }
-        5 => drop(cluster.slow(&node, 1.0 + rng.below(50) as f64)),
-        6 => drop(cluster.pause(&node)),
-        7 => drop(cluster.resume(&node)),
-        8 => cluster.heal([HealScope::Network, HealScope::All][rng.below(2) as usize]),
-        9 if rng.below(2) == 0 => drop(cluster.kill(&node)),
-        9 => drop(cluster.restart(&node)),
-        10 | 11 => drop(cluster.skew(&node, rng.below(1_400_000) as i64 - 700_000)),
-        _ => {
-            let faults = [Some(DiskFault::Full), Some(DiskFault::Slow), Some(DiskFault::Failing), None];
-            drop(cluster.set_disk(&node, faults[rng.below(4) as usize]));
-        }
-    }
-}
-
-fn campaign(seed: u64, with_skew: bool) -> u64 {
-    let mut cluster = cluster_of(5, small(seed));
-    let mut rng = Rng::from_seed(seed);
-    let mut workload = TestClients::new(seed, 8, 10, &[Level::Quorum, Level::One, Level::All], |error, _| {
-        matches!(error.code().name(), "KV-E201" | "KV-E202")
-            || matches!(error, kvsim::simulator::Error::ReplicaDisks { .. })
-    });
-    for _ in 0..20 {
-        break_something(&mut cluster, &mut rng, with_skew);
-        for _ in 0..rng.below(60) {
-            workload.run(&mut cluster, 20, |_| false);
-        }
-        assert_sound(&mut cluster);
-    }
-    cluster.heal(HealScope::All);
-    for node in cluster.inspect().nodes() {
-        if node.state != NodeState::Down && node.state != NodeState::Up && node.state != NodeState::Recovering {
-            cluster.kill(&node.id).unwrap();
-        }
-    }
-    for node in cluster.inspect().nodes().into_iter().filter(|node| node.state == NodeState::Down) {
-        cluster.restart(&node.id).unwrap();
-    }
-    workload.finish(&mut cluster);
-    cluster.advance(Duration::from_secs(2));
-    cluster.repair().unwrap();
-    assert!(cluster.repair().unwrap().pairs.is_empty(), "seed {seed}: a second repair finds nothing");
-    assert_sound(&mut cluster);
-    if !with_skew {
-        assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 0, "seed {seed}: no clock was wrong");
-        workload.judge();
-    }
-    cluster.inspect().event_hash()
-}
-
-#[test]
-#[ignore = "slow"]
-fn acknowledged_writes_survive_random_faults() {
-    for seed in 1..=12 {
-        campaign(seed, false);
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn acknowledged_writes_survive_clock_and_disk_faults() {
-    for seed in 1..=12 {
-        campaign(seed, true);
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn fault_runs_are_deterministic() {
-    assert_eq!(campaign(3, true), campaign(3, true));
-    assert_ne!(campaign(3, true), campaign(4, true));
 }
 
 #[test]

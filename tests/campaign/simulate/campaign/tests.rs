@@ -4,7 +4,8 @@ use kvsim_campaign::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, 
 use kvsim_campaign::profile::Profile;
 use kvsim_campaign::watcher::probes::Probe;
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{DiskCorruption, MessageEnd, MessageKind, TracedMessage};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::{DiskCorruption, Fault, MessageEnd, MessageKind, TracedMessage};
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
 use super::*;
@@ -196,6 +197,25 @@ fn all_profiles_run_clean() {
     let wanted = Probe::ALL.into_iter().filter(|probe| !rare.contains(probe)).map(Probe::name);
     let unmet: Vec<_> = wanted.filter(|name| !met.contains(*name)).collect();
     assert_eq!(unmet, [""; 0]);
+}
+
+/// No profile draws a latency with a heavy tail, where a few messages arrive long after the others.
+#[test]
+#[ignore = "slow"]
+fn heavy_tailed_latency_only_costs_availability() {
+    let latency = Latency::parse("mix:90%pareto:.3,1.5+10%const:80").unwrap();
+    let heavy_tail = PlanStep::Nemesis(NemesisOp::Fault(Fault::Latency(latency)));
+    for seed in 1..=12 {
+        let mut plan = SeedPlan::draw_plain(seed, Profile::Network, Some(5), 400);
+        // The plan's own steps heal the network, so the fault is injected repeatedly.
+        plan.steps = plan.steps.chunks(50).collect::<Vec<_>>().join(&heavy_tail);
+
+        let outcome = seed_run::play(&plan);
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        for code in outcome.answers.keys() {
+            assert!(["ok", "KV-E201", "KV-E202"].contains(code), "seed {seed}: {code}");
+        }
+    }
 }
 
 /// DET-1: the hash depends on the seeds, not on the number of threads or the order in which they finish.
