@@ -9,9 +9,7 @@ mod cluster;
 mod conformance;
 mod embedded;
 mod engines;
-#[path = "fuzzing/smoke.rs"]
-mod fuzz_smoke;
-pub mod fuzzing;
+mod fuzzing;
 mod histories;
 mod processes;
 

@@ -1,5 +1,5 @@
-//! Stress tests, each with a minimum number of runs: crash points, log damage, real kills and hostile input. A test
-//! that falls short of its minimum fails, even if every run passed.
+//! Stress tests, each with a minimum number of runs: crash points, log damage and real kills. A test that falls short
+//! of its minimum fails, even if every run passed.
 //!
 //! A plain run is the column for every change. `KVSIM_PROVE=hour` asks for the other one: in a release build, and one
 //! row after the other (`.ci/stress-test hour`). What is tried is the same each time: every part of a row draws from a
@@ -12,9 +12,6 @@ mod crash_harness;
 mod crash_points;
 mod kills;
 mod log_damage;
-mod parsers;
-#[path = "../integration/fuzzing.rs"]
-pub mod properties;
 mod ring_changes;
 
 use std::sync::atomic::{AtomicU64, Ordering};

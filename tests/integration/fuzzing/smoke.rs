@@ -5,9 +5,12 @@
 use kvsim::command::grammar::SPECS;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::sample::{Index, select};
+use proptest::string::string_regex;
 use proptest::test_runner::RngSeed;
 
-use crate::fuzzing::{grammar, log_records, messages, progress, scripts, sessions};
+use super::supply::{Supply, damaged};
+use super::{grammar, log_records, messages, progress, scripts, sessions};
 
 fn cases(cases: u32) -> ProptestConfig {
     // The same cases each time: what other seeds find is for whoever fuzzes, not for who changes something else.
@@ -19,20 +22,47 @@ fn bytes(most: usize) -> impl Strategy<Value = Vec<u8>> {
     vec(any::<u8>(), 0..most)
 }
 
-/// A line of words, figures and marks that mean something, and of some that do not.
-fn line() -> impl Strategy<Value = String> {
-    let word = prop_oneof![
+/// Generates names, flags, numbers and punctuation, most of which mean something to the parser.
+fn word() -> impl Strategy<Value = String> {
+    // A bare string is a strategy too, but it compiles its pattern again for every input.
+    let regex = |pattern| string_regex(pattern).unwrap();
+    prop_oneof![
         6 => (0..SPECS.len()).prop_map(|at| SPECS[at].name.to_owned()),
-        6 => "-{0,2}(ttl|via|consistency|weight|data|yes|force|node|kind|at|for|mix|as|q|power-loss|tokens)=?",
-        8 => "[0-9]{0,3}[.]?[0-9]{1,21}(us|ms|s|m|h|d|x|X|%|KiB|gib|/[0-9]{1,3})?",
-        4 => "(const|uniform|exp|pareto|mix|file):[0-9.,%+]{0,8}((const|exp):[0-9.]{1,4})?",
-        4 => "(node[1-3]|a|,|\\||->| ){1,6}",
-        3 => "[a\"'\\\\;#\n\t-]{1,4}",
-        2 => "\"-{0,2}[q#;]{0,2}\"",
-        2 => "\\PC{0,6}",
-    ];
+        3 => regex("-{0,2}(ttl|via|consistency|weight|data|yes|force|node)=?"),
+        3 => regex("-{0,2}(kind|at|for|mix|as|q|power-loss|tokens)=?"),
+        2 => regex("quorum|all|fencing|[+-]?[0-9]{1,3}(ms|s|%)?"),
+        8 => regex("[0-9]{0,3}[.]?[0-9]{1,21}(us|ms|s|m|h|d|x|X|%|KiB|gib|/[0-9]{1,3})?"),
+        4 => regex("(const|uniform|exp|pareto|mix|file):[0-9.,%+]{0,8}((const|exp):[0-9.]{1,4})?"),
+        4 => regex("(node[1-3]|a|,|\\||->| ){1,6}"),
+        3 => regex("[a\"'\\\\;#\n\t-]{1,4}"),
+        2 => regex("\"-{0,2}[q#;]{0,2}\""),
+        2 => regex("\\PC{0,6}"),
+        2 => select(&["\0", "\x1b[2J", "a\u{202e}b", r#""\x1b\xff""#]).prop_map(str::to_owned),
+    ]
+}
+
+fn line() -> impl Strategy<Value = String> {
     let gap = prop_oneof![8 => Just(" "), 1 => Just("")];
-    vec((word, gap), 0..8).prop_map(|words| words.into_iter().flat_map(|(word, gap)| [word, gap.to_owned()]).collect())
+    vec((word(), gap), 0..8)
+        .prop_map(|words| words.into_iter().flat_map(|(word, gap)| [word, gap.to_owned()]).collect())
+}
+
+/// Generates a command's name or example, followed by arbitrary words and its own flags.
+fn command() -> impl Strategy<Value = String> {
+    let arguments = vec((any::<Option<Index>>(), word()), 0..4);
+    (0..SPECS.len(), any::<bool>(), arguments).prop_map(|(index, is_example, arguments)| {
+        let spec = &SPECS[index];
+        let mut words = vec![if is_example { spec.example } else { spec.name }];
+        for (flag, word) in &arguments {
+            if let Some(flag) = flag
+                && !spec.flags.is_empty()
+            {
+                words.push(flag.get(spec.flags).name);
+            }
+            words.push(word);
+        }
+        words.join(" ")
+    })
 }
 
 /// Found by fuzzing: the key was printed without its quotes and then parsed as a flag.
@@ -42,7 +72,7 @@ fn quoted_dash_stays_a_key() {
     grammar::judge(br#"get "-q""#);
 }
 
-/// Found by counted inputs: the error repeated the sides as typed, including terminal control characters.
+/// Found by fuzzing: the error repeated the sides as typed, including terminal control characters.
 #[test]
 fn invalid_partition_sides_are_escaped() {
     grammar::judge(b"partition \"\\x1b[2J\"");
@@ -92,6 +122,29 @@ proptest! {
     #[ignore = "slow"]
     fn any_message_is_refused_or_valid(bytes in bytes(120)) {
         messages::judge(&bytes);
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(25_000))]
+
+    #[test]
+    #[ignore = "slow"]
+    fn any_damaged_command_parses_consistently(command in command(), damage in bytes(24)) {
+        grammar::judge(command.as_bytes());
+        grammar::judge(&damaged(command.as_bytes(), &mut Supply(&damage)));
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn any_record_has_one_encoding(bytes in bytes(120)) {
+        log_records::judge_one(&bytes);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn any_message_has_one_encoding(bytes in bytes(120)) {
+        messages::judge_one(&bytes);
     }
 }
 
