@@ -129,7 +129,8 @@ impl LostStep {
 
 /// Guesses whether a line that may be invalid ends inside a transaction, after a `begin` or a `switch NAME`.
 pub fn entered_by(line: &str) -> Option<Spoils> {
-    for statement in line.rsplit([';', '\n']) {
+    // The line may be huge. A search for one character uses `memrchr`, but a search for two decodes every character.
+    for statement in line.rsplit('\n').flat_map(|part| part.rsplit(';')) {
         let mut words = statement.split_whitespace();
         let Some(typed) = words.next() else { continue };
         let known = grammar::find(typed);

@@ -183,9 +183,7 @@ fn pipe_is_answered_line_by_line() {
 
 #[test]
 fn huge_line_is_refused() {
-    let mut line = b"put a ".to_vec();
-    line.resize(100 << 20, b'x');
-    line.extend_from_slice(b"\ncount\n");
+    let line = format!("put a {}\ncount\n", "x".repeat(100 << 20));
     let output = kvsim(&std::env::temp_dir())
         .args(["run", "-", "--format", "json"])
         .write_stdin(line)
