@@ -58,11 +58,8 @@ fn check_page(path: &Path, make: impl FnOnce(&str) -> String) {
     }
 
     let page = text(path);
-    let made = make(&page);
-    let differs = page.lines().zip(made.lines()).find(|(written, made)| written != made);
-    let [written, made_now] = [differs.map(|(written, _)| written), differs.map(|(_, made)| made)];
-    assert_eq!(written, made_now, "{}: KVSIM_BLESS=1 writes it anew", path.display());
-    assert_eq!(page.len(), made.len(), "{}: KVSIM_BLESS=1 writes it anew", path.display());
+    let generated = make(&page);
+    similar_asserts::assert_eq!(stored: page, generated: generated, "KVSIM_BLESS=1 regenerates {}", path.display());
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub fn assert_up_to_date<Roots: TS + 'static>(path: &str, imports: &str) {
         fs::write(path, &types).unwrap();
     }
     let committed = fs::read_to_string(path).unwrap().replace("\r\n", "\n");
-    assert_eq!(committed, types, "KVSIM_BLESS=1 regenerates {path}");
+    similar_asserts::assert_eq!(stored: committed, generated: types, "KVSIM_BLESS=1 regenerates {path}");
 }
 
 #[derive(Default)]
