@@ -1,6 +1,6 @@
 //! The demo: its output is deterministic, fits the screen, and unsupported flags are rejected.
 //!
-//! `tests/integration/cli/scripts/demo.txt` is what it prints; after a change that is meant,
+//! `tests/integration/cli/scripts/demo.snap` is what it prints; after a change that is meant,
 //! `KVSIM_BLESS=1 cargo test --test integration cli::demo` writes it anew, to be reviewed as a difference.
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
@@ -30,7 +30,7 @@ fn text(bytes: &[u8]) -> String {
 fn output_matches_golden_file() {
     let shown = kvsim(&["--demo"]);
     assert!(shown.status.success() && shown.stderr.is_empty());
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/integration/cli/scripts/demo.txt");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/integration/cli/scripts/demo.snap");
     if std::env::var_os("KVSIM_BLESS").is_some() {
         fs::write(&golden, &shown.stdout).expect("tests/integration/cli/scripts can be written");
     }

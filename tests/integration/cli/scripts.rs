@@ -1,5 +1,5 @@
 //! Golden scripts: each `tests/integration/cli/scripts/NAME.kvsim` is run by the program itself, and what it prints,
-//! results and errors in the order a terminal would show them, is compared byte for byte with `NAME.out` beside it.
+//! results and errors in the order a terminal would show them, is compared byte for byte with `NAME.snap` beside it.
 //!
 //! A script's first comment says what to look at and why. What the program itself does not take from a script's `# with:`
 //! stands behind `# flags:`. After a change that is meant, `KVSIM_BLESS=1 cargo test golden -- --include-ignored` writes the
@@ -82,7 +82,7 @@ fn compare_with_golden_output(scripts: impl Iterator<Item = PathBuf>) {
     let mut wrong = Vec::new();
     for script in scripts {
         let output = run(&script);
-        let golden = script.with_extension("out");
+        let golden = script.with_extension("snap");
         if bless {
             fs::write(&golden, &output).expect("tests/integration/cli/scripts can be written");
         } else if fs::read_to_string(&golden).unwrap_or_default() != output {
