@@ -1,13 +1,13 @@
 //! The demo: its output is deterministic, fits the screen, and unsupported flags are rejected.
 //!
-//! `tests/integration/cli/scripts/demo.snap` is what it prints; after a change that is meant,
-//! `KVSIM_BLESS=1 cargo test --test integration cli::demo` writes it anew, to be reviewed as a difference.
+//! Its output is in `scripts/demo.snap`, and is regenerated with that of the [golden scripts](super::scripts).
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
 use std::fs;
-use std::path::Path;
 use std::process::{Command, Output, Stdio};
+
+use super::scripts::assert_golden;
 
 fn kvsim(arguments: &[&str]) -> Output {
     let directory = tempfile::tempdir().expect("a directory");
@@ -30,12 +30,7 @@ fn text(bytes: &[u8]) -> String {
 fn output_matches_golden_file() {
     let shown = kvsim(&["--demo"]);
     assert!(shown.status.success() && shown.stderr.is_empty());
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/integration/cli/scripts/demo.snap");
-    if std::env::var_os("KVSIM_BLESS").is_some() {
-        fs::write(&golden, &shown.stdout).expect("tests/integration/cli/scripts can be written");
-    }
-    let expected = fs::read_to_string(&golden).expect("the golden text");
-    assert_eq!(text(&shown.stdout), expected, "KVSIM_BLESS=1 accepts this output");
+    assert_golden("demo", &text(&shown.stdout));
 }
 
 /// Returns the text of each chapter.

@@ -1,14 +1,18 @@
 //! Golden scripts: each `tests/integration/cli/scripts/NAME.kvsim` is run by the program itself, and what it prints,
-//! results and errors in the order a terminal would show them, is compared byte for byte with `NAME.snap` beside it.
+//! results and errors in the order a terminal would show them, is compared with the snapshot `NAME.snap` beside it.
 //!
-//! A script's first comment says what to look at and why. What the program itself does not take from a script's `# with:`
-//! stands behind `# flags:`. After a change that is meant, `KVSIM_BLESS=1 cargo test golden -- --include-ignored` writes the
-//! outputs anew, to be reviewed as a difference.
+//! A script's first comment says what to look at and why. Flags that `# with:` does not accept follow `# flags:`.
+//! After an intended change, regenerate the snapshots and review them with `git diff`:
+//!
+//! ```text
+//! INSTA_UPDATE=always cargo test golden -- --include-ignored
+//! ```
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek};
+use std::panic;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -78,18 +82,25 @@ fn slow_scripts_match_golden_output() {
 }
 
 fn compare_with_golden_output(scripts: impl Iterator<Item = PathBuf>) {
-    let bless = std::env::var_os("KVSIM_BLESS").is_some();
-    let mut wrong = Vec::new();
+    let mut differing = Vec::new();
     for script in scripts {
+        let name = script.file_stem().and_then(|name| name.to_str()).expect("a name");
         let output = run(&script);
-        let golden = script.with_extension("snap");
-        if bless {
-            fs::write(&golden, &output).expect("tests/integration/cli/scripts can be written");
-        } else if fs::read_to_string(&golden).unwrap_or_default() != output {
-            wrong.push(format!("{}\n{output}", script.display()));
+        // Continue after a mismatch, so that one run prints every diff.
+        if panic::catch_unwind(|| assert_golden(name, &output)).is_err() {
+            differing.push(name.to_owned());
         }
     }
-    assert!(wrong.is_empty(), "KVSIM_BLESS=1 accepts this output:\n{}", wrong.join("\n"));
+    assert!(differing.is_empty(), "the output of these scripts has changed: {}", differing.join(", "));
+}
+
+/// Compares `output` with `scripts/NAME.snap`, and prints a diff if they differ.
+pub(super) fn assert_golden(name: &str, output: &str) {
+    let mut settings = insta::Settings::clone_current();
+    settings.set_snapshot_path("scripts");
+    settings.set_prepend_module_to_snapshot(false);
+    settings.set_omit_expression(true);
+    settings.bind(|| insta::assert_snapshot!(name, output));
 }
 
 #[test]
