@@ -1,11 +1,14 @@
-//! The syntax of all commands: one table that the parser, `help`, completion and did-you-mean all read.
+//! The syntax of all commands: one table that the parser, `help`, completion and did-you-mean all
+//! read.
 //!
-//! To add a command, add a [`Spec`] to the table and a variant to its group of [`Command`]. The compiler then points
-//! out what is missing.
+//! To add a command, add a [`Spec`] to the table and a variant to its group of [`Command`]. The
+//! compiler then points out what is missing.
 
 mod args;
+mod build;
 mod command;
 mod files;
+mod flags;
 mod listings;
 mod table;
 
@@ -35,9 +38,11 @@ pub struct Spec {
     pub aliases: &'static [&'static str],
     /// The group in which `help` lists the command.
     pub group: HelpGroup,
-    /// The capability that the command requires. Some forms require another: `keys NODE` inspects a node.
+    /// The capability that the command requires. Some forms require another: `keys NODE` inspects a
+    /// node.
     pub need: Need,
-    /// The command's strongest effect. Some forms do less: see [`ParsedCommand`](super::ParsedCommand).
+    /// The command's strongest effect. Some forms do less: see
+    /// [`ParsedCommand`](super::ParsedCommand).
     pub effect: Effect,
     /// Overrides the default hint shown when live nodes do not support the command.
     pub on_nodes: Option<&'static str>,
@@ -154,7 +159,8 @@ named_enum! {
         /// The exponent of a Zipf distribution.
         Exponent = "a number from 0 to 5 (0.99)",
         /// A YCSB workload.
-        Workload = "one of ycsb-load, ycsb-a, ycsb-b, ycsb-c, ycsb-d, ycsb-f (workload E needs range scans)",
+        Workload = "one of ycsb-load, ycsb-a, ycsb-b, ycsb-c, ycsb-d, ycsb-f \
+                    (workload E needs range scans)",
         /// `addnode` or `removenode`.
         RingChange = "a ring change (addnode, removenode)",
         /// `put`, `get`, `incr` or `commit`.
@@ -191,7 +197,8 @@ named_enum! {
 }
 
 impl ArgKind {
-    /// Returns the normal spelling of `text` (`copying` for `COPYING`), or `None` if it is not of this kind.
+    /// Returns the normal spelling of `text` (`copying` for `COPYING`), or `None` if it is not of
+    /// this kind.
     fn normalize(self, text: &str) -> Option<String> {
         let as_typed = |is_valid: bool| is_valid.then(|| text.to_owned());
         let one_of = |words: &[&str]| words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|w| w.to_string());
@@ -242,7 +249,9 @@ impl ArgKind {
             Self::Node | Self::NewNode | Self::Key | Self::Value | Self::Command | Self::Operation => vec![],
             Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],
             Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
-            Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => vec![],
+            Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => {
+                vec![]
+            }
             Self::Failover | Self::Integer | Self::Version | Self::Transaction | Self::VnodeCounts => vec![],
             Self::Size | Self::Exponent | Self::Workload | Self::Clients | Self::Setting | Self::FileFormat => vec![],
         }
@@ -313,7 +322,8 @@ impl Spec {
         usage
     }
 
-    /// Returns the index of the argument that follows `taken` others. It is out of range if no more are allowed.
+    /// Returns the index of the argument that follows `taken` others. It is out of range if no more
+    /// are allowed.
     pub(crate) fn place(&self, taken: usize) -> usize {
         let once = self.arguments.len().saturating_sub(self.repeats);
         if self.repeats == 0 || taken < once {
@@ -388,7 +398,8 @@ pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
     suggest::nearest(typed, SPECS.iter().flat_map(Spec::names))
 }
 
-/// Parses a consistency level, ignoring case: its name, a number of replicas, `strong` or `eventual`.
+/// Parses a consistency level, ignoring case: its name, a number of replicas, `strong` or
+/// `eventual`.
 pub(crate) fn level(name: &str) -> Option<Level> {
     let is_named = |level: &Level| {
         level_aliases(*level).into_iter().chain([level.name()]).any(|known| known.eq_ignore_ascii_case(name))

@@ -1,0 +1,158 @@
+//! Builds the commands whose arguments and flags need more checks than fit in a row of the table.
+
+use kvsim_core::types::{KeyChange, MAX_COPIES, MAX_NODES};
+use kvsim_sim::api::balance::BalanceOptions;
+use kvsim_sim::api::{ClientsOptions, KeyAction, Load, OperationKind, Setting, SettingName, Ycsb};
+
+use super::Effect::Looks;
+use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT};
+use super::{
+    ArgKind, Args, Command, InspectCommand, OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand,
+    find,
+};
+use crate::command::units::{self, whole_number};
+use crate::command::{UsageError, escape, settings};
+
+pub(super) fn balance(args: &mut Args) -> Result<Command, UsageError> {
+    let nodes = args.flag("--nodes", count);
+    if nodes.is_some_and(|nodes| !(1..=MAX_NODES).contains(&nodes)) {
+        return Err(args.bad_flag("--nodes", "must be from 1 to 1024"));
+    }
+    let replicas = args.flag("--replicas", count);
+    if replicas.is_some_and(|replicas| !(1..=MAX_COPIES).contains(&replicas)) {
+        return Err(args.bad_flag("--replicas", "must be from 1 to 7"));
+    }
+    Ok(Command::Inspect(InspectCommand::Balance(BalanceOptions {
+        nodes: nodes.map(|nodes| nodes as u16),
+        vnodes: args.flag("--vnodes", units::vnode_counts),
+        replicas: replicas.map(|replicas| replicas as u8),
+    })))
+}
+
+pub(super) fn plan(args: &mut Args) -> Result<Command, UsageError> {
+    let is_addnode = args.text()? == "addnode";
+    let ids = args.texts();
+    match &ids[..] {
+        [id] if is_addnode => {
+            Ok(Command::Operator(OperatorCommand::PlanAddNode { id: id.clone(), weight: args.weight() }))
+        }
+        [_, extra, ..] if is_addnode => {
+            Err(UsageError::ExtraArgument { command: args.spec.name, usage: args.spec.usage(), typed: extra.clone() })
+        }
+        _ if args.has(WEIGHT.name) => Err(args.bad_flag(WEIGHT.name, "applies only to addnode")),
+        _ => Ok(Command::Operator(OperatorCommand::PlanRemoveNode { ids })),
+    }
+}
+
+pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
+    // `explain` really runs the request, so it has the effect of that command.
+    let &Spec { name: operation, effect, .. } = args.value(find)?;
+    args.effect = effect;
+    let options = args.request();
+    let verbose = args.has(VERBOSE.name);
+    if operation != "put"
+        && let Some(flag) = [TTL, IF, IF_ABSENT, IF_VERSION].iter().find(|flag| args.has(flag.name))
+    {
+        return Err(args.bad_flag(flag.name, "applies only to put"));
+    }
+
+    let (key, action) = match (operation, args.optional_bytes(), args.optional_bytes()) {
+        ("get" | "commit", _, Some(extra)) => return Err(args.extra(&extra)),
+        ("commit", name, None) => {
+            let name = name.map(|name| escape::abbreviated(&name));
+            return Ok(Command::Transaction(TransactionCommand::Explain { name, options, verbose }));
+        }
+        (_, None, _) => return Err(args.missing("KEY")),
+        ("get", Some(key), None) => (key, KeyAction::Get),
+        ("incr", Some(key), by) => {
+            let by = by.unwrap_or_else(|| "1".into());
+            let number = str::from_utf8(&by).ok().and_then(|text| text.parse().ok());
+            let change = KeyChange::Increment(number.ok_or_else(|| args.invalid(&by, ArgKind::Integer))?);
+            (key, KeyAction::Change(change))
+        }
+        (_, Some(_), None) => return Err(args.missing("VALUE")),
+        (_, Some(key), Some(value)) => match args.condition()? {
+            Some(condition) => (key, KeyAction::Change(KeyChange::Write { value: Some(value.into()), condition })),
+            None => (key, KeyAction::Put(value.into())),
+        },
+    };
+    let operation = match action {
+        KeyAction::Get => OperationKind::Get,
+        KeyAction::Change(KeyChange::Increment(_)) => OperationKind::Increment,
+        _ => OperationKind::Put,
+    };
+    Ok(Command::Time(TimeCommand::Explain { operation, key, action, options, verbose }))
+}
+
+pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
+    let first = args.optional_text();
+    if first.as_deref() == Some("stop") {
+        return match args.spec.flags.iter().find(|flag| args.has(flag.name)) {
+            Some(flag) => Err(args.bad_flag(flag.name, "cannot be used with stop")),
+            None => Ok(Command::Time(TimeCommand::StopClients)),
+        };
+    }
+
+    let load = match (first.as_deref().and_then(count), args.flag("--rate", count)) {
+        (Some(clients), None) => Load::Clients(clients),
+        (None, Some(rate)) => Load::Rate(rate),
+        (None, None) => return Err(args.missing("N or --rate")),
+        (Some(_), Some(_)) => {
+            return Err(args.bad_flag("--rate", "cannot be used with a number of clients"));
+        }
+    };
+    let ycsb = args.flag("--workload", |name| Ycsb::ALL.into_iter().find(|ycsb| ycsb.name() == name));
+    let given = |flags: [&'static str; 2]| flags.into_iter().find(|flag| args.has(flag));
+    if ycsb.is_some()
+        && let Some(flag) = given(["--mix", "--zipf"])
+    {
+        return Err(args.bad_flag(flag, "cannot be used with --workload"));
+    }
+    if !args.has("--retries")
+        && let Some(flag) = given(["--backoff", "--retry-budget"])
+    {
+        return Err(args.bad_flag(flag, "requires --retries"));
+    }
+    if ycsb == Some(Ycsb::Load) && args.has("--every") && !args.has("--for") {
+        return Err(args.bad_flag("--every", "requires --for with this workload"));
+    }
+
+    let usual = ycsb.map_or(ClientsOptions::new(load), |ycsb| ClientsOptions::of_ycsb(load, ycsb));
+    let size = |text: &str| units::size(text).map(|size| usize::try_from(size).unwrap_or(usize::MAX));
+    Ok(Command::Time(TimeCommand::Clients(ClientsOptions {
+        reads: args.flag("--mix", units::mix).unwrap_or(usual.reads),
+        level: args.request().level,
+        duration: args.flag("--for", units::duration).unwrap_or(usual.duration),
+        keys: args.flag("--keys", whole_number).unwrap_or(usual.keys),
+        limits_keys: args.has("--keys"),
+        zipf: args.flag("--zipf", units::exponent).unwrap_or(usual.zipf),
+        value_size: args.flag("--value-size", size).unwrap_or(usual.value_size),
+        retries: args.flag("--retries", count).unwrap_or(usual.retries),
+        backoff: args.flag("--backoff", units::duration).unwrap_or(usual.backoff),
+        retry_budget: args.flag("--retry-budget", units::percent).map(|percent| percent / 100.0),
+        every: args.flag("--every", units::duration),
+        ..usual
+    })))
+}
+
+pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
+    let name = args.optional(|word| SettingName::ALL.into_iter().find(|name| name.name() == word));
+    let (Some(name), Some(value)) = (name, args.optional_bytes()) else {
+        args.effect = Looks;
+        return Ok(Command::Time(TimeCommand::ShowSettings { name }));
+    };
+    match settings::parse(name, &String::from_utf8_lossy(&value)) {
+        Ok(Setting::Vnodes(vnodes)) => Ok(Command::Session(SessionCommand::Replay { vnodes })),
+        Ok(setting) => Ok(Command::Time(TimeCommand::Configure(setting))),
+        Err(expected) => Err(UsageError::BadSetting {
+            command: args.spec.name,
+            problem: format!("'{}' is not a valid value for {}: {expected}", escape::abbreviated(&value), name.name()),
+            hint: "config lists the current values".to_owned(),
+        }),
+    }
+}
+
+/// Parses a whole number, and saturates if it is too large for a `usize`.
+pub(super) fn count(text: &str) -> Option<usize> {
+    whole_number(text).map(|number| usize::try_from(number).unwrap_or(usize::MAX))
+}

@@ -1,0 +1,136 @@
+//! The flags and arguments that the table of commands refers to by name.
+
+use super::{ArgKind, Argument, Flag};
+
+pub(super) const fn required(name: &'static str, kind: ArgKind) -> Argument {
+    Argument { name, kind, optional: false }
+}
+
+pub(super) const fn optional(name: &'static str, kind: ArgKind) -> Argument {
+    Argument { name, kind, optional: true }
+}
+
+/// Returns a flag without a value.
+pub(super) const fn switch(name: &'static str, summary: &'static str) -> Flag {
+    Flag { name, value: None, summary }
+}
+
+/// Returns a flag with a value.
+pub(super) const fn option(name: &'static str, value: Argument, summary: &'static str) -> Flag {
+    Flag { name, value: Some(value), summary }
+}
+
+const COLUMN: Argument = required("COLUMN", ArgKind::Value);
+pub(super) const FILE_FORMAT: Flag = option(
+    "--as",
+    required("FORMAT", ArgKind::FileFormat),
+    "csv, tsv or jsonl (by the extension; .tsv and any other mean kvsim's native format)",
+);
+pub(super) const FILE: Argument = required("FILE", ArgKind::Path);
+pub(super) const LEVEL: Argument = required("L", ArgKind::Level);
+pub(super) const PERCENT: Argument = required("P%", ArgKind::Percent);
+pub(super) const OPTIONAL_COUNT: Argument = optional("N", ArgKind::Count);
+pub(super) const NAMED_NODE: Argument = required("NODE", ArgKind::Node);
+pub(super) const KEY: Argument = required("KEY", ArgKind::Key);
+pub(super) const VALUE: Argument = required("VALUE", ArgKind::Value);
+pub(super) const NODE: Argument = required("ID", ArgKind::Node);
+pub(super) const RING_CHANGE: Argument = required("addnode|removenode", ArgKind::RingChange);
+pub(super) const NEW_NODE: Argument = required("ID", ArgKind::NewNode);
+pub(super) const OPERATION: Argument = required("put|get|incr|commit", ArgKind::Operation);
+pub(super) const OPTIONAL_KEY: Argument = optional("KEY", ArgKind::Key);
+pub(super) const OPTIONAL_VALUE: Argument = optional("VALUE", ArgKind::Value);
+pub(super) const DISK_STATE: Argument = required("full|slow|failing|ok", ArgKind::DiskState);
+pub(super) const SETTING: Argument = optional("NAME", ArgKind::Setting);
+pub(super) const HEAL_SCOPE: Argument = optional("network|disk|clock|all", ArgKind::Scope);
+
+pub(super) const WEIGHT: Flag =
+    option("--weight", required("W", ArgKind::Weight), "its share of the ring: 2 is twice that of an ordinary node");
+pub(super) const TTL: Flag =
+    option("--ttl", required("D", ArgKind::Lifetime), "time to live, after which the key expires: 10ms, 5s, 2m");
+pub(super) const IF: Flag =
+    option("--if", required("OLD", ArgKind::Value), "only if the key has this value: see help cas");
+pub(super) const IF_ABSENT: Flag = switch("--if-absent", "only if the key has no value");
+pub(super) const TRANSACTION: Argument = optional("NAME", ArgKind::Transaction);
+pub(super) const IF_VERSION: Flag =
+    option("--if-version", required("V", ArgKind::Version), "only if its value has this version");
+pub(super) const CONSISTENCY: Flag =
+    option("--consistency", LEVEL, "how many replicas must answer: a number, quorum or all");
+pub(super) const VERBOSE: Flag = switch("--verbose", "also prints hashes, versions and epochs");
+pub(super) const AS: Flag = option("--as", NAMED_NODE, "shows the view of this node, which must be up");
+pub(super) const VIA: Flag =
+    option("--via", NAMED_NODE, "the node that coordinates the request, instead of the first replica that is up");
+
+/// Lists the kinds by subject: control plane, ring changes, processes and faults, operations,
+/// messages, disks.
+pub(super) const EVENT_KINDS_NAMED: &str = "\
+    shows only this kind: \
+    meet, suspect, refuted, dead, return, raise, left, removed, elect, depose; \
+    stage, change, add, remove, stop; \
+    open, kill, restart, fault, heal; \
+    start, phase, answer, replan, hint; \
+    send, deliver, local, drop, cut, duplicate; \
+    commit, upkeep";
+
+pub(super) const LOAD_FLAGS: &[Flag] = &[
+    FILE_FORMAT,
+    option("--key", COLUMN, "the column or JSON field of the key (the first column, or the field key)"),
+    option(
+        "--value",
+        COLUMN,
+        "the column or field of the value (the other column, the row as JSON, or the field value)",
+    ),
+    switch("--no-header", "the first row is data too; the columns are 1, 2 and so on"),
+    switch("--overwrite", "with kvsim --connect: also replaces the values of keys that exist"),
+    CONSISTENCY,
+    VIA,
+];
+
+pub(super) const BALANCE_FLAGS: &[Flag] = &[
+    option("--nodes", required("N", ArgKind::Count), "uses node1 to nodeN instead of the session's nodes"),
+    option(
+        "--vnodes",
+        required("LIST", ArgKind::VnodeCounts),
+        "virtual nodes to compare (1,8,32,128, and the session's)",
+    ),
+    option("--replicas", required("N", ArgKind::Count), "replicas of each key (the session's)"),
+];
+
+pub(super) const CLIENTS_FLAGS: &[Flag] = &[
+    option(
+        "--rate",
+        required("R", ArgKind::Count),
+        "instead of N: R requests arrive per second, without waiting for responses",
+    ),
+    option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
+    option("--for", required("D", ArgKind::Lifetime), "how long; in virtual time on a simulated cluster (1s)"),
+    CONSISTENCY,
+    option(
+        "--keys",
+        required("N", ArgKind::Count),
+        "the number of keys (1000), all under the reserved prefix kvsim:client:. Simulated clients \
+         that only read use the keys that exist",
+    ),
+    option("--zipf", required("S", ArgKind::Exponent), "key number i gets a share of 1/i^S of the requests (try 0.99)"),
+    option(
+        "--value-size",
+        required("SIZE", ArgKind::Size),
+        "the size of a value (about 12 bytes; 1000 with --workload)",
+    ),
+    option(
+        "--workload",
+        required("NAME", ArgKind::Workload),
+        "a YCSB mix and key distribution: ycsb-a, b, c, d or f; ycsb-load writes each key once",
+    ),
+    option("--retries", required("N", ArgKind::Count), "how many times a request is retried after an error (0)"),
+    option(
+        "--backoff",
+        required("D", ArgKind::Duration),
+        "the longest wait before the first retry; it doubles with each retry (0ms)",
+    ),
+    option("--retry-budget", PERCENT, "limits retries to this percentage of successes"),
+    option(
+        "--every",
+        required("D", ArgKind::Lifetime),
+        "also reports each interval of this length, as a table and as plots",
+    ),
+];
