@@ -264,7 +264,6 @@ fn step_of_transaction_is_undone_whole() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn sum_holds_wherever_the_coordinator_dies() {
     const TRANSFER: [&str; 5] = ["mput a 100 b 100", "begin", "incr a -10", "incr b 10", "commit"];
     let mut world = World::new();

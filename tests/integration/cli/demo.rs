@@ -42,7 +42,6 @@ fn chapters(seed: &str) -> Vec<String> {
 /// A screen has 24 rows, and an empty line and the prompt follow each chapter. The whole demo is limited to 7 chapters and
 /// 1,150 words.
 #[test]
-#[ignore = "slow"]
 fn chapters_fit_one_screen() {
     let chapters = chapters("1");
     assert!(chapters.len() <= 7 && chapters.concat().split_whitespace().count() <= 1_150);
@@ -57,7 +56,6 @@ fn chapters_fit_one_screen() {
 
 /// The sentences of each chapter claim what these answers say.
 #[test]
-#[ignore = "slow"]
 fn claims_hold_for_every_seed() {
     for seed in ["1", "2", "3"] {
         let chapters = chapters(seed);
@@ -101,7 +99,6 @@ fn custom_script_runs_as_demo() {
 
 /// It prints the same as in `--demo`, and does not change the session's data.
 #[test]
-#[ignore = "slow"]
 fn chapter_at_prompt_is_isolated() {
     let all = text(&kvsim(&["--demo"]).stdout);
     let script = kvsim(&["-c", "put apple mine; demo 5; get apple -q; count"]);

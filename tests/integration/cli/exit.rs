@@ -90,7 +90,6 @@ fn wrong_capacity_flags_name_their_range() {
 
 /// After its first keys, `fill` keeps many puts in flight.
 #[test]
-#[ignore = "slow"]
 fn fill_does_not_overload_slow_nodes() {
     let (_, errors) = json("fill 10500", &["--nodes", "1", "--capacity", "50"]);
     assert!(errors.is_empty(), "{errors:?}");

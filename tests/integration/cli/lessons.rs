@@ -216,7 +216,6 @@ fn transfer_keeps_its_sum_wherever_the_coordinator_dies() {
 
 /// After each slip the student tries the right solution. It must work, or the lesson must have named a way out.
 #[test]
-#[ignore = "slow"]
 fn slip_in_transfer_is_no_silent_dead_end() {
     const RIGHT: &str = "explain commit; goto 10288509us; kill node2";
     for slip in ["commit; kill node1", "kill node2", "put ann 50", "comit", "abort", "advance 1s"] {

@@ -118,7 +118,6 @@ fn tab_completes_commands_nodes_and_keys() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn long_advance_shows_progress() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
@@ -323,7 +322,6 @@ fn pasted_transcript_runs_only_commands() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn typeahead_runs_after_command() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
@@ -457,7 +455,6 @@ fn script_tables_fit_terminal_width() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn demo_pauses_after_each_chapter() {
     let folder = temporary();
     let mut terminal = spawn(folder.path(), &["--demo"]);
@@ -491,7 +488,6 @@ fn ctrl_c_ends_demo_mid_chapter() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn demo_returns_to_prompt() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);

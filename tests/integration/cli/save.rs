@@ -192,7 +192,6 @@ fn recorded_log_includes_earlier_sessions() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn saved_files_are_deterministic() {
     for name in ["a.html", "a.jsonl", "a.kvsim", "a.svg"] {
         assert_eq!(saved(name, &["-c", ROUGH]), saved(name, &["-c", ROUGH]), "{name}");
@@ -304,13 +303,11 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
 }
 
 #[test]
-#[ignore = "slow"]
 fn load_is_counted_and_sampled() {
     assert_small_under_load(20, 2);
 }
 
 #[test]
-#[ignore = "slow"]
 fn saved_script_replays_to_same_hash() {
     let commands = format!(
         "{ROUGH}; put 'a b' \"\\xff;\\n\"; put \u{200b} '--via'; nonsense; put c 1; back; advance 3s; goto 12s; get a"
@@ -428,7 +425,6 @@ fn svg_compares_only_with_enough_keys() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn dots_follow_the_stored_keys() {
     // `save FILE.svg` lists the keys of the nodes, but the page has only the recorder's sample.
     for commands in [
@@ -457,7 +453,6 @@ fn readme_command_reproduces_its_picture() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn each_chapter_gets_own_recording() {
     let folder = tempdir().unwrap();
     let path = folder.path().join("two.kvsim");

@@ -262,7 +262,6 @@ fn events_trace_an_operation() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn operations_in_flight_are_bounded() {
     let mut cluster = cluster_of(1, small(1));
     let ids: Vec<_> = (0..MAX_IN_FLIGHT).map(|_| cluster.start_put(b"k", b"v", &PLAIN).unwrap()).collect();

@@ -81,7 +81,6 @@ fn fixed_service_is_an_md1_queue() {
 
 /// The time in the system is exponential, with a mean of 1 / (1 - ρ) service times.
 #[test]
-#[ignore = "slow"]
 fn exponential_service_is_an_mm1_queue() {
     let get = run(&mut busy(1, exponential()), reads(500, seconds(100))).operations[1];
     assert_near(ms(get.mean), 3.0, 5.0);
@@ -90,7 +89,6 @@ fn exponential_service_is_an_mm1_queue() {
 
 /// A request takes 33.3 us, and virtual time counts whole microseconds.
 #[test]
-#[ignore = "slow"]
 fn high_capacity_is_not_rounded() {
     let report = run(&mut busy(1, Capacity::new(30_000)), puts_at_all(200, Duration::SECOND));
     assert_near(report.total.goodput(), 30_000.0, 0.3);
@@ -111,7 +109,6 @@ fn hot_key_is_limited_by_one_node() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn bytes_of_requests_and_replies_take_time() {
     let mut cluster = busy(3, Capacity { bandwidth: Some(100_000_000), ..fixed() });
     let puts = ClientsOptions { keys: 10, value_size: 100_000, ..puts_at_all(10, Duration::from_millis(500)) };
@@ -172,7 +169,6 @@ fn budget_keeps_hedging_from_collapsing() {
 
 /// The queue drops these copies, but a real node would have to serve them.
 #[test]
-#[ignore = "slow"]
 fn busy_node_gets_few_resends() {
     let mut cluster = busy(1, fixed());
     assert_near(run(&mut cluster, puts_at_all(120, seconds(5))).total.goodput(), 1_000.0, 1.0);
@@ -199,7 +195,6 @@ fn budget_fails_no_read_of_a_dead_replica() {
 
 /// Answers are late here although no node is busy: from the start, or since the network has become slower.
 #[test]
-#[ignore = "slow"]
 fn budget_fails_no_read_on_a_slow_network() {
     let slow = Latency::Constant { ms: 100.0 };
     for latency in [slow.clone(), Latency::NETWORK] {
@@ -241,7 +236,6 @@ fn retry_storm_outlives_its_cause() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn shedding_ends_a_retry_storm() {
     let (recovered, _) = storm(280, Some(Duration::from_millis(900)), None, 60);
     assert!(recovered <= 25, "{recovered}");
@@ -273,7 +267,6 @@ fn every_request_has_one_fate() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn queue_is_bounded_by_bytes_too() {
     let mut cluster = busy(1, Capacity::new(1));
     let options = ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Duration::SECOND) };
@@ -307,7 +300,6 @@ fn join_names_the_overload_that_rolls_it_back() {
 
 /// The pages of all streams wait at the new node for longer than a leader waits for a silent one.
 #[test]
-#[ignore = "slow"]
 fn join_needs_its_bytes_over_the_bandwidth() {
     let mut cluster =
         cluster_of(3, ClusterConfig { capacity: Some(Capacity { bandwidth: Some(1_000_000), ..fixed() }), ..small(1) });
@@ -321,7 +313,6 @@ fn join_needs_its_bytes_over_the_bandwidth() {
 
 /// With many virtual nodes each survivor has a part of the data, and all of them send and receive at once.
 #[test]
-#[ignore = "slow"]
 fn forced_removal_uses_all_donors_at_once() {
     let mut cluster = busy(20, Capacity { bandwidth: Some(1_000_000), ..Capacity::new(10_000) });
     run(&mut cluster, ClientsOptions { value_size: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) });
@@ -418,7 +409,6 @@ fn hints_yield_to_clients_and_end() {
 
 /// The restarted node has never seen a quick answer of the others, whose queues have grown while it was down.
 #[test]
-#[ignore = "slow"]
 fn restarted_coordinator_prolongs_no_overload() {
     let mut cluster = busy(3, Capacity::new(100));
     cluster.clients().start_workload(ClientsOptions { every: Some(seconds(10)), ..reads(127, seconds(60)) }).unwrap();

@@ -146,7 +146,6 @@ fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
 
 /// Each client has one slow request among hundreds, which the percentiles hide. The longer pause ends in timeouts.
 #[test]
-#[ignore = "slow"]
 fn pause_is_reported_as_stall() {
     for pause in [Duration::from_millis(300), Duration::from_secs(5)] {
         let mut cluster = cluster_of(3, small(1));

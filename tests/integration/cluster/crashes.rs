@@ -27,7 +27,6 @@ fn reopen(config: &ClusterConfig, disk: &MemoryDisk) -> (Cluster, OpenReport) {
 
 /// After a kill or power loss at any step of the first start, the next start finds every node or begins anew.
 #[test]
-#[ignore = "slow"]
 fn first_start_is_crash_atomic() {
     let config = ClusterConfig { nodes: 3, ..small(1) };
     let start =
@@ -136,19 +135,16 @@ fn crash_at_every_event(config: &ClusterConfig, nodes: u32, begin: fn(&mut Clust
 }
 
 #[test]
-#[ignore = "slow"]
 fn join_is_crash_atomic() {
     crash_at_every_event(&small(1), 3, |cluster| cluster.start_add_node("x", 1.0).unwrap(), 3, 4);
 }
 
 #[test]
-#[ignore = "slow"]
 fn removal_is_crash_atomic() {
     crash_at_every_event(&small(1), 4, |cluster| cluster.start_remove_node("node2", false).unwrap(), 4, 3);
 }
 
 #[test]
-#[ignore = "slow"]
 fn unreplicated_ring_changes_are_crash_atomic() {
     let config = ClusterConfig { replicas: 1, ..small(3) };
     crash_at_every_event(&config, 2, |cluster| cluster.start_add_node("x", 1.0).unwrap(), 2, 3);

@@ -188,7 +188,6 @@ fn restart_recovers_failed_log() {
 
 /// A node with a failed log routes by the newest topology. Its views and hints must follow that topology too.
 #[test]
-#[ignore = "slow"]
 fn node_with_failed_log_tracks_topology() {
     for steps in (0..300).step_by(6) {
         let mut cluster = cluster_of(3, ClusterConfig { replicas: 2, ..small(1) });
@@ -266,7 +265,6 @@ fn full_disk_opens_read_only() {
 
 /// A node that has not logged the newest topology rejects requests under it. No read returns a wrong value.
 #[test]
-#[ignore = "slow"]
 fn full_disk_opens_during_ring_change() {
     for steps in (0..600).step_by(20) {
         let written = MemoryDisk::new();

@@ -266,7 +266,6 @@ fn kill_ends_pause() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn paused_node_queue_is_bounded() {
     let mut cluster = cluster_of(3, ClusterConfig { timeout: Duration::from_secs(5), ..small(1) });
     cluster.pause("node3").unwrap();

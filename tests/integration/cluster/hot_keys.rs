@@ -122,7 +122,6 @@ fn slow_reads_recover_from_a_dead_updater() {
 
 /// A reader's ballot outvotes the gets of all other nodes, which may then take ballots too.
 #[test]
-#[ignore = "slow"]
 fn many_slow_readers_do_not_outvote_each_other() {
     for (nodes, latency_ms) in [(12, 200), (24, 100)] {
         let mut cluster = cluster_of(nodes, small(1));
@@ -159,7 +158,6 @@ fn puts_recover_from_one_increment() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn rival_updaters_starve_no_reader() {
     let mut cluster = cluster_with_key();
     let start = |cluster: &mut Cluster, client: usize| cluster.start(increment(&format!("node{}", 1 + client % 5)));

@@ -45,7 +45,6 @@ fn plan_predicts_change_without_side_effects() {
 /// Without concurrent writes, the plan matches the join for each pair of nodes, in keys and bytes. With fewer nodes
 /// than replicas the joiner merges from all nodes, and the planned donor is not the first to send.
 #[test]
-#[ignore = "slow"]
 fn planned_transfers_match_actual_join() {
     for seed in 1..=12 {
         let mut cluster = cluster_of(1 + (seed % 5) as u32, small(seed));

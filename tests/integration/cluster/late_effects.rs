@@ -37,7 +37,6 @@ fn repeated_commit_applies_once_at_every_stage() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn settled_increment_counts_once_at_every_stage() {
     for fault in Fault::ALL {
         at_stages(INCREMENT, fault, 1, |prompt, hint| prompt.repeat_increment(hint));
@@ -57,7 +56,6 @@ fn other_client_causes_no_second_commit() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn repeated_condition_applies_once() {
     for fault in Fault::ALL {
         at_stages("put ann 90 --if 100 --via node1", fault, 1, |prompt, hint| {

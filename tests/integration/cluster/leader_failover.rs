@@ -242,7 +242,6 @@ fn ring_change_survives_leader_inbound_partition() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn leader_removal_survives_leader_failure() {
     for blow in [Blow::Kill, Blow::CutOff] {
         strike_at_every_stage(1, 60, blow, Work::RemoveLeader);
@@ -256,7 +255,6 @@ fn leader_removal_survives_partition_before_broadcast() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn removing_leader_triggers_election() {
     for seed in 0..5 {
         let mut scene = Scene::new(5, seed);
@@ -309,7 +307,6 @@ fn join_survives_two_leader_failures() {
 
 /// The operator's last resort: a majority of the voters is permanently dead.
 #[test]
-#[ignore = "slow"]
 fn forced_removal_recovers_lost_majority() {
     for seed in 0..5 {
         let mut scene = Scene::new(6, seed);
@@ -380,7 +377,6 @@ fn successive_leaders_can_be_removed() {
 
 /// A handoff fails because its receiver is partitioned from the sender. The leader can reach both nodes the whole time.
 #[test]
-#[ignore = "slow"]
 fn pending_handoff_resumes_after_heal() {
     let mut cluster = cluster_of(5, small(1));
     fill(&mut cluster, KEYS);

@@ -59,7 +59,6 @@ fn check_reports_each_log_and_stops() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn join_and_dump_report_progress() {
     let mut cluster = filled(2_500, 1);
     let (result, reports) = run(&mut cluster, command("addnode node4"), || {});
@@ -98,7 +97,6 @@ fn commands_that_list_all_keys_stop() {
 
 /// Without an event, the command needs no place among those that `back` replays.
 #[test]
-#[ignore = "slow"]
 fn stopped_restart_changes_nothing() {
     let mut cluster = cluster_of(1, ClusterConfig::default());
     cluster.watch(false);

@@ -332,7 +332,6 @@ fn closed_cluster_needs_no_note_of_power_losses() {
 
 /// The checker counts the replicas at the time of the power loss, not those that joined later.
 #[test]
-#[ignore = "slow"]
 fn reported_loss_stays_legal_after_growth() {
     for (nodes, copies, joiners) in [(1, 3, 1), (2, 5, 3)] {
         let mut gone = 0;

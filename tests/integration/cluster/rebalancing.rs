@@ -81,7 +81,6 @@ fn last_node_leaves_without_live_keys() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn weighted_ring_changes_copy_the_minimum() {
     for seed in 0..3 {
         let mut cluster = cluster_of(2, ClusterConfig { seed, vnodes: 64, ..ClusterConfig::default() });

@@ -182,7 +182,6 @@ fn quorum_deletes_survive_faults() {
 /// A partitioned node has the only copy of writes at ONE, and then loses their range. No floor is raised while a member
 /// is unreachable, so the writes survive.
 #[test]
-#[ignore = "slow"]
 fn floor_spares_partitioned_nodes_writes() {
     let mut cluster = cluster_of(5, small(3));
     fill(&mut cluster, 60);
@@ -299,7 +298,6 @@ fn expiring_while_one_is_down() -> kvsim::Cluster {
 }
 
 #[test]
-#[ignore = "slow"]
 fn expired_values_free_their_bytes_during_outage() {
     let mut cluster = expiring_while_one_is_down();
     cluster.advance(Duration::from_secs(700));

@@ -91,7 +91,6 @@ fn bounds_hold_over_200_seeds() {
 
 /// MEM-2.
 #[test]
-#[ignore = "slow"]
 fn healthy_cluster_suspects_no_node() {
     for seed in 0..30 {
         let mut cluster = cluster(3 + (seed % 5) as usize, seed);
@@ -105,7 +104,6 @@ fn healthy_cluster_suspects_no_node() {
 
 /// Ten of a hundred nodes die at once. This is the last row of the control plane's table.
 #[test]
-#[ignore = "slow"]
 fn large_cluster_detects_ten_failures() {
     let mut cluster = cluster(100, 1);
     cluster.advance(Duration::from_secs(2));

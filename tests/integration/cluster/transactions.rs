@@ -61,7 +61,6 @@ fn has_intents(cluster: &mut Cluster) -> bool {
 
 /// Each client reads all accounts in one transaction, and makes a transfer in the next. One node is down half of the time.
 #[test]
-#[ignore = "slow"]
 fn sum_is_right_in_every_read() {
     let mut cluster = cluster_of(5, small(1));
     open_accounts(&mut cluster);
@@ -142,7 +141,6 @@ fn listing_shows_no_half_commit() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn dead_coordinator_blocks_no_increment() {
     assert_all_or_nothing(|mut cluster, _| {
         cluster.kill("node1").unwrap();
@@ -168,7 +166,6 @@ fn replicas_finish_an_abandoned_transaction() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn transaction_is_atomic_across_a_reopening() {
     assert_all_or_nothing(|cluster, backing| {
         drop(cluster);
@@ -215,7 +212,6 @@ fn readers_spare_a_slow_commit() {
 
 /// Each step takes longer than the time between two sweeps.
 #[test]
-#[ignore = "slow"]
 fn sweeps_spare_a_slow_commit() {
     let mut cluster = slow_cluster(3, 2_500.0, Duration::from_secs(3_600));
     cluster.call(checked_transfer()).unwrap();
@@ -266,7 +262,6 @@ fn many_readers_share_one_clean_up() {
 
 /// All replicas sweep at once.
 #[test]
-#[ignore = "slow"]
 fn rival_sweeps_end_on_a_slow_network() {
     for latency_ms in [150.0, 300.0] {
         let mut cluster = slow_cluster(5, latency_ms, Duration::from_secs(5));

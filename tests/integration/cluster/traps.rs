@@ -80,7 +80,6 @@ fn virtual_time_never_runs_backwards() {
 /// A put is lost, and a repair raises the floor above it. When it is sent again, only a joining node takes it, and drops
 /// it with the first page. That acknowledgement must not count when the node takes over.
 #[test]
-#[ignore = "slow"]
 fn new_owner_refuses_put_below_floor() {
     for slowness in 10..50 {
         let mut cluster = cluster_of(2, ClusterConfig { replicas: 1, ..small(slowness) });

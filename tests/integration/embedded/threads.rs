@@ -48,7 +48,6 @@ fn concurrent_removes_have_one_winner() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn concurrent_ring_changes_are_serialized() {
     let store = store();
     store.set_many((0..1_000).map(|key| (format!("key{key}"), "x"))).unwrap();

@@ -53,7 +53,6 @@ fn audit(store: &KeyValueStore) -> (i64, i64) {
 }
 
 #[test]
-#[ignore = "slow"]
 fn sum_is_right_among_threads_and_ring_changes() {
     let store = with_servers(KeyValueStore::new());
     let is_over = AtomicBool::new(false);
@@ -79,7 +78,6 @@ fn sum_is_right_among_threads_and_ring_changes() {
 
 /// The second key is read later, so it can only be newer.
 #[test]
-#[ignore = "slow"]
 fn plain_gets_see_no_half_commit() {
     let store = with_servers(KeyValueStore::new());
     let get = |key: &str| store.get(key).unwrap().map_or(0, |value| u32::from_be_bytes(value.try_into().unwrap()));

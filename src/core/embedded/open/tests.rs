@@ -315,7 +315,6 @@ fn assert_all_or_nothing(store: &KeyValueStore, result: &Result<(), embedded::Er
 }
 
 #[test]
-#[ignore = "slow"]
 fn transaction_is_crash_atomic() {
     for step in 0.. {
         let (store, faulty, memory) = store_for_transaction();
@@ -337,7 +336,6 @@ fn transaction_is_crash_atomic() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn transaction_is_atomic_on_a_full_disk() {
     for room in (0..).step_by(150) {
         let (store, faulty, memory) = store_for_transaction();
@@ -440,7 +438,6 @@ fn full_disk_does_not_hide_power_loss() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn interrupted_merge_is_repeated() {
     for step in 0.. {
         let memory = half_lost();

@@ -120,7 +120,6 @@ fn one_way_isolated_leader_is_replaced() {
 
 /// The leader crashes at each step of a proposal. The proposal is committed on all nodes or on none.
 #[test]
-#[ignore = "slow"]
 fn proposal_is_atomic_across_leader_crash() {
     let mut outcomes = BTreeSet::new();
     for seed in 0..10 {

@@ -284,7 +284,6 @@ fn gossip_spreads_epochs() {
 
 /// Kills 10 of 100 nodes at once.
 #[test]
-#[ignore = "slow"]
 fn mass_failure_is_detected_within_bound() {
     let mut world = World::settled(12, 100);
     for victim in 1..=10 {

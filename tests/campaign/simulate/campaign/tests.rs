@@ -74,7 +74,6 @@ fn seed_with_one_mechanism_has_no_other() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn two_nodes_leave_at_once() {
     let is_pair =
         |step: &PlanStep| matches!(step, PlanStep::Nemesis(NemesisOp::Leave { nodes, .. }) if nodes.len() == 2);

@@ -178,7 +178,6 @@ fn operation_without_faults_is_fast_and_asks_once() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn short_fault_excuses_no_timeout() {
     let is_excused = |fault: fn(&mut Cluster), lasts: Duration| {
         let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
@@ -211,7 +210,6 @@ fn short_fault_excuses_no_timeout() {
 
 /// After a short partition a put must succeed by a re-send, unless old answers make its replicas look busy.
 #[test]
-#[ignore = "slow"]
 fn late_answers_excuse_only_resends() {
     let is_excused = |is_cut: bool, age_ms: u64, arrives_before_put: bool| {
         let (mut cluster, mut answer) = decided(put(), |_, _, _| {});

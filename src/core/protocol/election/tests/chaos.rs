@@ -119,7 +119,6 @@ fn votes_survive_crashes() {
 /// Like `restless`, but up to two of five nodes lose their disks right after they vote. The other nodes must elect a
 /// leader without them.
 #[test]
-#[ignore = "slow"]
 fn disk_loss_preserves_election_safety() {
     let mut led = 0;
     for seed in 0..200 {

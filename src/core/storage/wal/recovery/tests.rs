@@ -113,7 +113,6 @@ fn truncated_closed_segment_is_refused() {
 /// Flips every bit. Corruption is not mistaken for a torn write (WAL-5): the WAL is rejected if the bit is in the
 /// header, or if a later record shows that the corrupt record was synced.
 #[test]
-#[ignore = "slow"]
 fn bit_flip_is_truncated_unless_synced() {
     for syncs in [&[][..], &[5, 9], &[3, 6, 12]] {
         let disk = written(12, 1 << 20, syncs);

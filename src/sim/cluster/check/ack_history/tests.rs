@@ -58,7 +58,6 @@ fn similar_versions_of_one_value_are_distinct() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn overwrites_take_bounded_memory() {
     let mut acks = AckHistory::default();
     let mut write = entry(0, Some("1"));

@@ -148,7 +148,6 @@ fn recording_is_true_at_each_moment_of_load_faults_and_ring_changes() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn commit_is_left_out_with_the_values_of_its_keys() {
     let [read, written @ ..] = [0, 1, 2].map(|number| Key::new(key(number)).unwrap());
     let writes = written.into_iter().map(|key| (key, KeyWrite::put([1].into(), None))).collect();
