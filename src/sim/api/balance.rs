@@ -102,8 +102,7 @@ impl BalanceInput {
 
         let mut rows = Vec::new();
         for &vnodes in &vnode_counts {
-            check_interrupt()?;
-            rows.push(self.ring_row(vnodes, &joiner));
+            rows.push(self.ring_row(vnodes, &joiner, check_interrupt)?);
         }
         rows.push(self.modulo_row(&joiner));
 
@@ -120,14 +119,23 @@ impl BalanceInput {
         })
     }
 
-    fn ring_row(&self, vnodes: u16, joiner: &Member) -> BalanceRow {
+    fn ring_row(
+        &self,
+        vnodes: u16,
+        joiner: &Member,
+        check_interrupt: &dyn Fn() -> Result<(), Error>,
+    ) -> Result<BalanceRow, Error> {
         let mut members: Vec<Member> = self.members.iter().map(|member| self.scaled(member, vnodes)).collect();
+        // As in `stats`, a fair share follows from the virtual nodes that a member really gets.
+        let weights: Vec<f64> = members.iter().map(|member| f64::from(member.vnodes)).collect();
         let held = self.held_by_node(&members, self.counted_replicas());
+        check_interrupt()?;
 
         // On a ring, the joiner is the new primary of every key that gets one.
         members.push(self.scaled(joiner, vnodes));
         let keys_moved = self.held_by_node(&members, 1).get(&joiner.id).copied().unwrap_or(0.0);
-        self.row(Some(vnodes), &held, keys_moved)
+        check_interrupt()?;
+        Ok(self.row(Some(vnodes), &held, &weights, keys_moved))
     }
 
     /// Returns the fraction of the keys that each node holds on the ring of `members`.
@@ -163,17 +171,18 @@ impl BalanceInput {
                 moved += 1;
             }
         }
-        self.row(None, &held, moved as f64 / tokens.len() as f64)
+        // `hash mod N` treats all nodes alike.
+        let weights = vec![1.0; self.members.len()];
+        self.row(None, &held, &weights, moved as f64 / tokens.len() as f64)
     }
 
     /// Summarizes the amounts that the nodes hold, which may be in any unit.
-    fn row(&self, vnodes: Option<u16>, held: &BTreeMap<NodeId, f64>, keys_moved: f64) -> BalanceRow {
+    fn row(&self, vnodes: Option<u16>, held: &BTreeMap<NodeId, f64>, weights: &[f64], keys_moved: f64) -> BalanceRow {
         let total: f64 = held.values().sum();
         let share_of = |member: &Member| held.get(&member.id).map_or(0.0, |amount| amount / total);
         let shares: Vec<f64> = self.members.iter().map(share_of).collect();
 
-        let weights: Vec<f64> = self.members.iter().map(|member| f64::from(member.vnodes)).collect();
-        let fair = fair_shares(&weights, self.counted_replicas().into());
+        let fair = fair_shares(weights, self.counted_replicas().into());
         let loads: Vec<f64> = shares.iter().zip(fair).map(|(share, fair)| share / fair).collect();
         let (spread, fullest) = spread_and_maximum(&loads);
         BalanceRow { vnodes, spread, fullest, keys_moved, shares, loads }

@@ -52,6 +52,19 @@ fn balance_matches_theory() {
     assert_eq!(rows[3]["keys_moved"], 0.995);
 }
 
+/// A node has 1 to 4,096 virtual nodes, whatever its weight. That limit is not an imbalance.
+#[test]
+fn extreme_weights_do_not_distort_spread() {
+    for weight in ["0.1", "8"] {
+        let line = format!("addnode w --weight {weight}; balance --replicas 1 --vnodes 1,4096");
+        let (answers, _) = json(&line, &[]);
+        let rows = &answers[1]["rows"];
+        assert!(number(&rows[0]["spread"]) < 2.0, "{rows}");
+        assert!(number(&rows[1]["spread"]) < 0.05, "{rows}");
+        assert!(number(&rows[2]["spread"]) < 1e-9, "{rows}");
+    }
+}
+
 #[test]
 fn subcommand_matches_empty_session() {
     for line in ["balance", "balance --nodes 4 --vnodes 2,1 --replicas 2"] {
