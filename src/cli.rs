@@ -28,7 +28,7 @@ use self::shared::{
 use crate::benchmark;
 use crate::command::capacity_flags::HedgeFlag;
 use crate::command::cluster_flags::{ClusterFlags, ReplicasFlag, SeedFlag, VnodesFlag};
-use crate::command::{FileAccess, escape, grammar, script_header, topics, units};
+use crate::command::{FileAccess, escape, grammar, parse, script_header, split, topics, units};
 use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
@@ -127,9 +127,14 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
 
     let hint = if grammar::find(&unknown).is_some() {
         let (words, after) = words.split_at(words.iter().take_while(|word| *word != "--data-dir").count());
-        // A pipe opens the same cluster as the prompt. `-c` would start an empty one in memory.
-        let program = joined(&[&["kvsim".into()], before, after].concat());
-        format!("type it at the prompt, or: echo '{}' | {program}", joined(words).replace('\'', r"'\''"))
+        let line = joined(words);
+        if is_valid_line(&line) {
+            // A pipe opens the same cluster as the prompt. `-c` would start an empty one in memory.
+            let program = joined(&[&["kvsim".into()], before, after].concat());
+            format!("type it at the prompt, or: echo '{}' | {program}", line.replace('\'', r"'\''"))
+        } else {
+            format!("it is a prompt command with other arguments: kvsim -c 'help {unknown}'")
+        }
     } else if typed.iter().any(|word| word == "--demo") && unknown.parse::<usize>().is_ok() {
         format!("to show one chapter: kvsim demo {unknown}")
     } else if Path::new(&unknown).is_file() {
@@ -138,6 +143,12 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
         return error;
     };
     clap::Error::raw(error.kind(), format!("unknown subcommand '{unknown}'\nhint: {hint}"))
+}
+
+/// Returns true if the prompt can parse `line`.
+fn is_valid_line(line: &str) -> bool {
+    let Ok(mut statements) = split::statements(line.as_bytes()) else { return false };
+    statements.all(|statement| statement.and_then(parse).is_ok())
 }
 
 /// Quotes an argument for the prompt. Flags stay unquoted, or they would parse as values.

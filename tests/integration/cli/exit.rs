@@ -440,6 +440,8 @@ fn argument_error_has_message_and_hint() {
         ("put a 1", "echo 'put a 1' | kvsim"),
         ("--data-dir d get a", "echo 'get a' | kvsim --data-dir d"),
         ("get a --data-dir d", "echo 'get a' | kvsim --data-dir d"),
+        ("check h.edn", "kvsim -c 'help check'"),
+        ("put a", "kvsim -c 'help put'"),
         ("Cargo.toml", "kvsim run Cargo.toml"),
         ("run --demo x --data-dir d", "--help lists the arguments"),
         ("--node 5", "'--nodes'"),
