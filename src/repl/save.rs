@@ -121,9 +121,11 @@ impl SaveTarget {
     pub fn write(&self, SessionExport { recordings, script, svg }: SessionExport) -> Result<Response, CommandError> {
         match &*extension(&self.path) {
             _ if self.is_history() => Err(not_written(&self.path, "this run has no history", "save it as .html")),
-            "svg" => {
-                self.write_text(&svg, "it shows the last addnode, removenode, where, ring, explain or plot", vec![])
-            }
+            "svg" => self.write_text(
+                &svg,
+                "it shows the last addnode, removenode, where, ring, explain or clients plot",
+                vec![],
+            ),
             "kvsim" => self.write_script(script.map_err(|why| not_written(&self.path, why, "save it as .html"))?),
             _ => {
                 let mut events = recordings.iter().flat_map(|recording| &recording.events).map(|timed| &timed.event);
