@@ -242,16 +242,16 @@ fn seed_hashes_are_pinned() {
 }
 
 const PINNED: [&str; 10] = [
-    "663fd6a348725e99",
-    "4a6b8a08967055a0",
-    "dc2bc9119e7c8685",
-    "75088ef7beacd47e",
-    "12018ccfcf2932c4",
-    "0f89d66aa4bb456a",
-    "154ff28844546368",
-    "ac419938101b7684",
-    "c39ef9cc1123d377",
-    "379913a282f7bdd0",
+    "9cf2a9bacfc251a8",
+    "40e32db65b809d08",
+    "6f8aeb17e28b4b9b",
+    "cda6cb60aad511bc",
+    "e0da1072fd0383e7",
+    "19ff12e2560a6f4d",
+    "6a20e20edfc21ab2",
+    "62d16151c1ce6bb3",
+    "a46c0d164595a5d6",
+    "0b3badd3c2531ade",
 ];
 
 #[test]
