@@ -1,10 +1,16 @@
-//! Memory and disk under short-lived keys: 20,000 sessions live at any time, each for ten seconds, and are replaced by new
-//! ones as long as this runs. It prints what the process and the logs take, which should stay flat. Then come a million keys
-//! that live for a millisecond each, after which memory should be as before; and the store is opened again.
+//! Memory and disk under short-lived keys: 20,000 sessions live at any time, each for ten seconds,
+//! and are replaced by new ones as long as this runs. It prints what the process and the logs take,
+//! which should stay flat. Then come a million keys that live for a millisecond each, after which
+//! memory should be as before; and the store is opened again.
 //!
-//! `cargo bench --bench sessions -- 600` runs for ten minutes; a minute unless told. Linux only: it asks `/proc`.
+//! `cargo bench --bench sessions -- 600` runs for ten minutes; a minute unless told. Linux only: it
+//! asks `/proc`.
 
-#![expect(clippy::expect_used, clippy::disallowed_methods, reason = "a bench is timed, and ends where it cannot go on")]
+#![expect(
+    clippy::expect_used,
+    clippy::disallowed_methods,
+    reason = "a bench is timed, and ends where it cannot go on"
+)]
 
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
@@ -14,25 +20,39 @@ use kvsim::{KeyValueStore, SyncPolicy};
 fn main() {
     let seconds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(60);
     let directory = tempfile::tempdir().expect("a directory");
-    let open = || KeyValueStore::builder().directory(directory.path()).sync(SyncPolicy::Interval).build();
+    let open =
+        || KeyValueStore::builder().directory(directory.path()).sync(SyncPolicy::Interval).build();
     let store = open().expect("a store");
     for label in ["node1", "node2", "node3"] {
         store.add_server(label).expect("a server");
     }
     let begin = Instant::now();
-    println!("{:>8} {:>12} {:>8} {:>10} {:>10}", "seconds", "sessions", "living", "memory MB", "logs MB");
+    println!(
+        "{:>8} {:>12} {:>8} {:>10} {:>10}",
+        "seconds", "sessions", "living", "memory MB", "logs MB"
+    );
     let mut sessions = 0_u64;
     for second in 0..=seconds {
         if second % (seconds / 20).max(1) == 0 {
             let logs: u64 = store.stats().servers.iter().map(|server| server.log_bytes).sum();
-            println!("{second:>8} {sessions:>12} {:>8} {:>10} {:>10}", store.len(), memory() >> 20, logs >> 20);
+            println!(
+                "{second:>8} {sessions:>12} {:>8} {:>10} {:>10}",
+                store.len(),
+                memory() >> 20,
+                logs >> 20
+            );
         }
         let next = sessions + LIVING / LIFETIME.as_secs();
         store
-            .set_many_with_ttl((sessions..next).map(|session| (format!("session{session}"), [b's'; 100])), LIFETIME)
+            .set_many_with_ttl(
+                (sessions..next).map(|session| (format!("session{session}"), [b's'; 100])),
+                LIFETIME,
+            )
             .expect("sessions");
         sessions = next;
-        thread::sleep((begin + Duration::from_secs(second + 1)).saturating_duration_since(Instant::now()));
+        thread::sleep(
+            (begin + Duration::from_secs(second + 1)).saturating_duration_since(Instant::now()),
+        );
     }
 
     store.set_many((0..LIVING).map(|user| (format!("user{user}"), [b'u'; 100]))).expect("users");
@@ -47,7 +67,8 @@ fn main() {
     rest();
     let after = memory() >> 20;
     println!(
-        "a million keys that live for a millisecond: {before} MB before, {at_once} MB at the end, {after} MB a minute later"
+        "a million keys that live for a millisecond: {before} MB before, {at_once} MB at the end, \
+         {after} MB a minute later"
     );
 
     drop(store);

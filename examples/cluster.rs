@@ -1,4 +1,5 @@
-//! Shows a stale read in a simulated cluster, and that a quorum prevents it. Every run prints the same.
+//! Shows a stale read in a simulated cluster, and that a quorum prevents it. Every run prints the
+//! same.
 //!
 //! Run it with `cargo run --example cluster`.
 

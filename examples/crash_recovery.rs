@@ -1,7 +1,8 @@
-//! A process that writes is killed in the middle of it, as `kill -9` does. Whatever it was told is stored, is there
-//! when the directory is opened again.
+//! A process that writes is killed in the middle of it, as `kill -9` does. Whatever it was told is
+//! stored, is there when the directory is opened again.
 //!
-//! Run it with `cargo run --release --example crash_recovery`. It starts itself as the process that is killed.
+//! Run it with `cargo run --release --example crash_recovery`. It starts itself as the process that
+//! is killed.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader, Write};
@@ -23,12 +24,14 @@ fn main() -> Result<(), Box<dyn Error>> {
         return write(Path::new(&directory));
     }
     let directory = env::temp_dir().join(format!("kvsim-crash-recovery-{}", process::id()));
-    let result = KILL_AFTER.iter().try_fold(0, |known, more| crash_and_recover(&directory, known, *more));
+    let result =
+        KILL_AFTER.iter().try_fold(0, |known, more| crash_and_recover(&directory, known, *more));
     fs::remove_dir_all(&directory)?;
     result.map(|_| ())
 }
 
-/// The process that is killed: writes number after number and prints each one once it is acknowledged.
+/// The process that is killed: writes number after number and prints each one once it is
+/// acknowledged.
 fn write(directory: &Path) -> Result<(), Box<dyn Error>> {
     let store = open(directory)?;
     let first = store.len() as u64;
@@ -40,17 +43,22 @@ fn write(directory: &Path) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Lets a writer acknowledge `more` writes, kills it, opens the directory and looks for every acknowledged write, those
-/// of earlier rounds too. Returns how many there are.
+/// Lets a writer acknowledge `more` writes, kills it, opens the directory and looks for every
+/// acknowledged write, those of earlier rounds too. Returns how many there are.
 fn crash_and_recover(directory: &Path, known: u64, more: u64) -> Result<u64, Box<dyn Error>> {
-    let mut writer = Command::new(env::current_exe()?).arg("write").arg(directory).stdout(Stdio::piped()).spawn()?;
+    let mut writer = Command::new(env::current_exe()?)
+        .arg("write")
+        .arg(directory)
+        .stdout(Stdio::piped())
+        .spawn()?;
     let (mut acknowledged, mut killed) = (known, false);
     let output = writer.stdout.take().ok_or("the writer has no output")?;
     for line in BufReader::new(output).lines() {
         // The last line may have been cut off by the kill, and so be a smaller number.
         acknowledged = acknowledged.max(line?.parse::<u64>()? + 1);
         if acknowledged >= known + more && !killed {
-            // Not asked to stop: on Unix this is SIGKILL. What it printed before is still in the pipe.
+            // Not asked to stop: on Unix this is SIGKILL. What it printed before is still in the
+            // pipe.
             writer.kill()?;
             killed = true;
         }
@@ -67,7 +75,8 @@ fn crash_and_recover(directory: &Path, known: u64, more: u64) -> Result<u64, Box
         missing += u64::from(found.as_deref() != Some(format!("value{number}").as_bytes()));
     }
     println!(
-        "killed after {acknowledged:>6} acknowledged writes: recovered {:>6} keys in {:>3} ms, {missing} missing",
+        "killed after {acknowledged:>6} acknowledged writes: recovered {:>6} keys in {:>3} ms, \
+         {missing} missing",
         store.len(),
         took.as_millis()
     );

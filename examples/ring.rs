@@ -1,4 +1,5 @@
-//! Spreads keys over cache servers by consistent hashing, and counts the keys that move when a server is added.
+//! Spreads keys over cache servers by consistent hashing, and counts the keys that move when a
+//! server is added.
 //!
 //! Run it with `cargo run --example ring`.
 
@@ -13,10 +14,15 @@ fn main() {
     after.add_node("new", 1.0);
     for node in after.nodes() {
         let count = |ring: &Ring| keys.iter().filter(|key| ring.primary(key) == Some(node)).count();
-        println!("{node:<6} is the primary of {:>4} keys, then of {:>4}", count(&before), count(&after));
+        println!(
+            "{node:<6} is the primary of {:>4} keys, then of {:>4}",
+            count(&before),
+            count(&after)
+        );
     }
 
-    let moved: Vec<&String> = keys.iter().filter(|key| before.primary(key) != after.primary(key)).collect();
+    let moved: Vec<&String> =
+        keys.iter().filter(|key| before.primary(key) != after.primary(key)).collect();
     assert!(moved.iter().all(|key| after.primary(key) == Some("new")));
     println!("{} of {} keys have moved, all to the new node", moved.len(), keys.len());
 }

@@ -1,5 +1,5 @@
-//! Servers are added and removed while threads read and write: no call fails, nothing is lost, and only the keys that
-//! change owners are copied.
+//! Servers are added and removed while threads read and write: no call fails, nothing is lost, and
+//! only the keys that change owners are copied.
 //!
 //! Run it with `cargo run --release --example scale_under_load`.
 
@@ -18,7 +18,9 @@ fn main() -> Result<(), Error> {
         store.add_server(label)?;
     }
     store.set_many((0..KEYS).map(|key| (name(key), value(0))))?;
-    println!("{KEYS} keys on 3 servers, 3 copies each; {THREADS} threads read and write from here on\n");
+    println!(
+        "{KEYS} keys on 3 servers, 3 copies each; {THREADS} threads read and write from here on\n"
+    );
 
     let load = Load::default();
     thread::scope(|scope| {
@@ -32,7 +34,8 @@ fn main() -> Result<(), Error> {
             .collect();
         let changed = change_servers(&store, &load);
         load.stop.store(true, Ordering::Relaxed);
-        let written: Vec<u64> = workers.into_iter().map(|worker| worker.join().unwrap_or_default()).collect();
+        let written: Vec<u64> =
+            workers.into_iter().map(|worker| worker.join().unwrap_or_default()).collect();
         changed.map(|()| written)
     })
     .and_then(|written| verify(&store, &written, &load))
@@ -45,16 +48,16 @@ struct Load {
     failures: AtomicU64,
 }
 
-/// Writes rising numbers to keys of its own and reads them back, until told to stop. Returns the last round written
-/// to all its keys.
+/// Writes rising numbers to keys of its own and reads them back, until told to stop. Returns the
+/// last round written to all its keys.
 fn work(store: &KeyValueStore, load: &Load, me: u64) -> u64 {
     for round in 1.. {
         for key in (0..KEYS).filter(|key| key % THREADS as u64 == me) {
             let written = store.set(name(key), value(round));
             let read = store.get(name(key));
             load.calls.fetch_add(2, Ordering::Relaxed);
-            let failed =
-                u64::from(written.is_err()) + u64::from(!matches!(read, Ok(Some(found)) if found == value(round)));
+            let failed = u64::from(written.is_err())
+                + u64::from(!matches!(read, Ok(Some(found)) if found == value(round)));
             load.failures.fetch_add(failed, Ordering::Relaxed);
         }
         if load.stop.load(Ordering::Relaxed) {
@@ -79,10 +82,15 @@ fn change_servers(store: &KeyValueStore, load: &Load) -> Result<(), Error> {
         let calls = load.calls.load(Ordering::Relaxed) - calls;
         let mut copied = 0;
         for (key, before) in (0..KEYS).zip(before) {
-            copied += store.servers_for_key(name(key))?.iter().filter(|server| !before.contains(server)).count();
+            copied += store
+                .servers_for_key(name(key))?
+                .iter()
+                .filter(|server| !before.contains(server))
+                .count();
         }
         println!(
-            "{:<13} {} servers  {copied:>6} of {} copies found a new server  {calls:>7} calls meanwhile, in {} ms",
+            "{:<13} {} servers  {copied:>6} of {} copies found a new server  {calls:>7} calls \
+             meanwhile, in {} ms",
             format!("{} {label}", if comes { "added" } else { "removed" }),
             store.server_count(),
             KEYS * 3,

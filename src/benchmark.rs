@@ -1,21 +1,25 @@
 //! `kvsim benchmark`: throughput and latency on this machine, by the wall clock.
 //!
-//! Each result row is one [`BenchWorkload`] on one [`Target`]: a simulated [`Cluster`](kvsim_sim::cluster::Cluster) in
-//! memory, or the library's [`KeyValueStore`](crate::KeyValueStore) with real threads and WAL files in a scratch
-//! directory. Each row gets a new cluster with the same [`Settings`].
+//! Each result row is one [`BenchWorkload`] on one [`Target`]: a simulated
+//! [`Cluster`](kvsim_sim::cluster::Cluster) in memory, or the library's
+//! [`KeyValueStore`](crate::KeyValueStore) with real threads and WAL files in a scratch directory.
+//! Each row gets a new cluster with the same [`Settings`].
 //!
-//! Each workload first writes all keys and warms up caches and allocators. This setup is not measured.
+//! Each workload first writes all keys and warms up caches and allocators. This setup is not
+//! measured.
 //!
 //! Metrics:
 //! - `ops` counts successful operations on one key. For `addnode` it counts the copies that move.
 //! - The hit rate covers the replicas' caches, during both the warm-up and the measurement.
-//! - A latency is the time between two responses, so it includes building the request and checking the response. The
-//!   loop is closed: a thread sends its next request only after the previous response.
+//! - A latency is the time between two responses, so it includes building the request and checking
+//!   the response. The loop is closed: a thread sends its next request only after the previous
+//!   response.
 //! - Every read is verified. Writing workloads also read all keys back, except simulated `mixed`.
-//! - Periodic fsyncs run during the measurement. The final fsync, when the store is closed, is not measured.
+//! - Periodic fsyncs run during the measurement. The final fsync, when the store is closed, is not
+//!   measured.
 //!
-//! Caveats: all nodes share one process, its cores and its disk. A killed process leaves its scratch directory behind;
-//! the directory name contains the process id.
+//! Caveats: all nodes share one process, its cores and its disk. A killed process leaves its
+//! scratch directory behind; the directory name contains the process id.
 //!
 //! Tests: `benchmark/tests.rs`; `tests/integration/cli/benchmark.rs` checks the formats,
 //! `tests/integration/embedded/durability.rs` that counted writes reach the files.
@@ -47,10 +51,11 @@ use dataset::Dataset;
 use report::Row;
 use workers::{Failures, Measurement};
 
-/// Runs the workloads of `settings`. Writes the results to `results`, using `style` for text, and problems to `notes`.
+/// Runs the workloads of `settings`. Writes the results to `results`, using `style` for text, and
+/// problems to `notes`.
 ///
-/// Returns true if every operation succeeded. Setting `stop` ends the run early, omits unfinished workloads and returns
-/// false.
+/// Returns true if every operation succeeded. Setting `stop` ends the run early, omits unfinished
+/// workloads and returns false.
 pub fn run(
     settings: &Settings,
     style: TextStyle,
@@ -78,7 +83,8 @@ pub fn run(
             counted(settings.workloads.len() as u64, "workload")
         ));
     }
-    // This is decided before the cleanup: a directory that is left behind does not fail the benchmark.
+    // This is decided before the cleanup: a directory that is left behind does not fail the
+    // benchmark.
     let ok = problems.is_empty();
     if let Some(Err(error)) = scratch.map(TempDir::close) {
         problems.push(format!("note: cannot remove the temporary directory: {error}"));
@@ -96,12 +102,22 @@ pub fn run(
     Ok(ok)
 }
 
-/// Runs the workloads in turn, each in its own directory under `scratch`. Returns the rows of those that finished.
-fn measure_all<'a>(settings: &'a Settings, stop: &Arc<AtomicBool>, scratch: &Path) -> Result<Vec<Row<'a>>, Error> {
+/// Runs the workloads in turn, each in its own directory under `scratch`. Returns the rows of those
+/// that finished.
+fn measure_all<'a>(
+    settings: &'a Settings,
+    stop: &Arc<AtomicBool>,
+    scratch: &Path,
+) -> Result<Vec<Row<'a>>, Error> {
     let mut rows = Vec::new();
     for &(target, workload) in &settings.workloads {
         let run = WorkloadRun::new(workload, settings, stop, scratch.join(workload.name()));
-        run.progress.set_prefix(format!("{}/{} {}", rows.len() + 1, settings.workloads.len(), target.name()));
+        run.progress.set_prefix(format!(
+            "{}/{} {}",
+            rows.len() + 1,
+            settings.workloads.len(),
+            target.name()
+        ));
         let measured = run.measure(target);
         // Check this before the result, because stopping mid-setup can itself cause an error.
         if stop.load(Ordering::Relaxed) {
@@ -117,7 +133,11 @@ fn failure(row: &Row<'_>) -> Option<String> {
     let Failures { count, first } = &row.measured.failures;
     let first = first.as_ref()?;
     let operations = counted(*count, "operation");
-    Some(format!("{} {}: {operations} failed; first error: {first}", row.target.name(), row.workload.name()))
+    Some(format!(
+        "{} {}: {operations} failed; first error: {first}",
+        row.target.name(),
+        row.workload.name()
+    ))
 }
 
 /// Writes and flushes `text`, ignoring a broken pipe.
@@ -141,7 +161,12 @@ struct WorkloadRun<'a> {
 }
 
 impl<'a> WorkloadRun<'a> {
-    fn new(workload: BenchWorkload, settings: &'a Settings, stop: &'a Arc<AtomicBool>, directory: PathBuf) -> Self {
+    fn new(
+        workload: BenchWorkload,
+        settings: &'a Settings,
+        stop: &'a Arc<AtomicBool>,
+        directory: PathBuf,
+    ) -> Self {
         let progress = progress_bar::new(BAR_STEPS, "{prefix} {msg:27} {wide_bar}");
         WorkloadRun { workload, settings, stop, data: Dataset::new(settings), progress, directory }
     }
@@ -149,7 +174,9 @@ impl<'a> WorkloadRun<'a> {
     fn measure(&self, target: Target) -> Result<Measurement, Error> {
         let measured = match target {
             Target::Simulated => return simulated::measure(self),
-            Target::Library if self.workload == BenchWorkload::Recovery => embedded::measure_recovery(self),
+            Target::Library if self.workload == BenchWorkload::Recovery => {
+                embedded::measure_recovery(self)
+            }
             Target::Library => embedded::measure(self),
         };
         // Free the space for the next workload. Leftovers are removed with the scratch directory.
@@ -158,7 +185,11 @@ impl<'a> WorkloadRun<'a> {
     }
 
     /// Calls `write` for each `batch` of keys, until all keys are loaded or the run is stopped.
-    fn load(&self, batch: u64, mut write: impl FnMut(Range<u64>) -> Result<(), Error>) -> Result<(), Error> {
+    fn load(
+        &self,
+        batch: u64,
+        mut write: impl FnMut(Range<u64>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let keys = u64::from(self.data.len());
         for first in (0..keys).step_by(batch as usize).take_while(|_| !self.is_stopped()) {
             let end = keys.min(first + batch);

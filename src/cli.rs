@@ -1,10 +1,11 @@
 //! The command line: the program's arguments, the subcommand that they select, and its exit code.
 //!
-//! The parser, `--help`, the shell completions and the man pages all come from the definitions here. Each subcommand
-//! declares the flag groups that it accepts. These flags may also precede the subcommand.
+//! The parser, `--help`, the shell completions and the man pages all come from the definitions
+//! here. Each subcommand declares the flag groups that it accepts. These flags may also precede the
+//! subcommand.
 //!
-//! Tests: `tests/integration/cli/exit.rs` (arguments, streams, exit codes) and `tests/integration/cli/help.rs` (help,
-//! completions, man pages).
+//! Tests: `tests/integration/cli/exit.rs` (arguments, streams, exit codes) and
+//! `tests/integration/cli/help.rs` (help, completions, man pages).
 
 mod help;
 mod run;
@@ -16,14 +17,16 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand, value_parser};
+use clap::{
+    Arg, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand, value_parser,
+};
 use clap_complete::Shell;
 use kvsim_core::types::MAX_NODES;
 
 pub use self::run::print_error;
 use self::shared::{
-    BailFlag, CacheEntriesFlag, ConnectFlags, EngineChoice, EngineFlags, FormatFlag, RequestFlags, SaveFlag,
-    SharedFlags, StorageFlags, SyncFlag, TrustFlag,
+    BailFlag, CacheEntriesFlag, ConnectFlags, EngineChoice, EngineFlags, FormatFlag, RequestFlags,
+    SaveFlag, SharedFlags, StorageFlags, SyncFlag, TrustFlag,
 };
 use crate::benchmark;
 use crate::command::capacity_flags::HedgeFlag;
@@ -67,7 +70,9 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
     if let Some(action) = &cli.action {
         cli.shared = action.shared_flags();
     }
-    if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) = &cli.action {
+    if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) =
+        &cli.action
+    {
         let access = FileAccess::of_script(Some(file), cli.shared.trust.value);
         let header = script_header::from_file(file, &access).map_err(invalid)?;
         cli.shared.cluster = cli.shared.cluster.or(header.cluster);
@@ -75,7 +80,9 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
         storage.sync.value = storage.sync.value.or(header.sync);
         storage.cache_entries.value = storage.cache_entries.value.or(header.cache_entries);
     }
-    if let Some(CliCommand::Benchmark { flags: benchmark::Flags { curve: Some(_), .. }, .. }) = cli.action {
+    if let Some(CliCommand::Benchmark { flags: benchmark::Flags { curve: Some(_), .. }, .. }) =
+        cli.action
+    {
         cli.shared.cluster.capacity.capacity.get_or_insert(benchmark::Curve::DEFAULT_CAPACITY);
     }
     cli.check_values().map_err(invalid)?;
@@ -102,7 +109,9 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     let subcommand = matches.subcommand_name();
     let has_commands = matches.contains_id("commands");
 
-    if matches.get_flag("interactive") && (matches.get_flag("demo") || has_commands || subcommand.is_some()) {
+    if matches.get_flag("interactive")
+        && (matches.get_flag("demo") || has_commands || subcommand.is_some())
+    {
         Err("--interactive cannot be used with a subcommand, -c or --demo".to_owned())
     } else if matches.get_flag("demo") && (has_commands || subcommand.is_some()) {
         Err("--demo cannot be used with a subcommand or -c".to_owned())
@@ -121,12 +130,16 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
 
 /// Adds a hint to the errors of `kvsim put a 1`, `kvsim --demo 1` and `kvsim FILE`.
 fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
-    let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else { return error };
-    let (before, words) = typed[1..].split_at(typed[1..].iter().take_while(|word| **word != *unknown).count());
+    let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else {
+        return error;
+    };
+    let (before, words) =
+        typed[1..].split_at(typed[1..].iter().take_while(|word| **word != *unknown).count());
     let joined = |words: &[OsString]| Vec::from_iter(words.iter().map(prompt_word)).join(" ");
 
     let hint = if grammar::find(&unknown).is_some() {
-        let (words, after) = words.split_at(words.iter().take_while(|word| *word != "--data-dir").count());
+        let (words, after) =
+            words.split_at(words.iter().take_while(|word| *word != "--data-dir").count());
         let line = joined(words);
         if is_valid_line(&line) {
             // A pipe opens the same cluster as the prompt. `-c` would start an empty one in memory.
@@ -154,7 +167,8 @@ fn is_valid_line(line: &str) -> bool {
 /// Quotes an argument for the prompt. Flags stay unquoted, or they would parse as values.
 fn prompt_word(word: &OsString) -> String {
     let bytes = word.as_encoded_bytes();
-    let (dashes, name) = bytes.split_at(bytes.iter().take(2).take_while(|byte| **byte == b'-').count());
+    let (dashes, name) =
+        bytes.split_at(bytes.iter().take(2).take_while(|byte| **byte == b'-').count());
     if name.first().is_some_and(u8::is_ascii_alphabetic) {
         escape::escaped(dashes) + &escape::word(name)
     } else {
@@ -168,7 +182,13 @@ fn prompt_word(word: &OsString) -> String {
 #[derive(Parser, Debug)]
 // Without a fixed name, the usage line on Windows would say kvsim.exe.
 #[command(bin_name = "kvsim")]
-#[command(name = "kvsim", version, max_term_width = 80, after_long_help = AFTER_HELP, disable_help_subcommand = true)]
+#[command(
+    name = "kvsim",
+    version,
+    max_term_width = 80,
+    after_long_help = AFTER_HELP,
+    disable_help_subcommand = true
+)]
 struct Cli {
     #[command(subcommand)]
     action: Option<CliCommand>,
@@ -239,9 +259,11 @@ enum CliCommand {
         #[command(flatten)]
         save: SaveFlag,
     },
-    /// Show a simulated cluster in the browser, with a prompt. In memory, unless --data-dir is given
+    /// Show a simulated cluster in the browser, with a prompt. In memory, unless --data-dir is
+    /// given
     Ui {
-        /// A script or a lesson to run first [default: fill 10, with --vnodes 4; none with --data-dir]
+        /// A script or a lesson to run first [default: fill 10, with --vnodes 4; none with
+        /// --data-dir]
         script: Option<PathBuf>,
         /// The port on 127.0.0.1 [default: any free port]
         #[arg(long)]
@@ -282,7 +304,8 @@ enum CliCommand {
         #[command(flatten)]
         cluster: ClusterFlags,
     },
-    /// Run one cluster node as a process that serves HTTP on localhost. Data is kept in ./kvsim-node-PORT
+    /// Run one cluster node as a process that serves HTTP on localhost. Data is kept in
+    /// ./kvsim-node-PORT
     Node {
         #[command(flatten)]
         flags: node::NodeFlags,
@@ -313,10 +336,16 @@ enum CliCommand {
         trust: TrustFlag,
     },
     /// Show how evenly keys spread over the nodes, for several numbers of virtual nodes
-    #[command(after_help = "Example: kvsim balance --nodes 5 --vnodes 1,16,256\nMore: kvsim guide ring")]
+    #[command(
+        after_help = "Example: kvsim balance --nodes 5 --vnodes 1,16,256\nMore: kvsim guide ring"
+    )]
     Balance {
         /// Number of nodes [default: 10]
-        #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=MAX_NODES as i64))]
+        #[arg(
+            long,
+            value_name = "N",
+            value_parser = value_parser!(u16).range(1..=MAX_NODES as i64)
+        )]
         nodes: Option<u16>,
         /// Numbers of virtual nodes to compare [default: 1,8,32,128]
         // With the full path of `Vec`, clap parses the list as one value.
@@ -358,24 +387,45 @@ impl CliCommand {
         let (none, no_cluster) = (SharedFlags::default(), ClusterFlags::default());
         match self.clone() {
             Self::Run { shared, .. } => shared,
-            Self::Demo { seed, save, .. } => SharedFlags { cluster: ClusterFlags { seed, ..no_cluster }, save, ..none },
+            Self::Demo { seed, save, .. } => {
+                SharedFlags { cluster: ClusterFlags { seed, ..no_cluster }, save, ..none }
+            }
             Self::Lesson { format, trust, save, .. } => SharedFlags { format, trust, save, ..none },
             Self::Ui { storage, request, trust, save, cluster, .. } => {
                 SharedFlags { storage, request, trust, save, cluster, ..none }
             }
-            Self::Benchmark { cache_entries, sync, request, format, save, started, connected, cluster, .. } => {
+            Self::Benchmark {
+                cache_entries,
+                sync,
+                request,
+                format,
+                save,
+                started,
+                connected,
+                cluster,
+                ..
+            } => {
                 let storage = StorageFlags { cache_entries, sync, ..StorageFlags::default() };
                 SharedFlags { cluster, storage, request, format, save, started, connected, ..none }
             }
             Self::Node { storage, replicas, vnodes, request, hedge, .. } => {
-                let cluster = ClusterFlags { replicas, vnodes, capacity: hedge.into(), ..no_cluster };
+                let cluster =
+                    ClusterFlags { replicas, vnodes, capacity: hedge.into(), ..no_cluster };
                 SharedFlags { storage, request, cluster, ..none }
             }
-            Self::Client { vnodes, request, format, bail, trust, .. } => {
-                SharedFlags { cluster: ClusterFlags { vnodes, ..no_cluster }, request, format, bail, trust, ..none }
-            }
+            Self::Client { vnodes, request, format, bail, trust, .. } => SharedFlags {
+                cluster: ClusterFlags { vnodes, ..no_cluster },
+                request,
+                format,
+                bail,
+                trust,
+                ..none
+            },
             Self::Balance { format, .. } => SharedFlags { format, ..none },
-            Self::Completions { .. } | Self::Guide { .. } | Self::Man { .. } | Self::Help { .. } => none,
+            Self::Completions { .. }
+            | Self::Guide { .. }
+            | Self::Man { .. }
+            | Self::Help { .. } => none,
         }
     }
 }
@@ -385,8 +435,14 @@ fn reworded_for_benchmark(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "nodes" => flag.help("Number of nodes [default: 5]"),
         "save" => flag.help("With --curve: save it as a page (.html) or a picture (.svg)"),
-        "capacity" => flag.help("Requests that each simulated node serves per second of virtual time [default: unlimited; 1000 with --curve]"),
-        "engine" => flag.help("Instead, measure a new cluster of this store, with fixed workloads on 1,000 keys. This and --connect take --ops, but no other option that shapes the load"),
+        "capacity" => flag.help(
+            "Requests that each simulated node serves per second of virtual time [default: \
+             unlimited; 1000 with --curve]",
+        ),
+        "engine" => flag.help(
+            "Instead, measure a new cluster of this store, with fixed workloads on 1,000 keys. \
+             This and --connect take --ops, but no other option that shapes the load",
+        ),
         _ => flag,
     }
 }
@@ -394,12 +450,16 @@ fn reworded_for_benchmark(flag: Arg) -> Arg {
 impl Cli {
     /// Rejects conflicting flag values.
     fn check_values(&self) -> Result<(), String> {
-        let SharedFlags { storage, cluster, started: EngineFlags { engine, set }, .. } = &self.shared;
+        let SharedFlags { storage, cluster, started: EngineFlags { engine, set }, .. } =
+            &self.shared;
         let ConnectFlags { connect, room } = &self.shared.connected;
         let ClusterFlags { replicas, vnodes, capacity, .. } = cluster;
         let (save, format) = (&self.shared.save.value, &self.shared.format.value);
         let is_script = self.commands.is_some() || self.action.is_some();
-        let is_file = matches!(&self.action, Some(CliCommand::Run { file, .. }) if file.is_file() || !file.exists() && file != "-");
+        let is_file = matches!(
+            &self.action,
+            Some(CliCommand::Run { file, .. }) if file.is_file() || !file.exists() && file != "-"
+        );
         let url = connect.as_deref().map(EngineUrl::parse);
         let is_own = matches!(&url, Some(Ok(url)) if !url.is_foreign());
         let problem = match &self.action {
@@ -412,36 +472,54 @@ impl Cli {
             _ if !set.is_empty() && !matches!(engine[..], [EngineChoice(Some(_))]) => {
                 "--set requires --engine with one real engine"
             }
-            Some(CliCommand::Benchmark { .. }) if is_own => "benchmark does not take kvsim://: use --engine kvsim",
+            Some(CliCommand::Benchmark { .. }) if is_own => {
+                "benchmark does not take kvsim://: use --engine kvsim"
+            }
             Some(CliCommand::Benchmark { .. }) if self.shared.is_real() => match engine[..] {
                 _ if *format == benchmark::Format::Csv => {
                     "a benchmark of a real engine does not support --format csv: use json"
                 }
                 [] | [EngineChoice(Some(_))] => return Ok(()),
-                _ => "benchmark takes one real engine: run it once for each, and without --engine for sim",
+                _ => {
+                    "benchmark takes one real engine: run it once for each, and without \
+                     --engine for sim"
+                }
             },
             _ if engine.len() > 1 && self.commands.is_none() && !is_file => {
                 "several engines require a script that can be read again: kvsim run FILE, or -c"
             }
             _ if engine.len() > 1 && save.is_some() => "--save cannot be used with several engines",
-            Some(CliCommand::Benchmark { flags, .. }) if flags.curve.is_none() && save.is_some() => {
+            Some(CliCommand::Benchmark { flags, .. })
+                if flags.curve.is_none() && save.is_some() =>
+            {
                 "benchmark takes --save only with --curve"
             }
             Some(CliCommand::Benchmark { flags, .. })
                 if flags.curve.is_some()
-                    && capacity.capacity.is_some_and(|rate| rate < benchmark::Curve::MIN_CAPACITY) =>
+                    && capacity
+                        .capacity
+                        .is_some_and(|rate| rate < benchmark::Curve::MIN_CAPACITY) =>
             {
-                &format!("--curve requires a --capacity from {} to 1M", benchmark::Curve::MIN_CAPACITY)
+                &format!(
+                    "--curve requires a --capacity from {} to 1M",
+                    benchmark::Curve::MIN_CAPACITY
+                )
             }
-            Some(CliCommand::Benchmark { flags, .. }) if flags.curve.is_some() && *format == benchmark::Format::Csv => {
+            Some(CliCommand::Benchmark { flags, .. })
+                if flags.curve.is_some() && *format == benchmark::Format::Csv =>
+            {
                 "--curve cannot be used with --format csv: use json"
             }
-            Some(CliCommand::Benchmark { flags, .. }) if let Err(error) = self.shared.benchmark(flags).validate() => {
+            Some(CliCommand::Benchmark { flags, .. })
+                if let Err(error) = self.shared.benchmark(flags).validate() =>
+            {
                 // clap's tip is printed as the hint.
                 let diagnostic = error.diagnostic();
                 &format!("{}\n  tip: {}", diagnostic.message, diagnostic.hint.unwrap_or_default())
             }
-            Some(CliCommand::Lesson { name, answer, .. }) if save.is_some() && (name.is_none() || answer.is_some()) => {
+            Some(CliCommand::Lesson { name, answer, .. })
+                if save.is_some() && (name.is_none() || answer.is_some()) =>
+            {
                 "--save requires a lesson, and cannot be used with --answer"
             }
             Some(CliCommand::Node { flags, .. })
@@ -454,7 +532,9 @@ impl Cli {
             Some(CliCommand::Client { flags, .. }) if let Some(peer) = flags.duplicate_peer() => {
                 &format!("--peers lists {peer} twice")
             }
-            Some(CliCommand::Client { flags, .. }) if vnodes.value.is_some() && !flags.is_static => {
+            Some(CliCommand::Client { flags, .. })
+                if vnodes.value.is_some() && !flags.is_static =>
+            {
                 "--vnodes requires --static: otherwise the cluster sets it"
             }
             // The prompt has a data directory by default too.
@@ -472,7 +552,8 @@ fn vnode_counts(text: &str) -> Result<Vec<u16>, String> {
     units::vnode_counts(text).ok_or_else(|| format!("expected {}", units::VNODE_COUNTS_FORM))
 }
 
-/// Parses the argument of `kvsim guide` into the text of that page, or of the page that covers that topic.
+/// Parses the argument of `kvsim guide` into the text of that page, or of the page that covers that
+/// topic.
 fn guide_page(name: &str) -> Result<&'static str, String> {
     let of_topic = || topics::find(name).and_then(|topic| guide::page(topic.page));
     guide::page(name).or_else(of_topic).ok_or_else(|| {
@@ -485,7 +566,11 @@ fn guide_page(name: &str) -> Result<&'static str, String> {
 fn subcommand_name(name: &str) -> Result<String, String> {
     let program = command();
     let names: Vec<&str> = program.get_subcommands().map(Command::get_name).collect();
-    if names.contains(&name) { Ok(name.to_owned()) } else { Err(format!("expected one of {}", names.join(", "))) }
+    if names.contains(&name) {
+        Ok(name.to_owned())
+    } else {
+        Err(format!("expected one of {}", names.join(", ")))
+    }
 }
 
 /// The end of `--help` and of the man page.

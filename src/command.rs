@@ -1,20 +1,23 @@
-//! The command language of the prompt and of scripts, from the bytes of a line to the bytes of its response.
+//! The command language of the prompt and of scripts, from the bytes of a line to the bytes of its
+//! response.
 //!
 //! 1. [`split`] cuts a line into statements and words.
 //! 2. [`parse()`] checks a statement against the table in [`grammar`], and builds a [`Command`].
-//! 3. [`execute()`] runs it on a [`Backend`](kvsim_sim::api::Backend), and returns a [`Response`], which is data.
-//!    A backend that lacks what the command needs refuses it, and [`availability`] says what to do instead.
+//! 3. [`execute()`] runs it on a [`Backend`](kvsim_sim::api::Backend), and returns a [`Response`],
+//!    which is data. A backend that lacks what the command needs refuses it, and [`availability`]
+//!    says what to do instead.
 //! 4. [`render`] turns the response into text or JSON.
 //!
-//! No step imports from a later one. All of them build on [`error`], [`units`] (parses numbers), [`numbers`] (formats
-//! them) and [`wrap`] (breaks lines).
+//! No step imports from a later one. All of them build on [`error`], [`units`] (parses numbers),
+//! [`numbers`] (formats them) and [`wrap`] (breaks lines).
 //!
-//! Commands, their help and their output belong here. Terminal input and sessions belong in `repl`. A line may hold any
-//! bytes, and no input may cause a panic.
+//! Commands, their help and their output belong here. Terminal input and sessions belong in `repl`.
+//! A line may hold any bytes, and no input may cause a panic.
 //!
-//! Tests: the `tests.rs` beside each file; `tests/integration/cli/scripts.rs` runs the golden scripts in
-//! `tests/integration/cli/scripts`; `tests/integration/cli/render.rs`, `tests/integration/cli/json.rs` and
-//! `tests/integration/cli/help.rs` pin text, JSON and help; `tests/integration/fuzzing/smoke.rs` tries arbitrary input.
+//! Tests: the `tests.rs` beside each file; `tests/integration/cli/scripts.rs` runs the golden
+//! scripts in `tests/integration/cli/scripts`; `tests/integration/cli/render.rs`,
+//! `tests/integration/cli/json.rs` and `tests/integration/cli/help.rs` pin text, JSON and help;
+//! `tests/integration/fuzzing/smoke.rs` tries arbitrary input.
 
 pub(crate) mod availability;
 pub(crate) mod bulk;

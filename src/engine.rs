@@ -1,12 +1,13 @@
 //! Real key-value stores behind the prompt: etcd, Valkey, Redis, and kvsim's own processes.
 //!
-//! An [`EngineCluster`] is a [`Backend`](kvsim_sim::api::Backend). It either starts a *local* cluster, where it can
-//! inject faults, or connects to an *external* one. On external kvsim nodes it acts as the *operator*; on any other
-//! external store it is a *guest* with limited rights. Every request is recorded in a history, except in operator mode.
+//! An [`EngineCluster`] is a [`Backend`](kvsim_sim::api::Backend). It either starts a *local*
+//! cluster, where it can inject faults, or connects to an *external* one. On external kvsim nodes
+//! it acts as the *operator*; on any other external store it is a *guest* with limited rights.
+//! Every request is recorded in a history, except in operator mode.
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `cluster` | the backend and its traits: requests, the history, failovers, nodes that join and leave |
+//! | `cluster` | the backend and its traits: requests, the history, failovers, joins and removals |
 //! | `workload` | background clients |
 //! | `read_back` | the final read of every key, before a verdict |
 //! | `room` | a guest's space quota |
@@ -17,9 +18,11 @@
 //! | `adapter` | the traits that an adapter implements |
 //! | `live` | the client of kvsim's own nodes, and the messages that `server` shares with it |
 //!
-//! There are no hidden retries. An adapter resends a request only if it knows that the first attempt had no effect.
+//! There are no hidden retries. An adapter resends a request only if it knows that the first
+//! attempt had no effect.
 //!
-//! Caveats: local nodes share one clock, disk and CPU, and all their traffic passes through a proxy.
+//! Caveats: local nodes share one clock, disk and CPU, and all their traffic passes through a
+//! proxy.
 //!
 //! Tests: `tests/integration/engines.rs` runs the real stores. The unit tests need none installed.
 
@@ -82,12 +85,16 @@ impl EngineKind {
     }
 }
 
-/// Validates a session's key prefix, such as `kvsim:0123abcd:`. Only keys under such a prefix may be removed.
+/// Validates a session's key prefix, such as `kvsim:0123abcd:`. Only keys under such a prefix may
+/// be removed.
 pub(crate) fn parse_prefix(text: &str) -> Result<String, &'static str> {
     let number = text.strip_prefix("kvsim:").and_then(|rest| rest.strip_suffix(':'));
-    if number.is_some_and(|number| number.len() == 8 && number.bytes().all(|digit| digit.is_ascii_hexdigit())) {
+    if number.is_some_and(|number| {
+        number.len() == 8 && number.bytes().all(|digit| digit.is_ascii_hexdigit())
+    }) {
         Ok(text.to_owned())
     } else {
-        Err("expected the prefix that a session has shown in its first line, such as kvsim:0123abcd:")
+        Err("expected the prefix that a session has shown in its first line, such as \
+             kvsim:0123abcd:")
     }
 }

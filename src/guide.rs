@@ -1,6 +1,7 @@
 //! The guide: one page a subject. `kvsim guide` lists them, `kvsim guide ring` prints one.
 //!
-//! Tests: `tests/integration/cli/readme.rs` replays the transcripts, and checks the lists and the names of files.
+//! Tests: `tests/integration/cli/readme.rs` replays the transcripts, and checks the lists and the
+//! names of files.
 
 /// Lists the pages in reading order. Each is a Markdown file in this directory.
 macro_rules! pages {
@@ -11,8 +12,11 @@ macro_rules! pages {
         )*
 
         /// Every page: its name, what it is about, its text in Markdown.
-        pub const PAGES: &[(&str, &str, &str)] =
-            &[$((stringify!($name), $about, include_str!(concat!("guide/", stringify!($name), ".md"))),)*];
+        pub const PAGES: &[(&str, &str, &str)] = &[$((
+            stringify!($name),
+            $about,
+            include_str!(concat!("guide/", stringify!($name), ".md")),
+        ),)*];
     };
 }
 

@@ -1,4 +1,5 @@
-//! A Dynamo-style key-value cluster: embedded in your program, simulated in virtual time, or as real processes.
+//! A Dynamo-style key-value cluster: embedded in your program, simulated in virtual time, or as
+//! real processes.
 //!
 //! To read the source, start with the [architecture page](guide::architecture).
 //!
@@ -7,13 +8,14 @@
 //! | to | use | example |
 //! |---|---|---|
 //! | place keys on your own servers by consistent hashing | [`Ring`] | `examples/ring.rs` |
-//! | test against a cluster that you can break, in virtual time | [`Cluster`] | `examples/cluster.rs` |
+//! | test on a cluster that you can break, in virtual time | [`Cluster`] | `examples/cluster.rs` |
 //! | keep data in your program | [`KeyValueStore`] | `examples/visits.rs` |
 //!
-//! The other types serve these three. The cluster's are in [`simulator`]. The [`guide`] explains the program.
+//! The other types serve these three. The cluster's are in [`simulator`]. The [`guide`] explains
+//! the program.
 //!
-//! This crate also contains the program. For a shorter build, depend on [`kvsim_core`] for the ring and the store, or
-//! on [`kvsim_sim`] for the simulated cluster.
+//! This crate also contains the program. For a shorter build, depend on [`kvsim_core`] for the ring
+//! and the store, or on [`kvsim_sim`] for the simulated cluster.
 //!
 //! A store looks like this:
 //!
@@ -24,7 +26,8 @@
 //!
 //! use kvsim::KeyValueStore;
 //!
-//! let store = KeyValueStore::builder().directory(path).build()?; // KeyValueStore::new() is in memory
+//! // KeyValueStore::new() is in memory.
+//! let store = KeyValueStore::builder().directory(path).build()?;
 //! for server in ["a", "b", "c"] {
 //!     store.add_server(server)?; // does nothing if the directory has it already
 //! }
@@ -37,7 +40,8 @@
 //! # Ok::<(), kvsim::Error>(())
 //! ```
 //!
-//! Only what this documentation shows is public API. Hidden items serve kvsim itself, and may change at any time.
+//! Only what this documentation shows is public API. Hidden items serve kvsim itself, and may
+//! change at any time.
 //!
 //! # Features
 //!
@@ -64,21 +68,23 @@ mod server;
 
 #[doc(inline)]
 pub use kvsim_core::{
-    Builder, Error, ErrorKind, Iter, KeyValueStore, Level, Ring, ServerStats, Stats, SyncPolicy, Time, Txn, Value,
+    Builder, Error, ErrorKind, Iter, KeyValueStore, Level, Ring, ServerStats, Stats, SyncPolicy,
+    Time, Txn, Value,
 };
 #[doc(inline)]
 pub use kvsim_sim::Cluster;
 
 /// The types that the methods of a [`Cluster`] take and return.
 ///
-/// Begin with [`RequestOptions`](simulator::RequestOptions), [`ReadReport`](simulator::ReadReport) and
-/// [`Error`](simulator::Error). Most others are parts of a report or of an error.
+/// Begin with [`RequestOptions`](simulator::RequestOptions), [`ReadReport`](simulator::ReadReport)
+/// and [`Error`](simulator::Error). Most others are parts of a report or of an error.
 pub mod simulator {
     #[doc(inline)]
     pub use kvsim_sim::{
-        Absence, CheckReport, ClusterBuilder, Diagnostic, DiskFault, Epoch, Error, ErrorCode, Found, HealScope,
-        Invariant, LimitError, LostWrite, MissedWrite, NewPrimaries, NodeId, NodeOutage, OpReport, OperationId,
-        PairReport, Placement, ReadReport, RepairReport, RepairStats, RequestOptions, RestartReport, RestoreWait,
-        RingChangeReport, StorageError, TransactionReport, Version, Violation, WriteReport, WriteSummary,
+        Absence, CheckReport, ClusterBuilder, Diagnostic, DiskFault, Epoch, Error, ErrorCode,
+        Found, HealScope, Invariant, LimitError, LostWrite, MissedWrite, NewPrimaries, NodeId,
+        NodeOutage, OpReport, OperationId, PairReport, Placement, ReadReport, RepairReport,
+        RepairStats, RequestOptions, RestartReport, RestoreWait, RingChangeReport, StorageError,
+        TransactionReport, Version, Violation, WriteReport, WriteSummary,
     };
 }

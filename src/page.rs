@@ -1,12 +1,15 @@
 //! Visualisation: the browser page, its data, and SVG rendering.
 //!
-//! The page is written in TypeScript, in `web/`. Its build is committed as `page.html`, so that building kvsim needs no
-//! Node; `.ci/test-page` builds it again, compares, and tests it in Chromium.
+//! The page is written in TypeScript, in `web/`. Its build is committed as `page.html`, so that
+//! building kvsim needs no Node; `.ci/test-page` builds it again, compares, and tests it in
+//! Chromium.
 //!
-//! The page never computes key placement. It displays SVG [`layers`] drawn here, which `save FILE.svg` also uses.
+//! The page never computes key placement. It displays SVG [`layers`] drawn here, which
+//! `save FILE.svg` also uses.
 //!
-//! Tests: `svg/ring/tests.rs` covers the ring, `svg/plots/tests.rs` covers the plots, `tests/integration/cli/save.rs`
-//! the saved files, and `tests/integration/cli/ui.rs` the live page.
+//! Tests: `svg/ring/tests.rs` covers the ring, `svg/plots/tests.rs` covers the plots,
+//! `tests/integration/cli/save.rs` the saved files, and `tests/integration/cli/ui.rs` the live
+//! page.
 
 pub mod layers;
 pub mod svg;
@@ -41,7 +44,8 @@ pub enum PageData<'a> {
     Live {
         /// The titles of the lessons.
         lessons: &'a [String],
-        /// The command that opens a new session. The page offers scenarios until another command runs.
+        /// The command that opens a new session. The page offers scenarios until another command
+        /// runs.
         opening: &'a str,
     },
     /// The page shows real nodes, read-only.
@@ -53,7 +57,10 @@ pub enum PageData<'a> {
 impl PageData<'_> {
     /// Returns the data of a saved page.
     pub fn saved(recordings: &[Recording]) -> PageData<'_> {
-        PageData::Saved { recordings, layers: recordings.iter().flat_map(layers::for_saved_page).collect() }
+        PageData::Saved {
+            recordings,
+            layers: recordings.iter().flat_map(layers::for_saved_page).collect(),
+        }
     }
 }
 
@@ -92,9 +99,16 @@ impl FindingsPage {
         let mut headline = lines.next().unwrap_or_default();
         // Lost writes go in the headline; the other counts follow the pictures.
         if verdict.anomalies.lost_writes > 0 {
-            headline = format!("{}; {headline}", counted(verdict.anomalies.lost_writes, "lost write"));
+            headline =
+                format!("{}; {headline}", counted(verdict.anomalies.lost_writes, "lost write"));
         }
-        FindingsPage { command: command.to_owned(), headline, columns: Vec::new(), plots, remarks: lines.collect() }
+        FindingsPage {
+            command: command.to_owned(),
+            headline,
+            columns: Vec::new(),
+            plots,
+            remarks: lines.collect(),
+        }
     }
 }
 
@@ -105,7 +119,10 @@ pub fn verdict_with_pictures(
     notes: &[String],
 ) -> (String, Vec<PlotImage>) {
     let rest = Box::new(Verdict { violations: Vec::new(), ..verdict.clone() });
-    let text = text::render(&Response::Judged { verdict: rest, notes: notes.to_vec() }, TextStyle::default());
+    let text = text::render(
+        &Response::Judged { verdict: rest, notes: notes.to_vec() },
+        TextStyle::default(),
+    );
     let timeline = svg::timeline(history, &verdict.violations);
     let pictures = timeline.into_iter().chain(verdict.violations.iter().map(svg::violation));
     (String::from_utf8_lossy(&text).into_owned(), pictures.collect())
@@ -113,7 +130,8 @@ pub fn verdict_with_pictures(
 
 /// Returns the page with `data` inside.
 pub fn html(data: &PageData<'_>) -> String {
-    // In JSON, `<` occurs only inside strings. Escaping it keeps a value from closing the script element.
+    // In JSON, `<` occurs only inside strings. Escaping it keeps a value from closing the script
+    // element.
     let escaped = json(data).replace('<', "\\u003c");
     include_str!("page/page.html").replacen(">KVSIM_DATA<", &format!(">{escaped}<"), 1)
 }
@@ -136,13 +154,15 @@ pub struct Controls {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(type = "'question' | 'exercise' | 'end'", optional))]
     pub lesson: Option<&'static str>,
-    /// The words of each command in the `# allowed:` of an open exercise. A word in capitals matches any word.
+    /// The words of each command in the `# allowed:` of an open exercise. A word in capitals
+    /// matches any word.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>"))]
     pub allowed: Vec<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settings: Option<RingSettings>,
-    /// True if the cluster on the page is in a data directory, which sliders and scenarios must not overwrite.
+    /// True if the cluster on the page is in a data directory, which sliders and scenarios must not
+    /// overwrite.
     pub keeps_data: bool,
     /// The result of the last non-command input.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -173,7 +193,8 @@ impl LiveState {
     pub fn update(&self, shown: &LiveState) -> String {
         let Recording { header, events } = &self.recording;
         // Send only the events after the common prefix.
-        let keep = events.iter().zip(&shown.recording.events).take_while(|(new, old)| new == old).count();
+        let keep =
+            events.iter().zip(&shown.recording.events).take_while(|(new, old)| new == old).count();
         let update = Update { header, keep, events: &events[keep..], controls: &self.controls };
         format!("data: {}\n\n", json(&update))
     }

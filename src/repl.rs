@@ -1,22 +1,24 @@
 //! The read-eval-print loop. [`Repl::run_line`] is the entry point for each line.
 //!
 //! ```text
-//! drivers   prompt    script    ui (the page)    lessons     read lines, and own their rules
+//! drivers   prompt    script    ui (the page)    lessons  read lines, and own their rules
 //!               \       |       /                   |
-//!               Repl::run_line                      |        parses; handles source, lesson and demo
+//!               Repl::run_line                      |     parses; handles source, lesson and demo
 //!                       |                           |
-//!                  Console::run  -------------------+        confirms and prints
+//!                  Console::run  -------------------+     confirms and prints
 //!                       |
-//!                  Session::run                              command in, result out
+//!                  Session::run                           command in, result out
 //!                   /        \
-//!           simulation      engine                           a simulated cluster with its journal, or a real one
+//!           simulation      engine                        a simulated cluster with its journal,
+//!                                                         or a real one
 //! ```
 //!
-//! Responses go to standard output. Errors and notes go to standard error, except at a prompt in text format. Ctrl-C
-//! stops the running command and leaves the cluster consistent: the prompt returns, and a script ends. The commands
-//! themselves are in [`command`](crate::command).
+//! Responses go to standard output. Errors and notes go to standard error, except at a prompt in
+//! text format. Ctrl-C stops the running command and leaves the cluster consistent: the prompt
+//! returns, and a script ends. The commands themselves are in [`command`](crate::command).
 //!
-//! Tests: `tests/integration/cli` (golden scripts), `tests/integration/fuzzing`, and each module's `tests.rs`.
+//! Tests: `tests/integration/cli` (golden scripts), `tests/integration/fuzzing`, and each module's
+//! `tests.rs`.
 
 mod benchmark;
 mod complete;
@@ -92,7 +94,8 @@ struct Repl {
 }
 
 impl Repl {
-    /// Parses a line, runs its statements and prints their results. Fails only if these cannot be written.
+    /// Parses a line, runs its statements and prints their results. Fails only if these cannot be
+    /// written.
     fn run_line(&mut self, line: &[u8], driver: &mut dyn Driver) -> io::Result<Flow> {
         for input in parse_line(line) {
             self.poll_sync_timer(driver)?;
@@ -102,7 +105,9 @@ impl Repl {
             if self.console.interrupt.is_set() {
                 return Ok(self.console.stop_at(driver.line()));
             }
-            let flow = self.route(input, driver).or_else(|error| self.console.fail(Some("lesson"), error, driver))?;
+            let flow = self
+                .route(input, driver)
+                .or_else(|error| self.console.fail(Some("lesson"), error, driver))?;
             self.lesson.take_if(|lesson| lesson.is_over);
             if flow != Flow::Continue {
                 return Ok(flow);
@@ -114,7 +119,8 @@ impl Repl {
         Ok(Flow::Continue)
     }
 
-    /// Routes a statement to the open lesson or the session. Only lesson and output errors are returned.
+    /// Routes a statement to the open lesson or the session. Only lesson and output errors are
+    /// returned.
     fn route(&mut self, mut input: Input, driver: &mut dyn Driver) -> Result<Flow, CommandError> {
         if let Some(lesson) = &mut self.lesson
             && lesson.on_word(&input.typed.text, &mut self.console)?
@@ -134,14 +140,18 @@ impl Repl {
         Ok(ran.flow)
     }
 
-    /// Runs `source`, `lesson` or `demo`. Returns `None` for other statements, or after storing an error in `input`.
+    /// Runs `source`, `lesson` or `demo`. Returns `None` for other statements, or after storing an
+    /// error in `input`.
     fn run_nested(&mut self, input: &mut Input, driver: &mut dyn Driver) -> Option<Flow> {
         let mut flow = None;
         input.check(|parsed, text| {
             let Command::Session(command) = &parsed.command else { return Ok(()) };
             driver.allow(parsed)?;
             self.console.output.flush()?;
-            flow = match (command, self.current().simulation().map(|simulation| simulation.cluster().config().seed)) {
+            flow = match (
+                command,
+                self.current().simulation().map(|simulation| simulation.cluster().config().seed),
+            ) {
                 (SessionCommand::Source { path }, _) => Some(script::source(self, path, driver)?),
                 (SessionCommand::Lesson { name: Some(name) }, Some(_)) => {
                     let (chapters, first) = lessons::find_lesson(name, self.trusts_scripts)?;
@@ -149,17 +159,29 @@ impl Repl {
                     Some(Flow::Continue)
                 }
                 (SessionCommand::Lesson { name: None }, Some(_)) => {
-                    let list = self.current().answer(text.to_owned().into(), None, Ok(lessons::list_lessons()));
+                    let list = self.current().answer(
+                        text.to_owned().into(),
+                        None,
+                        Ok(lessons::list_lessons()),
+                    );
                     driver.show(&mut self.console.output, Some("lesson"), &list)?;
                     Some(Flow::Continue)
                 }
                 (SessionCommand::Demo { chapter }, Some(seed)) => {
-                    let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
+                    let only =
+                        chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
                     let last_key = self.console.last_key.take();
-                    let played = lessons::play_demo(lessons::tour(), only, seed, driver.editor(), &mut self.console);
+                    let played = lessons::play_demo(
+                        lessons::tour(),
+                        only,
+                        seed,
+                        driver.editor(),
+                        &mut self.console,
+                    );
                     self.console.last_key = last_key;
                     played?;
-                    let end = Response::Demonstrated(vec!["The demo ran on its own cluster.".to_owned()]);
+                    let end =
+                        Response::Demonstrated(vec!["The demo ran on its own cluster.".to_owned()]);
                     driver.show(&mut self.console.output, Some("demo"), &Ok(end))?;
                     Some(Flow::Continue)
                 }
@@ -175,7 +197,8 @@ impl Repl {
         self.console.interrupt.set(false);
         let flow = self.run_line(line, driver)?;
         // Ctrl-C discards typed-ahead input, which may contain steps of the open transaction.
-        let is_intact = self.current().transactions().is_some_and(|open| open.failed_step().is_none());
+        let is_intact =
+            self.current().transactions().is_some_and(|open| open.failed_step().is_none());
         if self.console.interrupt.is_set() && self.current().is_in_transaction() && is_intact {
             self.lose_input(LostStep::of_line(&String::from_utf8_lossy(line), None));
         }
@@ -183,7 +206,12 @@ impl Repl {
         Ok(flow)
     }
 
-    fn new(session: Session, output: Printer, save_at_end: Option<SaveTarget>, options: &SessionOptions) -> Repl {
+    fn new(
+        session: Session,
+        output: Printer,
+        save_at_end: Option<SaveTarget>,
+        options: &SessionOptions,
+    ) -> Repl {
         let console = Console::new(output, options);
         let trusts_scripts = options.trusts_scripts;
         Repl { console, session, lesson: None, save_at_end, trusts_scripts, sourcing: Vec::new() }
@@ -191,11 +219,19 @@ impl Repl {
 
     /// Runs the prompt or the script of `options`, and closes the cluster.
     fn run(mut self, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
-        let status = if options.is_interactive() { prompt::run(&mut self) } else { self.run_script(options, true) };
+        let status = if options.is_interactive() {
+            prompt::run(&mut self)
+        } else {
+            self.run_script(options, true)
+        };
         self.end(status)
     }
 
-    fn run_script(&mut self, options: &SessionOptions, handles_ctrl_c: bool) -> Result<SessionStatus, ReplError> {
+    fn run_script(
+        &mut self,
+        options: &SessionOptions,
+        handles_ctrl_c: bool,
+    ) -> Result<SessionStatus, ReplError> {
         let script = Script::of(&options.input, options.trusts_scripts)?;
         if handles_ctrl_c {
             self.console.interrupt.install(script.waker.clone());
@@ -208,10 +244,13 @@ impl Repl {
     /// Writes the `--save` file and closes the cluster. Returns `status` unless either step fails.
     fn end(mut self, status: Result<SessionStatus, ReplError>) -> Result<SessionStatus, ReplError> {
         if let Session::Real { cluster, .. } = &mut self.session {
-            let _ = self.console.report(cluster.stop_clients().map(engine::clients_ended), &mut Batch::default());
+            let _ = self
+                .console
+                .report(cluster.stop_clients().map(engine::clients_ended), &mut Batch::default());
         }
         // Defer errors, so that an early return cannot skip closing the cluster.
-        let saved = if matches!(status, Ok(_) | Err(ReplError::Output(_))) { self.save() } else { Ok(()) };
+        let saved =
+            if matches!(status, Ok(_) | Err(ReplError::Output(_))) { self.save() } else { Ok(()) };
         let shut_down = self.shut_down();
         for note in self.session.unfinished_transactions() {
             self.console.output.note(&note);
@@ -222,7 +261,9 @@ impl Repl {
         }
 
         let status = match status {
-            Err(ReplError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => SessionStatus::Done,
+            Err(ReplError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+                SessionStatus::Done
+            }
             status => status?,
         };
         shut_down?;
@@ -242,9 +283,15 @@ impl Repl {
     }
 
     fn save(&mut self) -> Result<(), CommandError> {
-        let Some(target) = self.save_at_end.take().filter(|_| self.session.can_save()) else { return Ok(()) };
+        let Some(target) = self.save_at_end.take().filter(|_| self.session.can_save()) else {
+            return Ok(());
+        };
         // An open lesson is saved only if the user's own cluster is unused.
-        if self.session.simulation().is_some_and(|simulation| simulation.commands().next().is_some()) {
+        if self
+            .session
+            .simulation()
+            .is_some_and(|simulation| simulation.commands().next().is_some())
+        {
             self.lesson = None;
         }
         let saved = self.current().save(&target, &mut NoProgress)?;
@@ -263,8 +310,15 @@ impl Repl {
     }
 
     /// Plays a chapter up to its first question or exercise.
-    fn open_lesson(&mut self, chapters: Vec<lessons::Chapter>, chapter: usize) -> Result<(), CommandError> {
-        let records = self.session.simulation().is_some_and(|simulation| simulation.cluster().inspect().is_recording());
+    fn open_lesson(
+        &mut self,
+        chapters: Vec<lessons::Chapter>,
+        chapter: usize,
+    ) -> Result<(), CommandError> {
+        let records = self
+            .session
+            .simulation()
+            .is_some_and(|simulation| simulation.cluster().inspect().is_recording());
         // Close the old lesson first, so that Ctrl-C returns to the user's own cluster.
         self.lesson = None;
         self.lesson = Some(Lesson::open(chapters, chapter, records, &mut self.console)?);
@@ -279,7 +333,8 @@ impl Repl {
 
     /// Warns if the current transaction is spoiled, which the step's own error does not mention.
     fn note_if_spoiled(&mut self) {
-        let may_undo = matches!(self.current(), Session::Simulated(simulation) if simulation.may_travel());
+        let may_undo =
+            matches!(self.current(), Session::Simulated(simulation) if simulation.may_travel());
         let may_abort = !self.lesson.as_ref().is_some_and(|lesson| lesson.refuses("abort"));
         let remedy = match (may_abort, may_undo) {
             (true, true) => "abort it, or undo that step with back",
@@ -289,7 +344,9 @@ impl Repl {
         };
         let spoiled = self.current().transactions().filter(|open| open.failed_step().is_some());
         if let Some(name) = spoiled.and_then(|open| open.current()).map(str::to_owned) {
-            self.console.output.note(&format!("a step has failed, so {name} cannot commit: {remedy}"));
+            self.console
+                .output
+                .note(&format!("a step has failed, so {name} cannot commit: {remedy}"));
         }
     }
 
@@ -297,9 +354,15 @@ impl Repl {
         self.sync_with(Simulation::poll_sync_timer, driver)
     }
 
-    fn sync_with(&mut self, sync: fn(&mut Simulation) -> Result<(), Error>, driver: &mut dyn Driver) -> io::Result<()> {
+    fn sync_with(
+        &mut self,
+        sync: fn(&mut Simulation) -> Result<(), Error>,
+        driver: &mut dyn Driver,
+    ) -> io::Result<()> {
         match self.session.simulation().map(sync) {
-            Some(Err(error)) => driver.show_unrelated(&mut self.console.output, None, &Err(error.into())),
+            Some(Err(error)) => {
+                driver.show_unrelated(&mut self.console.output, None, &Err(error.into()))
+            }
             _ => Ok(()),
         }
     }
@@ -307,8 +370,8 @@ impl Repl {
 
 /// Runs a session on a simulated cluster.
 ///
-/// A broken pipe (`kvsim .. | head -1`) ends the session without an error. In every case the cluster is closed and its
-/// WALs are fsynced before this returns.
+/// A broken pipe (`kvsim .. | head -1`) ends the session without an error. In every case the
+/// cluster is closed and its WALs are fsynced before this returns.
 pub(crate) fn run(options: &SessionOptions) -> Result<SessionStatus, ReplError> {
     open::simulated(options, options.printer(), false)?.run(options)
 }
@@ -322,7 +385,11 @@ pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStat
 
 /// Checks that a number is between 1 and `most`.
 fn check_range(setting: &'static str, given: usize, most: usize) -> Result<(), Error> {
-    if (1..=most).contains(&given) { Ok(()) } else { Err(Error::Setting { setting, given, least: 1, most }) }
+    if (1..=most).contains(&given) {
+        Ok(())
+    } else {
+        Err(Error::Setting { setting, given, least: 1, most })
+    }
 }
 
 /// Returns true if standard input and output are a terminal, so that the user can be asked.

@@ -3,7 +3,8 @@
 //! - [`node`]: one node of a cluster as a process of its own.
 //! - [`http`]: its HTTP server, in front of a [`service::Service`]; and the server of `kvsim ui`.
 //!
-//! Tests: the `tests` beside each module; `tests/integration/processes` and `tests/integration/cli/ui.rs`.
+//! Tests: the `tests` beside each module; `tests/integration/processes` and
+//! `tests/integration/cli/ui.rs`.
 
 pub mod http;
 pub mod limits;
@@ -13,8 +14,8 @@ pub mod service;
 
 use std::io;
 
-/// Installs handlers for Ctrl-C, SIGTERM and SIGHUP, and returns a future that resolves on the first signal. Must be
-/// called within a tokio runtime.
+/// Installs handlers for Ctrl-C, SIGTERM and SIGHUP, and returns a future that resolves on the
+/// first signal. Must be called within a tokio runtime.
 #[cfg(unix)]
 fn catch_termination() -> io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
@@ -31,10 +32,14 @@ fn catch_termination() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Returns true if SIGHUP is ignored. Tests a child, which inherits the setting, to avoid unsafe code.
+/// Returns true if SIGHUP is ignored. Tests a child, which inherits the setting, to avoid unsafe
+/// code.
 #[cfg(unix)]
 fn ignores_hangup() -> bool {
-    std::process::Command::new("/bin/sh").args(["-c", "kill -s HUP $$"]).status().is_ok_and(|status| status.success())
+    std::process::Command::new("/bin/sh")
+        .args(["-c", "kill -s HUP $$"])
+        .status()
+        .is_ok_and(|status| status.success())
 }
 
 /// The Windows equivalent. A process has five seconds to exit after its console closes.

@@ -9,7 +9,9 @@ use kvsim_core::storage::cache::{Cache, CacheLimit};
 use kvsim_core::types::Key;
 
 fn keys(from: u32, count: u32) -> Vec<Key> {
-    (from..from + count).filter_map(|number| Key::new(number.to_be_bytes().as_slice()).ok()).collect()
+    (from..from + count)
+        .filter_map(|number| Key::new(number.to_be_bytes().as_slice()).ok())
+        .collect()
 }
 
 fn cache(criterion: &mut Criterion) {

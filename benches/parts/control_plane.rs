@@ -1,6 +1,7 @@
-//! What the control plane costs: idle nodes gossip, doubt nobody and follow their leader. Simulated messages a second on
-//! one core, and 60 virtual seconds of a hundred nodes (in under 5 s). What a message costs grows with the nodes, for it
-//! tells of all of them: five nodes exchange a million messages a second, a hundred 100,000 of ten million records.
+//! What the control plane costs: idle nodes gossip, doubt nobody and follow their leader. Simulated
+//! messages a second on one core, and 60 virtual seconds of a hundred nodes (in under 5 s). What a
+//! message costs grows with the nodes, for it tells of all of them: five nodes exchange a million
+//! messages a second, a hundred 100,000 of ten million records.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark may stop on what cannot happen")]
 
@@ -23,7 +24,10 @@ fn sent(cluster: &Cluster) -> u64 {
 
 fn control_plane(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("control plane");
-    group.sample_size(10).sampling_mode(SamplingMode::Flat).measurement_time(std::time::Duration::from_secs(5));
+    group
+        .sample_size(10)
+        .sampling_mode(SamplingMode::Flat)
+        .measurement_time(std::time::Duration::from_secs(5));
     for nodes in [5, 100] {
         let mut cluster = idle(nodes);
         let before = sent(&cluster);

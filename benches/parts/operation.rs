@@ -1,5 +1,6 @@
-//! One put and one get from plan to `Drained`, against replicas that answer at once and do nothing: what the machines
-//! cost by themselves. The embedded store runs them in its hot path, so they must stay far below a microsecond.
+//! One put and one get from plan to `Drained`, against replicas that answer at once and do nothing:
+//! what the machines cost by themselves. The embedded store runs them in its hot path, so they must
+//! stay far below a microsecond.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark may stop on what cannot happen")]
 
@@ -33,7 +34,10 @@ fn entry(time: u64) -> Entry {
 }
 
 /// Plays `operation` to its end; `answer` is what a replica says.
-fn play(mut operation: Operation, answer: impl Fn(NodeId, &Request) -> Result<Reply, Refusal>) -> Option<Outcome> {
+fn play(
+    mut operation: Operation,
+    answer: impl Fn(NodeId, &Request) -> Result<Reply, Refusal>,
+) -> Option<Outcome> {
     let mut outcome = None;
     loop {
         let (from, said) = match operation.poll() {
@@ -54,7 +58,9 @@ fn stored(_: NodeId, request: &Request) -> Result<Reply, Refusal> {
 
 fn token(request: &Request) -> Token {
     match request {
-        Request::Put { key, .. } | Request::Get { key, .. } | Request::Version { key, .. } => key.token(),
+        Request::Put { key, .. } | Request::Get { key, .. } | Request::Version { key, .. } => {
+            key.token()
+        }
         _ => unreachable!("an operation asks about its key"),
     }
 }
@@ -70,12 +76,18 @@ fn operations(criterion: &mut Criterion) {
             let held = if node == NodeId(stale) { &old } else { &new };
             let token = token(request);
             Ok(match request {
-                Request::Get { .. } => {
-                    Reply::Value { token, entry: Some(held.clone()), floor: Version::ZERO, ballot: Version::ZERO }
-                }
-                Request::Version { .. } => {
-                    Reply::Version { token, version: Some(held.version), floor: Version::ZERO, ballot: Version::ZERO }
-                }
+                Request::Get { .. } => Reply::Value {
+                    token,
+                    entry: Some(held.clone()),
+                    floor: Version::ZERO,
+                    ballot: Version::ZERO,
+                },
+                Request::Version { .. } => Reply::Version {
+                    token,
+                    version: Some(held.version),
+                    floor: Version::ZERO,
+                    ballot: Version::ZERO,
+                },
                 _ => Reply::Stored { token, newer: None, ballot: Version::ZERO },
             })
         }
@@ -85,7 +97,14 @@ fn operations(criterion: &mut Criterion) {
     group.bench_function("put/3 replicas", |bench| {
         bench.iter(|| {
             play(
-                Operation::put(write_plan(None), key.clone(), black_box(new.clone()), NodeList::NONE, NOW, DEADLINE),
+                Operation::put(
+                    write_plan(None),
+                    key.clone(),
+                    black_box(new.clone()),
+                    NodeList::NONE,
+                    NOW,
+                    DEADLINE,
+                ),
                 stored,
             )
         });
@@ -93,19 +112,40 @@ fn operations(criterion: &mut Criterion) {
     group.bench_function("put/3 and 3 replicas", |bench| {
         bench.iter(|| {
             play(
-                Operation::put(write_plan(next), key.clone(), black_box(new.clone()), NodeList::NONE, NOW, DEADLINE),
+                Operation::put(
+                    write_plan(next),
+                    key.clone(),
+                    black_box(new.clone()),
+                    NodeList::NONE,
+                    NOW,
+                    DEADLINE,
+                ),
                 stored,
             )
         });
     });
     let get = |next| {
-        Operation::get(read_plan(next), write_plan(next), key.clone(), CacheMode::Fill, NodeList::NONE, NOW, DEADLINE)
+        Operation::get(
+            read_plan(next),
+            write_plan(next),
+            key.clone(),
+            CacheMode::Fill,
+            NodeList::NONE,
+            NOW,
+            DEADLINE,
+        )
     };
     let equal = holds(u32::MAX);
-    group.bench_function("get/2 of 3 replicas", |bench| bench.iter(|| play(black_box(get(None)), &equal)));
-    group.bench_function("get/2 of 3 and 2 of 3 replicas", |bench| bench.iter(|| play(black_box(get(next)), &equal)));
+    group.bench_function("get/2 of 3 replicas", |bench| {
+        bench.iter(|| play(black_box(get(None)), &equal))
+    });
+    group.bench_function("get/2 of 3 and 2 of 3 replicas", |bench| {
+        bench.iter(|| play(black_box(get(next)), &equal))
+    });
     let stale = holds(2);
-    group.bench_function("get/with a repair", |bench| bench.iter(|| play(black_box(get(None)), &stale)));
+    group.bench_function("get/with a repair", |bench| {
+        bench.iter(|| play(black_box(get(None)), &stale))
+    });
     group.finish();
 }
 

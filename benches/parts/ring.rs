@@ -16,7 +16,8 @@ fn names(nodes: u32) -> Vec<String> {
 }
 
 fn members(nodes: u32) -> Vec<Member> {
-    let member = |(id, name): (u32, String)| Member { id: NodeId(id), label: name.into(), vnodes: VNODES };
+    let member =
+        |(id, name): (u32, String)| Member { id: NodeId(id), label: name.into(), vnodes: VNODES };
     (1..).zip(names(nodes)).map(member).collect()
 }
 
@@ -56,8 +57,11 @@ fn change(criterion: &mut Criterion) {
     group.sample_size(20);
     for nodes in [4, 100, 1_000] {
         let change = Some((Stage::Copying, members(nodes + 1)));
-        let record =
-            TopologyRecord { members: members(nodes), change, ..Topology::empty(COPIES, VNODES).next_record() };
+        let record = TopologyRecord {
+            members: members(nodes),
+            change,
+            ..Topology::empty(COPIES, VNODES).next_record()
+        };
         group.bench_function(BenchmarkId::from_parameter(nodes), |bench| {
             bench.iter(|| Topology::new(black_box(record.clone())));
         });

@@ -1,4 +1,5 @@
-//! One node's store on a disk in memory: the table alone (versions, pages, digests), and puts and gets through it.
+//! One node's store on a disk in memory: the table alone (versions, pages, digests), and puts and
+//! gets through it.
 
 #![expect(clippy::expect_used, reason = "a benchmark that cannot run has nothing to say")]
 
@@ -17,7 +18,11 @@ const KEYS: u64 = 100_000;
 
 fn open(cache_entries: usize) -> Store {
     let identity = WalIdentity { directory: "node1".to_owned(), uid: 1 };
-    let options = StoreOptions { wal: WalOptions::default(), cache: CacheLimit::Entries(cache_entries), shards: 1_024 };
+    let options = StoreOptions {
+        wal: WalOptions::default(),
+        cache: CacheLimit::Entries(cache_entries),
+        shards: 1_024,
+    };
     Store::open(Arc::new(MemoryDisk::new()), identity, options).expect("an empty disk opens").0
 }
 
@@ -88,11 +93,15 @@ fn store(criterion: &mut Criterion) {
             BatchSize::SmallInput,
         );
     });
-    for (name, cache_entries) in [("get from the cache", 4 * KEYS as usize), ("get from the log", 0)] {
+    for (name, cache_entries) in
+        [("get from the cache", 4 * KEYS as usize), ("get from the log", 0)]
+    {
         let store = filled(cache_entries);
         let mut next = keys.iter().cycle();
         group.bench_function(name, |bencher| {
-            bencher.iter(|| next.next().map(|key| black_box(store.get(Epoch(0), key, CacheMode::Fill))));
+            bencher.iter(|| {
+                next.next().map(|key| black_box(store.get(Epoch(0), key, CacheMode::Fill)))
+            });
         });
     }
     group.finish();

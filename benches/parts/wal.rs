@@ -75,7 +75,8 @@ fn writing(c: &mut Criterion) {
         group.bench_function(name, |bench| {
             let fresh = || {
                 let directory = tempfile::tempdir().expect("a directory");
-                let wal = open(Arc::new(RealDisk::new(directory.path()).expect("a directory")), sync).0;
+                let wal =
+                    open(Arc::new(RealDisk::new(directory.path()).expect("a directory")), sync).0;
                 (wal, directory)
             };
             bench.iter_batched_ref(

@@ -1,8 +1,8 @@
 //! `kvsim benchmark --curve`: throughput versus the number of nodes, and latency versus load.
 //!
 //! Unlike the rest of the benchmark, the curves use virtual time. They depend on the nodes'
-//! [`Capacity`](kvsim_sim::cluster::Capacity), and are the same on every machine. Each point uses a new simulated
-//! cluster, whose clients send half puts and half gets.
+//! [`Capacity`](kvsim_sim::cluster::Capacity), and are the same on every machine. Each point uses a
+//! new simulated cluster, whose clients send half puts and half gets.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -28,7 +28,8 @@ impl Curve {
     /// Measures the curve on clusters like that of `settings`, which must have a capacity.
     /// Setting `stop` ends it with an [interrupt](Error::is_interrupt).
     pub fn measure(self, settings: &Settings, stop: &AtomicBool) -> Result<Findings, Error> {
-        let experiment = Experiment { settings, stop, progress: progress_bar::new(0, "{wide_bar} {pos}/{len}") };
+        let experiment =
+            Experiment { settings, stop, progress: progress_bar::new(0, "{wide_bar} {pos}/{len}") };
         let findings = match self {
             Curve::Nodes => experiment.throughput_by_nodes(),
             Curve::Load => experiment.latency_by_load(),
@@ -51,8 +52,10 @@ impl Experiment<'_> {
         let doubled = std::iter::successors(Some(3), |nodes| Some(2 * nodes));
         let fewer = [1, 2].into_iter().chain(doubled).take_while(|nodes| *nodes < most);
         // A level that needs more replicas than there are nodes would fail every request.
-        let sizes: Vec<usize> =
-            fewer.filter(|nodes| self.settings.replicas_needed(*nodes) <= *nodes).chain([most]).collect();
+        let sizes: Vec<usize> = fewer
+            .filter(|nodes| self.settings.replicas_needed(*nodes) <= *nodes)
+            .chain([most])
+            .collect();
         self.progress.set_length(sizes.len() as u64);
 
         let mut points = Vec::new();
@@ -67,16 +70,26 @@ impl Experiment<'_> {
         }
         let rows = points.iter().map(|(nodes, run)| {
             let per_node = Figure::number("per_node", "per\nnode", run.goodput() / *nodes as f64);
-            vec![Figure::count("nodes", "nodes", *nodes as u64), goodput(run), per_node, failures(run), busiest(run)]
+            vec![
+                Figure::count("nodes", "nodes", *nodes as u64),
+                goodput(run),
+                per_node,
+                failures(run),
+                busiest(run),
+            ]
         });
         let curve = points.iter().map(|(nodes, run)| (*nodes as f64, run.goodput())).collect();
-        let plot = plot(["requests per second", "nodes"], Scale::Linear, vec![(String::new(), curve)]);
+        let plot =
+            plot(["requests per second", "nodes"], Scale::Linear, vec![(String::new(), curve)]);
 
-        let headline = points.last().map(|(nodes, run)| throughput_of(*nodes, run)).unwrap_or_default();
+        let headline =
+            points.last().map(|(nodes, run)| throughput_of(*nodes, run)).unwrap_or_default();
         let mut findings = self.findings(headline, rows.collect(), plot);
-        findings
-            .remarks
-            .insert(0, "A put needs all its replicas, so nodes add little until they outnumber those.".to_owned());
+        findings.remarks.insert(
+            0,
+            "A put needs all its replicas, so nodes add little until they outnumber those."
+                .to_owned(),
+        );
         findings.remarks.extend(idle_nodes_remark(points.iter().map(|(_, run)| run)));
         Ok(findings)
     }
@@ -89,11 +102,17 @@ impl Experiment<'_> {
         let mut points = Vec::new();
         for load in LOADS {
             let rate = ((saturated.goodput() * load) as usize).clamp(1, MAX_RATE);
-            let duration = Duration::from_secs(REQUESTS_PER_LOAD).divided_by(rate as u64).min(MAX_DURATION);
+            let duration =
+                Duration::from_secs(REQUESTS_PER_LOAD).divided_by(rate as u64).min(MAX_DURATION);
             points.push((rate, self.run(nodes, Load::Rate(rate), duration)?));
         }
         let latency = |field, heading, time: Option<Duration>| {
-            Figure::new(field, heading, time.map(|time| time.as_micros()), time.map_or("-".to_owned(), timespan))
+            Figure::new(
+                field,
+                heading,
+                time.map(|time| time.as_micros()),
+                time.map_or("-".to_owned(), timespan),
+            )
         };
         let rows = points.iter().map(|(rate, run)| {
             let (p50, p99) = (latency("p50_us", "p50", run.p50), latency("p99_us", "p99", run.p99));
@@ -107,19 +126,25 @@ impl Experiment<'_> {
             ]
         });
         let curve = |name: &str, of: fn(&LoadInterval) -> Option<Duration>| {
-            let point =
-                |(rate, run): &(usize, LoadInterval)| Some((*rate as f64, of(run)?.as_micros() as f64 / 1_000.0));
+            let point = |(rate, run): &(usize, LoadInterval)| {
+                Some((*rate as f64, of(run)?.as_micros() as f64 / 1_000.0))
+            };
             (name.to_owned(), points.iter().filter_map(point).collect())
         };
         let curves = vec![curve("p50", |run| run.p50), curve("p99", |run| run.p99)];
-        let plot = plot(["latency of successes, in ms", "offered requests per second"], Scale::Log, curves);
+        let plot = plot(
+            ["latency of successes, in ms", "offered requests per second"],
+            Scale::Log,
+            curves,
+        );
 
         let headline = throughput_of(nodes, &saturated);
         let mut findings = self.findings(headline, rows.collect(), plot);
         let each = counted(REQUESTS_PER_LOAD, "request");
-        findings
-            .remarks
-            .insert(0, format!("Each row has up to {each}. Beyond the limit, a longer run has longer queues."));
+        findings.remarks.insert(
+            0,
+            format!("Each row has up to {each}. Beyond the limit, a longer run has longer queues."),
+        );
         findings.remarks.extend(idle_nodes_remark([&saturated].into_iter()));
         Ok(findings)
     }
@@ -133,29 +158,31 @@ impl Experiment<'_> {
             .map_or(0, |capacity| capacity.mean_cost(self.settings.value_bytes).as_micros())
             .max(1);
         let per_node = (QUEUED_WORK.as_micros() / cost).max(1) as usize;
-        let duration = Duration::from_micros(cost * REQUESTS_PER_NODE).clamp(MIN_DURATION, MAX_DURATION);
+        let duration =
+            Duration::from_micros(cost * REQUESTS_PER_NODE).clamp(MIN_DURATION, MAX_DURATION);
         self.run(nodes, Load::Clients((per_node * nodes).min(MAX_CLIENTS)), duration)
     }
 
     fn run(&self, nodes: usize, load: Load, duration: Duration) -> Result<LoadInterval, Error> {
-        let (mut cluster, _) =
-            Cluster::open(ClusterConfig { nodes, ..self.settings.cluster.clone() }, Backing::Memory)?;
+        let (mut cluster, _) = Cluster::open(
+            ClusterConfig { nodes, ..self.settings.cluster.clone() },
+            Backing::Memory,
+        )?;
         cluster.records().keep_only_counts();
         let keys = self.settings.keys.into();
         let value_size = self.settings.value_bytes;
 
         // Preload the keys only if stored values affect the cost of a read.
-        if self
-            .settings
-            .cluster
-            .capacity
-            .is_some_and(|capacity| capacity.bandwidth.is_some() || capacity.miss_cost > Duration::ZERO)
-        {
+        if self.settings.cluster.capacity.is_some_and(|capacity| {
+            capacity.bandwidth.is_some() || capacity.miss_cost > Duration::ZERO
+        }) {
             let load = ClientsOptions::of_ycsb(Load::Clients(nodes.min(MAX_CLIENTS)), Ycsb::Load);
             self.play(&mut cluster, ClientsOptions { keys, value_size, ..load })?;
         }
-        let total =
-            self.play(&mut cluster, ClientsOptions { keys, value_size, duration, ..ClientsOptions::new(load) })?;
+        let total = self.play(
+            &mut cluster,
+            ClientsOptions { keys, value_size, duration, ..ClientsOptions::new(load) },
+        )?;
         self.progress.inc(1);
         Ok(total)
     }
@@ -179,8 +206,8 @@ impl Experiment<'_> {
             format!("{} for reads and {} for writes", levels.read.name(), levels.write.name())
         };
         let assumptions = format!(
-            "Virtual time, with{}. {}, consistency {}; half puts and half gets on {} with values of {}. kvsim guide load \
-             says what the model leaves out.",
+            "Virtual time, with{}. {}, consistency {}; half puts and half gets on {} with values \
+             of {}. kvsim guide load says what the model leaves out.",
             CapacityFlags::of(&self.settings.cluster),
             plural(replicas.into(), "replica"),
             consistency,
@@ -188,21 +215,34 @@ impl Experiment<'_> {
             counted(value_bytes as u64, "byte"),
         );
         let table = Some(FigureTable { field: "rows", rows });
-        Findings { headline, table, plot: Some(plot), remarks: vec![assumptions], ..Findings::default() }
+        Findings {
+            headline,
+            table,
+            plot: Some(plot),
+            remarks: vec![assumptions],
+            ..Findings::default()
+        }
     }
 }
 
 /// Describes the throughput of a `run` meant to saturate `nodes` nodes.
 fn throughput_of(nodes: usize, run: &LoadInterval) -> String {
-    let subject = format!("{} {}", plural(nodes, "simulated node"), if nodes == 1 { "serves" } else { "serve" });
+    let subject = format!(
+        "{} {}",
+        plural(nodes, "simulated node"),
+        if nodes == 1 { "serves" } else { "serve" }
+    );
     let rate = grouped(run.goodput().round() as u64);
     if run.is_at_client_limit() {
         format!(
-            "{subject} at least {rate} requests per second. The curve ends there, at the limit of the simulated clients; \
-             a lower --capacity shows the limit of the nodes."
+            "{subject} at least {rate} requests per second. The curve ends there, at the limit of \
+             the simulated clients; a lower --capacity shows the limit of the nodes."
         )
     } else if utilisation(run) < BUSY {
-        format!("{subject} at least {rate} requests per second. No node was fully busy, so their limit may be higher.")
+        format!(
+            "{subject} at least {rate} requests per second. No node was fully busy, so their limit \
+             may be higher."
+        )
     } else {
         format!("{subject} about {rate} requests per second.")
     }
@@ -228,8 +268,8 @@ fn utilisation(run: &LoadInterval) -> f64 {
 fn idle_nodes_remark<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Option<String> {
     let rate = grouped(MAX_RATE as u64);
     let remark = format!(
-        "Where no node is near 100 % busy, the limit is elsewhere: dropped requests, or the clients, which send at most \
-         {rate} per second."
+        "Where no node is near 100 % busy, the limit is elsewhere: dropped requests, or the \
+         clients, which send at most {rate} per second."
     );
     runs.any(|run| utilisation(run) < BUSY).then_some(remark)
 }
@@ -273,8 +313,14 @@ mod tests {
             };
             throughput_of(6, &run)
         };
-        assert_eq!(headline(2_000, 0.99), "6 simulated nodes serve about 2,000 requests per second.");
-        assert!(headline(2_000, 0.5).contains("at least 2,000 requests per second. No node was fully busy"));
+        assert_eq!(
+            headline(2_000, 0.99),
+            "6 simulated nodes serve about 2,000 requests per second."
+        );
+        assert!(
+            headline(2_000, 0.5)
+                .contains("at least 2,000 requests per second. No node was fully busy")
+        );
         assert!(headline(99_000, 0.95).contains("the limit of the simulated clients"));
     }
 }

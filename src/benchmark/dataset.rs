@@ -1,8 +1,8 @@
 //! The keys and values of a benchmark.
 //!
-//! Keys are generated up front. A value starts with its key number and write round, followed by a slice of random bytes
-//! selected by those two numbers. Building a value therefore costs one copy, and checking it one comparison. Values of
-//! at least 8 bytes differ in every round.
+//! Keys are generated up front. A value starts with its key number and write round, followed by a
+//! slice of random bytes selected by those two numbers. Building a value therefore costs one copy,
+//! and checking it one comparison. Values of at least 8 bytes differ in every round.
 
 use kvsim_core::types::rng::{Rng, RngStreams};
 
@@ -68,18 +68,23 @@ impl Dataset {
 
         // The round in the header determines the expected bytes.
         let (head, noise) = value.split_at(value.len().min(HEAD_BYTES));
-        let round = head.get(4..).and_then(|round| round.try_into().ok()).map_or(0, u32::from_le_bytes);
+        let round =
+            head.get(4..).and_then(|round| round.try_into().ok()).map_or(0, u32::from_le_bytes);
         let expected_head = key.to_le_bytes().into_iter().chain(round.to_le_bytes());
         let was_written = value.len() == self.value_bytes
             && expected_head.take(head.len()).eq(head.iter().copied())
             && noise == self.noise_of(key, round);
         if !was_written {
-            return Err(format!("{} has a value that was not written", String::from_utf8_lossy(self.key(key))));
+            return Err(format!(
+                "{} has a value that was not written",
+                String::from_utf8_lossy(self.key(key))
+            ));
         }
         Ok(round)
     }
 
-    /// Returns the round that a read will find. A value that is too short to hold a round has round 0.
+    /// Returns the round that a read will find. A value that is too short to hold a round has
+    /// round 0.
     pub fn shown(&self, round: u32) -> u32 {
         if self.value_bytes < HEAD_BYTES { 0 } else { round }
     }

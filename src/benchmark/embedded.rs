@@ -1,4 +1,5 @@
-//! The workloads of the embedded store: reads, writes and recovery, with real threads and real files.
+//! The workloads of the embedded store: reads, writes and recovery, with real threads and real
+//! files.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -31,8 +32,10 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     }
 
     let data = &run.data;
-    let worker = |rng| StoreWorker { workload, store: &store, data, rng, value: Vec::new(), round: 0 };
-    let mut workers: Vec<_> = (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
+    let worker =
+        |rng| StoreWorker { workload, store: &store, data, rng, value: Vec::new(), round: 0 };
+    let mut workers: Vec<_> =
+        (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
     let before = cache_counts(&store);
     let mut measured = workers::measure(&mut workers, run);
     if workload.has_gets() {
@@ -54,7 +57,8 @@ fn cache_counts(store: &KeyValueStore) -> CacheCounts {
     }
 }
 
-/// Fills the WALs, closes the store and times its recovery. Then verifies the last value of every key.
+/// Fills the WALs, closes the store and times its recovery. Then verifies the last value of every
+/// key.
 pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     run.begin("loading");
     let store = open(run)?;
@@ -96,7 +100,8 @@ pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
 
     // The puts may have ended within a round. The keys from that point on are one round behind.
     let last_round = |key| (puts / keys - u64::from(u64::from(key) >= puts % keys)) as u32;
-    measured.failures = read_all(&store, run, |key, round| round == run.data.shown(last_round(key)))?;
+    measured.failures =
+        read_all(&store, run, |key, round| round == run.data.shown(last_round(key)))?;
     Ok(measured)
 }
 
@@ -104,14 +109,23 @@ pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
 fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
     // The manifest is ignored because the directory exists.
     let config = &run.settings.cluster;
-    let fresh = Manifest { clock: ClockKind::Wall, copies: config.replicas, vnodes: config.vnodes, cluster_uid: 0 };
+    let fresh = Manifest {
+        clock: ClockKind::Wall,
+        copies: config.replicas,
+        vnodes: config.vnodes,
+        cluster_uid: 0,
+    };
     let (directory, labels) = Directory::open(&run.directory, &fresh)?;
 
     let mut records = 0;
     for label in labels {
         let identity = directory.wal_identity(&label);
-        let (_, recovered) =
-            Wal::open(Arc::clone(&directory.disk) as _, identity, WalOptions::default(), &mut |_, _| {})?;
+        let (_, recovered) = Wal::open(
+            Arc::clone(&directory.disk) as _,
+            identity,
+            WalOptions::default(),
+            &mut |_, _| {},
+        )?;
         records += recovered.records;
     }
     Ok(records)
@@ -152,10 +166,16 @@ fn write_batch(store: &KeyValueStore, data: &Dataset, puts: Range<u64>) -> Resul
 }
 
 /// Reads every key and counts those whose value was never written, or whose round is not `right`.
-fn read_all(store: &KeyValueStore, run: &WorkloadRun, right: impl Fn(u32, u32) -> bool) -> Result<Failures, Error> {
+fn read_all(
+    store: &KeyValueStore,
+    run: &WorkloadRun,
+    right: impl Fn(u32, u32) -> bool,
+) -> Result<Failures, Error> {
     let mut failures = Failures::default();
     run.begin("reading back");
-    for first in (0..run.data.len()).step_by(LOADED_AT_ONCE as usize).take_while(|_| !run.is_stopped()) {
+    for first in
+        (0..run.data.len()).step_by(LOADED_AT_ONCE as usize).take_while(|_| !run.is_stopped())
+    {
         let keys = first..run.data.len().min(first + LOADED_AT_ONCE as u32);
         let values = store.get_many(keys.clone().map(|key| run.data.key(key)))?;
         for (key, value) in keys.zip(values) {

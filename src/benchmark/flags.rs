@@ -30,15 +30,30 @@ pub struct Flags {
     pub ops: Option<u64>,
 
     /// Number of keys. Keys x value size x replicas may be at most 100 MB
-    #[arg(long, value_name = "N", default_value_t = DEFAULT_KEYS, value_parser = value_parser!(u32).range(1..=MAX_KEYS))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = DEFAULT_KEYS,
+        value_parser = value_parser!(u32).range(1..=MAX_KEYS)
+    )]
     pub keys: u32,
 
     /// The size of a value, in bytes or with a unit such as KiB
-    #[arg(long, value_name = "SIZE", default_value_t = DEFAULT_VALUE_BYTES, value_parser = value_size)]
+    #[arg(
+        long,
+        value_name = "SIZE",
+        default_value_t = DEFAULT_VALUE_BYTES,
+        value_parser = value_size
+    )]
     pub value_size: usize,
 
     /// Client threads of the library
-    #[arg(long, value_name = "N", default_value_t = DEFAULT_THREADS, value_parser = value_parser!(u16).range(1..=MAX_THREADS))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = DEFAULT_THREADS,
+        value_parser = value_parser!(u16).range(1..=MAX_THREADS)
+    )]
     pub threads: u16,
 }
 
@@ -97,7 +112,8 @@ named_enum! {
 }
 
 impl BenchWorkload {
-    /// Returns true if the workload sends gets. Such a workload starts with warm caches, and reports their hit rate.
+    /// Returns true if the workload sends gets. Such a workload starts with warm caches, and
+    /// reports their hit rate.
     pub fn has_gets(self) -> bool {
         matches!(self, Self::Read | Self::Mixed)
     }
@@ -133,10 +149,12 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The default of `--nodes`. It exceeds the replication factor, so that not every node has every key.
+    /// The default of `--nodes`. It exceeds the replication factor, so that not every node has
+    /// every key.
     pub const DEFAULT_NODES: usize = 5;
 
-    /// Returns the settings of the prompt's `benchmark [OPS]`: the default workloads, on the simulated cluster only.
+    /// Returns the settings of the prompt's `benchmark [OPS]`: the default workloads, on the
+    /// simulated cluster only.
     pub fn simulated(ops: Option<u64>, cluster: ClusterConfig, format: Format) -> Settings {
         Settings {
             cluster,
@@ -150,7 +168,8 @@ impl Settings {
         }
     }
 
-    /// Returns the settings of `kvsim benchmark`, which runs each workload on every target that supports it.
+    /// Returns the settings of `kvsim benchmark`, which runs each workload on every target that
+    /// supports it.
     pub fn new(flags: &Flags, cluster: ClusterConfig, format: Format) -> Settings {
         let selected: &[BenchWorkload] = if flags.all {
             &BenchWorkload::ALL
@@ -175,33 +194,51 @@ impl Settings {
         }
     }
 
-    /// Checks that the cluster can run the workloads, and that the data is within [`MAX_DATA_BYTES`].
+    /// Checks that the cluster can run the workloads, and that the data is within
+    /// [`MAX_DATA_BYTES`].
     pub fn validate(&self) -> Result<(), UsageError> {
         let refuse = |problem: &str, hint: &str| {
-            Err(UsageError::BadSetting { command: "benchmark", problem: problem.to_owned(), hint: hint.to_owned() })
+            Err(UsageError::BadSetting {
+                command: "benchmark",
+                problem: problem.to_owned(),
+                hint: hint.to_owned(),
+            })
         };
 
         if self.cluster.nodes == 0 {
-            return refuse("the cluster has no nodes", "use --nodes 1 or more, or addnode at the prompt");
+            return refuse(
+                "the cluster has no nodes",
+                "use --nodes 1 or more, or addnode at the prompt",
+            );
         }
 
-        if self.cluster.nodes >= MAX_NODES && self.workloads.contains(&(Target::Simulated, BenchWorkload::Addnode)) {
-            let problem = format!("addnode would exceed the limit of {}", counted(MAX_NODES as u64, "node"));
+        if self.cluster.nodes >= MAX_NODES
+            && self.workloads.contains(&(Target::Simulated, BenchWorkload::Addnode))
+        {
+            let problem =
+                format!("addnode would exceed the limit of {}", counted(MAX_NODES as u64, "node"));
             return refuse(&problem, "lower --nodes, or name other workloads");
         }
 
         let replicas = self.replicas();
         let needed = self.replicas_needed(replicas);
         if needed > replicas {
-            let problem = format!("the consistency level needs {needed} replicas, but each key has {replicas}");
-            return refuse(&problem, "choose a lower consistency level, or use more nodes and replicas");
+            let problem = format!(
+                "the consistency level needs {needed} replicas, but each key has {replicas}"
+            );
+            return refuse(
+                &problem,
+                "choose a lower consistency level, or use more nodes and replicas",
+            );
         }
 
         let data_bytes = u64::from(self.keys) * self.value_bytes as u64 * replicas as u64;
         if data_bytes > MAX_DATA_BYTES {
             let limit = bytes(MAX_DATA_BYTES);
-            let problem =
-                format!("keys x value size x replicas is {} bytes; the limit is {limit}", grouped(data_bytes));
+            let problem = format!(
+                "keys x value size x replicas is {} bytes; the limit is {limit}",
+                grouped(data_bytes)
+            );
             return refuse(&problem, "lower --keys or --value-size");
         }
         Ok(())
@@ -231,16 +268,18 @@ impl Settings {
 
 fn value_size(text: &str) -> Result<usize, String> {
     let size = units::size(text).filter(|size| *size <= DEFAULT_MAX_VALUE as u64);
-    size.map(|size| size as usize).ok_or_else(|| format!("expected {}, at most 1MiB", units::SIZE_FORM))
+    size.map(|size| size as usize)
+        .ok_or_else(|| format!("expected {}, at most 1MiB", units::SIZE_FORM))
 }
 
-const DEFAULT_WORKLOADS: [BenchWorkload; 3] = [BenchWorkload::Write, BenchWorkload::Read, BenchWorkload::Mixed];
+const DEFAULT_WORKLOADS: [BenchWorkload; 3] =
+    [BenchWorkload::Write, BenchWorkload::Read, BenchWorkload::Mixed];
 /// More than the default cache holds, so that reads both hit and miss.
 const DEFAULT_KEYS: u32 = 10_000;
 const DEFAULT_VALUE_BYTES: usize = 100;
 const DEFAULT_THREADS: u16 = 2;
-/// The limit on keys × value size × replicas, because the simulated cluster keeps its WALs in memory. Keep in sync with
-/// the `--keys` help and `guide/speed.md`.
+/// The limit on keys × value size × replicas, because the simulated cluster keeps its WALs in
+/// memory. Keep in sync with the `--keys` help and `guide/speed.md`.
 const MAX_DATA_BYTES: u64 = 100_000_000;
 /// A day's work on one machine.
 const MAX_OPS: u64 = 1_000_000_000;

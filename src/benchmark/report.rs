@@ -21,8 +21,11 @@ impl Row<'_> {
     fn cells(&self) -> [String; 5] {
         // A single call has no percentiles.
         let has_latency =
-            !matches!(self.workload, BenchWorkload::Recovery | BenchWorkload::Addnode) && self.measured.ops > 0;
-        let latency = |quantile| if has_latency { significant(self.microseconds(quantile)) } else { "-".to_owned() };
+            !matches!(self.workload, BenchWorkload::Recovery | BenchWorkload::Addnode)
+                && self.measured.ops > 0;
+        let latency = |quantile| {
+            if has_latency { significant(self.microseconds(quantile)) } else { "-".to_owned() }
+        };
         let throughput = grouped(self.ops_per_second().round() as u64);
         // Rounded down, so that 100 % means no miss.
         let hits = self.measured.hit_rate.map(|rate| format!("{} %", (rate * 100.0).floor()));
@@ -48,7 +51,10 @@ impl Row<'_> {
             Target::Simulated => format!("simulated cluster: 1 thread, sync {sync}, in memory"),
             Target::Library => {
                 let threads = counted(self.settings.threads as u64, "client thread");
-                format!("library: {threads}, sync {sync}, files in {}", escape::path(&self.settings.temporary))
+                format!(
+                    "library: {threads}, sync {sync}, files in {}",
+                    escape::path(&self.settings.temporary)
+                )
             }
         }
     }
@@ -89,7 +95,8 @@ impl Row<'_> {
     }
 }
 
-/// Returns the lines that are printed before the workloads run: the build, the cluster and its data.
+/// Returns the lines that are printed before the workloads run: the build, the cluster and its
+/// data.
 pub fn opening(settings: &Settings, style: TextStyle) -> Vec<u8> {
     let nodes = counted(settings.cluster.nodes as u64, "node");
     let replicas = counted(settings.replicas() as u64, "replica");
@@ -142,8 +149,12 @@ pub fn csv(settings: &Settings, rows: &[Row<'_>]) -> Vec<u8> {
     };
 
     // The names come from an empty row, so that there is a header even if no workload has finished.
-    let empty =
-        Row { settings, target: Target::Library, workload: BenchWorkload::Write, measured: Measurement::default() };
+    let empty = Row {
+        settings,
+        target: Target::Library,
+        workload: BenchWorkload::Write,
+        measured: Measurement::default(),
+    };
     let mut text = line(&empty, |(name, _)| name.clone());
     for row in rows {
         text.push_str(&line(row, |(_, value)| csv_cell(value)));

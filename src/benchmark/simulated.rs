@@ -27,7 +27,15 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     })?;
 
     let rounds = vec![0; data.len() as usize];
-    let mut client = Client { workload: run.workload, cluster, data, order: data.order(0), value, rounds, options };
+    let mut client = Client {
+        workload: run.workload,
+        cluster,
+        data,
+        order: data.order(0),
+        value,
+        rounds,
+        options,
+    };
     if run.workload == BenchWorkload::Addnode {
         return Ok(measure_join(&mut client, run));
     }
@@ -106,10 +114,17 @@ impl Client<'_> {
     }
 
     fn get(&mut self, key: u32) -> Result<(), String> {
-        let report = self.cluster.get(self.data.key(key), &self.options).map_err(|error| error.to_string())?;
+        let report = self
+            .cluster
+            .get(self.data.key(key), &self.options)
+            .map_err(|error| error.to_string())?;
         let round = self.data.round(key, report.value.as_deref())?;
         let written = self.data.shown(self.rounds[key as usize]);
-        if round == written { Ok(()) } else { Err(format!("key {key}: read round {round}, expected {written}")) }
+        if round == written {
+            Ok(())
+        } else {
+            Err(format!("key {key}: read round {round}, expected {written}"))
+        }
     }
 }
 

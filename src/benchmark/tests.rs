@@ -51,10 +51,12 @@ fn defaults_match_the_help() {
     assert_eq!((keys, value_bytes, threads), (10_000, 100, 2));
 }
 
-/// The setup alone takes longer than this duration. A key that was not loaded would fail when it is read back.
+/// The setup alone takes longer than this duration. A key that was not loaded would fail when it is
+/// read back.
 #[test]
 fn timed_workloads_load_all_keys() {
-    let settings = Settings { length: RunLength::Time(Duration::from_millis(1)), keys: 600, ..settings() };
+    let settings =
+        Settings { length: RunLength::Time(Duration::from_millis(1)), keys: 600, ..settings() };
     let (ok, object, notes) = run_quietly(&settings, &Arc::default());
     assert!(ok, "{notes}");
     for row in object["results"].as_array().unwrap() {
@@ -76,7 +78,8 @@ fn both_targets_use_the_configured_cache() {
         settings.cluster.cache_entries = cache_entries;
         let (_, object, _) = run_quietly(&settings, &Arc::default());
         let rows = object["results"].as_array().unwrap();
-        let has_hits: Vec<_> = rows.iter().map(|row| row["hit_rate"].as_f64().unwrap() > 0.0).collect();
+        let has_hits: Vec<_> =
+            rows.iter().map(|row| row["hit_rate"].as_f64().unwrap() > 0.0).collect();
         assert_eq!(has_hits, expected, "{object}");
     }
 }
@@ -93,12 +96,19 @@ fn gets_start_with_warm_caches() {
 /// A sixth node gets about a sixth of the copies. The default cache holds all of 100 keys.
 #[test]
 fn rows_give_moved_share_and_hit_rate() {
-    let (ok, object, notes) = run_quietly(&parse("addnode read write --ops 500 --keys 100"), &Arc::default());
+    let (ok, object, notes) =
+        run_quietly(&parse("addnode read write --ops 500 --keys 100"), &Arc::default());
     assert!(ok, "{notes}");
     let [join, get, put] = [0, 1, 2].map(|row| &object["results"][row]);
     let share = join["moved_share"].as_f64().unwrap();
-    assert!((0.1..0.25).contains(&share) && join["ops"] == (share * 300.0).round() as u64, "{join}");
-    assert!(get["hit_rate"].as_f64().is_some_and(|rate| rate > 0.5) && get["moved_share"].is_null(), "{get}");
+    assert!(
+        (0.1..0.25).contains(&share) && join["ops"] == (share * 300.0).round() as u64,
+        "{join}"
+    );
+    assert!(
+        get["hit_rate"].as_f64().is_some_and(|rate| rate > 0.5) && get["moved_share"].is_null(),
+        "{get}"
+    );
     assert!(put["hit_rate"].is_null(), "{put}");
 }
 
@@ -126,8 +136,9 @@ fn contradictory_settings_are_rejected() {
 
 #[test]
 fn size_limit_counts_every_replica() {
-    let is_valid =
-        |keys, nodes| Settings { keys, cluster: cluster(nodes), ..parse("--value-size 1MB") }.validate().is_ok();
+    let is_valid = |keys, nodes| {
+        Settings { keys, cluster: cluster(nodes), ..parse("--value-size 1MB") }.validate().is_ok()
+    };
     assert!(is_valid(50, 2));
     assert!(!is_valid(51, 2));
     assert!(!is_valid(50, 3));
@@ -136,7 +147,8 @@ fn size_limit_counts_every_replica() {
 #[test]
 fn stopped_run_removes_its_directory() {
     let folder = tempfile::tempdir().unwrap();
-    let settings = Settings { length: RunLength::Ops(1_000_000_000), ..in_folder(folder.path(), "write") };
+    let settings =
+        Settings { length: RunLength::Ops(1_000_000_000), ..in_folder(folder.path(), "write") };
     let stop = Arc::new(AtomicBool::new(false));
     let (ok, object, notes) = thread::scope(|scope| {
         let run = scope.spawn(|| run_quietly(&settings, &stop));
@@ -164,7 +176,12 @@ fn every_workload_honors_stop_flag() {
             ..settings()
         };
         let (ok, object, _) = run_quietly(&settings, &Arc::new(true.into()));
-        assert_eq!((ok, &object["results"]), (false, &serde_json::json!([])), "{}", workload.name());
+        assert_eq!(
+            (ok, &object["results"]),
+            (false, &serde_json::json!([])),
+            "{}",
+            workload.name()
+        );
         assert_eq!(entries(folder.path()), 0);
     }
 }
@@ -175,8 +192,13 @@ fn in_memory_run_needs_no_directory() {
     let (ok, object, _) = run_quietly(&in_folder(missing, "addnode"), &Arc::new(false.into()));
     assert_eq!((ok, &object["results"][0]["engine"]), (true, &serde_json::json!("sim")));
     let (mut results, mut notes) = (Vec::new(), Vec::new());
-    let refused =
-        run(&in_folder(missing, "write"), TextStyle::default(), &Arc::new(false.into()), &mut results, &mut notes);
+    let refused = run(
+        &in_folder(missing, "write"),
+        TextStyle::default(),
+        &Arc::new(false.into()),
+        &mut results,
+        &mut notes,
+    );
     assert!(matches!(refused, Err(CommandError::File { .. })));
     assert!(results.is_empty());
 }

@@ -44,7 +44,8 @@ impl RunLength {
         }
     }
 
-    /// Returns the size of the next batch after `done` operations, at most `batch`; `None` at the end.
+    /// Returns the size of the next batch after `done` operations, at most `batch`; `None` at the
+    /// end.
     pub fn next_batch(self, batch: u64, done: u64, elapsed: Duration) -> Option<u64> {
         match self {
             RunLength::Ops(ops) => (done < ops).then(|| batch.min(ops - done)),
@@ -144,7 +145,12 @@ pub fn measure<W: Worker>(workers: &mut [W], run: &WorkloadRun<'_>) -> Measureme
     measured
 }
 
-fn run_threads<W: Worker>(workers: &mut [W], phase: &str, length: RunLength, run: &WorkloadRun<'_>) -> Measurement {
+fn run_threads<W: Worker>(
+    workers: &mut [W],
+    phase: &str,
+    length: RunLength,
+    run: &WorkloadRun<'_>,
+) -> Measurement {
     run.begin(phase);
     let threads = workers.len() as u64;
     let begin = now();
@@ -169,7 +175,10 @@ fn run_threads<W: Worker>(workers: &mut [W], phase: &str, length: RunLength, run
         while all_ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             run.show(length.progress(done.load(Ordering::Relaxed), now() - begin));
         }
-        handles.into_iter().map(|handle| handle.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
+        handles
+            .into_iter()
+            .map(|handle| handle.join().unwrap_or_else(|panic| resume_unwind(panic)))
+            .collect()
     });
 
     // The threads ran side by side, so their times must not be added up.
@@ -186,7 +195,8 @@ fn run_threads<W: Worker>(workers: &mut [W], phase: &str, length: RunLength, run
     sum
 }
 
-/// Calls a worker for `length`, and counts the operations in `done`. Returns the start, the end and the measurement.
+/// Calls a worker for `length`, and counts the operations in `done`. Returns the start, the end and
+/// the measurement.
 fn run_thread<W: Worker>(
     worker: &mut W,
     length: RunLength,
@@ -230,7 +240,8 @@ pub fn now() -> Instant {
 const DEFAULT_DURATION: Duration = Duration::from_secs(1);
 /// The measurement is this many times longer than the warm-up.
 const WARM_UP: u32 = 20;
-/// A thread gives up after this many failures, because a full disk would fail every remaining write.
+/// A thread gives up after this many failures, because a full disk would fail every remaining
+/// write.
 const MAX_FAILURES: u64 = 1_000;
 /// Operations between two updates of the counter that all threads share.
 const REPORT_EVERY: u64 = 1_024;

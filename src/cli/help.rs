@@ -12,7 +12,9 @@ use crate::repl;
 /// Returns the text of `kvsim --help`: what a beginner needs, on one screen of 80 by 24.
 pub(super) fn first_screen() -> String {
     let width = repl::stdout_style().width;
-    let lines = FIRST_SCREEN.lines().flat_map(|line| fold(line, width, if line.starts_with(' ') { 6 } else { 0 }));
+    let lines = FIRST_SCREEN
+        .lines()
+        .flat_map(|line| fold(line, width, if line.starts_with(' ') { 6 } else { 0 }));
     lines.map(|line| line + "\n").collect()
 }
 
@@ -29,7 +31,8 @@ pub(super) fn text(word: &str) -> Result<String, clap::Error> {
     if matches!(subject, Some(HelpSubject::Everything)) {
         return Ok(program.render_long_help().to_string());
     }
-    // Some words, such as `demo`, are also commands of the prompt. On the command line the subcommand wins.
+    // Some words, such as `demo`, are also commands of the prompt. On the command line the
+    // subcommand wins.
     if let Some(subcommand) = program.find_subcommand_mut(word) {
         return Ok(subcommand.render_help().to_string());
     }
@@ -38,7 +41,8 @@ pub(super) fn text(word: &str) -> Result<String, clap::Error> {
     }
 
     let typed = escape::abbreviated(word.as_bytes());
-    let error = UsageError::UnknownTopic { nearest: HelpSubject::nearest(&typed), typed }.diagnostic();
+    let error =
+        UsageError::UnknownTopic { nearest: HelpSubject::nearest(&typed), typed }.diagnostic();
     let text = format!("{}\nhint: {}", error.message, error.hint.unwrap_or_default());
     Err(clap::Error::raw(ErrorKind::InvalidValue, text))
 }

@@ -21,7 +21,8 @@ use crate::server::node;
 pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatus> {
     let Cli { action, commands, interactive, demo, no_pause, remove_prefix, shared } = cli;
     let session = |input| shared.session(input, format);
-    let typed = |commands: Option<String>| session(commands.map_or(LineSource::Standard, LineSource::Text));
+    let typed =
+        |commands: Option<String>| session(commands.map_or(LineSource::Standard, LineSource::Text));
     let done = |()| SessionStatus::Done;
     let run_session = |options: &SessionOptions| {
         let engines: Vec<_> = shared.started.engine.iter().map(|choice| choice.0).collect();
@@ -37,7 +38,8 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
 
     let Some(action) = action else {
         let options = if interactive { session(LineSource::Prompt) } else { typed(commands) };
-        let status = if demo { repl::demo(None, !no_pause, &options)? } else { run_session(&options)? };
+        let status =
+            if demo { repl::demo(None, !no_pause, &options)? } else { run_session(&options)? };
         return Ok(status);
     };
 
@@ -45,10 +47,14 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         CliCommand::Run { file, demo: true, no_pause, .. } => {
             repl::demo(None, !no_pause, &session(LineSource::File(file)))?
         }
-        CliCommand::Run { file, .. } if file.as_os_str() == "-" => run_session(&session(LineSource::Piped))?,
+        CliCommand::Run { file, .. } if file.as_os_str() == "-" => {
+            run_session(&session(LineSource::Piped))?
+        }
         CliCommand::Run { file, .. } => run_session(&session(LineSource::File(file)))?,
         CliCommand::Demo { chapter, no_pause, .. } => repl::demo(chapter, !no_pause, &typed(None))?,
-        CliCommand::Lesson { name, answer, .. } => repl::lesson(name.as_deref(), answer.as_deref(), &typed(None))?,
+        CliCommand::Lesson { name, answer, .. } => {
+            repl::lesson(name.as_deref(), answer.as_deref(), &typed(None))?
+        }
         CliCommand::Ui { script, port, no_open, .. } => {
             let input = script.map_or(LineSource::Text(String::new()), LineSource::File);
             repl::run_ui(&session(input), port.unwrap_or(0), !no_open)?
@@ -57,7 +63,10 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             let ops = flags.ops.map_or_else(String::new, |ops| ops.to_string());
             run_session(&session(LineSource::Text(format!("benchmark {ops}"))))?
         }
-        CliCommand::Benchmark { flags: flags @ benchmark::Flags { curve: Some(curve), .. }, .. } => {
+        CliCommand::Benchmark {
+            flags: flags @ benchmark::Flags { curve: Some(curve), .. },
+            ..
+        } => {
             repl::run_curve(curve, &shared.benchmark(&flags), shared.save.value.as_deref(), format)?
         }
         CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(&flags)),
@@ -65,7 +74,11 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         CliCommand::Client { flags, .. } => {
             let static_vnodes = flags.is_static.then_some(shared.config().vnodes);
             let settings = EngineSettings { static_vnodes, ..shared.engine_settings() };
-            repl::run_connected(&EngineUrl::of_peers(&flags.peers), &settings, &typed(flags.commands))?
+            repl::run_connected(
+                &EngineUrl::of_peers(&flags.peers),
+                &settings,
+                &typed(flags.commands),
+            )?
         }
         CliCommand::Balance { nodes, vnodes, replicas, .. } => {
             repl::run_balance(&BalanceOptions { nodes, vnodes, replicas: replicas.value }, format)?
@@ -77,11 +90,15 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         }
         CliCommand::Guide { page: Some(page) } => {
             // A Markdown viewer hides comments, but a pager would show them.
-            let paragraphs = page.split_inclusive("\n\n").filter(|paragraph| !paragraph.starts_with("<!--"));
+            let paragraphs =
+                page.split_inclusive("\n\n").filter(|paragraph| !paragraph.starts_with("<!--"));
             show_in_pager(paragraphs.collect::<String>().as_bytes(), "less", &[]).map(done)?
         }
         CliCommand::Guide { page: None } => {
-            let list: String = guide::PAGES.iter().map(|(name, about, _)| format!("{name:<13}{about}\n")).collect();
+            let list: String = guide::PAGES
+                .iter()
+                .map(|(name, about, _)| format!("{name:<13}{about}\n"))
+                .collect();
             print(list.as_bytes()).map(done)?
         }
         CliCommand::Help { words } => print(help::text(&words.join(" "))?.as_bytes()).map(done)?,
@@ -105,7 +122,11 @@ fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     match benchmark::run(settings, repl::stdout_style(), &stop, &mut out, &mut io::stderr()) {
         Ok(succeeded) => SessionStatus::of(succeeded),
         Err(error) if settings.format == benchmark::Format::Json => {
-            let _ = io::stderr().write_all(&json::failure(Some("benchmark"), &error.diagnostic(), None));
+            let _ = io::stderr().write_all(&json::failure(
+                Some("benchmark"),
+                &error.diagnostic(),
+                None,
+            ));
             SessionStatus::Failed
         }
         Err(error) => print_error(&error.into(), OutputFormat::Text),
@@ -145,7 +166,8 @@ fn diagnose(error: &anyhow::Error) -> Diagnostic {
     }
 }
 
-/// Prints an error in the arguments, and returns the exit status. clap passes `--help` and `--version` as errors too.
+/// Prints an error in the arguments, and returns the exit status. clap passes `--help` and
+/// `--version` as errors too.
 pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
     if !error.use_stderr() {
         let _ = error.print();
@@ -179,7 +201,11 @@ fn show_in_pager(page: &[u8], pager: &str, arguments: &[&str]) -> io::Result<()>
     if !io::stdout().is_terminal() {
         return print(page);
     }
-    let started = process::Command::new(pager).args(arguments).stdin(Stdio::piped()).stderr(Stdio::null()).spawn();
+    let started = process::Command::new(pager)
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn();
     let Ok(mut pager) = started else { return print(page) };
 
     if let Some(mut input) = pager.stdin.take() {

@@ -1,7 +1,7 @@
 //! Flag groups shared by subcommands, and the settings built from them.
 //!
-//! A subcommand accepts either all flags of a group or none, so some groups hold a single flag. The groups that
-//! describe a simulated cluster are in [`crate::command::cluster_flags`].
+//! A subcommand accepts either all flags of a group or none, so some groups hold a single flag. The
+//! groups that describe a simulated cluster are in [`crate::command::cluster_flags`].
 
 use std::path::PathBuf;
 
@@ -55,15 +55,26 @@ pub(super) struct SharedFlags {
 #[command(next_help_heading = SHARED)]
 pub(super) struct StorageFlags {
     /// Store data in this directory, and load any existing data
-    #[arg(long, value_name = "DIR", value_parser = path(), value_hint = ValueHint::DirPath, conflicts_with = "ephemeral")]
+    #[arg(
+        long,
+        value_name = "DIR",
+        value_parser = path(),
+        value_hint = ValueHint::DirPath,
+        conflicts_with = "ephemeral"
+    )]
     pub(super) data_dir: Option<PathBuf>,
 
     #[command(flatten)]
     pub(super) ephemeral: EphemeralFlag,
 
-    /// With `prefix`: rebuild a corrupt or missing log from its intact part and the other replicas. With `alone`: the
-    /// same for a `kvsim node` whose cluster has no other node
-    #[arg(long, value_name = "HOW", value_parser = ["prefix", "alone"], conflicts_with = "ephemeral")]
+    /// With `prefix`: rebuild a corrupt or missing log from its intact part and the other replicas.
+    /// With `alone`: the same for a `kvsim node` whose cluster has no other node
+    #[arg(
+        long,
+        value_name = "HOW",
+        value_parser = ["prefix", "alone"],
+        conflicts_with = "ephemeral"
+    )]
     pub(super) recover: Option<String>,
 
     #[command(flatten)]
@@ -81,8 +92,8 @@ pub(super) struct StorageFlags {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct RequestFlags {
-    /// How many replicas must answer a read or a write. Also accepts a number, strong (quorum) or eventual (one)
-    /// [default: quorum; on a real engine, its own]
+    /// How many replicas must answer a read or a write. Also accepts a number, strong (quorum) or
+    /// eventual (one) [default: quorum; on a real engine, its own]
     #[arg(long, value_name = "LEVEL", value_parser = level(), ignore_case = true)]
     consistency: Option<Level>,
 
@@ -103,7 +114,8 @@ pub(super) struct RequestFlags {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct EngineFlags {
-    /// Start a real cluster of this store on this machine. A script can run on several, to compare them
+    /// Start a real cluster of this store on this machine. A script can run on several, to compare
+    /// them
     #[arg(long, value_name = "NAME,..", value_delimiter = ',', value_parser = engine())]
     pub(super) engine: Vec<EngineChoice>,
 
@@ -116,7 +128,8 @@ pub(super) struct EngineFlags {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct ConnectFlags {
-    /// Use a cluster that you run: etcd://HOST:PORT, valkey://HOST:PORT, redis://HOST:PORT or kvsim://HOST:PORT (with TLS: etcds:// and so on)
+    /// Use a cluster that you run: etcd://HOST:PORT, valkey://HOST:PORT, redis://HOST:PORT or
+    /// kvsim://HOST:PORT (with TLS: etcds:// and so on)
     #[arg(long, value_name = "URL")]
     pub(super) connect: Option<String>,
 
@@ -148,7 +161,12 @@ pub(super) struct CacheEntriesFlag {
 #[command(next_help_heading = SHARED)]
 pub(super) struct SyncFlag {
     /// When to sync logs to disk; interval means every 100 ms [default: interval]
-    #[arg(id = "sync", long, value_name = "POLICY", value_parser = one_of(SyncPolicy::ALL, SyncPolicy::name))]
+    #[arg(
+        id = "sync",
+        long,
+        value_name = "POLICY",
+        value_parser = one_of(SyncPolicy::ALL, SyncPolicy::name)
+    )]
     pub(super) value: Option<SyncPolicy>,
 }
 
@@ -157,7 +175,13 @@ pub(super) struct SyncFlag {
 #[command(next_help_heading = SHARED)]
 pub(super) struct FormatFlag {
     /// Output format; json prints one object per line, csv is for benchmark only
-    #[arg(id = "format", long, value_name = "FORMAT", default_value = "text", value_parser = one_of(benchmark::Format::ALL, benchmark::Format::name))]
+    #[arg(
+        id = "format",
+        long,
+        value_name = "FORMAT",
+        default_value = "text",
+        value_parser = one_of(benchmark::Format::ALL, benchmark::Format::name)
+    )]
     pub(super) value: benchmark::Format,
 }
 
@@ -183,8 +207,15 @@ pub(super) struct TrustFlag {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct SaveFlag {
-    /// Save the run as a replay page (.html), a script (.kvsim), a picture (.svg) or a history (.edn, .jsonl)
-    #[arg(id = "save", long, value_name = "FILE", value_parser = path(), value_hint = ValueHint::FilePath)]
+    /// Save the run as a replay page (.html), a script (.kvsim), a picture (.svg) or a history
+    /// (.edn, .jsonl)
+    #[arg(
+        id = "save",
+        long,
+        value_name = "FILE",
+        value_parser = path(),
+        value_hint = ValueHint::FilePath
+    )]
     pub(super) value: Option<PathBuf>,
 }
 
@@ -220,7 +251,8 @@ impl SharedFlags {
     pub(super) fn session(&self, input: LineSource, format: OutputFormat) -> SessionOptions {
         // Only the prompt has a default directory. A script must name its own.
         let default = if matches!(input, LineSource::Standard | LineSource::Prompt) {
-            let from_environment = std::env::var_os("KVSIM_DATA_DIR").filter(|name| !name.is_empty());
+            let from_environment =
+                std::env::var_os("KVSIM_DATA_DIR").filter(|name| !name.is_empty());
             Some(from_environment.map_or("./kvsim-data".into(), |name| expanded(name.into())))
         } else {
             None
@@ -291,15 +323,18 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
     all: [T; N],
     name: fn(T) -> &'static str,
 ) -> impl TypedValueParser<Value = T> {
-    let parse = move |word: String| all.into_iter().find(|value| name(*value) == word).ok_or("unknown name");
+    let parse = move |word: String| {
+        all.into_iter().find(|value| name(*value) == word).ok_or("unknown name")
+    };
     PossibleValuesParser::new(all.map(name)).try_map(parse)
 }
 
 /// Returns a path parser that expands `~`, which shells do not do in `--save=~/a.html`.
 fn path() -> impl TypedValueParser<Value = PathBuf> {
     let refusal = "expected a name: standard output cannot be used here";
-    PathBufValueParser::new()
-        .try_map(move |path| if paths::is_stream(&path) { Err(refusal) } else { Ok(expanded(path)) })
+    PathBufValueParser::new().try_map(move |path| {
+        if paths::is_stream(&path) { Err(refusal) } else { Ok(expanded(path)) }
+    })
 }
 
 fn expanded(path: PathBuf) -> PathBuf {
@@ -308,17 +343,20 @@ fn expanded(path: PathBuf) -> PathBuf {
 
 /// Returns a parser of a consistency level, by any of its names.
 fn level() -> impl TypedValueParser<Value = Level> {
-    let names = Level::ALL.map(|level| PossibleValue::new(level.name()).aliases(grammar::level_aliases(level)));
+    let names = Level::ALL
+        .map(|level| PossibleValue::new(level.name()).aliases(grammar::level_aliases(level)));
     PossibleValuesParser::new(names).try_map(|word| grammar::level(&word).ok_or("unknown name"))
 }
 
 fn engine() -> impl TypedValueParser<Value = EngineChoice> {
     let names = EngineKind::ALL.map(EngineKind::name).into_iter().chain(["sim"]);
-    PossibleValuesParser::new(names).map(|name| EngineChoice(EngineKind::ALL.into_iter().find(|it| it.name() == name)))
+    PossibleValuesParser::new(names)
+        .map(|name| EngineChoice(EngineKind::ALL.into_iter().find(|it| it.name() == name)))
 }
 
 fn setting(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("expected NAME=VALUE")?;
+    let (name, value) =
+        text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
@@ -328,5 +366,6 @@ fn room(text: &str) -> Result<u64, String> {
 
 fn max_value(text: &str) -> Result<usize, String> {
     let size = units::size(text).filter(|size| (1..=MAX_VALUE_CAP as u64).contains(size));
-    size.map(|size| size as usize).ok_or_else(|| format!("expected {}, at most 16MiB", units::SIZE_FORM))
+    size.map(|size| size as usize)
+        .ok_or_else(|| format!("expected {}, at most 16MiB", units::SIZE_FORM))
 }

@@ -1,7 +1,7 @@
 //! Rejects flags that would have no effect, and allows shared flags before the subcommand.
 //!
-//! clap rejects a flag that the subcommand does not declare. `--demo`, `--engine` and `--connect` narrow a subcommand
-//! further, so each declares its groups here.
+//! clap rejects a flag that the subcommand does not declare. `--demo`, `--engine` and `--connect`
+//! narrow a subcommand further, so each declares its groups here.
 
 use std::ffi::OsString;
 
@@ -10,12 +10,14 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command};
 
 use super::shared::{
-    BailFlag, ConnectFlags, EngineFlags, EphemeralFlag, FormatFlag, RequestFlags, SaveFlag, SharedFlags, TrustFlag,
+    BailFlag, ConnectFlags, EngineFlags, EphemeralFlag, FormatFlag, RequestFlags, SaveFlag,
+    SharedFlags, TrustFlag,
 };
 use crate::benchmark;
 use crate::command::cluster_flags::{NodesFlag, ReplicasFlag, SeedFlag};
 
-/// Moves the subcommand ahead of any leading shared flags, so that clap parses them as the subcommand's flags.
+/// Moves the subcommand ahead of any leading shared flags, so that clap parses them as the
+/// subcommand's flags.
 ///
 /// Returns the subcommand's name if only shared flags precede it.
 pub(super) fn move_subcommand_first(program: &Command, typed: &mut [OsString]) -> Option<String> {
@@ -27,41 +29,53 @@ pub(super) fn move_subcommand_first(program: &Command, typed: &mut [OsString]) -
             typed[1..=at].rotate_right(1);
             return Some(subcommand.get_name().to_owned());
         }
-        let (name, is_joined) = word.split_once('=').map_or((&*word, false), |(name, _)| (name, true));
+        let (name, is_joined) =
+            word.split_once('=').map_or((&*word, false), |(name, _)| (name, true));
         let takes_next_word = find(&shared, name)?.get_action().takes_values() && !is_joined;
         at += 1 + usize::from(takes_next_word);
     }
 }
 
-/// Returns a clearer message than clap's if `error` concerns a shared flag that `subcommand` does not declare.
+/// Returns a clearer message than clap's if `error` concerns a shared flag that `subcommand` does
+/// not declare.
 pub(super) fn undeclared_flag(subcommand: &str, error: &clap::Error) -> Option<String> {
-    let flag = error.get(ContextKind::InvalidArg).filter(|_| error.kind() == ErrorKind::UnknownArgument)?.to_string();
+    let flag = error
+        .get(ContextKind::InvalidArg)
+        .filter(|_| error.kind() == ErrorKind::UnknownArgument)?
+        .to_string();
     find(&flags_of(&[SharedFlags::augment_args]), &flag)?;
     Some(format!("{subcommand} does not take {flag}"))
 }
 
-/// Returns an error message if a flag was given that `--demo`, `--engine` or `--connect` would ignore.
+/// Returns an error message if a flag was given that `--demo`, `--engine` or `--connect` would
+/// ignore.
 ///
 /// `given` has the arguments of the subcommand, or those of the program if there is none.
 pub(super) fn ignored_flag(subcommand: Option<&str>, given: &ArgMatches) -> Option<String> {
     // A default value does not count as given.
-    let is_given =
-        |id: &str| given.ids().any(|it| it == id) && given.value_source(id) == Some(ValueSource::CommandLine);
+    let is_given = |id: &str| {
+        given.ids().any(|it| it == id) && given.value_source(id) == Some(ValueSource::CommandLine)
+    };
     let (mode, groups): (&str, &[&[FlagGroup]]) = match subcommand {
         None if is_given("demo") => ("--demo", &[DEMO]),
         Some("run") if is_given("demo") => ("run --demo", &[DEMO, &[TrustFlag::augment_args]]),
         Some("benchmark") if is_given("engine") => ("benchmark --engine", &[STARTED]),
         Some("benchmark") if is_given("connect") => ("benchmark --connect", &[CONNECTED]),
-        _ if is_given("engine") => ("--engine", &[STARTED, SESSION, &[EphemeralFlag::augment_args]]),
+        _ if is_given("engine") => {
+            ("--engine", &[STARTED, SESSION, &[EphemeralFlag::augment_args]])
+        }
         _ if is_given("connect") => ("--connect", &[CONNECTED, SESSION]),
         _ => return None,
     };
 
     let taken = flags_of(&groups.concat());
     // Real engines run fixed workloads, so --ops is the only benchmark flag that applies.
-    let is_taken = |flag: &Arg| flag.get_id() == "ops" || taken.get_arguments().any(|it| it.get_id() == flag.get_id());
+    let is_taken = |flag: &Arg| {
+        flag.get_id() == "ops" || taken.get_arguments().any(|it| it.get_id() == flag.get_id())
+    };
     let all = flags_of(&[benchmark::Flags::augment_args, SharedFlags::augment_args]);
-    let ignored = all.get_arguments().find(|flag| is_given(flag.get_id().as_str()) && !is_taken(flag))?;
+    let ignored =
+        all.get_arguments().find(|flag| is_given(flag.get_id().as_str()) && !is_taken(flag))?;
     let name = ignored.get_long().map_or("a WORKLOAD".to_owned(), |name| format!("--{name}"));
     Some(format!("{mode} does not take {name}"))
 }
@@ -89,5 +103,7 @@ const STARTED: &[FlagGroup] = &[
     RequestFlags::augment_args,
     FormatFlag::augment_args,
 ];
-const CONNECTED: &[FlagGroup] = &[ConnectFlags::augment_args, RequestFlags::augment_args, FormatFlag::augment_args];
-const SESSION: &[FlagGroup] = &[BailFlag::augment_args, TrustFlag::augment_args, SaveFlag::augment_args];
+const CONNECTED: &[FlagGroup] =
+    &[ConnectFlags::augment_args, RequestFlags::augment_args, FormatFlag::augment_args];
+const SESSION: &[FlagGroup] =
+    &[BailFlag::augment_args, TrustFlag::augment_args, SaveFlag::augment_args];

@@ -1,6 +1,7 @@
 //! Errors for commands that a backend does not support.
 //!
-//! A backend only reports a missing capability. The message and the hint come from the command table.
+//! A backend only reports a missing capability. The message and the hint come from the command
+//! table.
 
 use kvsim_sim::api::Error;
 
@@ -19,7 +20,8 @@ pub(crate) enum RealCluster {
 impl RealCluster {
     /// Rewords a backend's generic refusal, so that it names the command and what to do instead.
     ///
-    /// Other errors are unchanged. A backend that knows a more specific reason reports it as [`Error::Relayed`].
+    /// Other errors are unchanged. A backend that knows a more specific reason reports it as
+    /// [`Error::Relayed`].
     pub(crate) fn refusal(self, parsed: &ParsedCommand, error: CommandError) -> CommandError {
         let (what, on) = match self {
             RealCluster::Nodes => (parsed.spec.name, "live nodes"),
@@ -37,14 +39,22 @@ impl RealCluster {
     pub(crate) fn alternative(self, spec: &Spec) -> Option<&'static str> {
         match self {
             RealCluster::Nodes => spec.on_nodes.or(match spec.need {
-                Need::Faults => Some("run kvsim in your shell to inject faults into a simulated network"),
+                Need::Faults => {
+                    Some("run kvsim in your shell to inject faults into a simulated network")
+                }
                 Need::Time => Some("these nodes run in real time: just wait"),
-                Need::Data | Need::Transactions | Need::Inspection | Need::Administration | Need::Session => None,
+                Need::Data
+                | Need::Transactions
+                | Need::Inspection
+                | Need::Administration
+                | Need::Session => None,
             }),
             RealCluster::Engine(_) => Some(spec.on_engines.unwrap_or(match spec.need {
                 Need::Transactions => WITHOUT_TRANSACTIONS,
                 Need::Inspection => "use nodes, stats or where KEY",
-                Need::Data | Need::Administration | Need::Faults | Need::Time | Need::Session => USE_SIMULATOR,
+                Need::Data | Need::Administration | Need::Faults | Need::Time | Need::Session => {
+                    USE_SIMULATOR
+                }
             })),
         }
     }
@@ -64,4 +74,5 @@ fn refused_form(parsed: &ParsedCommand) -> &'static str {
 }
 
 /// The hint for a transaction on an engine that has none.
-pub(super) const WITHOUT_TRANSACTIONS: &str = "use put --if for one key, or run kvsim for a simulated cluster";
+pub(super) const WITHOUT_TRANSACTIONS: &str =
+    "use put --if for one key, or run kvsim for a simulated cluster";

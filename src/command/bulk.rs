@@ -11,7 +11,9 @@ use std::path::Path;
 
 use kvsim_core::types::{CacheMode, Duration, Value};
 use kvsim_sim::api::summary::down_note;
-use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
+use kvsim_sim::api::{
+    Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport,
+};
 
 use self::input::{FileProblem, Input, Pair, Records};
 use self::window::{FailedPut, PutWindow};
@@ -38,11 +40,21 @@ pub(super) fn fill(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     if !(1..=MAX_FILL).contains(&keys) {
-        return Err(Error::Setting { setting: "the number of keys", given: keys, least: 1, most: MAX_FILL }.into());
+        return Err(Error::Setting {
+            setting: "the number of keys",
+            given: keys,
+            least: 1,
+            most: MAX_FILL,
+        }
+        .into());
     }
 
     let keys = keys as u64;
-    let refused = |FailedPut { number, last_sent, error }| CommandError::Fill { number, last_sent, source: error };
+    let refused = |FailedPut { number, last_sent, error }| CommandError::Fill {
+        number,
+        last_sent,
+        source: error,
+    };
     let mut puts = PutWindow::new();
     for number in 1..=keys {
         if backend.must_stop() {
@@ -57,12 +69,16 @@ pub(super) fn fill(
 
     puts.finish(backend).map_err(refused)?;
     if puts.count < keys {
-        return Err(CommandError::Stopped { command: "fill", holds: format!(" after {}", counted(puts.count, "key")) });
+        return Err(CommandError::Stopped {
+            command: "fill",
+            holds: format!(" after {}", counted(puts.count, "key")),
+        });
     }
     Ok(Response::Filled { keys, took: puts.took, prefix: String::new() })
 }
 
-/// Puts the records of a file. Stops at the first that cannot be put, so that "n lines" always means the first n.
+/// Puts the records of a file. Stops at the first that cannot be put, so that "n lines" always
+/// means the first n.
 pub(super) fn load(
     backend: &mut impl Backend,
     path: &Path,
@@ -73,7 +89,12 @@ pub(super) fn load(
     let name = shown_name(path);
     let failure = |(problem, remedy): FileProblem, lines: u64| match lines {
         0 => CommandError::file(&name, &problem, "nothing was changed", remedy),
-        _ => CommandError::file(&name, &problem, &format!("{} acknowledged", lines_are(lines)), remedy),
+        _ => CommandError::file(
+            &name,
+            &problem,
+            &format!("{} acknowledged", lines_are(lines)),
+            remedy,
+        ),
     };
     let refused = |FailedPut { number, last_sent, error }| CommandError::Load {
         path: name.clone(),
@@ -82,7 +103,8 @@ pub(super) fn load(
         source: error,
     };
 
-    let mut file = open(path, layout, backend.max_value()).map_err(|problem| failure(problem, 0))?;
+    let mut file =
+        open(path, layout, backend.max_value()).map_err(|problem| failure(problem, 0))?;
     let mut puts = PutWindow::new();
     let mut lines = 0;
     let mut next_report = LINES_PER_REPORT;
@@ -92,8 +114,14 @@ pub(super) fn load(
         }
         match file.next() {
             Ok(Some((line, Pair { key, value, ttl }))) => {
-                puts.put(backend, line, &key, &value, &RequestOptions { ttl: ttl.map(Into::into), ..options.clone() })
-                    .map_err(refused)?;
+                puts.put(
+                    backend,
+                    line,
+                    &key,
+                    &value,
+                    &RequestOptions { ttl: ttl.map(Into::into), ..options.clone() },
+                )
+                .map_err(refused)?;
                 lines = file.input().number;
             }
             Ok(None) => break Ok(true),
@@ -101,13 +129,20 @@ pub(super) fn load(
         }
         if puts.count >= next_report {
             next_report += LINES_PER_REPORT;
-            progress(Milestone::Loaded { records: puts.count, read: file.input().bytes_read, size: file.input().size });
+            progress(Milestone::Loaded {
+                records: puts.count,
+                read: file.input().bytes_read,
+                size: file.input().size,
+            });
         }
     };
 
     puts.finish(backend).map_err(refused)?;
     if !is_done.map_err(|problem| failure(problem, lines))? {
-        return Err(CommandError::Stopped { command: "load", holds: format!(": {} acknowledged", lines_are(lines)) });
+        return Err(CommandError::Stopped {
+            command: "load",
+            holds: format!(": {} acknowledged", lines_are(lines)),
+        });
     }
     let mut report = LoadReport {
         keys: puts.written_keys(),
@@ -121,7 +156,11 @@ pub(super) fn load(
     Ok(report)
 }
 
-fn open(path: &Path, layout: &FileLayout, max_value: usize) -> Result<Box<dyn Records>, FileProblem> {
+fn open(
+    path: &Path,
+    layout: &FileLayout,
+    max_value: usize,
+) -> Result<Box<dyn Records>, FileProblem> {
     // Escaping expands a byte to at most six in JSON, versus four in the native format.
     let input = Input::open(path, 2 * lines::max_line(max_value))?;
     Ok(match layout.format.or(FileFormat::of(path)) {
@@ -151,7 +190,8 @@ fn format_record(
 
 /// Writes every key to a new file, or for `-` into the response.
 ///
-/// The file is renamed into place only when complete, so a partial dump is never mistaken for a full one.
+/// The file is renamed into place only when complete, so a partial dump is never mistaken for a
+/// full one.
 pub(super) fn dump(
     backend: &mut impl Backend,
     path: &Path,
@@ -160,7 +200,8 @@ pub(super) fn dump(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     let name = shown_name(path);
-    let failure = |problem: &str, remedy| CommandError::file(&name, problem, "no file was written", remedy);
+    let failure =
+        |problem: &str, remedy| CommandError::file(&name, problem, "no file was written", remedy);
     let unwritable = |error: io::Error| match error.kind() {
         ErrorKind::AlreadyExists => failure("the file exists", "choose another name"),
         _ => failure(&error.to_string(), "check the name, the permissions and the free space"),
@@ -174,10 +215,12 @@ pub(super) fn dump(
 
     let Scanned { found, skipped } = backend.scan()?;
     if lacks_a_range(backend, &skipped, options) {
-        let problem = format!("too few replicas of some keys are up (down: {})", skipped.join(", "));
+        let problem =
+            format!("too few replicas of some keys are up (down: {})", skipped.join(", "));
         return Err(failure(
             &problem,
-            "restart those nodes; or risk missing keys, with a lower --consistency or removenode --force",
+            "restart those nodes; or risk missing keys, with a lower --consistency or \
+             removenode --force",
         ));
     }
     let notes = skipped_note(&skipped);
@@ -187,7 +230,10 @@ pub(super) fn dump(
         let mut lines = Vec::new();
         let size = write_lines(backend, found, &name, format, options, progress, |line| {
             if lines.len() + line.len() > MAX_PRINTED_BYTES {
-                return Err(failure("a dump to standard output is limited to 1 GiB", "name a file"));
+                return Err(failure(
+                    "a dump to standard output is limited to 1 GiB",
+                    "name a file",
+                ));
             }
             lines.extend_from_slice(line);
             Ok(())
@@ -196,8 +242,9 @@ pub(super) fn dump(
     }
 
     let mut file = BufWriter::new(files::temporary_beside(path).map_err(unwritable)?);
-    let size =
-        write_lines(backend, found, &name, format, options, progress, |line| file.write_all(line).map_err(unwritable))?;
+    let size = write_lines(backend, found, &name, format, options, progress, |line| {
+        file.write_all(line).map_err(unwritable)
+    })?;
 
     // Fsync before renaming, or a power loss could leave a partial dump at `path`.
     let file = file.into_inner().map_err(|error| unwritable(error.into_error()))?;
@@ -228,7 +275,10 @@ fn write_lines(
     let all = keys.len() as u64;
     for (number, key) in (1_u64..).zip(keys) {
         if backend.must_stop() {
-            return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
+            return Err(CommandError::Stopped {
+                command: "dump",
+                holds: ": no file was written".to_owned(),
+            });
         }
         if number.is_multiple_of(KEYS_PER_REPORT) {
             progress(Milestone::Dumped(number, all));
@@ -237,10 +287,19 @@ fn write_lines(
         let read = backend.read_with_ttl(dump_request(&key, options)?)?;
         // The key may have expired or been deleted since the scan.
         let Some(value) = read.value else { continue };
-        let line = format_record(format, &key, &value, read.ttl.map(Into::into)).map_err(|what| {
-            let problem = format!("this format cannot hold the {what} of '{}'", escape::abbreviated(&key));
-            CommandError::file(name, &problem, "no file was written", "dump to a .tsv file, without --as")
-        })?;
+        let line =
+            format_record(format, &key, &value, read.ttl.map(Into::into)).map_err(|what| {
+                let problem = format!(
+                    "this format cannot hold the {what} of '{}'",
+                    escape::abbreviated(&key)
+                );
+                CommandError::file(
+                    name,
+                    &problem,
+                    "no file was written",
+                    "dump to a .tsv file, without --as",
+                )
+            })?;
         write(&line)?;
         size.keys += 1;
         size.ttls += u64::from(read.ttl.is_some());
@@ -256,24 +315,34 @@ pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
         return;
     }
     for key in found {
-        if backend.must_stop() || dump_request(&key, options).and_then(|get| backend.call(get)).is_err() {
+        if backend.must_stop()
+            || dump_request(&key, options).and_then(|get| backend.call(get)).is_err()
+        {
             return;
         }
     }
 }
 
-/// Returns a get that only peeks into the caches, because reading every key would evict the values that clients use.
+/// Returns a get that only peeks into the caches, because reading every key would evict the values
+/// that clients use.
 fn dump_request(key: &[u8], options: &RequestOptions) -> Result<KeyRequest, Error> {
-    KeyRequest::new(key, KeyAction::Get, &RequestOptions { cache: CacheMode::Peek, ..options.clone() })
+    KeyRequest::new(
+        key,
+        KeyAction::Get,
+        &RequestOptions { cache: CacheMode::Peek, ..options.clone() },
+    )
 }
 
-/// Returns true if some range has too few live replicas for a read. The scan could then silently miss acknowledged
-/// keys.
+/// Returns true if some range has too few live replicas for a read. The scan could then silently
+/// miss acknowledged keys.
 fn lacks_a_range(backend: &mut impl Backend, skipped: &[String], options: &RequestOptions) -> bool {
     if skipped.is_empty() {
         return false;
     }
-    let Ok(usual) = backend.administration().map(|administration| administration.default_levels()) else { return true };
+    let Ok(usual) = backend.administration().map(|administration| administration.default_levels())
+    else {
+        return true;
+    };
     let level = options.level.unwrap_or(usual.read);
     let Ok(inspection) = backend.inspection() else { return true };
     inspection.ring_report().tokens.iter().any(|token| {
@@ -284,7 +353,11 @@ fn lacks_a_range(backend: &mut impl Backend, skipped: &[String], options: &Reque
 
 /// Returns a note that keys held only by the `skipped` nodes are missing.
 pub(super) fn skipped_note(skipped: &[String]) -> Vec<String> {
-    down_note(skipped, "keys that only it holds are missing", "keys that only they hold are missing")
+    down_note(
+        skipped,
+        "keys that only it holds are missing",
+        "keys that only they hold are missing",
+    )
 }
 
 pub(super) fn put(
@@ -297,7 +370,11 @@ pub(super) fn put(
     Ok(backend.call(request)?.into_written())
 }
 
-pub(super) fn get(backend: &mut impl Backend, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
+pub(super) fn get(
+    backend: &mut impl Backend,
+    key: &[u8],
+    options: &RequestOptions,
+) -> Result<ReadReport, Error> {
     let request = KeyRequest::new(key, KeyAction::Get, options)?;
     Ok(backend.call(request)?.into_read())
 }

@@ -13,15 +13,18 @@ use super::units;
 #[derive(clap::Args, Clone, Copy, PartialEq, Debug, Default)]
 #[command(next_help_heading = HEADING)]
 pub struct CapacityFlags {
-    /// Requests that each simulated node serves per second; the others wait in its queue [default: no limit]
+    /// Requests that each simulated node serves per second; the others wait in its queue [default:
+    /// no limit]
     #[arg(long, value_name = "N", value_parser = rate)]
     pub capacity: Option<u64>,
 
-    /// With --capacity: every request takes the same time (fixed), or a random one (exp) [default: fixed]
+    /// With --capacity: every request takes the same time (fixed), or a random one (exp) [default:
+    /// fixed]
     #[arg(long, value_name = "fixed|exp", value_parser = service)]
     service: Option<ServiceTime>,
 
-    /// With --capacity: bytes that a node receives and sends per second, such as 100MB/s [default: no limit]
+    /// With --capacity: bytes that a node receives and sends per second, such as 100MB/s [default:
+    /// no limit]
     #[arg(long, value_name = "RATE", value_parser = bandwidth)]
     bandwidth: Option<u64>,
 
@@ -33,7 +36,8 @@ pub struct CapacityFlags {
     #[arg(long, value_name = "N", value_parser = queue)]
     queue: Option<usize>,
 
-    /// With --capacity: drop queued requests whose operation began longer ago than this [default: off]
+    /// With --capacity: drop queued requests whose operation began longer ago than this [default:
+    /// off]
     #[arg(long, value_name = "D|off", value_parser = delay)]
     shed: Option<DelayOrOff>,
 
@@ -69,7 +73,9 @@ impl CapacityFlags {
             miss_cost: unless_usual(capacity.miss_cost, usual.miss_cost),
             queue: unless_usual(capacity.queue, usual.queue),
             shed: unless_usual(capacity.shed, usual.shed).map(DelayOrOff),
-            hedge: HedgeFlag { value: unless_usual(config.hedge, ClusterConfig::default().hedge).map(DelayOrOff) },
+            hedge: HedgeFlag {
+                value: unless_usual(config.hedge, ClusterConfig::default().hedge).map(DelayOrOff),
+            },
         }
     }
 
@@ -99,7 +105,9 @@ impl CapacityFlags {
 
     /// Returns the name and the value of each flag that was given.
     fn given(self) -> impl Iterator<Item = (&'static str, String)> {
-        let delay = |DelayOrOff(delay): DelayOrOff| delay.map_or_else(|| "off".to_owned(), duration_literal);
+        let delay = |DelayOrOff(delay): DelayOrOff| {
+            delay.map_or_else(|| "off".to_owned(), duration_literal)
+        };
         let flags = [
             ("capacity", self.capacity.map(|rate| rate.to_string())),
             ("service", self.service.map(|service| service.name().to_owned())),
@@ -151,20 +159,29 @@ pub(super) fn rate(text: &str) -> Result<u64, &'static str> {
 }
 
 pub(super) fn queue(text: &str) -> Result<usize, &'static str> {
-    up_to_a_million(text).map(|places| places as usize).ok_or("expected a number of requests, from 1 to 1M")
+    up_to_a_million(text)
+        .map(|places| places as usize)
+        .ok_or("expected a number of requests, from 1 to 1M")
 }
 
 /// Parses 1 to 1M. Virtual time has microsecond resolution, and a full queue must fit in memory.
 fn up_to_a_million(text: &str) -> Option<u64> {
-    units::count(text).or(units::whole_number(text)).filter(|number| (1..=1_000_000).contains(number))
+    units::count(text)
+        .or(units::whole_number(text))
+        .filter(|number| (1..=1_000_000).contains(number))
 }
 
 fn service(text: &str) -> Result<ServiceTime, &'static str> {
-    ServiceTime::ALL.into_iter().find(|service| service.name() == text).ok_or("expected fixed or exp")
+    ServiceTime::ALL
+        .into_iter()
+        .find(|service| service.name() == text)
+        .ok_or("expected fixed or exp")
 }
 
 fn bandwidth(text: &str) -> Result<u64, &'static str> {
-    units::bandwidth(text).filter(|rate| *rate >= 1_000).ok_or("expected a rate of at least 1KB/s (100MB/s, 1Gbit/s)")
+    units::bandwidth(text)
+        .filter(|rate| *rate >= 1_000)
+        .ok_or("expected a rate of at least 1KB/s (100MB/s, 1Gbit/s)")
 }
 
 fn miss_cost(text: &str) -> Result<Duration, &'static str> {
@@ -177,8 +194,11 @@ pub(super) fn delay(text: &str) -> Result<DelayOrOff, &'static str> {
     if text == "off" {
         return Ok(DelayOrOff(None));
     }
-    let delay = units::duration(text).filter(|delay| (Duration::from_micros(1)..=MAX_DELAY).contains(delay));
-    delay.map(|delay| DelayOrOff(Some(delay))).ok_or("expected a duration from 1us to 1h (10ms, 1s), or off")
+    let delay = units::duration(text)
+        .filter(|delay| (Duration::from_micros(1)..=MAX_DELAY).contains(delay));
+    delay
+        .map(|delay| DelayOrOff(Some(delay)))
+        .ok_or("expected a duration from 1us to 1h (10ms, 1s), or off")
 }
 
 const HEADING: &str = "Busy nodes (kvsim guide load)";

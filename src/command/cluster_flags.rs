@@ -1,4 +1,5 @@
-//! The flags that describe a simulated cluster. The command line and a script's `# with:` line both take them.
+//! The flags that describe a simulated cluster. The command line and a script's `# with:` line both
+//! take them.
 //!
 //! A flag that some subcommand accepts on its own forms a separate group.
 
@@ -26,7 +27,8 @@ pub(crate) struct ClusterFlags {
     #[command(flatten)]
     pub seed: SeedFlag,
 
-    /// Message latency, in ms or with a unit: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+.. or file:PATH
+    /// Message latency, in ms or with a unit: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA,
+    /// mix:P%PART+.. or file:PATH
     #[arg(long, value_name = "SPEC", value_parser = parse_latency)]
     pub latency: Option<Latency>,
 
@@ -39,7 +41,12 @@ pub(crate) struct ClusterFlags {
 #[command(next_help_heading = SHARED)]
 pub(crate) struct NodesFlag {
     /// Number of nodes in a new cluster; 0 for none [default: 3; 5 for benchmark]
-    #[arg(id = "nodes", long, value_name = "N", value_parser = value_parser!(u16).range(0..=MAX_NODES as i64))]
+    #[arg(
+        id = "nodes",
+        long,
+        value_name = "N",
+        value_parser = value_parser!(u16).range(0..=MAX_NODES as i64)
+    )]
     pub value: Option<u16>,
 }
 
@@ -48,7 +55,12 @@ pub(crate) struct NodesFlag {
 #[command(next_help_heading = SHARED)]
 pub(crate) struct ReplicasFlag {
     /// Replicas per key [default: 3]
-    #[arg(id = "replicas", long, value_name = "N", value_parser = value_parser!(u8).range(1..=MAX_COPIES as i64))]
+    #[arg(
+        id = "replicas",
+        long,
+        value_name = "N",
+        value_parser = value_parser!(u8).range(1..=MAX_COPIES as i64)
+    )]
     pub value: Option<u8>,
 }
 

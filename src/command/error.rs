@@ -11,12 +11,14 @@ use super::suggest;
 
 /// E401: a line is not a valid command. Nothing was changed.
 ///
-/// A field `typed` holds the user's input, escaped and usually abbreviated. `usage` is the command's syntax.
+/// A field `typed` holds the user's input, escaped and usually abbreviated. `usage` is the
+/// command's syntax.
 #[derive(Clone, Debug)]
 pub enum UsageError {
     /// The browser page, a lesson or an exercise does not allow the command.
     NotHere { command: &'static str, place: &'static str, instead: String },
-    /// No command has this name. `meant` is the whole line with the command that was probably meant.
+    /// No command has this name. `meant` is the whole line with the command that was probably
+    /// meant.
     UnknownCommand { typed: String, meant: Option<String> },
     /// A shell command was typed at the prompt. `line` is its shell form.
     ShellCommand { typed: String, line: String },
@@ -33,8 +35,14 @@ pub enum UsageError {
     /// The value of a flag or a setting is wrong, or conflicts with another.
     BadSetting { command: &'static str, problem: String, hint: String },
     /// The command has no such flag.
-    UnknownFlag { command: &'static str, usage: String, typed: String, nearest: Option<&'static str> },
-    /// A flag lacks its value, has a value that it does not take, is repeated, or conflicts with another.
+    UnknownFlag {
+        command: &'static str,
+        usage: String,
+        typed: String,
+        nearest: Option<&'static str>,
+    },
+    /// A flag lacks its value, has a value that it does not take, is repeated, or conflicts with
+    /// another.
     BadFlag { command: &'static str, usage: String, flag: &'static str, problem: &'static str },
     /// A quote is not closed.
     UnclosedQuote { quote: char },
@@ -54,10 +62,11 @@ pub enum UsageError {
     NoClients,
     /// `clear --data` or `reset` lacks `--yes`, and there is no terminal to ask at.
     NotConfirmed { command: &'static str },
-    /// `remove` names a node, but it is an alias of `del` and deletes keys. A guest cannot remove nodes.
+    /// `remove` names a node, but it is an alias of `del` and deletes keys. A guest cannot remove
+    /// nodes.
     NodeOrKey { name: String, is_guest: bool },
-    /// No transaction is current, or none has this `name`. `open` lists the open ones. `indeterminate` is a commit with
-    /// an unknown outcome that the user may mean.
+    /// No transaction is current, or none has this `name`. `open` lists the open ones.
+    /// `indeterminate` is a commit with an unknown outcome that the user may mean.
     NoTransaction { name: Option<String>, open: Vec<String>, indeterminate: Option<String> },
     /// `begin` names a transaction that is open.
     TransactionExists { name: String },
@@ -81,7 +90,8 @@ impl UsageError {
         if is_valid { Ok(()) } else { Err(UsageError::BadWeight { weight, tokens, vnodes }) }
     }
 
-    /// Returns the name of the command, or what was typed if it is unknown. `None` if the line could not be split.
+    /// Returns the name of the command, or what was typed if it is unknown. `None` if the line
+    /// could not be split.
     pub(crate) fn command(&self) -> Option<&str> {
         match self {
             Self::UnknownCommand { typed, .. } | Self::ShellCommand { typed, .. } => Some(typed),
@@ -102,7 +112,9 @@ impl UsageError {
             Self::BadLatency { .. } => Some("latency"),
             Self::NoOtherSide => Some("partition"),
             Self::TransactionExists { .. } => Some("begin"),
-            Self::UnknownEscape { .. } | Self::NoTransaction { .. } | Self::CommitInFlight { .. } => None,
+            Self::UnknownEscape { .. }
+            | Self::NoTransaction { .. }
+            | Self::CommitInFlight { .. } => None,
             Self::UnclosedQuote { .. }
             | Self::TextAfterQuote { .. }
             | Self::EscapeInPath { .. }
@@ -121,30 +133,42 @@ impl UsageError {
             }
             Self::UnknownCommand { typed, meant } => error(format!("unknown command '{typed}'"))
                 .hint(did_you_mean(meant.as_deref(), "help lists the commands")),
-            Self::ShellCommand { typed, line } => error(format!("'{typed}' is not a command of this prompt"))
-                .hint(format!("run it in your shell: {line}")),
+            Self::ShellCommand { typed, line } => {
+                error(format!("'{typed}' is not a command of this prompt"))
+                    .hint(format!("run it in your shell: {line}"))
+            }
             Self::UnknownTopic { typed, nearest } => {
-                error(format!("there is no help for '{typed}'")).hint(did_you_mean(*nearest, other_help(typed)))
+                error(format!("there is no help for '{typed}'"))
+                    .hint(did_you_mean(*nearest, other_help(typed)))
             }
             Self::MissingArgument { command, usage, name, commented } => {
-                error(format!("{command} needs {name}")).hint(format!("usage: {usage}{}", comment_hint(*commented)))
+                error(format!("{command} needs {name}"))
+                    .hint(format!("usage: {usage}{}", comment_hint(*commented)))
             }
-            Self::ExtraArgument { command, usage, typed } => error(format!("{command} does not take '{typed}'"))
-                .hint(format!("usage: {usage} (quote arguments that contain spaces)")),
+            Self::ExtraArgument { command, usage, typed } => {
+                error(format!("{command} does not take '{typed}'"))
+                    .hint(format!("usage: {usage} (quote arguments that contain spaces)"))
+            }
             Self::BadArgument { command, usage, typed, expected } => {
-                error(format!("{command}: '{typed}' is not {expected}")).hint(format!("usage: {usage}"))
+                error(format!("{command}: '{typed}' is not {expected}"))
+                    .hint(format!("usage: {usage}"))
             }
-            Self::BadLatency { typed, at, expected } => {
-                error(format!("latency: '{typed}' is invalid at character {at}: expected {expected}"))
-                    .hint("for example latency uniform:1,3")
+            Self::BadLatency { typed, at, expected } => error(format!(
+                "latency: '{typed}' is invalid at character {at}: expected {expected}"
+            ))
+            .hint("for example latency uniform:1,3"),
+            Self::NoClients => {
+                error("no clients are running".to_owned()).hint("clients 10 starts some")
             }
-            Self::NoClients => error("no clients are running".to_owned()).hint("clients 10 starts some"),
-            Self::BadSetting { command, problem, hint } => error(format!("{command}: {problem}")).hint(hint),
-            Self::UnknownFlag { command, usage, typed, nearest } => error(format!("{command} has no flag '{typed}'"))
-                .hint(format!(
+            Self::BadSetting { command, problem, hint } => {
+                error(format!("{command}: {problem}")).hint(hint)
+            }
+            Self::UnknownFlag { command, usage, typed, nearest } => {
+                error(format!("{command} has no flag '{typed}'")).hint(format!(
                     "{} (a value that begins with -- goes in quotes, or after --)",
                     did_you_mean(*nearest, &format!("usage: {usage}"))
-                )),
+                ))
+            }
             Self::BadFlag { command, usage, flag, problem } => {
                 error(format!("{command}: {flag} {problem}")).hint(format!("usage: {usage}"))
             }
@@ -152,56 +176,74 @@ impl UsageError {
                 error(format!("a {} is not closed: the line was not run", quote_name(*quote)))
                     .hint(format!("close it, or put the word in {}", other_quotes(*quote)))
             }
-            Self::TextAfterQuote { quote } => {
-                error(format!("a closing {} is followed by text: the line was not run", quote_name(*quote)))
-                    .hint("add a space after the quote, or quote the whole word")
-            }
+            Self::TextAfterQuote { quote } => error(format!(
+                "a closing {} is followed by text: the line was not run",
+                quote_name(*quote)
+            ))
+            .hint("add a space after the quote, or quote the whole word"),
             Self::UnknownEscape { typed } => {
                 error(format!("unknown escape {typed} in double quotes: the line was not run"))
                     .hint("write a backslash as \\\\, or use single quotes")
             }
-            Self::EscapeInPath { typed } => error(format!("the file name {typed} contains a control character"))
-                .hint("put the path in single quotes: in double quotes, a backslash begins an escape"),
+            Self::EscapeInPath { typed } => error(format!(
+                "the file name {typed} contains a control character"
+            ))
+            .hint("put the path in single quotes: in double quotes, a backslash begins an escape"),
             // Suggesting `begin` could make the user apply the transaction twice.
             Self::NoTransaction { indeterminate: Some(name), .. } => {
                 error(format!("{name} has ended, and may or may not have committed"))
                     .hint(format!("do not begin again: repeat it with commit {name}"))
             }
             Self::NoTransaction { name, open, .. } => no_transaction(name.as_deref(), open),
-            Self::TransactionExists { name } => error(format!("the transaction '{name}' is already open"))
-                .hint(format!("choose another name, or continue it: switch {name}")),
+            Self::TransactionExists { name } => {
+                error(format!("the transaction '{name}' is already open"))
+                    .hint(format!("choose another name, or continue it: switch {name}"))
+            }
             Self::CommitInFlight { name } => {
-                error(format!("the commit of '{name}' is still in flight")).hint("wait for its result: advance 3s")
+                error(format!("the commit of '{name}' is still in flight"))
+                    .hint("wait for its result: advance 3s")
             }
-            Self::NoOtherSide => {
-                error("partition: no node is left for the other side".to_owned()).hint("name fewer nodes")
+            Self::NoOtherSide => error("partition: no node is left for the other side".to_owned())
+                .hint("name fewer nodes"),
+            Self::LineTooLong { max } => {
+                error(format!("a line is limited to {max} bytes: the line was not run"))
+                    .hint("use load to read large data from a file")
             }
-            Self::LineTooLong { max } => error(format!("a line is limited to {max} bytes: the line was not run"))
-                .hint("use load to read large data from a file"),
-            Self::TooManyWords { max } => error(format!("a command is limited to {max} words: the line was not run"))
-                .hint("use load to read many keys from a file"),
+            Self::TooManyWords { max } => {
+                error(format!("a command is limited to {max} words: the line was not run"))
+                    .hint("use load to read many keys from a file")
+            }
             Self::NotConfirmed { command } => error(format!("{command} deletes every key"))
                 .unchanged()
                 .hint(format!("in a script, use {command} --yes")),
             Self::NodeOrKey { name, is_guest } => {
-                let node = if *is_guest { String::new() } else { format!("removenode {name} removes the node, ") };
-                error(format!("{name} is a node")).unchanged().hint(format!("{node}del {name} deletes the key"))
+                let node = if *is_guest {
+                    String::new()
+                } else {
+                    format!("removenode {name} removes the node, ")
+                };
+                error(format!("{name} is a node"))
+                    .unchanged()
+                    .hint(format!("{node}del {name} deletes the key"))
             }
             Self::NothingToUndo { there: 0, .. } => error("there is nothing to undo".to_owned())
                 .hint("back undoes commands of this session, such as put and kill"),
-            Self::NothingToUndo { asked, there } => {
-                error(format!("back {asked}: this session has made only {}", counted(*there as u64, "change")))
-                    .hint(format!("use back {there}"))
-            }
+            Self::NothingToUndo { asked, there } => error(format!(
+                "back {asked}: this session has made only {}",
+                counted(*there as u64, "change")
+            ))
+            .hint(format!("use back {there}")),
             Self::NothingToRedo { there: 0, .. } => error("there is nothing to redo".to_owned())
                 .hint("redo brings back what back or goto undid, until the next change or exit"),
-            Self::NothingToRedo { asked, there } => {
-                error(format!("redo {asked}: only {} can be redone", counted(*there as u64, "change"))).hint("use redo")
-            }
-            Self::BadWeight { weight, tokens, vnodes } => {
-                error(format!("weight {weight} times {vnodes} is {tokens} virtual nodes"))
-                    .hint(format!("choose a weight that gives 1 to {}", kvsim_core::types::MAX_VNODES))
-            }
+            Self::NothingToRedo { asked, there } => error(format!(
+                "redo {asked}: only {} can be redone",
+                counted(*there as u64, "change")
+            ))
+            .hint("use redo"),
+            Self::BadWeight { weight, tokens, vnodes } => error(format!(
+                "weight {weight} times {vnodes} is {tokens} virtual nodes"
+            ))
+            .hint(format!("choose a weight that gives 1 to {}", kvsim_core::types::MAX_VNODES)),
         }
     }
 }
@@ -213,20 +255,24 @@ pub enum CommandError {
     Usage(UsageError),
     /// The cluster refused the command, or failed to execute it.
     Cluster(Error),
-    /// E402: a file could not be read or written. `path` is escaped; `changed` says what was done before.
+    /// E402: a file could not be read or written. `path` is escaped; `changed` says what was done
+    /// before.
     File { path: String, problem: String, changed: String, remedy: &'static str },
-    /// The put for `line` (1-based) of a `load` failed. Earlier lines are stored, and later ones up to `last_sent` may
-    /// have been written.
+    /// The put for `line` (1-based) of a `load` failed. Earlier lines are stored, and later ones up
+    /// to `last_sent` may have been written.
     Load { path: String, line: u64, last_sent: u64, source: Box<Error> },
-    /// The cluster refused the key with this `number` in a `fill`. The other fields are as for a `load`.
+    /// The cluster refused the key with this `number` in a `fill`. The other fields are as for a
+    /// `load`.
     Fill { number: u64, last_sent: u64, source: Box<Error> },
     /// E142: the replay that `action` needs is not possible. The session is unchanged.
     CannotReplay { action: &'static str, why: String, remedy: String },
-    /// E142: the disk failed while an undo was replacing the files. The session accepts no more commands.
+    /// E142: the disk failed while an undo was replacing the files. The session accepts no more
+    /// commands.
     UndoFailed { why: String },
     /// E147: the command came over the network, and would open a file on the server.
     OpensFile { command: &'static str, instead: &'static str },
-    /// The user interrupted the command. `holds` describes the state, and begins with its punctuation.
+    /// The user interrupted the command. `holds` describes the state, and begins with its
+    /// punctuation.
     Stopped { command: &'static str, holds: String },
     /// The response could not be written: the reader is gone, or the disk is full.
     Output(io::Error),
@@ -236,8 +282,18 @@ error_with_diagnostic!(CommandError, Usage(UsageError), Cluster(Error), Output(i
 
 impl CommandError {
     /// Returns E402 for the file `path`, which must be escaped.
-    pub(crate) fn file(path: &str, problem: &str, changed: &str, remedy: &'static str) -> CommandError {
-        CommandError::File { path: path.to_owned(), problem: problem.to_owned(), changed: changed.to_owned(), remedy }
+    pub(crate) fn file(
+        path: &str,
+        problem: &str,
+        changed: &str,
+        remedy: &'static str,
+    ) -> CommandError {
+        CommandError::File {
+            path: path.to_owned(),
+            problem: problem.to_owned(),
+            changed: changed.to_owned(),
+            remedy,
+        }
     }
 
     /// Returns the error for a command that was interrupted before it had any effect.
@@ -250,9 +306,13 @@ impl CommandError {
         match self {
             CommandError::Usage(_) => Some(ErrorCode::Usage),
             CommandError::Cluster(error) => Some(error.code()),
-            CommandError::Load { source, .. } | CommandError::Fill { source, .. } => Some(source.code()),
+            CommandError::Load { source, .. } | CommandError::Fill { source, .. } => {
+                Some(source.code())
+            }
             CommandError::File { .. } => Some(ErrorCode::File),
-            CommandError::CannotReplay { .. } | CommandError::UndoFailed { .. } => Some(ErrorCode::CannotUndo),
+            CommandError::CannotReplay { .. } | CommandError::UndoFailed { .. } => {
+                Some(ErrorCode::CannotUndo)
+            }
             CommandError::OpensFile { .. } => Some(ErrorCode::Unsupported),
             CommandError::Stopped { .. } | CommandError::Output(_) => None,
         }
@@ -264,7 +324,8 @@ impl CommandError {
             Self::Usage(inner) => inner.diagnostic(),
             Self::Cluster(error) => with_nearest(error),
             Self::File { path, problem, changed, remedy } => {
-                Diagnostic::new(ErrorCode::File, format!("{path}: {problem}: {changed}")).hint(remedy.to_owned())
+                Diagnostic::new(ErrorCode::File, format!("{path}: {problem}: {changed}"))
+                    .hint(remedy.to_owned())
             }
             Self::Load { path, line, last_sent, source } => {
                 let cause = source.diagnostic();
@@ -272,7 +333,8 @@ impl CommandError {
                 let later = format!("; later ones up to line {last_sent} may be written too");
                 let later = if last_sent > line { &later } else { "" };
                 let message = format!("{} ({stored} acknowledged{later})", cause.sentence());
-                Diagnostic { message, says_unchanged: false, ..cause }.context(format_args!("line {line} of {path}"))
+                Diagnostic { message, says_unchanged: false, ..cause }
+                    .context(format_args!("line {line} of {path}"))
             }
             // The earlier keys were written, so the text must not say that nothing was changed.
             Self::Fill { number, last_sent, source } => {
@@ -281,10 +343,15 @@ impl CommandError {
                 } else {
                     String::new()
                 };
-                source.diagnostic().unchanged_if(false).context(format_args!("fill stopped at key{number}{later}"))
+                source
+                    .diagnostic()
+                    .unchanged_if(false)
+                    .context(format_args!("fill stopped at key{number}{later}"))
             }
             Self::CannotReplay { action, why, remedy } => {
-                Diagnostic::new(ErrorCode::CannotUndo, format!("cannot {action}: {why}")).unchanged().hint(remedy)
+                Diagnostic::new(ErrorCode::CannotUndo, format!("cannot {action}: {why}"))
+                    .unchanged()
+                    .hint(remedy)
             }
             Self::UndoFailed { why } => Diagnostic::new(
                 ErrorCode::CannotUndo,
@@ -293,11 +360,18 @@ impl CommandError {
             .hint("restart kvsim: it will recover either the old or the new state"),
             Self::OpensFile { command, instead } => Diagnostic::new(
                 ErrorCode::Unsupported,
-                format!("{command} opens a file on the server, which a client may not do over the network"),
+                format!(
+                    "{command} opens a file on the server, which a client may not do over \
+                     the network"
+                ),
             )
             .hint(instead.to_owned()),
-            Self::Stopped { command, holds } => Diagnostic::new(None, format!("{command} stopped{holds}")),
-            Self::Output(error) => Diagnostic::new(None, format!("cannot write the output: {error}")),
+            Self::Stopped { command, holds } => {
+                Diagnostic::new(None, format!("{command} stopped{holds}"))
+            }
+            Self::Output(error) => {
+                Diagnostic::new(None, format!("cannot write the output: {error}"))
+            }
         }
     }
 }

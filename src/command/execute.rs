@@ -1,32 +1,39 @@
 //! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
 use kvsim_core::error::reword_for_plan;
-use kvsim_core::types::{DEFAULT_VNODES, Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value};
+use kvsim_core::types::{
+    DEFAULT_VNODES, Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value,
+};
 use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
-    AdminCommand, Backend, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView, OpReport,
-    RequestOptions, RequestSender, Scanned, Servers, Setting, SettingName, StoppedRequest,
+    AdminCommand, Backend, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest,
+    MetricsView, OpReport, RequestOptions, RequestSender, Scanned, Servers, Setting, SettingName,
+    StoppedRequest,
 };
 
 use super::bulk::{get, put};
-use super::grammar::{BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, TimeCommand};
+use super::grammar::{
+    BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, TimeCommand,
+};
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, ProgressFn, PutResponse, StoreResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
 
-/// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show no bar.
+/// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show
+/// no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;
-/// Enough for the simulated nodes to notice a fault or its end, to elect a leader and to deliver their hints.
+/// Enough for the simulated nodes to notice a fault or its end, to elect a leader and to deliver
+/// their hints.
 const SIMULATED_FAILOVER: Duration = Duration::from_secs(10);
 
 /// Executes `command`, and waits for its response.
 ///
 /// # Errors
-/// A failed command may still have taken effect, such as a timed-out write (E202), a partial `load` or `fill`, or an
-/// unfinished ring change. An unconfirmed [`OperatorCommand::ClearData`] is rejected. Interrupted commands return
-/// [`CommandError::Stopped`]. Session commands, and commands that the backend does not support, return
-/// [`Error::Unsupported`].
+/// A failed command may still have taken effect, such as a timed-out write (E202), a partial `load`
+/// or `fill`, or an unfinished ring change. An unconfirmed [`OperatorCommand::ClearData`] is
+/// rejected. Interrupted commands return [`CommandError::Stopped`]. Session commands, and commands
+/// that the backend does not support, return [`Error::Unsupported`].
 pub fn execute(
     backend: &mut impl Backend,
     command: Command,
@@ -35,9 +42,8 @@ pub fn execute(
     let sender = match command {
         Command::Data(DataCommand::Get { quiet: true, .. }) => Some(RequestSender::QuietGet),
         Command::Data(DataCommand::Exists { .. }) => Some(RequestSender::Exists),
-        Command::Data(DataCommand::GetMany { .. } | DataCommand::PutMany { .. }) | Command::Bulk(_) => {
-            Some(RequestSender::ManyKeys)
-        }
+        Command::Data(DataCommand::GetMany { .. } | DataCommand::PutMany { .. })
+        | Command::Bulk(_) => Some(RequestSender::ManyKeys),
         _ => None,
     };
     let current = transaction::current(backend);
@@ -55,13 +61,19 @@ pub fn execute(
         Command::Fault(command) => change_fault(backend, command),
         Command::Time(command) => match Cluster::downcast(backend) {
             Some(cluster) => simulate(cluster, command, progress),
-            None => pass_real_time(backend.servers().map_err(|_| unsupported("virtual time"))?, command, progress),
+            None => pass_real_time(
+                backend.servers().map_err(|_| unsupported("virtual time"))?,
+                command,
+                progress,
+            ),
         },
         Command::Session(_) => Err(unsupported("a command of the session").into()),
     };
     name_sender(backend, sender);
     result.map_err(|error| match error {
-        CommandError::Cluster(error) if error.is_interrupt() => CommandError::stopped_unchanged("the command"),
+        CommandError::Cluster(error) if error.is_interrupt() => {
+            CommandError::stopped_unchanged("the command")
+        }
         other => other,
     })
 }
@@ -72,19 +84,24 @@ pub(crate) fn repeat_dump(backend: &mut impl Backend, options: &RequestOptions) 
     name_sender(backend, Some(RequestSender::ManyKeys));
 }
 
-/// Records which command sent the requests that `goto` has left in flight, so that their replies render correctly.
+/// Records which command sent the requests that `goto` has left in flight, so that their replies
+/// render correctly.
 fn name_sender(backend: &mut impl Backend, sender: Option<RequestSender>) {
     if let (Some(sender), Some(cluster)) = (sender, Cluster::downcast(backend)) {
         cluster.session().set_sender_of_left_requests(&sender);
     }
 }
 
-/// Takes a finished request that `goto` had left in flight, and returns its command's name and result. Each request of
-/// a multi-key command is reported separately.
-pub(crate) fn take_ended(cluster: &mut Cluster) -> Option<(&'static str, Result<Response, CommandError>)> {
-    let (StoppedRequest { operation, key, action, ttl, sender }, reply) = cluster.session().take_ended_request()?;
+/// Takes a finished request that `goto` had left in flight, and returns its command's name and
+/// result. Each request of a multi-key command is reported separately.
+pub(crate) fn take_ended(
+    cluster: &mut Cluster,
+) -> Option<(&'static str, Result<Response, CommandError>)> {
+    let (StoppedRequest { operation, key, action, ttl, sender }, reply) =
+        cluster.session().take_ended_request()?;
     if let (KeyAction::Transaction(sent), Some(RequestSender::Commit(name))) = (&action, &sender) {
-        let concluded = transaction::conclude_stopped(cluster, name.clone(), (**sent).clone(), reply);
+        let concluded =
+            transaction::conclude_stopped(cluster, name.clone(), (**sent).clone(), reply);
         return Some((operation.name(), concluded));
     }
 
@@ -92,7 +109,9 @@ pub(crate) fn take_ended(cluster: &mut Cluster) -> Option<(&'static str, Result<
     let response = reply.map_err(|error| action.with_own_hint(error).into()).map(|report| {
         let response = match report {
             OpReport::Read(read) if is_exists => Response::Exists(read),
-            OpReport::Read(read) => Response::Get { read, quiet: matches!(sender, Some(RequestSender::QuietGet)) },
+            OpReport::Read(read) => {
+                Response::Get { read, quiet: matches!(sender, Some(RequestSender::QuietGet)) }
+            }
             written => {
                 let report = written.into_written();
                 match report.value.as_ref().or(action.value()).cloned() {
@@ -102,7 +121,9 @@ pub(crate) fn take_ended(cluster: &mut Cluster) -> Option<(&'static str, Result<
             }
         };
         match sender {
-            Some(RequestSender::ManyKeys) => Response::Part { operation, key, response: Box::new(response) },
+            Some(RequestSender::ManyKeys) => {
+                Response::Part { operation, key, response: Box::new(response) }
+            }
             _ => response,
         }
     });
@@ -111,13 +132,19 @@ pub(crate) fn take_ended(cluster: &mut Cluster) -> Option<(&'static str, Result<
 
 fn access_keys(backend: &mut impl Backend, command: DataCommand) -> Result<Response, Error> {
     Ok(match command {
-        DataCommand::Get { key, quiet, options } => Response::Get { read: get(backend, &key, &options)?, quiet },
-        DataCommand::Exists { key, options } => Response::Exists(get(backend, &key, &options)?),
-        DataCommand::Put { key, value, options } => Response::Put(put_one(backend, &key, value, &options)?),
-        DataCommand::Delete { key, options } => {
-            Response::Deleted(backend.call(KeyRequest::new(&key, KeyAction::Delete, &options)?)?.into_written())
+        DataCommand::Get { key, quiet, options } => {
+            Response::Get { read: get(backend, &key, &options)?, quiet }
         }
-        DataCommand::Change { key, change, options } => change_key(backend, &key, &change, &options)?,
+        DataCommand::Exists { key, options } => Response::Exists(get(backend, &key, &options)?),
+        DataCommand::Put { key, value, options } => {
+            Response::Put(put_one(backend, &key, value, &options)?)
+        }
+        DataCommand::Delete { key, options } => Response::Deleted(
+            backend.call(KeyRequest::new(&key, KeyAction::Delete, &options)?)?.into_written(),
+        ),
+        DataCommand::Change { key, change, options } => {
+            change_key(backend, &key, &change, &options)?
+        }
         DataCommand::GetMany { keys, options } => get_many(backend, keys, &options)?,
         DataCommand::PutMany { pairs, options } => put_many(backend, pairs, &options)?,
     })
@@ -133,7 +160,9 @@ fn access_in_bulk(
             bulk::load(backend, &path, &layout, &options, progress).map(Response::Loaded)
         }
         BulkCommand::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
-        BulkCommand::Dump { path, format, options } => bulk::dump(backend, &path, format, &options, progress),
+        BulkCommand::Dump { path, format, options } => {
+            bulk::dump(backend, &path, format, &options, progress)
+        }
         BulkCommand::Keys => {
             let Scanned { found, skipped } = backend.scan()?;
             Ok(Response::Keys { keys: found, notes: bulk::skipped_note(&skipped) })
@@ -158,20 +187,28 @@ fn operate(
         OperatorCommand::RemoveNode { ids, force } => {
             administer(backend, AdminCommand::RemoveNodes { labels: ids, force }, progress)
         }
-        OperatorCommand::Restart { id } => administer(backend, AdminCommand::Restart { label: id }, progress),
+        OperatorCommand::Restart { id } => {
+            administer(backend, AdminCommand::Restart { label: id }, progress)
+        }
         OperatorCommand::Repair => administer(backend, AdminCommand::Repair, progress),
-        OperatorCommand::ClearData { confirmed: true } => administer(backend, AdminCommand::ClearData, progress),
+        OperatorCommand::ClearData { confirmed: true } => {
+            administer(backend, AdminCommand::ClearData, progress)
+        }
         OperatorCommand::ClearData { confirmed: false } => {
             Err(UsageError::NotConfirmed { command: "clear --data" }.into())
         }
         OperatorCommand::PlanAddNode { id, weight } => {
             check_weight(backend, weight)?;
             let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
-            Ok(Response::Planned(cluster.inspect().plan_add_node(&id, weight).map_err(reword_for_plan)?))
+            Ok(Response::Planned(
+                cluster.inspect().plan_add_node(&id, weight).map_err(reword_for_plan)?,
+            ))
         }
         OperatorCommand::PlanRemoveNode { ids } => {
             let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
-            Ok(Response::Planned(cluster.inspect().plan_remove_nodes(&ids).map_err(reword_for_plan)?))
+            Ok(Response::Planned(
+                cluster.inspect().plan_remove_nodes(&ids).map_err(reword_for_plan)?,
+            ))
         }
         OperatorCommand::Consistency { read, write } => Ok(set_consistency(backend, read, write)?),
     }
@@ -195,7 +232,9 @@ fn administer(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     let name = admin_name(&command);
-    let result = backend.administration()?.administer(command, &mut |percent| progress(Milestone::Percent(percent)));
+    let result = backend
+        .administration()?
+        .administer(command, &mut |percent| progress(Milestone::Percent(percent)));
     result.map(Response::Admin).map_err(|error| interrupted(backend, name, error))
 }
 
@@ -209,10 +248,13 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
         InspectCommand::Show | InspectCommand::Stats if !has_ring => {
             Response::Store(StoreResponse::Stats(backend.servers()?.servers_report()))
         }
-        InspectCommand::Where { key, .. } if !has_ring => {
-            Response::Store(StoreResponse::Where { replicas: backend.servers()?.replicas(&key)?, key })
+        InspectCommand::Where { key, .. } if !has_ring => Response::Store(StoreResponse::Where {
+            replicas: backend.servers()?.replicas(&key)?,
+            key,
+        }),
+        InspectCommand::Leader if !has_ring => {
+            Response::Store(StoreResponse::Leader(backend.servers()?.leader()?))
         }
-        InspectCommand::Leader if !has_ring => Response::Store(StoreResponse::Leader(backend.servers()?.leader()?)),
 
         InspectCommand::Where { key, verbose } => {
             Response::Where { placement: backend.inspection()?.placement(&key)?, key, verbose }
@@ -222,7 +264,8 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
         }
         InspectCommand::Nodes => Response::Nodes {
             nodes: backend.inspection()?.status_reports()?,
-            change: Cluster::downcast(backend).and_then(|cluster| cluster.inspect().change_under_way()),
+            change: Cluster::downcast(backend)
+                .and_then(|cluster| cluster.inspect().change_under_way()),
         },
         InspectCommand::Show => Response::Show(backend.inspection()?.stats_report()?),
         InspectCommand::ShowNamed { name, is_key, verbose } => {
@@ -261,7 +304,9 @@ fn pass_real_time(
             }
             Response::Store(StoreResponse::Waited(duration))
         }
-        TimeCommand::WaitFailover => Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut show)?)),
+        TimeCommand::WaitFailover => {
+            Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut show)?))
+        }
         TimeCommand::Clients(options) => Response::ClientsStarted {
             options: store.start_clients(options)?,
             until: Time::after_start(options.duration),
@@ -283,16 +328,25 @@ fn pass_real_time(
     })
 }
 
-fn simulate(cluster: &mut Cluster, command: TimeCommand, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
+fn simulate(
+    cluster: &mut Cluster,
+    command: TimeCommand,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
     let now = cluster.now();
     Ok(match command {
         TimeCommand::Advance { duration } => advance(cluster, duration, progress)?,
         TimeCommand::WaitFailover => advance(cluster, SIMULATED_FAILOVER, progress)?,
-        // The session rewinds by replay, so `time` is past only if a replay on a different ring ran slower.
+        // The session rewinds by replay, so `time` is past only if a replay on a different ring ran
+        // slower.
         TimeCommand::GoTo { time } => advance(cluster, time.max(now).since(now), progress)?,
         TimeCommand::Step { count } => {
             let events = cluster.step_events(count);
-            Response::Stepped { events, now: cluster.now(), in_flight: cluster.inspect().requests_in_flight() }
+            Response::Stepped {
+                events,
+                now: cluster.now(),
+                in_flight: cluster.inspect().requests_in_flight(),
+            }
         }
         TimeCommand::Clients(options) => {
             cluster.clients().start_workload(options)?;
@@ -300,18 +354,21 @@ fn simulate(cluster: &mut Cluster, command: TimeCommand, progress: ProgressFn<'_
         }
         TimeCommand::StopClients => stop_clients(cluster)?,
         TimeCommand::ShowSettings { name } => {
-            let names = SettingName::ALL.into_iter().filter(|known| name.is_none_or(|name| name == *known));
+            let names =
+                SettingName::ALL.into_iter().filter(|known| name.is_none_or(|name| name == *known));
             Response::Settings(names.map(|name| cluster.config().setting(name)).collect())
         }
         TimeCommand::Configure(setting) => configure(cluster, setting)?,
         TimeCommand::Clock => Response::Clock { now, event_hash: cluster.inspect().event_hash() },
-        TimeCommand::Events { limit, node, kind } => {
-            Response::Events(cluster.inspect().last_events(limit, node.as_deref(), kind.as_deref())?)
-        }
+        TimeCommand::Events { limit, node, kind } => Response::Events(
+            cluster.inspect().last_events(limit, node.as_deref(), kind.as_deref())?,
+        ),
         TimeCommand::Log { node, limit, all } => {
             Response::Log(Box::new(cluster.inspect().log_report(&node, limit, all)?))
         }
-        TimeCommand::Cache { node, limit } => Response::Cache(cluster.inspect().cache_report(&node, limit)?),
+        TimeCommand::Cache { node, limit } => {
+            Response::Cache(cluster.inspect().cache_report(&node, limit)?)
+        }
         TimeCommand::Check { lists } => check_invariants(cluster, lists, progress)?,
         TimeCommand::Explain { operation, key, action, options, verbose } => {
             let explanation = Box::new(explain(cluster, &key, &action, &options)?);
@@ -331,7 +388,10 @@ fn stop_clients(cluster: &mut Cluster) -> Result<Response, CommandError> {
         return Err(UsageError::NoClients.into());
     }
     let holds = ": their last requests end as virtual time advances".to_owned();
-    let report = cluster.clients().take_report().ok_or(CommandError::Stopped { command: "clients", holds })?;
+    let report = cluster
+        .clients()
+        .take_report()
+        .ok_or(CommandError::Stopped { command: "clients", holds })?;
     Ok(Response::ClientsEnded(Box::new(report)))
 }
 
@@ -339,7 +399,8 @@ fn stop_clients(cluster: &mut Cluster) -> Result<Response, CommandError> {
 fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, CommandError> {
     let has_queues = cluster.config().setting(SettingName::Capacity) != Setting::Capacity(None);
     if matches!(setting, Setting::Queue(_) | Setting::Shed(Some(_))) && !has_queues {
-        let problem = format!("{} requires a capacity: without one, no request waits", setting.name().name());
+        let problem =
+            format!("{} requires a capacity: without one, no request waits", setting.name().name());
         let hint = "set one first, such as config capacity 1000".to_owned();
         return Err(UsageError::BadSetting { command: "config", problem, hint }.into());
     }
@@ -347,14 +408,23 @@ fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, Comman
 }
 
 /// Turns a fault on or off.
-fn change_fault(backend: &mut impl Backend, command: FaultCommand) -> Result<Response, CommandError> {
+fn change_fault(
+    backend: &mut impl Backend,
+    command: FaultCommand,
+) -> Result<Response, CommandError> {
     // Check for fault support before opening a latency file.
     backend.faults()?;
     let fault = match command {
-        FaultCommand::Heal { scope } => return Ok(Response::Healed(backend.faults()?.heal_faults(scope))),
+        FaultCommand::Heal { scope } => {
+            return Ok(Response::Healed(backend.faults()?.heal_faults(scope)));
+        }
         FaultCommand::Resume { id } => return Ok(resume(backend, id)?),
-        FaultCommand::Kill { id, at: None, power_loss } => return Ok(kill(backend, id, power_loss)?),
-        FaultCommand::Kill { id, at: Some(at), power_loss } => Fault::ScheduledKill { node: id, at, power_loss },
+        FaultCommand::Kill { id, at: None, power_loss } => {
+            return Ok(kill(backend, id, power_loss)?);
+        }
+        FaultCommand::Kill { id, at: Some(at), power_loss } => {
+            Fault::ScheduledKill { node: id, at, power_loss }
+        }
         FaultCommand::Pause { id } => Fault::Pause { node: id },
         FaultCommand::Partition { mut sides, is_one_way } => {
             if let [side] = &sides[..] {
@@ -381,13 +451,18 @@ fn resume(backend: &mut impl Backend, node: String) -> Result<Response, Error> {
 }
 
 fn kill(backend: &mut impl Backend, node: String, power_loss: bool) -> Result<Response, Error> {
-    let mut orphans =
-        Cluster::downcast(backend).map(|cluster| cluster.inspect().requests_in_flight()).unwrap_or_default();
+    let mut orphans = Cluster::downcast(backend)
+        .map(|cluster| cluster.inspect().requests_in_flight())
+        .unwrap_or_default();
     orphans.retain(|request| request.coordinator == node && !request.is_orphan);
     orphans.iter_mut().for_each(|request| request.is_orphan = true);
     if power_loss {
         let report = backend.faults()?.cut_power(&node)?;
-        return Ok(Response::PowerLost { report, orphans, now: virtual_time(backend).unwrap_or_default() });
+        return Ok(Response::PowerLost {
+            report,
+            orphans,
+            now: virtual_time(backend).unwrap_or_default(),
+        });
     }
     backend.faults()?.kill_node(&node)?;
     Ok(Response::Killed { node, orphans, now: virtual_time(backend).unwrap_or_default() })
@@ -404,7 +479,11 @@ fn other_nodes(backend: &mut impl Backend, side: &[String]) -> Result<Vec<String
 }
 
 /// Sets the default consistency levels that are given, and returns both.
-fn set_consistency(backend: &mut impl Backend, read: Option<Level>, write: Option<Level>) -> Result<Response, Error> {
+fn set_consistency(
+    backend: &mut impl Backend,
+    read: Option<Level>,
+    write: Option<Level>,
+) -> Result<Response, Error> {
     let administration = backend.administration()?;
     let old = administration.default_levels();
     let levels = Levels { read: read.unwrap_or(old.read), write: write.unwrap_or(old.write) };
@@ -426,12 +505,23 @@ fn unreachable_level(backend: &mut impl Backend, Levels { read, write }: Levels)
 }
 
 /// Lists the keys of the node called `name`, or else the copies of the key.
-fn show_named(cluster: &mut dyn Inspection, name: Vec<u8>, is_key: bool, verbose: bool) -> Result<Response, Error> {
+fn show_named(
+    cluster: &mut dyn Inspection,
+    name: Vec<u8>,
+    is_key: bool,
+    verbose: bool,
+) -> Result<Response, Error> {
     let ring = cluster.ring_report();
     let Some(node) = ring.owners.iter().find(|owner| !is_key && owner.id.as_bytes() == name) else {
-        return Ok(Response::KeyCopies { copies: cluster.replica_copies(&name)?, key: name, verbose });
+        return Ok(Response::KeyCopies {
+            copies: cluster.replica_copies(&name)?,
+            key: name,
+            verbose,
+        });
     };
-    let is_primary = |key: &Vec<u8>| Key::new(&key[..]).is_ok_and(|key| ring.replicas(&key).first() == Some(&node.id));
+    let is_primary = |key: &Vec<u8>| {
+        Key::new(&key[..]).is_ok_and(|key| ring.replicas(&key).first() == Some(&node.id))
+    };
     let (primaries, others) = cluster.keys_on(&node.id)?.into_iter().partition(is_primary);
     Ok(Response::NodeKeys { node: node.id.clone(), primaries, others })
 }
@@ -450,19 +540,26 @@ fn change_key(
     let request = KeyRequest::new(key, KeyAction::Change(change.clone()), options)?;
     let report = backend.call(request).map_err(|error| error.with_hint_for(change))?.into_written();
     Ok(match report.value.clone() {
-        Some(value) => {
-            Response::Put(PutResponse { value, report, ttl: virtual_time(backend).and(options.ttl.map(Into::into)) })
-        }
+        Some(value) => Response::Put(PutResponse {
+            value,
+            report,
+            ttl: virtual_time(backend).and(options.ttl.map(Into::into)),
+        }),
         None => Response::Deleted(report),
     })
 }
 
 /// Reads keys one after the other. An invalid key is refused before any is sent.
-fn get_many(backend: &mut impl Backend, keys: Vec<Vec<u8>>, options: &RequestOptions) -> Result<Response, Error> {
+fn get_many(
+    backend: &mut impl Backend,
+    keys: Vec<Vec<u8>>,
+    options: &RequestOptions,
+) -> Result<Response, Error> {
     for key in &keys {
         Key::new(key)?;
     }
-    let results = keys.into_iter().map(|key| KeyResult { result: get(backend, &key, options), key });
+    let results =
+        keys.into_iter().map(|key| KeyResult { result: get(backend, &key, options), key });
     Ok(Response::GetMany(results.collect()))
 }
 
@@ -488,7 +585,8 @@ fn put_many(
     Ok(Response::PutMany(results))
 }
 
-/// Executes a request, and returns its trace. A request that is rejected immediately returns only its error.
+/// Executes a request, and returns its trace. A request that is rejected immediately returns only
+/// its error.
 fn explain(
     cluster: &mut Cluster,
     key: &[u8],
@@ -503,7 +601,11 @@ fn explain(
     cluster.records().explain_request(id, key, started, reply)
 }
 
-fn advance(cluster: &mut Cluster, duration: Duration, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
+fn advance(
+    cluster: &mut Cluster,
+    duration: Duration,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
     let start = cluster.now();
     let mut events = 0_u64;
     cluster.advance_with_progress(duration, |now| {
@@ -522,10 +624,19 @@ fn advance(cluster: &mut Cluster, duration: Duration, progress: ProgressFn<'_>) 
     Ok(Response::Advanced { now, in_flight, change: cluster.inspect().change_under_way() })
 }
 
-fn check_invariants(cluster: &mut Cluster, lists: bool, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
-    match cluster.session().check_with_progress(&mut |percent| progress(Milestone::Percent(percent))) {
+fn check_invariants(
+    cluster: &mut Cluster,
+    lists: bool,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
+    match cluster
+        .session()
+        .check_with_progress(&mut |percent| progress(Milestone::Percent(percent)))
+    {
         Some(report) => Ok(Response::Checked { report, lists }),
-        None => Err(CommandError::Stopped { command: "check", holds: ": it has no result".to_owned() }),
+        None => {
+            Err(CommandError::Stopped { command: "check", holds: ": it has no result".to_owned() })
+        }
     }
 }
 
@@ -534,7 +645,8 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
     match error {
         Error::ChangeUnfinished { percent } if backend.must_stop() => {
             let holds = format!(
-                " at {percent} %: the ring change continues as virtual time advances (at the prompt: advance 5s)"
+                " at {percent} %: the ring change continues as virtual time advances (at the \
+                 prompt: advance 5s)"
             );
             CommandError::Stopped { command, holds }
         }
@@ -554,6 +666,7 @@ fn put_one(
 
 /// Refuses a weight that gives a node no token, or too many.
 fn check_weight(backend: &mut impl Backend, weight: f64) -> Result<(), CommandError> {
-    let vnodes = Cluster::downcast(backend).map_or(DEFAULT_VNODES, |cluster| cluster.config().vnodes);
+    let vnodes =
+        Cluster::downcast(backend).map_or(DEFAULT_VNODES, |cluster| cluster.config().vnodes);
     Ok(UsageError::check_weight(weight, vnodes)?)
 }

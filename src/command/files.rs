@@ -1,12 +1,14 @@
 //! File access for commands: the script sandbox, and helpers for reading and writing.
 //!
-//! Scripts and lessons are untrusted. A script may read visible files below its own directory and below the working
-//! directory, and create new, visible files below the working directory. Paths are checked after resolving symlinks.
-//! The user's own commands are not confined, and neither is a script that the user runs with `--trust`.
+//! Scripts and lessons are untrusted. A script may read visible files below its own directory and
+//! below the working directory, and create new, visible files below the working directory. Paths
+//! are checked after resolving symlinks. The user's own commands are not confined, and neither is a
+//! script that the user runs with `--trust`.
 //!
 //! `~/` is expanded before the check, so it cannot be used to escape the sandbox.
 //!
-//! The check runs before the file is opened. A script cannot exploit that gap, because no command creates a link.
+//! The check runs before the file is opened. A script cannot exploit that gap, because no command
+//! creates a link.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -38,7 +40,8 @@ impl FileAccess {
             return FileAccess::Any;
         }
         // Ignore symlinks such as /dev/stdin, whose parent is not the script's directory.
-        let file = path.filter(|path| path.symlink_metadata().is_ok_and(|metadata| metadata.is_file()));
+        let file =
+            path.filter(|path| path.symlink_metadata().is_ok_and(|metadata| metadata.is_file()));
         FileAccess::Confined { script_dir: file.and_then(|file| parent(file).canonicalize().ok()) }
     }
 
@@ -52,7 +55,9 @@ impl FileAccess {
             let checked = match (is_stream(path), is_written) {
                 (false, true) => self.check_create(path),
                 (false, false) => self.check_read(path),
-                (true, false) if !matches!(self, FileAccess::Any) => Err("a script may not read standard input"),
+                (true, false) if !matches!(self, FileAccess::Any) => {
+                    Err("a script may not read standard input")
+                }
                 (true, _) => Ok(()),
             };
             let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
@@ -61,33 +66,43 @@ impl FileAccess {
                 ONLY_NEW_FILES => EXISTING_FILE_HINT,
                 _ => TRUST_HINT,
             };
-            checked.map_err(|rule| CommandError::file(&name, rule, "the command was not run", remedy(rule)))?;
+            checked.map_err(|rule| {
+                CommandError::file(&name, rule, "the command was not run", remedy(rule))
+            })?;
         }
         Ok(())
     }
 
-    /// Returns the rule that reading `path` would break. A missing file passes: its command reports it.
+    /// Returns the rule that reading `path` would break. A missing file passes: its command reports
+    /// it.
     pub(super) fn check_read(&self, path: &Path) -> Result<(), &'static str> {
         let FileAccess::Confined { script_dir } = self else { return Ok(()) };
         let mut roots = working_dir().into_iter().chain(script_dir.clone());
-        let Some(target) = resolve(path).filter(|target| roots.any(|root| is_visible_below(target, &root))) else {
-            return Err("a script may read only visible files below its own directory and the working directory");
+        let Some(target) =
+            resolve(path).filter(|target| roots.any(|root| is_visible_below(target, &root)))
+        else {
+            return Err("a script may read only visible files below its own directory and the \
+                        working directory");
         };
 
         // A FIFO or a device may never end.
-        let is_special = target.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
+        let is_special =
+            target.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
         if is_special { Err("a script may read only regular files") } else { Ok(()) }
     }
 
     /// Returns the rule that writing `path` would break.
     fn check_create(&self, path: &Path) -> Result<(), &'static str> {
         let FileAccess::Confined { .. } = self else { return Ok(()) };
-        let is_allowed = |target: &PathBuf| working_dir().is_some_and(|root| is_visible_below(target, &root));
+        let is_allowed =
+            |target: &PathBuf| working_dir().is_some_and(|root| is_visible_below(target, &root));
         match resolve(path).filter(is_allowed) {
             None => Err("a script may create only visible files below the working directory"),
             Some(target) if target.exists() => Err(ONLY_NEW_FILES),
             // A new file there could act as a WAL removal marker.
-            Some(target) if target.ancestors().any(is_data_dir) => Err("this is inside a data directory"),
+            Some(target) if target.ancestors().any(is_data_dir) => {
+                Err("this is inside a data directory")
+            }
             Some(_) => Ok(()),
         }
     }
@@ -95,7 +110,8 @@ impl FileAccess {
 
 /// Opens a file for reading.
 pub(crate) fn open(path: &Path) -> io::Result<File> {
-    // Unix would open a directory and fail at the first read. Windows would say that access is denied.
+    // Unix would open a directory and fail at the first read. Windows would say that access is
+    // denied.
     if path.is_dir() {
         return Err(io::Error::new(ErrorKind::IsADirectory, "is a directory"));
     }
@@ -115,7 +131,11 @@ pub(crate) fn strip_byte_order_mark(start: &mut Vec<u8>) -> io::Result<()> {
 
 /// Returns the hint for a file that cannot be read.
 pub(crate) fn read_hint(error: &io::Error) -> &'static str {
-    if error.kind() == ErrorKind::InvalidData { "save it as UTF-8" } else { "check the name and the permissions" }
+    if error.kind() == ErrorKind::InvalidData {
+        "save it as UTF-8"
+    } else {
+        "check the name and the permissions"
+    }
 }
 
 /// Reads a whole file as text. Fails if it is larger than 16 MiB.
@@ -131,17 +151,25 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     String::from_utf8(bytes).map_err(|_| io::Error::new(ErrorKind::InvalidData, "is not UTF-8"))
 }
 
-/// Creates a hidden temporary file next to `path`, which is deleted on drop. The caller fsyncs and renames it, so a
-/// crash never leaves a partial file at `path`.
+/// Creates a hidden temporary file next to `path`, which is deleted on drop. The caller fsyncs and
+/// renames it, so a crash never leaves a partial file at `path`.
 pub(crate) fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
     // tempfile's default permissions would be owner-only.
-    tempfile::Builder::new().prefix(".kvsim-").suffix(".tmp").make_in(parent(path), |path| File::create_new(path))
+    tempfile::Builder::new()
+        .prefix(".kvsim-")
+        .suffix(".tmp")
+        .make_in(parent(path), |path| File::create_new(path))
 }
 
-/// Fsyncs the parent directory of `path`. Otherwise a power loss could undo the rename that created `path`.
+/// Fsyncs the parent directory of `path`. Otherwise a power loss could undo the rename that created
+/// `path`.
 pub(crate) fn sync_name(path: &Path) -> Result<(), CommandError> {
     // Windows cannot open a directory as a file.
-    let synced = if cfg!(unix) { File::open(parent(path)).and_then(|directory| directory.sync_all()) } else { Ok(()) };
+    let synced = if cfg!(unix) {
+        File::open(parent(path)).and_then(|directory| directory.sync_all())
+    } else {
+        Ok(())
+    };
     synced.map_err(|error| {
         CommandError::file(
             &escape::path(path),
@@ -166,8 +194,8 @@ fn working_dir() -> Option<PathBuf> {
     Path::new(".").canonicalize().ok()
 }
 
-/// Canonicalises `path`, which need not exist. Returns `None` for an overlong path, a broken symlink, or `..` after a
-/// missing directory.
+/// Canonicalises `path`, which need not exist. Returns `None` for an overlong path, a broken
+/// symlink, or `..` after a missing directory.
 fn resolve(path: &Path) -> Option<PathBuf> {
     if path.as_os_str().len() > MAX_PATH_BYTES {
         return None;
@@ -178,7 +206,8 @@ fn resolve(path: &Path) -> Option<PathBuf> {
     let existing = path.ancestors().find(|ancestor| ancestor.symlink_metadata().is_ok())?;
     let missing = path.strip_prefix(existing).ok()?;
 
-    // `canonicalize` needs an existing path. Missing components cannot be symlinks, so append them as is.
+    // `canonicalize` needs an existing path. Missing components cannot be symlinks, so append them
+    // as is.
     let mut target = existing.canonicalize().ok()?;
     for part in missing.components() {
         let Component::Normal(name) = part else { return None };
@@ -189,11 +218,13 @@ fn resolve(path: &Path) -> Option<PathBuf> {
 
 /// Returns true if `path` is under `root`, with no hidden component below `root`.
 fn is_visible_below(path: &Path, root: &Path) -> bool {
-    path.starts_with(root) && !path.ancestors().take_while(|ancestor| *ancestor != root).any(is_hidden)
+    path.starts_with(root)
+        && !path.ancestors().take_while(|ancestor| *ancestor != root).any(is_hidden)
 }
 
 fn is_hidden(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) || has_hidden_flag(path)
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+        || has_hidden_flag(path)
 }
 
 /// Returns true for `AppData` and the like.
@@ -221,7 +252,8 @@ pub(super) const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 const ONLY_NEW_FILES: &str = "the file exists, and a script may only create new files";
 /// Trust alone would not help: `dump` never overwrites.
 const EXISTING_FILE_HINT: &str = "remove the file, or choose another name";
-const EXISTING_SAVE_HINT: &str = "remove the file, or choose another name; save --yes overwrites it only with --trust";
+const EXISTING_SAVE_HINT: &str =
+    "remove the file, or choose another name; save --yes overwrites it only with --trust";
 /// The hint for a file that a script may not use.
 pub(crate) const TRUST_HINT: &str = "if you trust the script, start kvsim with --trust";
 /// The limit of a file that is read whole. It holds a few million latencies, or the longest lesson.

@@ -1,4 +1,5 @@
-//! A result with a table and a plot, such as a benchmark curve. Text, JSON, SVG and the page are all rendered from it.
+//! A result with a table and a plot, such as a benchmark curve. Text, JSON, SVG and the page are
+//! all rendered from it.
 
 use serde_json::Value;
 
@@ -79,7 +80,8 @@ pub struct Plot {
     pub x_label: String,
     /// The scale of the vertical axis.
     pub y_scale: Scale,
-    /// At most three named curves, each with its points from left to right. A height that is NaN leaves a gap.
+    /// At most three named curves, each with its points from left to right. A height that is NaN
+    /// leaves a gap.
     pub curves: Vec<(String, Vec<(f64, f64)>)>,
     /// Labelled spans of the horizontal axis.
     pub bands: Vec<(f64, f64, String)>,

@@ -17,8 +17,8 @@ use std::path::PathBuf;
 pub(super) use args::Args;
 pub use command::{BulkCommand, Command};
 pub(crate) use command::{
-    DataCommand, FaultCommand, FileFormat, FileLayout, InspectCommand, OperatorCommand, SessionCommand, TimeCommand,
-    TransactionCommand,
+    DataCommand, FaultCommand, FileFormat, FileLayout, InspectCommand, OperatorCommand,
+    SessionCommand, TimeCommand, TransactionCommand,
 };
 pub use table::SPECS;
 
@@ -201,11 +201,17 @@ impl ArgKind {
     /// this kind.
     fn normalize(self, text: &str) -> Option<String> {
         let as_typed = |is_valid: bool| is_valid.then(|| text.to_owned());
-        let one_of = |words: &[&str]| words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|w| w.to_string());
-        let command = |names: &[&str]| find(text).filter(|spec| names.contains(&spec.name)).map(|s| s.name.into());
+        let one_of = |words: &[&str]| {
+            words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|w| w.to_string())
+        };
+        let command = |names: &[&str]| {
+            find(text).filter(|spec| names.contains(&spec.name)).map(|s| s.name.into())
+        };
         match self {
             Self::Duration => as_typed(units::duration(text).is_some()),
-            Self::Lifetime => as_typed(units::duration(text).is_some_and(|span| span > Duration::ZERO)),
+            Self::Lifetime => {
+                as_typed(units::duration(text).is_some_and(|span| span > Duration::ZERO))
+            }
             Self::Count => as_typed(units::whole_number(text).is_some()),
             Self::Clients => Self::Count.normalize(text).or_else(|| one_of(&["stop"])),
             Self::Setting => one_of(&SettingName::ALL.map(SettingName::name)),
@@ -225,9 +231,9 @@ impl ArgKind {
             Self::Weight => units::weight(text).map(|weight| weight.to_string()),
             Self::RingChange => command(&["addnode", "removenode"]),
             Self::Operation => command(&["put", "get", "incr", "commit"]),
-            Self::Transaction => {
-                as_typed((1..=20).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_alphanumeric()))
-            }
+            Self::Transaction => as_typed(
+                (1..=20).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_alphanumeric()),
+            ),
             Self::Scope => one_of(&HealScope::ALL.map(HealScope::name)),
             Self::DiskState => one_of(&["full", "slow", "failing", "ok"]),
             Self::Stage => one_of(&KillStage::ALL.map(KillStage::name)),
@@ -246,14 +252,38 @@ impl ArgKind {
             Self::Lesson if typed.bytes().all(|byte| byte.is_ascii_digit()) => vec![],
             Self::Lesson => vec![typed.into()],
             Self::Latency => Vec::from_iter(paths::named_by(typed)),
-            Self::Node | Self::NewNode | Self::Key | Self::Value | Self::Command | Self::Operation => vec![],
-            Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],
-            Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
+            Self::Node
+            | Self::NewNode
+            | Self::Key
+            | Self::Value
+            | Self::Command
+            | Self::Operation => vec![],
+            Self::Duration
+            | Self::Lifetime
+            | Self::Count
+            | Self::Weight
+            | Self::Level
+            | Self::Mix => vec![],
+            Self::RingChange
+            | Self::Switch
+            | Self::Sides
+            | Self::Scope
+            | Self::Percent
+            | Self::Factor => vec![],
             Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => {
                 vec![]
             }
-            Self::Failover | Self::Integer | Self::Version | Self::Transaction | Self::VnodeCounts => vec![],
-            Self::Size | Self::Exponent | Self::Workload | Self::Clients | Self::Setting | Self::FileFormat => vec![],
+            Self::Failover
+            | Self::Integer
+            | Self::Version
+            | Self::Transaction
+            | Self::VnodeCounts => vec![],
+            Self::Size
+            | Self::Exponent
+            | Self::Workload
+            | Self::Clients
+            | Self::Setting
+            | Self::FileFormat => vec![],
         }
     }
 }
@@ -336,7 +366,8 @@ impl Spec {
     fn missing(&self, taken: usize) -> Option<&'static Argument> {
         let place = self.place(taken);
         // Repeated arguments must form complete groups: `mput a 1 b` lacks a value.
-        let is_round_complete = taken >= self.arguments.len() && place + self.repeats == self.arguments.len();
+        let is_round_complete =
+            taken >= self.arguments.len() && place + self.repeats == self.arguments.len();
         self.arguments.get(place).filter(|argument| !argument.optional && !is_round_complete)
     }
 
@@ -375,8 +406,11 @@ impl HelpSubject {
         if name.eq_ignore_ascii_case("all") {
             return Some(HelpSubject::Everything);
         }
-        let find_one =
-            |word: &str| find(word).map(HelpSubject::Command).or_else(|| topics::find(word).map(HelpSubject::Topic));
+        let find_one = |word: &str| {
+            find(word)
+                .map(HelpSubject::Command)
+                .or_else(|| topics::find(word).map(HelpSubject::Topic))
+        };
         // Names of several words are listed with dashes.
         find_one(&name.replace(' ', "-")).or_else(|| name.split([' ', '-']).find_map(find_one))
     }
@@ -402,7 +436,10 @@ pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
 /// `eventual`.
 pub(crate) fn level(name: &str) -> Option<Level> {
     let is_named = |level: &Level| {
-        level_aliases(*level).into_iter().chain([level.name()]).any(|known| known.eq_ignore_ascii_case(name))
+        level_aliases(*level)
+            .into_iter()
+            .chain([level.name()])
+            .any(|known| known.eq_ignore_ascii_case(name))
     };
     Level::ALL.into_iter().find(is_named)
 }

@@ -55,10 +55,12 @@ const ON_ENGINES: [(&str, &str); 16] = [
     ("exit", "leave"),
     ("help COMMAND", "explain a command"),
 ];
-const ABOUT_ENGINES: &str = "An ID can be a role: @leader, @primary:KEY, @replica:KEY or @last. kvsim breaks and resizes \
-    only a cluster that it has started. More, in your shell: kvsim guide engines";
+const ABOUT_ENGINES: &str = "An ID can be a role: @leader, @primary:KEY, @replica:KEY or @last. \
+                             kvsim breaks and resizes only a cluster that it has started. More, in \
+                             your shell: kvsim guide engines";
 const EXAMPLE: &str = "Example: ";
-const SYNTAX: &str = "A semicolon separates commands, and # begins a comment. help WORD explains a command or a term.";
+const SYNTAX: &str = "A semicolon separates commands, and # begins a comment. help WORD explains a \
+                      command or a term.";
 
 /// Returns the lines of help for a window of `width` columns.
 pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
@@ -66,7 +68,8 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
     match subject {
         HelpSubject::Basics => basics(width),
         HelpSubject::Engine => {
-            let commands = ON_ENGINES.into_iter().flat_map(|(usage, brief)| row(usage, brief, width));
+            let commands =
+                ON_ENGINES.into_iter().flat_map(|(usage, brief)| row(usage, brief, width));
             commands.chain([String::new()]).chain(fold(ABOUT_ENGINES, width, 0)).collect()
         }
         HelpSubject::Everything => everything(width),
@@ -78,12 +81,14 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
     }
 }
 
-/// Returns the lines that `help` adds on live nodes: they say which commands need a simulated cluster.
+/// Returns the lines that `help` adds on live nodes: they say which commands need a simulated
+/// cluster.
 pub(crate) fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
     let prefix = "Simulated only: ";
     let width = width.min(WIDTH);
     let among = |specs: Vec<&Spec>| {
-        let lacking = specs.into_iter().filter(|spec| RealCluster::Nodes.alternative(spec).is_some());
+        let lacking =
+            specs.into_iter().filter(|spec| RealCluster::Nodes.alternative(spec).is_some());
         flow(prefix, lacking.map(|spec| spec.name), ", ", width)
     };
     match subject {
@@ -99,7 +104,8 @@ pub(crate) fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> 
 
 /// Lists the basic commands, on one screen of 80 by 24.
 fn basics(width: usize) -> Vec<String> {
-    let commands = BASICS.into_iter().filter_map(grammar::find).flat_map(|spec| listed(spec, width));
+    let commands =
+        BASICS.into_iter().filter_map(grammar::find).flat_map(|spec| listed(spec, width));
     let more = MORE_HELP.into_iter().flat_map(|(usage, brief)| row(usage, brief, width));
     commands.chain([String::new()]).chain(more).collect()
 }
@@ -109,7 +115,9 @@ fn everything(width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for group in HelpGroup::ALL {
         lines.push(group.heading().to_owned());
-        lines.extend(SPECS.iter().filter(|spec| spec.group == group).flat_map(|spec| listed(spec, width)));
+        lines.extend(
+            SPECS.iter().filter(|spec| spec.group == group).flat_map(|spec| listed(spec, width)),
+        );
         lines.push(String::new());
     }
 
@@ -160,7 +168,11 @@ fn explain(spec: &Spec, width: usize) -> Vec<String> {
     }
     let widest = spec.flags.iter().map(|flag| flag.usage().len()).max().unwrap_or(0);
     for flag in spec.flags {
-        lines.extend(fold(&format!("  {:<widest$}  {}", flag.usage(), flag.summary), width, widest + 4));
+        lines.extend(fold(
+            &format!("  {:<widest$}  {}", flag.usage(), flag.summary),
+            width,
+            widest + 4,
+        ));
     }
 
     if let Some(topic) = topics::find(spec.name) {

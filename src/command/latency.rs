@@ -19,8 +19,10 @@ pub fn read(spec: &str) -> Result<Latency, CommandError> {
 
     // The name stays as it was typed, because a saved script repeats it.
     let name = escape::abbreviated(spec.strip_prefix(FILE_PREFIX).unwrap_or(spec).as_bytes());
-    let failure = |problem: String, remedy| CommandError::file(&name, &problem, "no latency was set", remedy);
-    let text = files::read_text(&path).map_err(|error| failure(error.to_string(), files::read_hint(&error)))?;
+    let failure =
+        |problem: String, remedy| CommandError::file(&name, &problem, "no latency was set", remedy);
+    let text = files::read_text(&path)
+        .map_err(|error| failure(error.to_string(), files::read_hint(&error)))?;
     Latency::measured(&name, &text).map_err(|error| {
         let problem = format!("line {} is invalid: expected {}", error.at, error.expected);
         failure(problem, "write one number per line, in milliseconds, and start other lines with #")

@@ -4,7 +4,11 @@ use kvsim_core::types::{Duration, Time};
 
 /// Formats a number with commas: `2,154`.
 pub fn grouped(number: u64) -> String {
-    if number < 1_000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1_000), number % 1_000) }
+    if number < 1_000 {
+        number.to_string()
+    } else {
+        format!("{},{:03}", grouped(number / 1_000), number % 1_000)
+    }
 }
 
 /// Formats a count with its noun: `1 key`, `2,154 keys`.
@@ -49,7 +53,8 @@ pub(super) fn share(part: u64, whole: u64) -> String {
     percent(part as f64 / whole as f64)
 }
 
-/// Formats a size in powers of 1,000: `718 bytes`, `20 KB`, `1.2 MB`. The unit is chosen after rounding.
+/// Formats a size in powers of 1,000: `718 bytes`, `20 KB`, `1.2 MB`. The unit is chosen after
+/// rounding.
 pub(crate) fn bytes(number: u64) -> String {
     match number {
         0..1_000 => counted(number, "byte"),

@@ -19,7 +19,8 @@ pub struct ParsedCommand {
 }
 
 impl ParsedCommand {
-    /// Returns true if the command opens a file that it names. Only a local user may run such a command.
+    /// Returns true if the command opens a file that it names. Only a local user may run such a
+    /// command.
     pub(crate) fn opens_file(&self) -> bool {
         !self.files.is_empty()
     }
@@ -62,13 +63,15 @@ fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
     let command = suggest::synonym(&typed).or_else(|| grammar::nearest(&typed));
     let meant = command.map(|command| {
         // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
-        let arguments = arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");
+        let arguments =
+            arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");
         suggestion(command, arguments.cloned())
     });
     UsageError::UnknownCommand { typed, meant }
 }
 
-/// Returns `command` with the `arguments`, or only its name if that line is long or would not parse.
+/// Returns `command` with the `arguments`, or only its name if that line is long or would not
+/// parse.
 fn suggestion(command: &str, arguments: impl Iterator<Item = Word>) -> String {
     let name = Word { bytes: command.into(), quoted: false };
     let words: Vec<Word> = std::iter::once(name).chain(arguments).collect();
@@ -80,12 +83,18 @@ fn suggestion(command: &str, arguments: impl Iterator<Item = Word>) -> String {
     }
 }
 
-/// Returns the error for `ui` or `kvsim ..`, suggesting the equivalent prompt command if there is one.
+/// Returns the error for `ui` or `kvsim ..`, suggesting the equivalent prompt command if there is
+/// one.
 fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
     let first = (typed != "kvsim").then(|| Word { bytes: typed.clone().into(), quoted: false });
     let words: Vec<Word> = first.into_iter().chain(arguments.iter().cloned()).collect();
-    if let Some(command) = words.first().map(Word::as_typed).filter(|word| grammar::find(word).is_some()) {
-        return UsageError::UnknownCommand { typed, meant: Some(suggestion(&command, words.iter().skip(1).cloned())) };
+    if let Some(command) =
+        words.first().map(Word::as_typed).filter(|word| grammar::find(word).is_some())
+    {
+        return UsageError::UnknownCommand {
+            typed,
+            meant: Some(suggestion(&command, words.iter().skip(1).cloned())),
+        };
     }
 
     let line = joined(&words);
@@ -96,7 +105,8 @@ fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
 /// The longest line that a suggestion repeats.
 const MAX_REPEATED: usize = 60;
 
-/// Subcommands of the program that the prompt does not have, and that resemble none of its commands.
+/// Subcommands of the program that the prompt does not have, and that resemble none of its
+/// commands.
 const SUBCOMMANDS: [&str; 2] = ["ui", "guide"];
 
 #[cfg(test)]

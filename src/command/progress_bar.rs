@@ -1,7 +1,7 @@
 //! Progress bars that are cleared correctly after Ctrl-C.
 //!
-//! indicatif leaves the cursor in the last column. The terminal's echo of `^C` then wraps, and the wrong line is
-//! cleared. So these bars return the cursor to the first column.
+//! indicatif leaves the cursor in the last column. The terminal's echo of `^C` then wraps, and the
+//! wrong line is cleared. So these bars return the cursor to the first column.
 
 use std::io;
 
@@ -10,7 +10,8 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 
 /// Returns a bar of `length` steps on standard error. The `template` is in indicatif's syntax.
 pub(crate) fn new(length: u64, template: &str) -> ProgressBar {
-    let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+    let style =
+        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
     ProgressBar::with_draw_target(Some(length), target()).with_style(style.tick_chars("|/-\\ "))
 }
 
@@ -19,7 +20,10 @@ pub(crate) fn target() -> ProgressDrawTarget {
     if ProgressDrawTarget::stderr().is_hidden() {
         return ProgressDrawTarget::hidden();
     }
-    ProgressDrawTarget::term_like_with_hz(Box::new(StatusLine(Term::buffered_stderr())), DRAWS_PER_SECOND)
+    ProgressDrawTarget::term_like_with_hz(
+        Box::new(StatusLine(Term::buffered_stderr())),
+        DRAWS_PER_SECOND,
+    )
 }
 
 #[derive(Debug)]

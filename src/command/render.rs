@@ -64,7 +64,8 @@ impl TimeBase {
     }
 }
 
-/// Collects the values that have equal keys. The groups keep the order in which their keys first appear.
+/// Collects the values that have equal keys. The groups keep the order in which their keys first
+/// appear.
 fn group_by_key<K: PartialEq, V>(pairs: impl IntoIterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
     let mut groups: Vec<(K, Vec<V>)> = Vec::new();
     for (key, value) in pairs {

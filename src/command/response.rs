@@ -3,10 +3,11 @@
 use kvsim_core::types::{Duration, Key, Levels, Time, Value, named_enum};
 use kvsim_sim::api::balance::BalanceReport;
 use kvsim_sim::api::{
-    AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport,
-    Explanation, FailoverReport, FaultReport, HealReport, InFlightReport, LeaderReport, LogReport, MembersReport,
-    MetricsReport, NodeCounters, OperationKind, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan,
-    RingReport, ServersReport, Setting, SettingChange, StatsReport, StatusReport, WriteReport, fields,
+    AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error,
+    EventReport, Explanation, FailoverReport, FaultReport, HealReport, InFlightReport,
+    LeaderReport, LogReport, MembersReport, MetricsReport, NodeCounters, OperationKind, Placement,
+    PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, Setting,
+    SettingChange, StatsReport, StatusReport, WriteReport, fields,
 };
 use kvsim_sim::history::Verdict;
 use serde::Serialize;
@@ -16,8 +17,8 @@ use super::grammar::HelpSubject;
 /// The response of one command. Each variant names the command; `now` is always virtual time.
 /// With `verbose`, the text has hashes, versions and epochs too.
 ///
-/// The serialized fields are the JSON that users see, so their names and order must not change. A skipped variant has
-/// computed fields, and needs an arm in [`json`](super::render::json).
+/// The serialized fields are the JSON that users see, so their names and order must not change. A
+/// skipped variant has computed fields, and needs an arm in [`json`](super::render::json).
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub enum Response {
@@ -32,8 +33,8 @@ pub enum Response {
     /// `benchmark --curve`, and the benchmarks and comparisons of real engines
     #[serde(skip)]
     Findings(Box<super::findings::Findings>),
-    /// `explain` for a put, get, incr or commit. `put` is the value written. For a commit, `key` is the transaction
-    /// name.
+    /// `explain` for a put, get, incr or commit. `put` is the value written. For a commit, `key` is
+    /// the transaction name.
     #[serde(skip)]
     Explained {
         operation: OperationKind,
@@ -176,7 +177,8 @@ pub enum Response {
         #[serde(skip_serializing_if = "Vec::is_empty")]
         in_flight: Vec<InFlightReport>,
     },
-    /// `back`, `redo`, or `goto` into the past, with the undone or redone commands as they were typed
+    /// `back`, `redo`, or `goto` into the past, with the undone or redone commands as they were
+    /// typed
     Travelled {
         #[serde(skip)]
         direction: Direction,
@@ -232,7 +234,8 @@ pub enum Response {
     /// `history`: numbered lines, oldest first. Empty without a terminal.
     #[serde(skip)]
     History(Vec<(usize, String)>),
-    /// `dump`. The notes name the nodes that were not asked. With `-` as its file, the `lines` are for standard output.
+    /// `dump`. The notes name the nodes that were not asked. With `-` as its file, the `lines` are
+    /// for standard output.
     Dumped {
         #[serde(flatten)]
         size: DumpSize,
@@ -244,7 +247,8 @@ pub enum Response {
     /// `demo` and `lesson`: lines to show as they are
     #[serde(skip)]
     Demonstrated(Vec<String>),
-    /// `save`. The path is escaped, `what` says how to use the file, and the notes say why a replay may differ.
+    /// `save`. The path is escaped, `what` says how to use the file, and the notes say why a replay
+    /// may differ.
     Saved {
         path: String,
         bytes: u64,
@@ -288,7 +292,8 @@ named_enum! {
     }
 }
 
-/// The response of a command about the transaction `name`. `current` is the one that later commands belong to.
+/// The response of a command about the transaction `name`. `current` is the one that later commands
+/// belong to.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub enum TransactionResponse {
@@ -401,7 +406,8 @@ pub struct LoadReport {
     /// The size of the file.
     #[serde(skip)]
     pub bytes: u64,
-    /// True if the file was written on Windows, and its byte order mark and carriage returns were left out.
+    /// True if the file was written on Windows, and its byte order mark and carriage returns were
+    /// left out.
     #[serde(skip)]
     pub is_cleaned: bool,
     /// Notes on how the file was parsed.
@@ -416,7 +422,8 @@ pub struct LoadReport {
 }
 
 impl Response {
-    /// Returns false if the response reports a failure: a violated invariant, a failed key, an unsolved exercise.
+    /// Returns false if the response reports a failure: a violated invariant, a failed key, an
+    /// unsolved exercise.
     pub fn ok(&self) -> bool {
         match self {
             Response::PutMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
@@ -425,7 +432,9 @@ impl Response {
             Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
             Response::Findings(findings) => !findings.has_failed,
             Response::Explained { explanation, .. } => explanation.answer.is_ok(),
-            Response::ClientsEnded(report) => !report.has_only_failures() && report.stopped_by.is_none(),
+            Response::ClientsEnded(report) => {
+                !report.has_only_failures() && report.stopped_by.is_none()
+            }
             Response::Marked { solved, exercises, .. } => solved == exercises,
             Response::Benchmarked { succeeded, .. } => *succeeded,
             Response::Live(answer) => answer.ok(),
@@ -445,7 +454,9 @@ impl Response {
     /// Returns the notes that go with the response, as complete sentences.
     pub(crate) fn notes(&self) -> &[String] {
         match self {
-            Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report)) => &report.notes,
+            Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report)) => {
+                &report.notes
+            }
             Response::Planned(plan) => &plan.change.notes,
             Response::Admin(AdminResult::Restarted(report)) => &report.notes,
             Response::Faulted(report) => &report.notes,
@@ -457,10 +468,12 @@ impl Response {
             Response::Configured(change) | Response::Replayed { change, .. } => &change.notes,
             Response::Loaded(load) => &load.notes,
             Response::Consistency { notes, .. } => notes,
-            Response::Dumped { notes, .. } | Response::Judged { notes, .. } | Response::Travelled { notes, .. } => {
-                notes
-            }
-            Response::Keys { notes, .. } | Response::Count { notes, .. } | Response::Saved { notes, .. } => notes,
+            Response::Dumped { notes, .. }
+            | Response::Judged { notes, .. }
+            | Response::Travelled { notes, .. } => notes,
+            Response::Keys { notes, .. }
+            | Response::Count { notes, .. }
+            | Response::Saved { notes, .. } => notes,
             Response::Live(answer) => answer.notes(),
             _ => &[],
         }
@@ -473,7 +486,8 @@ pub(crate) type ProgressFn<'a> = &'a mut dyn FnMut(Milestone);
 /// The progress of a long command.
 #[derive(Clone, Copy, Debug)]
 pub enum Milestone {
-    /// A `load` has stored `records`, and has `read` part of `size` bytes. The size is 0 if unknown.
+    /// A `load` has stored `records`, and has `read` part of `size` bytes. The size is 0 if
+    /// unknown.
     Loaded { records: u64, read: u64, size: u64 },
     /// The keys that `fill` has written, and the total.
     Filled(u64, u64),

@@ -1,4 +1,5 @@
-//! The script header: a leading comment such as `# with: --nodes 5`, which describes the cluster to run on.
+//! The script header: a leading comment such as `# with: --nodes 5`, which describes the cluster to
+//! run on.
 //!
 //! Only the user can choose the data directory; a script cannot.
 
@@ -39,7 +40,8 @@ impl ScriptHeader {
 
 /// Reads the header of the script at `path`.
 ///
-/// Returns no flags for a pipe, which can be read only once, and for an unreadable file, which fails when it runs.
+/// Returns no flags for a pipe, which can be read only once, and for an unreadable file, which
+/// fails when it runs.
 pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<ScriptHeader, String> {
     if !path.is_file() {
         return Ok(ScriptHeader::default());
@@ -62,7 +64,8 @@ pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<ScriptHeader
 
 /// Parses the flags that follow `# with:`.
 pub fn read(flags: &str, access: &FileAccess) -> Result<ScriptHeader, String> {
-    // The header is part of the script, so it may read only the files that the script's commands may.
+    // The header is part of the script, so it may read only the files that the script's commands
+    // may.
     let access = access.clone();
     let confined_latency = move |text: &str| {
         if let Some(path) = paths::named_by(text) {
@@ -70,12 +73,14 @@ pub fn read(flags: &str, access: &FileAccess) -> Result<ScriptHeader, String> {
         }
         parse_latency(text)
     };
-    let line = Command::new("with").no_binary_name(true).disable_help_flag(true).args_override_self(true);
-    let mut parser = ScriptHeader::augment_args(line).mut_args(|flag| match flag.get_id().as_str() {
-        "latency" => flag.value_parser(confined_latency.clone()),
-        // Otherwise the -1 of `--nodes -1` would be reported as an unknown flag.
-        _ => flag.allow_negative_numbers(true),
-    });
+    let line =
+        Command::new("with").no_binary_name(true).disable_help_flag(true).args_override_self(true);
+    let mut parser =
+        ScriptHeader::augment_args(line).mut_args(|flag| match flag.get_id().as_str() {
+            "latency" => flag.value_parser(confined_latency.clone()),
+            // Otherwise the -1 of `--nodes -1` would be reported as an unknown flag.
+            _ => flag.allow_negative_numbers(true),
+        });
 
     let header = parser
         .try_get_matches_from_mut(flags.split_whitespace())
@@ -92,7 +97,9 @@ fn describe(error: &clap::Error, parser: &Command) -> String {
     let argument = context(ContextKind::InvalidArg);
     let flag = escape::abbreviated(argument.split(' ').next().unwrap_or_default().as_bytes());
     if error.kind() == ErrorKind::UnknownArgument {
-        let taken = Vec::from_iter(parser.get_arguments().filter_map(|flag| Some(format!("--{}", flag.get_long()?))));
+        let taken = Vec::from_iter(
+            parser.get_arguments().filter_map(|flag| Some(format!("--{}", flag.get_long()?))),
+        );
         return format!("`# with:` does not take {flag}: only {}", taken.join(", "));
     }
 

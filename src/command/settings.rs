@@ -16,9 +16,9 @@ pub(crate) fn parse(name: SettingName, text: &str) -> Result<Setting, String> {
         SettingName::Sync => Setting::Sync(sync(text)?),
         // Equivalent to omitting `--capacity`.
         SettingName::Capacity if text == OFF => Setting::Capacity(None),
-        SettingName::Capacity => {
-            Setting::Capacity(Some(capacity_flags::rate(text).map_err(|expected| format!("{expected}, or {OFF}"))?))
-        }
+        SettingName::Capacity => Setting::Capacity(Some(
+            capacity_flags::rate(text).map_err(|expected| format!("{expected}, or {OFF}"))?,
+        )),
         SettingName::Queue => Setting::Queue(capacity_flags::queue(text)?),
         SettingName::Shed => Setting::Shed(delay()?),
         SettingName::Hedge => Setting::Hedge(delay()?),
@@ -33,7 +33,9 @@ pub(crate) fn literal(setting: Setting) -> String {
         Setting::CacheEntries(count) | Setting::Queue(count) => count.to_string(),
         Setting::Sync(policy) => policy.name().to_owned(),
         Setting::Capacity(Some(rate)) => rate.to_string(),
-        Setting::Shed(Some(time)) | Setting::Hedge(Some(time)) | Setting::Timeout(time) => duration_literal(time),
+        Setting::Shed(Some(time)) | Setting::Hedge(Some(time)) | Setting::Timeout(time) => {
+            duration_literal(time)
+        }
         Setting::Capacity(None) | Setting::Shed(None) | Setting::Hedge(None) => OFF.to_owned(),
         Setting::Vnodes(count) => count.to_string(),
     }
@@ -42,18 +44,23 @@ pub(crate) fn literal(setting: Setting) -> String {
 /// Parses a sync policy.
 pub(crate) fn sync(text: &str) -> Result<SyncPolicy, String> {
     let policy = SyncPolicy::ALL.into_iter().find(|policy| policy.name() == text);
-    policy.ok_or_else(|| format!("expected one of {}", SyncPolicy::ALL.map(SyncPolicy::name).join(", ")))
+    policy.ok_or_else(|| {
+        format!("expected one of {}", SyncPolicy::ALL.map(SyncPolicy::name).join(", "))
+    })
 }
 
 /// Parses the size of a cache.
 pub(crate) fn cache_entries(text: &str) -> Result<usize, &'static str> {
-    let entries = units::count(text).or(units::whole_number(text)).filter(|entries| *entries <= MAX_CACHE_ENTRIES);
+    let entries = units::count(text)
+        .or(units::whole_number(text))
+        .filter(|entries| *entries <= MAX_CACHE_ENTRIES);
     entries.map(|entries| entries as usize).ok_or("expected a number of values, from 0 to 10M")
 }
 
 /// Parses the timeout of a request.
 pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
-    let timeout = units::duration(text).filter(|time| (Duration::from_micros(1)..=MAX_TIMEOUT).contains(time));
+    let timeout = units::duration(text)
+        .filter(|time| (Duration::from_micros(1)..=MAX_TIMEOUT).contains(time));
     timeout.ok_or_else(|| "expected a duration from 1us to 1h (10ms, 1s)".to_owned())
 }
 

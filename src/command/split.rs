@@ -1,14 +1,16 @@
 //! Splits a line into statements and words.
 //!
-//! Double quotes support redis-cli's escapes: `\n \r \t \b \a \\ \"` and `\xHH`. Any other is an error. Single quotes
-//! hold anything but a single quote, as in the shell. Outside quotes a backslash is an ordinary byte. A quote may begin
-//! inside a word, but must end the word. Outside quotes, `;` and newlines separate statements, and `#` at the start of
-//! a word begins a comment that runs to the end of the line. Words need not be UTF-8.
+//! Double quotes support redis-cli's escapes: `\n \r \t \b \a \\ \"` and `\xHH`. Any other is an
+//! error. Single quotes hold anything but a single quote, as in the shell. Outside quotes a
+//! backslash is an ordinary byte. A quote may begin inside a word, but must end the word. Outside
+//! quotes, `;` and newlines separate statements, and `#` at the start of a word begins a comment
+//! that runs to the end of the line. Words need not be UTF-8.
 //!
-//! Text pasted from a web page also works: no-break spaces count as spaces, and a leading prompt is skipped.
+//! Text pasted from a web page also works: no-break spaces count as spaces, and a leading prompt is
+//! skipped.
 //!
-//! [`statements`] checks the whole line first, so that a line with an unclosed quote runs nothing. It then yields one
-//! statement at a time, which bounds its memory.
+//! [`statements`] checks the whole line first, so that a line with an unclosed quote runs nothing.
+//! It then yields one statement at a time, which bounds its memory.
 
 use std::borrow::Cow;
 
@@ -50,26 +52,31 @@ pub(crate) fn joined(words: &[Word]) -> String {
 pub struct Statement {
     /// The words, beginning with the command's name.
     pub words: Vec<Word>,
-    /// True if a comment ended the statement. If an argument is missing, the `#` may have been meant as one.
+    /// True if a comment ended the statement. If an argument is missing, the `#` may have been
+    /// meant as one.
     pub commented: bool,
 }
 
-/// The maximum number of words per statement. This bounds memory: a one-byte word costs about fifty bytes.
+/// The maximum number of words per statement. This bounds memory: a one-byte word costs about fifty
+/// bytes.
 pub(crate) const MAX_WORDS: usize = 65_536;
 
-/// The maximum line length in bytes: the largest value with every byte escaped as `\xHH`, plus its command.
+/// The maximum line length in bytes: the largest value with every byte escaped as `\xHH`, plus its
+/// command.
 pub(crate) const MAX_LINE: usize = 4 * kvsim_core::types::MAX_VALUE_CAP + (64 << 10);
 
 /// Returns the statements of `line`.
 ///
 /// # Errors
-/// Fails if the line is too long, or any of its statements is malformed. None of them should run then.
+/// Fails if the line is too long, or any of its statements is malformed. None of them should run
+/// then.
 pub fn statements(line: &[u8]) -> Result<Statements<'_>, UsageError> {
     if line.len() > MAX_LINE {
         return Err(UsageError::LineTooLong { max: MAX_LINE });
     }
 
-    // The line is read twice. Keeping the statements of the first pass would take many times the line's size.
+    // The line is read twice. Keeping the statements of the first pass would take many times the
+    // line's size.
     let statements = Statements { rest: line };
     // Only quotes and too many words can make it malformed.
     if line.len() > MAX_WORDS || line.contains(&b'"') || line.contains(&b'\'') {
@@ -124,7 +131,8 @@ impl<'a> Statements<'a> {
                 return Err(UsageError::TooManyWords { max: MAX_WORDS });
             } else {
                 let word = self.word()?;
-                let is_prompt = words.is_empty() && !word.quoted && PROMPTS.contains(&&word.bytes[..]);
+                let is_prompt =
+                    words.is_empty() && !word.quoted && PROMPTS.contains(&&word.bytes[..]);
                 if !is_prompt {
                     words.push(word);
                 }
@@ -137,7 +145,9 @@ impl<'a> Statements<'a> {
         let ends_word = |rest: &[u8]| rest.is_empty() || separator_length(rest) > 0;
         let ends_plain_part = |rest: &[u8]| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..]);
         let mut bytes = self.take_until(ends_plain_part).to_vec();
-        let [quote @ (b'"' | b'\''), inner @ ..] = self.rest else { return Ok(Word { bytes, quoted: false }) };
+        let [quote @ (b'"' | b'\''), inner @ ..] = self.rest else {
+            return Ok(Word { bytes, quoted: false });
+        };
 
         let unclosed = || UsageError::UnclosedQuote { quote: char::from(*quote) };
         let (text, rest) = if *quote == b'"' {
@@ -175,7 +185,9 @@ fn check_escapes(mut text: &[u8]) -> Result<(), UsageError> {
     while let Some(at) = text.iter().position(|byte| *byte == b'\\') {
         text = match &text[at + 1..] {
             [b'n' | b'r' | b't' | b'b' | b'a' | b'\\' | b'"', rest @ ..] => rest,
-            [b'x', high, low, rest @ ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => rest,
+            [b'x', high, low, rest @ ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {
+                rest
+            }
             unknown => {
                 let letter = escape::abbreviated(unknown).chars().take(1).collect::<String>();
                 return Err(UsageError::UnknownEscape { typed: format!("\\{letter}") });

@@ -1,7 +1,8 @@
 //! Did-you-mean: synonyms of commands, and the nearest word by edit distance.
 //!
-//! The distance is the restricted Damerau-Levenshtein distance ("optimal string alignment"), divided by the longer
-//! length. Two words are near if it is at most 0.4. So `pt` finds `put`, which Jaro-Winkler misses.
+//! The distance is the restricted Damerau-Levenshtein distance ("optimal string alignment"),
+//! divided by the longer length. Two words are near if it is at most 0.4. So `pt` finds `put`,
+//! which Jaro-Winkler misses.
 
 /// The longest word that is compared, in characters. This bounds the work, which is quadratic.
 const MAX_COMPARED: usize = 32;
@@ -42,23 +43,27 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("clock", &["time", "now"]),
 ];
 
-/// Translates a Redis command whose counterpart takes other arguments. Missing arguments stay as placeholders.
+/// Translates a Redis command whose counterpart takes other arguments. Missing arguments stay as
+/// placeholders.
 pub(crate) fn from_redis(typed: &str, arguments: &[String]) -> Option<String> {
-    let (_, names, template) = REDIS.iter().find(|(command, ..)| command.eq_ignore_ascii_case(typed))?;
-    let fill_in = |word: &str| match names.iter().zip(arguments).find(|(name, _)| word.contains(**name)) {
-        Some((_, number))
-            if word == "-N"
-                && let Some(positive) = number.strip_prefix('-') =>
-        {
-            positive.to_owned()
-        }
-        Some((name, argument)) => word.replace(name, argument),
-        None => word.to_owned(),
-    };
+    let (_, names, template) =
+        REDIS.iter().find(|(command, ..)| command.eq_ignore_ascii_case(typed))?;
+    let fill_in =
+        |word: &str| match names.iter().zip(arguments).find(|(name, _)| word.contains(**name)) {
+            Some((_, number))
+                if word == "-N"
+                    && let Some(positive) = number.strip_prefix('-') =>
+            {
+                positive.to_owned()
+            }
+            Some((name, argument)) => word.replace(name, argument),
+            None => word.to_owned(),
+        };
     Some(Vec::from_iter(template.split(' ').map(fill_in)).join(" "))
 }
 
-/// Redis commands, their arguments and their kvsim equivalents. Edit distance would suggest the wrong command.
+/// Redis commands, their arguments and their kvsim equivalents. Edit distance would suggest the
+/// wrong command.
 const REDIS: &[(&str, &[&str], &str)] = &[
     ("decr", &["KEY"], "incr KEY -1"),
     ("decrby", &["KEY", "N"], "incr KEY -N"),
@@ -71,15 +76,23 @@ const REDIS: &[(&str, &[&str], &str)] = &[
 ];
 
 /// Returns the candidate nearest to `typed`, ignoring case, if one is near. The first wins a tie.
-pub(crate) fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(
+    typed: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> Option<&'a str> {
     let length = typed.chars().count();
     if length > MAX_COMPARED {
         return None;
     }
 
     let typed = typed.to_lowercase();
-    let distance = |word: &str| strsim::osa_distance(&typed, word) as f64 / word.chars().count().max(length) as f64;
-    let near = candidates.into_iter().map(|word| (word, distance(word))).filter(|(_, distance)| *distance <= 0.4);
+    let distance = |word: &str| {
+        strsim::osa_distance(&typed, word) as f64 / word.chars().count().max(length) as f64
+    };
+    let near = candidates
+        .into_iter()
+        .map(|word| (word, distance(word)))
+        .filter(|(_, distance)| *distance <= 0.4);
     near.min_by(|a, b| a.1.total_cmp(&b.1)).map(|(word, _)| word)
 }
 

@@ -22,13 +22,17 @@ pub(crate) fn find(name: &str) -> Option<&'static Topic> {
     TOPICS.iter().find(|topic| topic.names.iter().any(|known| known.eq_ignore_ascii_case(name)))
 }
 
-/// All topics, in the best order for reading. If a command has the same name as a topic, `help` shows both.
-pub(crate) static TOPICS: LazyLock<Vec<Topic>> =
-    LazyLock::new(|| guide::page("glossary").unwrap_or_default().split("\n## ").filter_map(read).collect());
+/// All topics, in the best order for reading. If a command has the same name as a topic, `help`
+/// shows both.
+pub(crate) static TOPICS: LazyLock<Vec<Topic>> = LazyLock::new(|| {
+    guide::page("glossary").unwrap_or_default().split("\n## ").filter_map(read).collect()
+});
 
 /// Reads a section of the glossary: names, text, example and page, a paragraph each.
 fn read(section: &'static str) -> Option<Topic> {
-    let [names, text, example, more] = section.split("\n\n").collect::<Vec<_>>()[..] else { return None };
+    let [names, text, example, more] = section.split("\n\n").collect::<Vec<_>>()[..] else {
+        return None;
+    };
     let example = example.trim_matches('`');
     let page = more.rsplit(' ').next()?.trim_matches(['`', '\n']);
     Some(Topic { names: names.split(", ").collect(), page, text: text.replace('\n', " "), example })

@@ -1,21 +1,27 @@
-//! Transactions at the prompt: `begin`, `switch`, `commit`, `abort`, and the commands on keys between them.
+//! Transactions at the prompt: `begin`, `switch`, `commit`, `abort`, and the commands on keys
+//! between them.
 //!
-//! Transactions are optimistic. A read goes to the cluster immediately, and its result becomes a commit condition.
-//! Writes are buffered until the commit. An open transaction holds no locks, so one user can interleave several.
+//! Transactions are optimistic. A read goes to the cluster immediately, and its result becomes a
+//! commit condition. Writes are buffered until the commit. An open transaction holds no locks, so
+//! one user can interleave several.
 //!
-//! A *step* is a key command or an unparsable line. A failed step *spoils* its transaction, as in PostgreSQL: later
-//! steps are rejected and the commit writes nothing. This prevents partial commits.
+//! A *step* is a key command or an unparsable line. A failed step *spoils* its transaction, as in
+//! PostgreSQL: later steps are rejected and the commit writes nothing. This prevents partial
+//! commits.
 //!
-//! After an indeterminate commit, `commit NAME` resends the same conditions and writes. Starting over would be unsafe:
-//! the new transaction might read the first one's writes, and with concurrent clients no read can tell whether the
-//! first one committed.
+//! After an indeterminate commit, `commit NAME` resends the same conditions and writes. Starting
+//! over would be unsafe: the new transaction might read the first one's writes, and with concurrent
+//! clients no read can tell whether the first one committed.
 
-use kvsim_core::types::{CacheMode, Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
+use kvsim_core::types::{
+    CacheMode, Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value,
+};
 use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
-    Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpReport, OpenTransaction,
-    OpenTransactions, OperationKind, RequestOptions, RequestSender, Spoils, StorageError, TransactionReport,
+    Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpReport,
+    OpenTransaction, OpenTransactions, OperationKind, RequestOptions, RequestSender, Spoils,
+    StorageError, TransactionReport,
 };
 
 use super::availability::WITHOUT_TRANSACTIONS;
@@ -24,11 +30,16 @@ use super::response::{KeyAccess, TransactionResponse};
 use super::{Command, CommandError, Response, UsageError, escape};
 
 /// Executes `begin`, `switch`, `commit` or `abort`.
-pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -> Result<Response, CommandError> {
+pub(super) fn control(
+    backend: &mut impl Backend,
+    command: TransactionCommand,
+) -> Result<Response, CommandError> {
     let runs_transactions = backend.runs_transactions();
     let open = backend.open_transactions()?;
     // Without transaction support, only allow cleaning up after a rejected `begin`.
-    if !runs_transactions && (matches!(command, TransactionCommand::Begin { .. }) || open.names().is_empty()) {
+    if !runs_transactions
+        && (matches!(command, TransactionCommand::Begin { .. }) || open.names().is_empty())
+    {
         return Err(unsupported("a transaction").into());
     }
 
@@ -56,7 +67,11 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
         TransactionCommand::Abort { name } => {
             let OpenTransaction { name, draft, .. } = end(open, name)?;
             let current = open.current().map(str::to_owned);
-            TransactionResponse::Aborted { name, writes: draft.into_transaction().writes.len(), current }
+            TransactionResponse::Aborted {
+                name,
+                writes: draft.into_transaction().writes.len(),
+                current,
+            }
         }
         TransactionCommand::Commit { name, options } => {
             let sent = end_for_commit(backend, name)?;
@@ -84,8 +99,12 @@ fn no_transaction(open: &OpenTransactions, name: Option<String>) -> UsageError {
     UsageError::NoTransaction { name, open: open.names(), indeterminate }
 }
 
-/// Closes a transaction for commit, or retrieves an indeterminate one to retry. Fails with E141 if spoiled.
-fn end_for_commit(backend: &mut impl Backend, name: Option<String>) -> Result<Commit, CommandError> {
+/// Closes a transaction for commit, or retrieves an indeterminate one to retry. Fails with E141 if
+/// spoiled.
+fn end_for_commit(
+    backend: &mut impl Backend,
+    name: Option<String>,
+) -> Result<Commit, CommandError> {
     let open = backend.open_transactions()?;
     if let Some(name) = &name
         && let Some(transaction) = open.take_indeterminate(name)
@@ -97,9 +116,14 @@ fn end_for_commit(backend: &mut impl Backend, name: Option<String>) -> Result<Co
     match failed_step {
         None => Ok(Commit { name, transaction: draft.into_transaction(), is_repeat: false }),
         Some(step) => {
-            let aborted = Diagnostic::new(ErrorCode::StepFailed, format!("{name} is aborted: {}", failure_of(&step)));
-            Err(Error::Relayed(aborted.unchanged().hint(advice(backend, "begin again, and repeat all its steps")))
-                .into())
+            let aborted = Diagnostic::new(
+                ErrorCode::StepFailed,
+                format!("{name} is aborted: {}", failure_of(&step)),
+            );
+            Err(Error::Relayed(
+                aborted.unchanged().hint(advice(backend, "begin again, and repeat all its steps")),
+            )
+            .into())
         }
     }
 }
@@ -108,7 +132,10 @@ fn end_for_commit(backend: &mut impl Backend, name: Option<String>) -> Result<Co
 fn check_not_spoiled(backend: &mut impl Backend) -> Result<(), Error> {
     let open = backend.open_transactions()?;
     let Some((name, step)) = open.current().zip(open.failed_step()) else { return Ok(()) };
-    let refused = Diagnostic::new(ErrorCode::StepFailed, format!("{name} takes no more steps: {}", failure_of(step)));
+    let refused = Diagnostic::new(
+        ErrorCode::StepFailed,
+        format!("{name} takes no more steps: {}", failure_of(step)),
+    );
     Err(Error::Relayed(refused.hint(format!("abort, then {}", advice(backend, "begin again")))))
 }
 
@@ -132,7 +159,11 @@ struct Commit {
     is_repeat: bool,
 }
 
-fn commit(backend: &mut impl Backend, sent: Commit, options: &RequestOptions) -> Result<Response, CommandError> {
+fn commit(
+    backend: &mut impl Backend,
+    sent: Commit,
+    options: &RequestOptions,
+) -> Result<Response, CommandError> {
     let reply = match KeyRequest::transaction(sent.transaction.clone(), options) {
         Some(request) => backend.call(request),
         None => Ok(OpReport::Committed(TransactionReport::default())),
@@ -161,7 +192,13 @@ fn conclude(
     let reads = transaction.conditions.len();
     let writes = transaction.writes.len();
     let current = backend.open_transactions()?.current().map(str::to_owned);
-    Ok(Response::Transaction(TransactionResponse::Committed { name, reads, writes, took: report.took.into(), current }))
+    Ok(Response::Transaction(TransactionResponse::Committed {
+        name,
+        reads,
+        writes,
+        took: report.took.into(),
+        current,
+    }))
 }
 
 fn explain(
@@ -179,7 +216,13 @@ fn explain(
     let reply = cluster.wait_for(id).map_err(|error| sent.on_error(cluster, &error));
     let explanation = Box::new(cluster.records().explain_request(id, &key, started, reply)?);
     let operation = OperationKind::Transaction;
-    Ok(Response::Explained { operation, key: sent.name.into_bytes(), put: None, explanation, verbose })
+    Ok(Response::Explained {
+        operation,
+        key: sent.name.into_bytes(),
+        put: None,
+        explanation,
+        verbose,
+    })
 }
 
 impl Commit {
@@ -198,8 +241,10 @@ impl Commit {
 
         let cause = error.diagnostic();
         // An earlier attempt may have committed, so a failed retry is still indeterminate.
-        let unknown =
-            |message: String| Diagnostic { is_indeterminate: true, ..Diagnostic::new(ErrorCode::Timeout, message) };
+        let unknown = |message: String| Diagnostic {
+            is_indeterminate: true,
+            ..Diagnostic::new(ErrorCode::Timeout, message)
+        };
         let effect = if self.transaction.applies_at_most_once() {
             "which cannot apply it twice"
         } else {
@@ -208,17 +253,26 @@ impl Commit {
         let repeat = format!("repeat it with commit {}, {effect}", escape::word(name.as_bytes()));
 
         let diagnostic = if error.is_indeterminate() {
-            cause.context(name).hint(format!("it can still commit, so do not begin again: {repeat}"))
+            cause
+                .context(name)
+                .hint(format!("it can still commit, so do not begin again: {repeat}"))
         } else if !self.is_repeat {
             return of_commit(name, error);
         } else if error.code() == ErrorCode::ConditionFailed {
-            let message = format!("{name} may have committed already, and is not repeated: {}", cause.message);
-            let hint = "its earlier commit or another client has changed that key: read its keys in a new transaction, \
-                        and redo it only if they lack its writes and no other client writes them (kvsim guide transactions)";
+            let message = format!(
+                "{name} may have committed already, and is not repeated: {}",
+                cause.message
+            );
+            let hint = "its earlier commit or another client has changed that key: read its keys \
+                        in a new transaction, and redo it only if they lack its writes and no \
+                        other client writes them (kvsim guide transactions)";
             return Error::Relayed(unknown(message).hint(hint));
         } else {
             let first = cause.hint.map_or(String::new(), |hint| format!("{hint}; then "));
-            let message = format!("{name} may have committed already, and its repeat has failed: {}", cause.message);
+            let message = format!(
+                "{name} may have committed already, and its repeat has failed: {}",
+                cause.message
+            );
             unknown(message).hint(format!("{first}{repeat}"))
         };
         if let Ok(open) = backend.open_transactions() {
@@ -228,13 +282,17 @@ impl Commit {
     }
 }
 
-/// Rewords the error of a commit that had no effect. Failed conditions are reported as read conflicts.
+/// Rewords the error of a commit that had no effect. Failed conditions are reported as read
+/// conflicts.
 fn of_commit(name: &str, error: &Error) -> Error {
     let diagnostic = match error {
         Error::ConditionFailed { key, found } => {
             let state = match found {
                 Some((value, _)) => {
-                    format!("was written after it was read, and is now '{}'", escape::abbreviated(value))
+                    format!(
+                        "was written after it was read, and is now '{}'",
+                        escape::abbreviated(value)
+                    )
                 }
                 None => "had a value when it was read, and has none now".to_owned(),
             };
@@ -245,7 +303,9 @@ fn of_commit(name: &str, error: &Error) -> Error {
     };
     // The transaction has ended, so the remedy alone would not be enough.
     let hint = match &diagnostic.hint {
-        Some(remedy) if error.code() != ErrorCode::ConditionFailed => format!("{remedy}; then begin again"),
+        Some(remedy) if error.code() != ErrorCode::ConditionFailed => {
+            format!("{remedy}; then begin again")
+        }
         _ => "begin again, and repeat its reads and writes".to_owned(),
     };
     Error::Relayed(diagnostic.hint(hint))
@@ -266,10 +326,15 @@ pub(crate) fn step_text(command: &Command) -> Option<String> {
 
 fn without_flags(command: &DataCommand) -> String {
     let typed = |name: &str, words: &mut dyn Iterator<Item = &[u8]>| {
-        let shown: String = words.take(MAX_STEP_WORDS).map(|word| format!(" {}", escape::abbreviated(word))).collect();
+        let shown: String = words
+            .take(MAX_STEP_WORDS)
+            .map(|word| format!(" {}", escape::abbreviated(word)))
+            .collect();
         format!("{name}{shown}{}", if words.next().is_some() { " .." } else { "" })
     };
-    let on_key = |name: &str, key: &[u8], value: Option<&[u8]>| typed(name, &mut [key].into_iter().chain(value));
+    let on_key = |name: &str, key: &[u8], value: Option<&[u8]>| {
+        typed(name, &mut [key].into_iter().chain(value))
+    };
     match command {
         DataCommand::Get { key, .. } => on_key("get", key, None),
         DataCommand::Exists { key, .. } => on_key("exists", key, None),
@@ -288,7 +353,8 @@ fn without_flags(command: &DataCommand) -> String {
     }
 }
 
-/// Returns the command's name if it is not allowed in a transaction. A commit can validate single keys, but not scans.
+/// Returns the command's name if it is not allowed in a transaction. A commit can validate single
+/// keys, but not scans.
 pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::Bulk(BulkCommand::Fill { .. }) => "fill",
@@ -299,15 +365,23 @@ pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
         Command::Operator(OperatorCommand::ClearData { .. }) => "clear --data",
         Command::Time(TimeCommand::Explain { .. }) => "explain of a single key",
         Command::Data(_) | Command::Transaction(_) => return None,
-        // `clients` starts other clients. `keys NODE` and `show` look into nodes, which no client can do.
-        Command::Inspect(_) | Command::Operator(_) | Command::Fault(_) | Command::Time(_) | Command::Session(_) => {
+        // `clients` starts other clients. `keys NODE` and `show` look into nodes, which no client
+        // can do.
+        Command::Inspect(_)
+        | Command::Operator(_)
+        | Command::Fault(_)
+        | Command::Time(_)
+        | Command::Session(_) => {
             return None;
         }
     })
 }
 
 /// Rejects `command`, and spoils the current transaction.
-pub(super) fn refuse_step(backend: &mut impl Backend, command: &'static str) -> Result<Response, CommandError> {
+pub(super) fn refuse_step(
+    backend: &mut impl Backend,
+    command: &'static str,
+) -> Result<Response, CommandError> {
     let instead = "abort, and run it outside a transaction".to_owned();
     run_step(backend, command.to_owned(), |_| {
         Err(UsageError::NotHere { command, place: "a transaction", instead }.into())
@@ -336,7 +410,9 @@ fn run_step<B: Backend>(
     check_not_spoiled(backend)?;
     let answer = step(backend);
     if let Err(error) = &answer {
-        backend.open_transactions()?.spoil(Spoils::Current, &FailedStep { text, code: error.code() });
+        backend
+            .open_transactions()?
+            .spoil(Spoils::Current, &FailedStep { text, code: error.code() });
     }
     answer
 }
@@ -355,22 +431,31 @@ impl<B: Backend> InTransaction<'_, B> {
             DataCommand::GetMany { keys, options } => {
                 keys.into_iter().map(|key| self.get(key, &options)).collect::<Result<_, _>>()?
             }
-            DataCommand::Put { key, value, options } => self.write(vec![(key, Some(value.to_vec()))], &options)?,
-            DataCommand::PutMany { pairs, options } => {
-                self.write(pairs.into_iter().map(|(key, value)| (key, Some(value))).collect(), &options)?
+            DataCommand::Put { key, value, options } => {
+                self.write(vec![(key, Some(value.to_vec()))], &options)?
             }
+            DataCommand::PutMany { pairs, options } => self.write(
+                pairs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
+                &options,
+            )?,
             DataCommand::Delete { key, options } => self.write(vec![(key, None)], &options)?,
-            DataCommand::Change { key, change, options } => vec![self.change(key, &change, &options)?],
+            DataCommand::Change { key, change, options } => {
+                vec![self.change(key, &change, &options)?]
+            }
         })
     }
 
     fn draft(&mut self) -> Result<&TransactionDraft, Error> {
-        let Some(draft) = self.backend.open_transactions()?.draft() else { unreachable!("{NO_CURRENT}") };
+        let Some(draft) = self.backend.open_transactions()?.draft() else {
+            unreachable!("{NO_CURRENT}")
+        };
         Ok(draft)
     }
 
     fn draft_mut(&mut self) -> Result<&mut TransactionDraft, Error> {
-        let Some(draft) = self.backend.open_transactions()?.draft_mut() else { unreachable!("{NO_CURRENT}") };
+        let Some(draft) = self.backend.open_transactions()?.draft_mut() else {
+            unreachable!("{NO_CURRENT}")
+        };
         Ok(draft)
     }
 
@@ -378,7 +463,10 @@ impl<B: Backend> InTransaction<'_, B> {
     fn read(&mut self, key: &Key, options: &RequestOptions) -> Result<KeyWrite, Error> {
         if !self.draft()?.knows(key) {
             let options = RequestOptions { ttl: None, ..options.clone() };
-            let read = self.backend.call(KeyRequest { key: key.clone(), action: KeyAction::Get, options })?.into_read();
+            let read = self
+                .backend
+                .call(KeyRequest { key: key.clone(), action: KeyAction::Get, options })?
+                .into_read();
             self.draft_mut()?.observe(key.clone(), read.value.zip(read.version), read.expires);
         }
         Ok(self.draft()?.get(key))
@@ -395,9 +483,15 @@ impl<B: Backend> InTransaction<'_, B> {
         options: &RequestOptions,
     ) -> Result<Vec<KeyAccess>, CommandError> {
         if options.level.is_some() || options.via.is_some() {
-            let instead = "abort, begin again, and give it to commit, which makes the writes".to_owned();
+            let instead =
+                "abort, begin again, and give it to commit, which makes the writes".to_owned();
             let command = "--consistency or --via";
-            return Err(UsageError::NotHere { command, place: "a write of a transaction", instead }.into());
+            return Err(UsageError::NotHere {
+                command,
+                place: "a write of a transaction",
+                instead,
+            }
+            .into());
         }
 
         let max_value = self.backend.max_value();
@@ -407,13 +501,20 @@ impl<B: Backend> InTransaction<'_, B> {
             if let Some(value) = &value {
                 KeyAction::Put(value.clone()).check_limits(max_value)?;
             }
-            let write = value.map_or(KeyWrite::DELETE, |value| KeyWrite::put(value, options.ttl.map(Into::into)));
+            let write = value.map_or(KeyWrite::DELETE, |value| {
+                KeyWrite::put(value, options.ttl.map(Into::into))
+            });
             writes.push((Key::new(key).map_err(Error::from)?, write));
         }
         Ok(writes.into_iter().map(|(key, write)| self.add(key, write)).collect::<Result<_, _>>()?)
     }
 
-    fn change(&mut self, key: Vec<u8>, change: &KeyChange, options: &RequestOptions) -> Result<KeyAccess, Error> {
+    fn change(
+        &mut self,
+        key: Vec<u8>,
+        change: &KeyChange,
+        options: &RequestOptions,
+    ) -> Result<KeyAccess, Error> {
         KeyAction::Change(change.clone()).check_limits(self.backend.max_value())?;
         let key = Key::new(key)?;
         self.read(&key, &RequestOptions { cache: CacheMode::Peek, ..options.clone() })?;
@@ -423,7 +524,8 @@ impl<B: Backend> InTransaction<'_, B> {
     }
 
     fn add(&mut self, key: Key, write: KeyWrite) -> Result<KeyAccess, Error> {
-        let access = KeyAccess { key: key.bytes().to_vec(), value: write.value.clone(), is_write: true };
+        let access =
+            KeyAccess { key: key.bytes().to_vec(), value: write.value.clone(), is_write: true };
         self.draft_mut()?.write(key, write);
         Ok(access)
     }

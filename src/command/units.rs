@@ -1,18 +1,21 @@
-//! Parsers for durations, sizes and other numbers as people write them: `10ms`, `64KiB`, `5%`, `10x`.
+//! Parsers for durations, sizes and other numbers as people write them: `10ms`, `64KiB`, `5%`,
+//! `10x`.
 //!
 //! Durations and sizes are exact: there is no floating point and no overflow.
 //! Each parser returns `None` for invalid input.
 
 use kvsim_core::types::{Duration, MAX_VNODES, Time};
 
-/// The longest duration that can be typed: a hundred years. The sum of a few of them does not overflow.
+/// The longest duration that can be typed: a hundred years. The sum of a few of them does not
+/// overflow.
 pub const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// The maximum clock offset: 1,000 days.
 pub const MAX_OFFSET: Duration = Duration::from_secs(1_000 * 86_400);
 
 /// Describes the input of [`duration`] in error messages.
-pub(crate) const DURATION_FORM: &str = "a duration with a unit, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)";
+pub(crate) const DURATION_FORM: &str =
+    "a duration with a unit, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)";
 
 /// Describes the input of [`size`] in error messages.
 pub(crate) const SIZE_FORM: &str = "a size (100, 64KiB, 1MiB)";
@@ -20,8 +23,8 @@ pub(crate) const SIZE_FORM: &str = "a size (100, 64KiB, 1MiB)";
 /// Describes the input of [`vnode_counts`] in error messages.
 pub(crate) const VNODE_COUNTS_FORM: &str = "a list of up to 8 numbers from 1 to 4096 (1,16,256)";
 
-/// Parses `10ms` or `1.5s`. The units are us, ms, s, m, h and d. The result must be whole microseconds, up to
-/// [`MAX_DURATION`].
+/// Parses `10ms` or `1.5s`. The units are us, ms, s, m, h and d. The result must be whole
+/// microseconds, up to [`MAX_DURATION`].
 pub fn duration(text: &str) -> Option<Duration> {
     let (number, unit) = number_and_unit(text);
     let micros = match unit {
@@ -59,12 +62,15 @@ pub fn size(text: &str) -> Option<u64> {
     let (number, unit) = number_and_unit(text);
     let unit = if unit.is_empty() { "b" } else { unit };
     let power = |names: [&str; 6]| names.iter().position(|name| name.eq_ignore_ascii_case(unit));
-    let binary = power(["B", "KiB", "MiB", "GiB", "TiB", "PiB"]).map(|power| 1_024_u64.pow(power as u32));
-    let decimal = power(["B", "KB", "MB", "GB", "TB", "PB"]).map(|power| 1_000_u64.pow(power as u32));
+    let binary =
+        power(["B", "KiB", "MiB", "GiB", "TiB", "PiB"]).map(|power| 1_024_u64.pow(power as u32));
+    let decimal =
+        power(["B", "KB", "MB", "GB", "TB", "PB"]).map(|power| 1_000_u64.pow(power as u32));
     decimal_times(number, binary.or(decimal)?)
 }
 
-/// Parses `100MB/s` or `1Gbit/s` as bytes per second. `1Gb/s` is refused, because it usually means bits.
+/// Parses `100MB/s` or `1Gbit/s` as bytes per second. `1Gb/s` is refused, because it usually means
+/// bits.
 pub(crate) fn bandwidth(text: &str) -> Option<u64> {
     match ["bit/s", "bit", "bps"].iter().find_map(|unit| text.strip_suffix(unit)) {
         Some(bits) => size(&format!("{bits}B")).map(|bits| bits / 8),
@@ -81,7 +87,8 @@ pub fn mix(text: &str) -> Option<f64> {
     (both > 0.0).then(|| first / both)
 }
 
-/// Parses digits without a sign or a unit. `1,000` is accepted too, because kvsim prints numbers that way.
+/// Parses digits without a sign or a unit. `1,000` is accepted too, because kvsim prints numbers
+/// that way.
 pub(crate) fn whole_number(text: &str) -> Option<u64> {
     let mut groups = text.split(',');
     let first = groups.next()?;
@@ -131,16 +138,20 @@ pub fn factor(text: &str) -> Option<f64> {
 
 /// Parses `+400ms`, `-2s` or `0s` as microseconds, up to [`MAX_OFFSET`].
 pub fn offset(text: &str) -> Option<i64> {
-    let span = duration(text.strip_prefix(['+', '-']).unwrap_or(text)).filter(|span| *span <= MAX_OFFSET)?;
+    let span = duration(text.strip_prefix(['+', '-']).unwrap_or(text))
+        .filter(|span| *span <= MAX_OFFSET)?;
     let us = i64::try_from(span.as_micros()).ok()?;
     Some(if text.starts_with('-') { -us } else { us })
 }
 
-/// Parses partition sides: `a,b`, `a,b | c` or `a -> b`. The flag is true for the last, one-way form.
+/// Parses partition sides: `a,b`, `a,b | c` or `a -> b`. The flag is true for the last, one-way
+/// form.
 pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
     let is_one_way = !text.contains('|') && text.contains("->");
     let sides = text.split(if is_one_way { "->" } else { "|" });
-    let names = |side: &str| -> Vec<String> { side.split(',').map(|name| name.trim().to_owned()).collect() };
+    let names = |side: &str| -> Vec<String> {
+        side.split(',').map(|name| name.trim().to_owned()).collect()
+    };
     let sides: Vec<Vec<String>> = sides.map(names).collect();
 
     let is_name = |name: &String| !name.is_empty() && !name.contains(char::is_whitespace);
@@ -165,7 +176,9 @@ fn number_and_unit(text: &str) -> (&str, &str) {
 /// Multiplies a decimal `number` by `factor`. The product must be whole, and fit in a `u64`.
 fn decimal_times(number: &str, factor: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-    let is_number = |text: &str| (1..=MAX_DIGITS).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit());
+    let is_number = |text: &str| {
+        (1..=MAX_DIGITS).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit())
+    };
     if !is_number(whole) || !is_number(fraction) {
         return None;
     }

@@ -5,19 +5,24 @@ use textwrap::{Options, WordSplitter};
 
 use super::escape;
 
-/// Breaks `text` between words into lines of at most `width` columns. Indents the lines after the first.
+/// Breaks `text` between words into lines of at most `width` columns. Indents the lines after the
+/// first.
 ///
-/// Keeps runs of spaces within a line. Never splits a word, even at a hyphen, so that flags and paths can be copied.
+/// Keeps runs of spaces within a line. Never splits a word, even at a hyphen, so that flags and
+/// paths can be copied.
 pub fn fold(text: &str, width: usize, indent: usize) -> Vec<String> {
     let indent = " ".repeat(indent);
-    let options =
-        Options::new(width).subsequent_indent(&indent).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    let options = Options::new(width)
+        .subsequent_indent(&indent)
+        .break_words(false)
+        .word_splitter(WordSplitter::NoHyphenation);
     // A temporary no-break space keeps `39.9 %` on one line.
     let text = text.replace(" %", "\u{a0}%");
     textwrap::wrap(&text, options).iter().map(|line| line.replace("\u{a0}%", " %")).collect()
 }
 
-/// Joins `items` with `separator` after `prefix`, on lines of at most `width` bytes where the items allow it.
+/// Joins `items` with `separator` after `prefix`, on lines of at most `width` bytes where the items
+/// allow it.
 ///
 /// The lines after the first are indented by the length of the prefix.
 pub(crate) fn flow(
@@ -51,7 +56,8 @@ pub(crate) fn clipped(label: &str, width: usize) -> String {
     }
     // The last column is left for the ellipsis.
     let starts = label.char_indices().map(|(end, _)| &label[..end]);
-    let longest = starts.take_while(|start| measure_text_width(start) < width).last().unwrap_or_default();
+    let longest =
+        starts.take_while(|start| measure_text_width(start) < width).last().unwrap_or_default();
     format!("{longest}…")
 }
 

@@ -1,11 +1,12 @@
 //! [`KeyValueStore`]: the cluster as an embedded library, with real threads and wall-clock time.
 //!
-//! This module holds the API, startup and recovery, and the driver (`inline`) that runs the state machines of
-//! `protocol` on the caller's thread. Quorums, retries and ring change stages belong to `protocol`.
+//! This module holds the API, startup and recovery, and the driver (`inline`) that runs the state
+//! machines of `protocol` on the caller's thread. Quorums, retries and ring change stages belong to
+//! `protocol`.
 //!
-//! Tests: `tests/integration/embedded` use the public API; `tests/shuttle/main.rs` explores thread schedules;
-//! `open/tests.rs` crashes at every step; `tests.rs` runs random programs against a model; `tests/bank.rs` ignores
-//! errors while disks fail; `inline/tests.rs` covers the driver.
+//! Tests: `tests/integration/embedded` use the public API; `tests/shuttle/main.rs` explores thread
+//! schedules; `open/tests.rs` crashes at every step; `tests.rs` runs random programs against a
+//! model; `tests/bank.rs` ignores errors while disks fail; `inline/tests.rs` covers the driver.
 
 mod batch;
 mod builder;
@@ -40,25 +41,30 @@ pub use transaction::Txn;
 use inner::StoreInner;
 use maintenance::StoreHandle;
 
-/// A replicated key-value store inside this process. It is thread-safe, and clones share the same data.
+/// A replicated key-value store inside this process. It is thread-safe, and clones share the same
+/// data.
 ///
-/// Every server is a whole node, with its own WAL, table and cache. A consistent-hash ring chooses the servers that
-/// hold a key. A quorum of them acknowledges a write, and a read asks a quorum. Calls run on the calling thread. Any
-/// number of threads may call at once, even while servers are added and removed: a ring change moves requests to the
-/// new owners stage by stage, and fails none of them.
+/// Every server is a whole node, with its own WAL, table and cache. A consistent-hash ring chooses
+/// the servers that hold a key. A quorum of them acknowledges a write, and a read asks a quorum.
+/// Calls run on the calling thread. Any number of threads may call at once, even while servers are
+/// added and removed: a ring change moves requests to the new owners stage by stage, and fails none
+/// of them.
 ///
-/// With quorum reads and writes (the default) each key is linearizable, and read-modify-write calls such as
-/// [`update`](KeyValueStore::update) are atomic. With [weaker levels](Builder::read_level) they may miss an
-/// acknowledged write and overwrite it. All writes take their versions from one clock, so none is lost to clock skew. A
-/// [`transaction`](KeyValueStore::transaction) reads and writes several keys atomically. Inside a `transaction` or
-/// `update` closure, the store refuses every call that accesses keys or changes the servers.
+/// With quorum reads and writes (the default) each key is linearizable, and read-modify-write calls
+/// such as [`update`](KeyValueStore::update) are atomic. With [weaker levels](Builder::read_level)
+/// they may miss an acknowledged write and overwrite it. All writes take their versions from one
+/// clock, so none is lost to clock skew. A [`transaction`](KeyValueStore::transaction) reads and
+/// writes several keys atomically. Inside a `transaction` or `update` closure, the store refuses
+/// every call that accesses keys or changes the servers.
 ///
-/// Caveats: all servers share this process and its machine; [`Builder::sync`] says what that means for durability.
-/// Every server's table is in memory, so memory grows with the number of keys, and the WAL with the data.
+/// Caveats: all servers share this process and its machine; [`Builder::sync`] says what that means
+/// for durability. Every server's table is in memory, so memory grows with the number of keys, and
+/// the WAL with the data.
 ///
-/// A store belongs to the process that opened it, even in memory. In a child made by `fork`, every call fails with
-/// E111, or panics with the same text if it returns no `Result`. The child writes nothing, and dropping the store there
-/// leaves the parent's files and their lock alone. So open a store after the fork, in the process that uses it.
+/// A store belongs to the process that opened it, even in memory. In a child made by `fork`, every
+/// call fails with E111, or panics with the same text if it returns no `Result`. The child writes
+/// nothing, and dropping the store there leaves the parent's files and their lock alone. So open a
+/// store after the fork, in the process that uses it.
 ///
 /// ```
 /// use kvsim_core::KeyValueStore;
@@ -82,7 +88,8 @@ pub struct KeyValueStore {
 }
 
 impl KeyValueStore {
-    /// Creates an in-memory store without servers. It uses 150 virtual nodes per server and 3 replicas per key.
+    /// Creates an in-memory store without servers. It uses 150 virtual nodes per server and 3
+    /// replicas per key.
     ///
     /// ```
     /// let store = kvsim_core::KeyValueStore::new();
@@ -112,15 +119,16 @@ impl KeyValueStore {
         self.try_inner().unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Fails in a forked child. Every method checks this before taking a lock that a parent thread may have held.
+    /// Fails in a forked child. Every method checks this before taking a lock that a parent thread
+    /// may have held.
     #[inline]
     fn try_inner(&self) -> Result<&StoreInner, ClusterError> {
         let inner = &self.handle.inner;
         if inner.owner.is_current() { Ok(inner) } else { Err(ClusterError::Forked) }
     }
 
-    /// The entry check for methods that access keys or change the ring. Fails in a forked child, and inside a
-    /// transaction or update closure of this store, which then writes nothing.
+    /// The entry check for methods that access keys or change the ring. Fails in a forked child,
+    /// and inside a transaction or update closure of this store, which then writes nothing.
     #[inline]
     fn enter(&self, call: &'static str) -> Result<&StoreInner, Error> {
         let inner = self.try_inner()?;
@@ -128,8 +136,9 @@ impl KeyValueStore {
         Ok(inner)
     }
 
-    /// Like [`KeyValueStore::enter`], for methods that return no `Result`. Inside a closure the call succeeds but the
-    /// enclosing transaction or update fails, so the result cannot lead to a write.
+    /// Like [`KeyValueStore::enter`], for methods that return no `Result`. Inside a closure the
+    /// call succeeds but the enclosing transaction or update fails, so the result cannot lead to a
+    /// write.
     fn enter_infallible(&self, call: &'static str) -> &StoreInner {
         let inner = self.inner();
         let _ = closure::check_outside(inner, call);
@@ -138,12 +147,13 @@ impl KeyValueStore {
 
     /// Writes `value` under `key`, replacing any earlier value.
     ///
-    /// When it returns `Ok`, enough replicas for the write level hold the value. Durability depends on the
-    /// [sync policy](Builder::sync).
+    /// When it returns `Ok`, enough replicas for the write level hold the value. Durability depends
+    /// on the [sync policy](Builder::sync).
     ///
     /// # Errors
-    /// E130, E131: the key or value is outside the limits. E135: there is no server. E201: too few servers are
-    /// available for the write level; nothing was written. E202: the write may or may not take effect.
+    /// E130, E131: the key or value is outside the limits. E135: there is no server. E201: too few
+    /// servers are available for the write level; nothing was written. E202: the write may or may
+    /// not take effect.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -159,8 +169,8 @@ impl KeyValueStore {
     /// Returns the value of `key`, or `None` if it has none.
     ///
     /// # Errors
-    /// E130: the key is outside the limits. E135: there is no server. E201, E202: too few servers replied for the read
-    /// level.
+    /// E130: the key is outside the limits. E135: there is no server. E201, E202: too few servers
+    /// replied for the read level.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -202,7 +212,8 @@ impl KeyValueStore {
         Ok(self.read("exists", key.as_ref())?.is_some())
     }
 
-    /// Like [`KeyValueStore::set`], but the value expires after `ttl`. The key then behaves as if it had been removed.
+    /// Like [`KeyValueStore::set`], but the value expires after `ttl`. The key then behaves as if
+    /// it had been removed.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -223,7 +234,8 @@ impl KeyValueStore {
         self.write("set_with_ttl", key.as_ref(), value.as_ref(), Some(ttl.into()))
     }
 
-    /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire.
+    /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not
+    /// expire.
     ///
     /// # Errors
     /// As [`KeyValueStore::get`].
@@ -247,9 +259,9 @@ impl KeyValueStore {
         Ok(entry.map(|entry| entry.expires.map(left)))
     }
 
-    /// Fsyncs every server's WAL now, whatever the policy. Writes acknowledged earlier then survive a power loss,
-    /// provided that the disk honours fsync. Dropping the last clone does the same (unless the policy is `Never`), but
-    /// cannot report an error.
+    /// Fsyncs every server's WAL now, whatever the policy. Writes acknowledged earlier then survive
+    /// a power loss, provided that the disk honours fsync. Dropping the last clone does the same
+    /// (unless the policy is `Never`), but cannot report an error.
     ///
     /// # Errors
     /// E120, E121: a WAL failed; its server takes no more writes until the store is opened again.
@@ -265,9 +277,9 @@ impl KeyValueStore {
         Ok(self.try_inner()?.sync()?)
     }
 
-    /// Returns one sentence for each problem that recovery found: a torn write that was truncated, a corrupt file that
-    /// was set aside, or data that may be lost. Empty after a clean recovery. A note is also added when a new server
-    /// moves aside an existing directory with the same name.
+    /// Returns one sentence for each problem that recovery found: a torn write that was truncated,
+    /// a corrupt file that was set aside, or data that may be lost. Empty after a clean recovery. A
+    /// note is also added when a new server moves aside an existing directory with the same name.
     ///
     /// ```
     /// let store = kvsim_core::KeyValueStore::new();
@@ -292,14 +304,21 @@ impl KeyValueStore {
         Ok(entry.and_then(|entry| entry.value))
     }
 
-    fn write(&self, call: &'static str, key: &[u8], value: &[u8], ttl: Option<Duration>) -> Result<(), Error> {
+    fn write(
+        &self,
+        call: &'static str,
+        key: &[u8],
+        value: &[u8],
+        ttl: Option<Duration>,
+    ) -> Result<(), Error> {
         let inner = self.enter(call)?;
         let key = Key::new(key)?;
         let value = inner.check_value(value)?;
 
         inner.reservations.wait([key.token()]);
-        // The stripe lock keeps this write from interleaving with an update of the key. Lock before taking the version,
-        // because garbage collection uses the stripes to wait for all writes with older versions.
+        // The stripe lock keeps this write from interleaving with an update of the key. Lock before
+        // taking the version, because garbage collection uses the stripes to wait for all writes
+        // with older versions.
         let _shared = inner.stripes.share(key.token());
         Ok(inner.put(key, inner.entry(Some(value), ttl))?)
     }
@@ -315,7 +334,9 @@ impl fmt::Debug for KeyValueStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let topology = self.handle.inner.driver.topology();
         let servers = topology.record().members.iter().map(|member| &member.label);
-        f.debug_struct("KeyValueStore").field("servers", &servers.collect::<Vec<_>>()).finish_non_exhaustive()
+        f.debug_struct("KeyValueStore")
+            .field("servers", &servers.collect::<Vec<_>>())
+            .finish_non_exhaustive()
     }
 }
 

@@ -2,9 +2,9 @@
 //!
 //! # The store
 //!
-//! A [`KeyValueStore`] spreads keys over servers in the same process. Each server has a write-ahead log (WAL) and an
-//! LRU cache. By default every key has three replicas, which are written and read by quorum. Servers can join and leave
-//! while other threads use the store.
+//! A [`KeyValueStore`] spreads keys over servers in the same process. Each server has a write-ahead
+//! log (WAL) and an LRU cache. By default every key has three replicas, which are written and read
+//! by quorum. Servers can join and leave while other threads use the store.
 //!
 //! ```
 //! use kvsim_core::KeyValueStore;
@@ -20,8 +20,9 @@
 //! # Ok::<(), kvsim_core::Error>(())
 //! ```
 //!
-//! This store is in memory. [`Builder::directory`] keeps the data on disk, and [`Builder::sync`] explains what survives
-//! a crash. All servers share one machine, so replicas do not protect against losing its disk.
+//! This store is in memory. [`Builder::directory`] keeps the data on disk, and [`Builder::sync`]
+//! explains what survives a crash. All servers share one machine, so replicas do not protect
+//! against losing its disk.
 //!
 //! # The ring
 //!
@@ -43,11 +44,12 @@
 //!
 //! # Stability
 //!
-//! The types at the root of this crate are its public API. The modules are the implementation, and may change in any
-//! release. To learn how the store works, read [`ring`], [`storage`], [`protocol`] and [`node`], in that order.
+//! The types at the root of this crate are its public API. The modules are the implementation, and
+//! may change in any release. To learn how the store works, read [`ring`], [`storage`],
+//! [`protocol`] and [`node`], in that order.
 //!
-//! The crate `kvsim-sim` runs the same nodes in virtual time, with faults. The crate `kvsim` adds an interactive
-//! prompt, lessons and a guide.
+//! The crate `kvsim-sim` runs the same nodes in virtual time, with faults. The crate `kvsim` adds
+//! an interactive prompt, lessons and a guide.
 
 // Tests may be long.
 #![cfg_attr(not(test), warn(clippy::too_many_lines))]

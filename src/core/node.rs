@@ -1,5 +1,6 @@
-//! A single node, with no threads, sockets or clock of its own. A runtime feeds it messages and the time, and carries
-//! out each [`NodeOutput`]. `kvsim node` does that on real sockets; the simulator runs many nodes in virtual time.
+//! A single node, with no threads, sockets or clock of its own. A runtime feeds it messages and the
+//! time, and carries out each [`NodeOutput`]. `kvsim node` does that on real sockets; the simulator
+//! runs many nodes in virtual time.
 //!
 //! A [`Node`] has four parts. Each owns its state, and calls only the parts below it:
 //!
@@ -10,28 +11,32 @@
 //! | [`HintedHandoff`] | delivers the writes that a replica missed |
 //! | [`Local`] | this node's [`Replica`], group commit, clock and outbox |
 //!
-//! [`Node::receive`] dispatches each message to one of them. The parts are mostly wiring: [`protocol`](crate::protocol)
-//! decides which replicas to ask, how many replies are enough and which version wins.
+//! [`Node::receive`] dispatches each message to one of them. The parts are mostly wiring:
+//! [`protocol`](crate::protocol) decides which replicas to ask, how many replies are enough and
+//! which version wins.
 //!
 //! # Durability
-//! No acknowledgement or vote is sent before its WAL records are committed: written to the file, and fsynced if the
-//! sync policy requires it. Votes are always fsynced. The runtime polls [`Node::begin_commit`] and completes each
-//! commit with [`Node::commit`]. Everything staged in between shares the next commit.
+//! No acknowledgement or vote is sent before its WAL records are committed: written to the file,
+//! and fsynced if the sync policy requires it. Votes are always fsynced. The runtime polls
+//! [`Node::begin_commit`] and completes each commit with [`Node::commit`]. Everything staged in
+//! between shares the next commit.
 //!
 //! # Restart
-//! [`Node::open`] rebuilds the data, the topology and the node's vote from the WAL. Hints, cached values and requests
-//! in flight are lost. If acknowledged writes may be missing too, the replica refuses reads until the leader has
-//! restored it from other replicas. Each start begins a new *run*, and replies addressed to an earlier run are dropped.
-//! Peers act as *witnesses*: they remember how far the WAL was fsynced, and *distrust* a node that restarts with less.
+//! [`Node::open`] rebuilds the data, the topology and the node's vote from the WAL. Hints, cached
+//! values and requests in flight are lost. If acknowledged writes may be missing too, the replica
+//! refuses reads until the leader has restored it from other replicas. Each start begins a new
+//! *run*, and replies addressed to an earlier run are dropped. Peers act as *witnesses*: they
+//! remember how far the WAL was fsynced, and *distrust* a node that restarts with less.
 //!
 //! # Caveats
-//! - An [`Envelope`] may be lost, late, duplicated or reordered. A message to the node itself is an output too, and the
-//!   runtime delivers it at once.
-//! - Disk I/O blocks the caller: at startup, in commits and maintenance, on a cache miss, and in [`Node::set_sync`].
+//! - An [`Envelope`] may be lost, late, duplicated or reordered. A message to the node itself is an
+//!   output too, and the runtime delivers it at once.
+//! - Disk I/O blocks the caller: at startup, in commits and maintenance, on a cache miss, and in
+//!   [`Node::set_sync`].
 //!
-//! Tests: `src/core/node/tests.rs` runs a few nodes by hand, and `src/core/node/replica/tests.rs` one replica.
-//! `tests/integration/cluster/` and the campaigns run nodes in the simulator, `tests/shuttle/` a replica under
-//! threads.
+//! Tests: `src/core/node/tests.rs` runs a few nodes by hand, and `src/core/node/replica/tests.rs`
+//! one replica. `tests/integration/cluster/` and the campaigns run nodes in the simulator,
+//! `tests/shuttle/` a replica under threads.
 
 mod admin;
 mod alone;
@@ -49,8 +54,8 @@ mod wall_clock;
 
 pub(crate) use admin::admission;
 pub use admin::{
-    AdminCommand, Admitted, ClusterView, MemberHealth, Rejection, appointment, joiner, missing_voters, removal,
-    vnodes_of_weight,
+    AdminCommand, Admitted, ClusterView, MemberHealth, Rejection, appointment, joiner,
+    missing_voters, removal, vnodes_of_weight,
 };
 pub use commit::CommitResult;
 pub use control_plane::MAX_LINGER;
@@ -60,7 +65,8 @@ pub use outage::{NodeOutage, RestoreWait};
 pub use replica::{Durability, Replica, Staged};
 
 use crate::protocol::agent::{
-    Agent, AgentEvent, AgentMessage, AgentOptions, AgentOutbox, ChangeId, DurableState, DurableWrite,
+    Agent, AgentEvent, AgentMessage, AgentOptions, AgentOutbox, ChangeId, DurableState,
+    DurableWrite,
 };
 use crate::protocol::election::HardState;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
@@ -121,12 +127,14 @@ pub enum NodeOutput {
 pub enum NodeEvent {
     /// A control plane event.
     Agent(AgentEvent),
-    /// A write was assigned a version (its first, or a higher one after a refusal), or an update proposes this entry.
-    /// During a ring change, `replicas` covers both rings. Emitted only after [`Node::observe`].
+    /// A write was assigned a version (its first, or a higher one after a refusal), or an update
+    /// proposes this entry. During a ring change, `replicas` covers both rings. Emitted only after
+    /// [`Node::observe`].
     Versioned { operation: OperationId, key: Key, entry: Entry, replicas: NodeList },
     /// A request is blocked by a transaction's intent or an update's ballot.
     Blocked(OperationId),
-    /// A transaction or cleanup enters a phase that takes `round_trips`. Emitted only after [`Node::observe`].
+    /// A transaction or cleanup enters a phase that takes `round_trips`. Emitted only after
+    /// [`Node::observe`].
     Phase { operation: OperationId, phase: Phase, round_trips: u8 },
     /// A majority has stored a transaction's committed value. Emitted only after [`Node::observe`].
     Applied(Box<ClientAnswer>),
@@ -134,10 +142,11 @@ pub enum NodeEvent {
     Adopted,
     /// An operation continues in this newer epoch.
     Replanned(Epoch),
-    /// `operation` stored a hint for `target` or, if `operation` is `None`, an earlier hint was removed. `end` is
-    /// `None` if the hint is kept. Emitted only after [`Node::observe`].
+    /// `operation` stored a hint for `target` or, if `operation` is `None`, an earlier hint was
+    /// removed. `end` is `None` if the hint is kept. Emitted only after [`Node::observe`].
     Hint { target: NodeId, key: Key, operation: Option<OperationId>, end: Option<HintOutcome> },
-    /// The peer `witness` has detected that this node's WAL lost synced records. The node waits to be restored.
+    /// The peer `witness` has detected that this node's WAL lost synced records. The node waits to
+    /// be restored.
     RolledBack { witness: NodeId },
     /// The store's maintenance has run; `false` if it failed.
     Maintained(bool),
@@ -163,11 +172,11 @@ pub struct NodeConfig {
     pub hints: HintOptions,
     /// The delay before a read asks additional replicas. `None` disables hedging.
     pub hedge: Option<Duration>,
-    /// The highest term in any WAL, if all nodes start together. No vote can be in flight then, so a node that has lost
-    /// its vote may safely vote in later terms.
+    /// The highest term in any WAL, if all nodes start together. No vote can be in flight then, so
+    /// a node that has lost its vote may safely vote in later terms.
     pub newest_term: Option<u64>,
-    /// Set if the operator declares this the only node (`--recover alone`), which a truncated WAL cannot prove. The
-    /// node reclaims its vote and its place in the ring.
+    /// Set if the operator declares this the only node (`--recover alone`), which a truncated WAL
+    /// cannot prove. The node reclaims its vote and its place in the ring.
     pub is_alone: bool,
     /// How far each node's WAL was known to be synced, as saved from [`Node::witness`].
     pub witness: Witness,
@@ -182,11 +191,12 @@ pub struct NodeConfig {
 /// A cluster node. The [module documentation](self) explains how a runtime drives it.
 ///
 /// # Invariants
-/// - Replies and votes are sent only after the commit that they depend on. If that commit fails, a reply becomes a
-///   refusal and a vote is dropped.
+/// - Replies and votes are sent only after the commit that they depend on. If that commit fails, a
+///   reply becomes a refusal and a vote is dropped.
 /// - At most one commit runs at a time.
 /// - Every message carries the sender's [`RunId`], which is chosen at random on each start.
-/// - The hybrid clock observes the version in a put or a read reply before the node acts on the message.
+/// - The hybrid clock observes the version in a put or a read reply before the node acts on the
+///   message.
 #[derive(Debug)]
 pub struct Node {
     coordinator: Coordinator,
@@ -198,17 +208,20 @@ pub struct Node {
 
 /// Startup, and the inputs that drive a node.
 impl Node {
-    /// Starts or restarts a node from its WAL. Nodes that share `cache` share one copy of each topology.
+    /// Starts or restarts a node from its WAL. Nodes that share `cache` share one copy of each
+    /// topology.
     ///
     /// # Errors
-    /// Fails if the WAL cannot be read or written. If the disk is too full to record the start, the node starts
-    /// read-only instead.
+    /// Fails if the WAL cannot be read or written. If the disk is too full to record the start, the
+    /// node starts read-only instead.
     pub fn open(
         config: NodeConfig,
         now: &Now,
         cache: &mut TopologyCache,
     ) -> Result<(Node, RecoveredState), StorageError> {
-        let NodeConfig { disk, id, label, uid, store, topology, contact, mut witness, mut rng, .. } = config;
+        let NodeConfig {
+            disk, id, label, uid, store, topology, contact, mut witness, mut rng, ..
+        } = config;
         let acks_unsynced = store.wal.sync != SyncPolicy::Always;
 
         // Replay the WAL.
@@ -217,13 +230,14 @@ impl Node {
             None => Replica::open(disk, id, &label, uid, store, topology, cache)?,
         };
 
-        // Find out whether data was lost. Each check runs even if an earlier one fails, because the node must know what
-        // it may have lost even when the disk cannot record it.
+        // Find out whether data was lost. Each check runs even if an earlier one fails, because the
+        // node must know what it may have lost even when the disk cannot record it.
         let mut logged = replica.check_mark(&witness, &mut recovered);
         witness.retain(|node| node != id);
         logged = logged.and(replica.begin_boot(config.boot, acks_unsynced));
         if replica.store().is_ballot_lost() {
-            // Only a restore returns the vote, and the node may have crashed after the restore but before regaining it.
+            // Only a restore returns the vote, and the node may have crashed after the restore but
+            // before regaining it.
             logged = logged.and(replica.mark_recovering());
         }
         if config.is_alone {
@@ -234,7 +248,8 @@ impl Node {
         if let Some(term) = newest_term {
             logged = logged.and_then(|()| replica.replace_lost_vote(&mut recovered, term));
         }
-        // A full WAL accepts no more writes, so no vote or acknowledgement can depend on the missing records.
+        // A full WAL accepts no more writes, so no vote or acknowledgement can depend on the
+        // missing records.
         if !matches!(logged, Err(StorageError::DiskFull { .. })) {
             logged?;
         }
@@ -242,7 +257,8 @@ impl Node {
         let adopted = replica.topology();
         let run = RunId(rng.next_u64());
         let mut clock = HybridClock::new(id);
-        // Advance the clock past the last clear and every recovered version, which would otherwise hide new writes.
+        // Advance the clock past the last clear and every recovered version, which would otherwise
+        // hide new writes.
         clock.observe(now.wall, adopted.record().cleared_before);
         clock.observe(now.wall, recovered.newest.unwrap_or(Version::ZERO));
         clock.observe(now.wall, Version { time: recovered.clock, ..Version::ZERO });
@@ -254,7 +270,8 @@ impl Node {
         let ballot = HardState::from_wal(recovered.ballot.as_deref());
         let durable = DurableState { ballot, incarnation: recovered.incarnation };
         let random = &mut || rng.next_u64();
-        let mut agent = Agent::new(id, label, durable, adopted, contact, config.agent, now.monotonic, random);
+        let mut agent =
+            Agent::new(id, label, durable, adopted, contact, config.agent, now.monotonic, random);
         agent.set_condition(replica.condition());
 
         let mut node = Node {
@@ -272,7 +289,8 @@ impl Node {
         Ok((node, recovered))
     }
 
-    /// Starts a client's request. Exactly one [`NodeOutput::Answer`] or [`NodeOutput::Conclusion`] follows.
+    /// Starts a client's request. Exactly one [`NodeOutput::Answer`] or [`NodeOutput::Conclusion`]
+    /// follows.
     pub fn request(&mut self, now: &Now, operation: OperationId, request: ClientRequest) {
         let (coordinator, mut cx) = self.split(now);
         coordinator.request(&mut cx, operation, request);
@@ -284,10 +302,15 @@ impl Node {
             return;
         }
 
-        // Accept `RolledBack` even from a distrusted node, or two rolled-back nodes would exchange it forever.
+        // Accept `RolledBack` even from a distrusted node, or two rolled-back nodes would exchange
+        // it forever.
         let is_distrusted = self.control.distrusts(self.id(), &envelope);
         if is_distrusted && !matches!(envelope.body, Body::RolledBack { .. }) {
-            self.local.send(envelope.from, RequestId::Agent, Body::RolledBack { run: envelope.run });
+            self.local.send(
+                envelope.from,
+                RequestId::Agent,
+                Body::RolledBack { run: envelope.run },
+            );
             return;
         }
 
@@ -300,7 +323,8 @@ impl Node {
             self.control.witness.observe(from, run, claim.synced);
         }
 
-        // The clock observes every incoming version, so that a write is newer than anything read before it.
+        // The clock observes every incoming version, so that a write is newer than anything read
+        // before it.
         self.local.watch_clock(now);
         if let Some(time) = future {
             self.local.clock.observe_time(now.wall, time);
@@ -309,7 +333,8 @@ impl Node {
             self.local.clock.observe(now.wall, version);
         }
 
-        // Each run numbers its tasks from 0, so a reply to an earlier run could be credited to an unrelated task.
+        // Each run numbers its tasks from 0, so a reply to an earlier run could be credited to an
+        // unrelated task.
         let is_of_earlier_run = request_id.run().is_some_and(|run| run != self.local.run());
         match (body, request_id) {
             (Body::Request(request), _) => self.serve(now, from, request_id, &request),
@@ -322,25 +347,39 @@ impl Node {
             }
             (Body::Answer(answer), RequestId::Hint { id, sent, .. }) => {
                 let membership = self.control.agent().membership();
-                if let Some(newer) = self.handoff.on_reply(now, &mut self.local, membership, from, (id, sent), answer) {
+                if let Some(newer) = self.handoff.on_reply(
+                    now,
+                    &mut self.local,
+                    membership,
+                    from,
+                    (id, sent),
+                    answer,
+                ) {
                     self.adopt(now, &newer);
                     self.handoff.deliver(now, &mut self.local, self.control.agent().membership());
                 }
             }
             (Body::Answer(answer), RequestId::Change { change, id, .. }) => {
-                self.with_agent(now, |agent, now, _, out| agent.on_answer(now, (from, run), (change, id), answer, out));
+                self.with_agent(now, |agent, now, _, out| {
+                    agent.on_answer(now, (from, run), (change, id), answer, out)
+                });
             }
-            (Body::RolledBack { run }, _) if run == self.local.run() => self.on_rolled_back(now, from),
+            (Body::RolledBack { run }, _) if run == self.local.run() => {
+                self.on_rolled_back(now, from)
+            }
             (Body::Answer(_), RequestId::Agent) | (Body::RolledBack { .. }, _) => {}
             (Body::Agent(message), _) => {
-                self.with_agent(now, |agent, now, random, out| agent.on_message(now, from, message, random, out));
+                self.with_agent(now, |agent, now, random, out| {
+                    agent.on_message(now, from, message, random, out)
+                });
             }
         }
     }
 
     /// Passes a request to the replica. Replies immediately, unless the reply depends on a commit.
     fn serve(&mut self, now: &Now, from: NodeId, id: RequestId, request: &Request) {
-        // This request assumes that earlier pages of a stream arrived, but a restart may have lost them.
+        // This request assumes that earlier pages of a stream arrived, but a restart may have lost
+        // them.
         if matches!(id, RequestId::Change { receiver: Some(run), .. } if run != self.local.run()) {
             return self.local.reply(from, id, Err(Refusal::Restarted));
         }
@@ -351,7 +390,9 @@ impl Node {
         }
         let is_done = staged.is_ok();
         match staged {
-            Ok(Staged { reply, durability: Durability::None }) => self.local.reply(from, id, Ok(reply)),
+            Ok(Staged { reply, durability: Durability::None }) => {
+                self.local.reply(from, id, Ok(reply))
+            }
             Ok(Staged { reply, durability }) => {
                 self.local.commits.add(durability, Some(Deferred::Reply(from, id, reply)))
             }
@@ -370,7 +411,9 @@ impl Node {
     fn on_staged(&mut self, now: &Now, id: RequestId, request: &Request) {
         match (request, id) {
             (Request::Restored { .. }, RequestId::Change { change, .. }) => {
-                self.with_agent(now, |agent, now, random, out| agent.on_restored(now, change.term, random, out));
+                self.with_agent(now, |agent, now, random, out| {
+                    agent.on_restored(now, change.term, random, out)
+                });
                 self.control.report_health(&self.local);
             }
             // The replica may have dropped the last of its data outside its own ranges.
@@ -382,11 +425,14 @@ impl Node {
     /// Handles a message from a removed node, which is only told that it has been removed.
     fn turn_away(&mut self, now: &Now, envelope: Envelope) {
         if let Body::Agent(message) = envelope.body {
-            self.with_agent(now, |agent, now, _, out| agent.turn_away(now, envelope.from, message, out));
+            self.with_agent(now, |agent, now, _, out| {
+                agent.turn_away(now, envelope.from, message, out)
+            });
         }
     }
 
-    /// Stops voting and serving, because `witness` has seen this node's WAL synced beyond its current end.
+    /// Stops voting and serving, because `witness` has seen this node's WAL synced beyond its
+    /// current end.
     fn on_rolled_back(&mut self, now: &Now, witness: NodeId) {
         self.local.mark_rolled_back();
         self.with_agent(now, |agent, now, _, out| agent.on_rolled_back(now, out));
@@ -398,15 +444,17 @@ impl Node {
         coordinator.time_out_tasks(&mut cx);
     }
 
-    /// Starts a commit if one is needed and none is running, and returns its durability. [`Node::commit`] ends it.
+    /// Starts a commit if one is needed and none is running, and returns its durability.
+    /// [`Node::commit`] ends it.
     pub fn begin_commit(&mut self) -> Option<Durability> {
         self.local.commits.begin()
     }
 
-    /// Completes the running commit: writes or fsyncs the WAL, then releases the deferred effects. If the WAL fails,
-    /// replies become refusals. Returns `None` if no commit is running.
+    /// Completes the running commit: writes or fsyncs the WAL, then releases the deferred effects.
+    /// If the WAL fails, replies become refusals. Returns `None` if no commit is running.
     ///
-    /// `clock` is read after the I/O, so that disk latency does not count against the released messages' timeouts.
+    /// `clock` is read after the I/O, so that disk latency does not count against the released
+    /// messages' timeouts.
     pub fn commit(&mut self, clock: impl FnOnce() -> Now) -> Option<CommitResult> {
         let (durability, mut effects) = self.local.commits.take_running()?;
 
@@ -422,11 +470,12 @@ impl Node {
                     replies += 1;
                     self.local.reply(to, request_id, committed.clone().map(|()| reply));
                 }
-                // A node with a full disk announces its incarnation anyway, or its peers would declare it dead and stop
-                // reading from it. If the next run reuses the incarnation, gossip tells it to pick a higher one. A vote
-                // is never sent before it is durable.
+                // A node with a full disk announces its incarnation anyway, or its peers would
+                // declare it dead and stop reading from it. If the next run reuses the incarnation,
+                // gossip tells it to pick a higher one. A vote is never sent before it is durable.
                 (Deferred::Agent(write), Ok(()))
-                | (Deferred::Agent(write @ DurableWrite::Incarnation(_)), Err(Refusal::ReadOnly)) => {
+                | (Deferred::Agent(write @ DurableWrite::Incarnation(_)), Err(Refusal::ReadOnly)) =>
+                {
                     self.with_agent(now, |agent, now, _, out| agent.on_durable(now, &write, out));
                 }
                 (Deferred::Agent(_), Err(_)) => {}
@@ -439,7 +488,11 @@ impl Node {
     /// Returns the monotonic time at which [`Node::on_time`] is due.
     pub fn wake_at(&self) -> Time {
         let local_at = self.maintenance_at().min(self.local.clock_watch.wake_at());
-        self.coordinator.wake_at().min(self.control.wake_at()).min(self.handoff.wake_at()).min(local_at)
+        self.coordinator
+            .wake_at()
+            .min(self.control.wake_at())
+            .min(self.handoff.wake_at())
+            .min(local_at)
     }
 
     /// Runs the timers that are due.
@@ -466,22 +519,36 @@ impl Node {
     /// Acts on an operator's command. Only the leader can start a ring change.
     ///
     /// # Errors
-    /// A rejected command has no effect on the cluster. After [`Rejection::NotLeader`], ask the node that it names.
-    /// After [`Rejection::Electing`] or [`Rejection::ChangeInProgress`], retry later.
+    /// A rejected command has no effect on the cluster. After [`Rejection::NotLeader`], ask the
+    /// node that it names. After [`Rejection::Electing`] or [`Rejection::ChangeInProgress`], retry
+    /// later.
     pub fn administer(&mut self, now: &Now, command: &AdminCommand) -> Result<Admitted, Rejection> {
         let view = ClusterView { agent: self.control.agent() };
         match view.decide(now, &mut self.local, command)? {
-            Decision::Start(change) => Ok(Admitted::Started(self.lead(now, change.clone()), change)),
+            Decision::Start(change) => {
+                Ok(Admitted::Started(self.lead(now, change.clone()), change))
+            }
             Decision::Appoint(voters) => {
-                let appointed = |agent: &Agent| agent.election().appointment().map(|topology| topology.epoch());
+                let appointed =
+                    |agent: &Agent| agent.election().appointment().map(|topology| topology.epoch());
                 let before = appointed(self.agent());
-                self.with_agent(now, |agent, now, random, out| agent.appoint(now, voters, random, out));
+                self.with_agent(now, |agent, now, random, out| {
+                    agent.appoint(now, voters, random, out)
+                });
                 // The election ignores a repeated appointment.
-                if appointed(self.agent()) == before { Err(Rejection::Electing) } else { Ok(Admitted::VotersAppointed) }
+                if appointed(self.agent()) == before {
+                    Err(Rejection::Electing)
+                } else {
+                    Ok(Admitted::VotersAppointed)
+                }
             }
             Decision::GiveUpOn(dead) => {
                 self.with_agent(now, |agent, now, _, out| agent.give_up_on(now, &dead, out));
-                let nodes = self.agent().change().map(|(_, change)| change.given_up().clone()).unwrap_or_default();
+                let nodes = self
+                    .agent()
+                    .change()
+                    .map(|(_, change)| change.given_up().clone())
+                    .unwrap_or_default();
                 Ok(Admitted::GaveUp { nodes, percent: self.view().percent_done() })
             }
         }
@@ -490,7 +557,9 @@ impl Node {
     fn lead(&mut self, now: &Now, change: Change) -> ChangeId {
         let committed = Arc::clone(self.agent().election().committed());
         let id = self.agent().next_change();
-        self.with_agent(now, |agent, now, _, out| agent.lead(now, RingChange::new(committed, change, now), out));
+        self.with_agent(now, |agent, now, _, out| {
+            agent.lead(now, RingChange::new(committed, change, now), out)
+        });
         id
     }
 
@@ -557,7 +626,8 @@ impl Node {
         self.handoff.hints.window = limits.hint_window;
     }
 
-    /// Fsyncs the WAL and changes the sync policy. `boot` must be the [boot id](NodeConfig::boot) given at startup.
+    /// Fsyncs the WAL and changes the sync policy. `boot` must be the [boot id](NodeConfig::boot)
+    /// given at startup.
     ///
     /// # Errors
     /// Fails if the WAL has failed, now or earlier.
@@ -577,14 +647,15 @@ impl Node {
         self.coordinator.hedge = hedge;
     }
 
-    /// Makes the node take legal but rare branches at random, like FoundationDB's `BUGGIFY`. It treats a live replica
-    /// as dead, closes a nearly empty segment, or fires its election timer early.
+    /// Makes the node take legal but rare branches at random, like FoundationDB's `BUGGIFY`. It
+    /// treats a live replica as dead, closes a nearly empty segment, or fires its election timer
+    /// early.
     pub fn set_rare_branches(&mut self, on: bool) {
         self.local.takes_rare_branches = on;
     }
 
-    /// Declares that all nodes read the same clock. A version that is even slightly in the future must then predate a
-    /// backward clock step, and must not hide a new write.
+    /// Declares that all nodes read the same clock. A version that is even slightly in the future
+    /// must then predate a backward clock step, and must not hide a new write.
     pub fn share_clock(&mut self) {
         self.local.clock_watch.is_shared = true;
     }
@@ -616,7 +687,8 @@ impl Node {
         &mut self.handoff.hints
     }
 
-    /// Returns the number of replies that were dropped because they were for an earlier run of this node.
+    /// Returns the number of replies that were dropped because they were for an earlier run of this
+    /// node.
     pub fn late_answers(&self) -> u64 {
         self.late_answers
     }
@@ -637,7 +709,8 @@ impl Node {
         self.coordinator.task(task, attempt).filter(|_| run == self.run())
     }
 
-    /// Returns the requests in progress, possibly with duplicates. Cleanup counts as [`OperationId::BACKGROUND`].
+    /// Returns the requests in progress, possibly with duplicates. Cleanup counts as
+    /// [`OperationId::BACKGROUND`].
     pub fn operations(&self) -> impl Iterator<Item = OperationId> {
         self.coordinator.operations()
     }
@@ -647,8 +720,8 @@ impl Node {
         self.coordinator.owes_answer(operation)
     }
 
-    /// Returns how far each WAL is known to be synced, including this node's. The runtime may save it for the next
-    /// start.
+    /// Returns how far each WAL is known to be synced, including this node's. The runtime may save
+    /// it for the next start.
     pub fn witness(&self) -> Witness {
         let mut witness = self.control.witness.clone();
         if let Some(claim) = self.local.claim() {
@@ -660,12 +733,14 @@ impl Node {
     /// Returns `true` if the node would ignore this message's content.
     pub fn ignores(&self, now: &Now, envelope: &Envelope) -> bool {
         let is_gossip = matches!(envelope.body, Body::Agent(AgentMessage::Gossip { .. }));
-        self.control.distrusts(self.id(), envelope) || (!is_gossip && self.control.shuns(now, self.id(), envelope.from))
+        self.control.distrusts(self.id(), envelope)
+            || (!is_gossip && self.control.shuns(now, self.id(), envelope.from))
     }
 
     /// Returns why this node cannot serve clients, or `None` if it can.
     ///
-    /// Only the node's own state counts. Whether enough replicas are up depends on the key and the consistency level.
+    /// Only the node's own state counts. Whether enough replicas are up depends on the key and the
+    /// consistency level.
     pub fn outage(&self) -> Option<NodeOutage> {
         outage::outage(self.replica(), self.agent())
     }

@@ -1,7 +1,8 @@
 //! The messages between nodes, and the state machines that decide what to send.
 //!
-//! This module does no I/O and reads no clock: time and randomness are arguments, and effects are returned. That lets
-//! the simulator, `kvsim node` and the embedded store, called *drivers* here, run the same code.
+//! This module does no I/O and reads no clock: time and randomness are arguments, and effects are
+//! returned. That lets the simulator, `kvsim node` and the embedded store, called *drivers* here,
+//! run the same code.
 //!
 //! | to learn | see |
 //! |---|---|
@@ -11,7 +12,7 @@
 //! | how several keys change atomically | [`transaction`] |
 //! | when enough replicas have answered | [`quorum`] |
 //! | how a write gets its version | [`hlc`] |
-//! | how a replica gets the writes that it missed | [`hints`], and anti-entropy in [`ring_change`] |
+//! | how a replica gets missed writes | [`hints`], and anti-entropy in [`ring_change`] |
 //! | which nodes are up | [`membership`], [`detector`] |
 //! | which node leads, and which topology is committed | [`election`] |
 //! | how data moves when nodes join or leave | [`ring_change`] |
@@ -20,22 +21,24 @@
 //! | the messages themselves | [`message`], [`envelope`] |
 //!
 //! # Terms
-//! - **Epoch**: the version number of the topology, which consists of the ring, the voters and any change in progress.
-//! - **Fence**: a [request](message::Request::Fence) that makes a replica persist a topology and refuse all requests
-//!   from older epochs. The epoch acts as a fencing token.
-//! - **[Floor](crate::types::RangeFloor)**: a range's garbage-collection watermark. If a replica lacks a key, every
-//!   version of it at or below the floor counts as deleted, so tombstones up to the floor can be purged. A **promise**
-//!   to refuse writes up to that version comes first.
-//! - **[Lineage](crate::types::Lineage)**: the ids of a key's most recent writes, which tell a retried update whether
-//!   it has already taken effect.
+//! - **Epoch**: the version number of the topology, which consists of the ring, the voters and any
+//!   change in progress.
+//! - **Fence**: a [request](message::Request::Fence) that makes a replica persist a topology and
+//!   refuse all requests from older epochs. The epoch acts as a fencing token.
+//! - **[Floor](crate::types::RangeFloor)**: a range's garbage-collection watermark. If a replica
+//!   lacks a key, every version of it at or below the floor counts as deleted, so tombstones up to
+//!   the floor can be purged. A **promise** to refuse writes up to that version comes first.
+//! - **[Lineage](crate::types::Lineage)**: the ids of a key's most recent writes, which tell a
+//!   retried update whether it has already taken effect.
 //! - **Run**: the lifetime of a node's process, from one start to the next crash or shutdown.
-//! - **[Witness](witness)**: a node that remembers how far a peer's WAL was synced, and can thus detect a rollback.
+//! - **[Witness](witness)**: a node that remembers how far a peer's WAL was synced, and can thus
+//!   detect a rollback.
 //!
 //! # Tests
-//! `operation`, `hints`, `membership`, `election` and `ring_change` have golden scripts in their `scripts/` directories
-//! (see `src/core/protocol/testing.rs`). The first four, `quorum`, `hlc` and `detector` have property tests.
-//! `tests/integration/cluster/ring_change.rs` runs ring changes on real replicas, and campaigns run all machines
-//! together.
+//! `operation`, `hints`, `membership`, `election` and `ring_change` have golden scripts in their
+//! `scripts/` directories (see `src/core/protocol/testing.rs`). The first four, `quorum`, `hlc` and
+//! `detector` have property tests. `tests/integration/cluster/ring_change.rs` runs ring changes on
+//! real replicas, and campaigns run all machines together.
 
 pub mod agent;
 pub(crate) mod detector;

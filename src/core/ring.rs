@@ -1,25 +1,30 @@
-//! The consistent-hash ring, which decides where each key is stored. [`topology`] adds epochs and ring changes.
+//! The consistent-hash ring, which decides where each key is stored. [`topology`] adds epochs and
+//! ring changes.
 //!
-//! Each node hashes its label to `vnodes` *tokens* (virtual nodes) on a circle of 2^64 positions. A key's replicas are
-//! the first distinct nodes at or after the key's xxh3 hash ([`Ring::owners`]; Karger et al. 1997; DeCandia et al.,
-//! "Dynamo", 2007). Tokens depend only on labels and weights, never on the join order (RING-1).
+//! Each node hashes its label to `vnodes` *tokens* (virtual nodes) on a circle of 2^64 positions. A
+//! key's replicas are the first distinct nodes at or after the key's xxh3 hash ([`Ring::owners`];
+//! Karger et al. 1997; DeCandia et al., "Dynamo", 2007). Tokens depend only on labels and weights,
+//! never on the join order (RING-1).
 //!
-//! A joining node adds its tokens and moves no others, so keys move only to that node: about 1/n of the data, if it is
-//! one of n equal nodes. [`Ring::diff`] computes exactly those ranges. With one replica per key:
+//! A joining node adds its tokens and moves no others, so keys move only to that node: about 1/n of
+//! the data, if it is one of n equal nodes. [`Ring::diff`] computes exactly those ranges. With one
+//! replica per key:
 //!
 //! ```text
 //! before   ---A-----------B-------C---     B owns the range (A, B]
 //! D joins  ---A-----D-----B-------C---     (A, D] moves from B to D; nothing else moves
 //! ```
 //!
-//! Replica lists are precomputed in linear time by walking the circle backwards: a token's replicas are its own node,
-//! followed by those of the next token. A lookup indexes by the top bits of the hash, then checks a token or two.
+//! Replica lists are precomputed in linear time by walking the circle backwards: a token's replicas
+//! are its own node, followed by those of the next token. A lookup indexes by the top bits of the
+//! hash, then checks a token or two.
 //!
-//! Caveats: a token costs about 45 bytes, so the largest cluster (1,024 nodes of 4,096 vnodes) has a ring of 180 MB. If
-//! the tokens of two members collide, the smaller label wins, and the other member has one token less.
+//! Caveats: a token costs about 45 bytes, so the largest cluster (1,024 nodes of 4,096 vnodes) has
+//! a ring of 180 MB. If the tokens of two members collide, the smaller label wins, and the other
+//! member has one token less.
 //!
-//! Tests: `ring/tests.rs` compares the ring with the plain model in `ring/naive.rs`; `benches/parts/ring.rs`
-//! measures it.
+//! Tests: `ring/tests.rs` compares the ring with the plain model in `ring/naive.rs`;
+//! `benches/parts/ring.rs` measures it.
 
 pub mod naive;
 #[cfg(test)]
@@ -33,14 +38,16 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use crate::types::{DEFAULT_COPIES, DEFAULT_VNODES, MAX_COPIES, MAX_VNODES, NodeId, Replicas, Token, TokenRange};
+use crate::types::{
+    DEFAULT_COPIES, DEFAULT_VNODES, MAX_COPIES, MAX_VNODES, NodeId, Replicas, Token, TokenRange,
+};
 
 /// Places keys on named nodes by consistent hashing. It stores no keys.
 ///
-/// When a node is added, keys move only to that node. When one is removed, only its keys move. Placement depends on the
-/// names, weights, replica count and virtual node count, but not on insertion order or platform. A cluster with the
-/// same nodes and settings places keys identically. So does a [`KeyValueStore`](crate::KeyValueStore), which defaults
-/// to 150 virtual nodes.
+/// When a node is added, keys move only to that node. When one is removed, only its keys move.
+/// Placement depends on the names, weights, replica count and virtual node count, but not on
+/// insertion order or platform. A cluster with the same nodes and settings places keys identically.
+/// So does a [`KeyValueStore`](crate::KeyValueStore), which defaults to 150 virtual nodes.
 ///
 /// ```
 /// use kvsim_core::Ring;
@@ -55,14 +62,14 @@ use crate::types::{DEFAULT_COPIES, DEFAULT_VNODES, MAX_COPIES, MAX_VNODES, NodeI
 /// }
 /// ```
 ///
-/// A lookup takes expected constant time. Each change rebuilds the ring in O(t log t) for t virtual nodes, so prefer
-/// passing all nodes to [`Ring::new`] or [`Ring::weighted`].
+/// A lookup takes expected constant time. Each change rebuilds the ring in O(t log t) for t virtual
+/// nodes, so prefer passing all nodes to [`Ring::new`] or [`Ring::weighted`].
 #[derive(Clone, PartialEq)]
 pub struct Ring {
     /// Sorted and unique.
     tokens: Box<[Token]>,
-    /// For each token, the replicas of the keys after the previous token and up to this one. The first replica is the
-    /// node that the token belongs to.
+    /// For each token, the replicas of the keys after the previous token and up to this one. The
+    /// first replica is the node that the token belongs to.
     owners: Box<[Replicas]>,
     index: PrefixIndex,
     /// Sorted by id.
@@ -73,13 +80,14 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Returns a ring of nodes of weight 1, with 3 replicas of each key and 128 virtual nodes per node. A repeated name
-    /// counts once.
+    /// Returns a ring of nodes of weight 1, with 3 replicas of each key and 128 virtual nodes per
+    /// node. A repeated name counts once.
     pub fn new(names: impl IntoIterator<Item = impl AsRef<str>>) -> Ring {
         Ring::weighted(names.into_iter().map(|name| (name, 1.0)))
     }
 
-    /// Like [`Ring::new`], with a [weight](Ring::add_node) for each name. A repeated name keeps its first weight.
+    /// Like [`Ring::new`], with a [weight](Ring::add_node) for each name. A repeated name keeps its
+    /// first weight.
     pub fn weighted(nodes: impl IntoIterator<Item = (impl AsRef<str>, f64)>) -> Ring {
         let nodes = nodes.into_iter().map(|(name, weight)| (Arc::from(name.as_ref()), weight));
         Ring::of_weights(nodes, DEFAULT_COPIES, DEFAULT_VNODES)
@@ -91,7 +99,8 @@ impl Ring {
         Ring::of_weights(self.weights(), replicas, self.vnodes)
     }
 
-    /// Sets the number of virtual nodes per unit of weight, clamped to `1..=4096`. More spread the keys more evenly.
+    /// Sets the number of virtual nodes per unit of weight, clamped to `1..=4096`. More spread the
+    /// keys more evenly.
     #[must_use]
     pub fn with_vnodes(self, vnodes: u16) -> Ring {
         Ring::of_weights(self.weights(), self.copies, vnodes.clamp(1, MAX_VNODES))
@@ -99,12 +108,16 @@ impl Ring {
 
     /// Adds a node. Returns false, and changes nothing, if the ring has a node of that name.
     ///
-    /// The node's share of the keys is proportional to its `weight`, normally 1. It gets `weight` times
-    /// [`vnodes`](Ring::with_vnodes) virtual nodes, rounded and clamped to `1..=4096`.
+    /// The node's share of the keys is proportional to its `weight`, normally 1. It gets `weight`
+    /// times [`vnodes`](Ring::with_vnodes) virtual nodes, rounded and clamped to `1..=4096`.
     pub fn add_node(&mut self, name: &str, weight: f64) -> bool {
         let is_new = !self.contains(name);
         if is_new {
-            *self = Ring::of_weights(self.weights().chain([(name.into(), weight)]), self.copies, self.vnodes);
+            *self = Ring::of_weights(
+                self.weights().chain([(name.into(), weight)]),
+                self.copies,
+                self.vnodes,
+            );
         }
         is_new
     }
@@ -129,8 +142,8 @@ impl Ring {
         self.label(*self.owners(Token::of(key.as_ref())).as_slice().first()?)
     }
 
-    /// Returns the distinct nodes that hold `key`, in preference order. A ring with fewer nodes than replicas returns
-    /// all its nodes.
+    /// Returns the distinct nodes that hold `key`, in preference order. A ring with fewer nodes
+    /// than replicas returns all its nodes.
     pub fn replicas(&self, key: impl AsRef<[u8]>) -> impl Iterator<Item = &str> + Clone {
         let owners = self.owners(Token::of(key.as_ref()));
         owners.as_slice().iter().filter_map(|id| self.label(*id))
@@ -152,7 +165,8 @@ impl Ring {
         Some(&node.label)
     }
 
-    /// Builds a ring from labels and weights. Ids are assigned in label order, so the same nodes give equal rings.
+    /// Builds a ring from labels and weights. Ids are assigned in label order, so the same nodes
+    /// give equal rings.
     fn of_weights(weights: impl Iterator<Item = (Arc<str>, f64)>, copies: u8, vnodes: u16) -> Ring {
         let mut by_label = BTreeMap::new();
         for (label, weight) in weights {
@@ -223,17 +237,21 @@ impl WeightedNode {
     }
 
     fn member(&self, vnodes: u16) -> Member {
-        Member { id: self.id, label: Arc::clone(&self.label), vnodes: weighted_vnodes(vnodes, self.weight) }
+        Member {
+            id: self.id,
+            label: Arc::clone(&self.label),
+            vnodes: weighted_vnodes(vnodes, self.weight),
+        }
     }
 }
 
 // The interface for clusters, which identify nodes by id and keys by token.
 impl Ring {
-    /// Builds the ring of `members`, with each key on `copies` distinct nodes, or on all if there are fewer. `copies`
-    /// is clamped to 1 to [`MAX_COPIES`]. Takes O(t log t) for t tokens.
+    /// Builds the ring of `members`, with each key on `copies` distinct nodes, or on all if there
+    /// are fewer. `copies` is clamped to 1 to [`MAX_COPIES`]. Takes O(t log t) for t tokens.
     ///
-    /// A member without vnodes gets no keys. If members share a label, the one with the lowest id gets the tokens of
-    /// that label, and the tokens of the others depend on their ids too.
+    /// A member without vnodes gets no keys. If members share a label, the one with the lowest id
+    /// gets the tokens of that label, and the tokens of the others depend on their ids too.
     #[doc(hidden)]
     pub fn of_members(members: &[Member], copies: u8) -> Ring {
         let mut lowest_ids: BTreeMap<&str, NodeId> = BTreeMap::new();
@@ -253,18 +271,26 @@ impl Ring {
 
     /// Builds a ring from the members' tokens, given in any order. Leaves `nodes` empty.
     fn place(mut claims: Vec<(Token, &Member)>, copies: u8) -> Ring {
-        // A token that several members claim goes to the smallest label, regardless of who joined first.
+        // A token that several members claim goes to the smallest label, regardless of who joined
+        // first.
         claims.sort_unstable_by_key(|&(token, member)| (token, &member.label, member.id));
         claims.dedup_by_key(|(token, _)| *token);
 
         let tokens: Box<[Token]> = claims.iter().map(|(token, _)| *token).collect();
         let copies = copies.clamp(1, MAX_COPIES as u8);
         let owners = replicas_by_token(&claims, copies.into());
-        Ring { index: PrefixIndex::new(&tokens), tokens, owners, nodes: Box::default(), copies, vnodes: DEFAULT_VNODES }
+        Ring {
+            index: PrefixIndex::new(&tokens),
+            tokens,
+            owners,
+            nodes: Box::default(),
+            copies,
+            vnodes: DEFAULT_VNODES,
+        }
     }
 
-    /// Returns the distinct nodes that hold `token`, in preference order; none only if the ring has no tokens. Takes
-    /// expected O(1).
+    /// Returns the distinct nodes that hold `token`, in preference order; none only if the ring has
+    /// no tokens. Takes expected O(1).
     #[doc(hidden)]
     pub fn owners(&self, token: Token) -> &Replicas {
         let start = self.index.position(token);
@@ -281,10 +307,12 @@ impl Ring {
         arc_ends.chain([&range.last]).all(|token| self.owners(*token).contains(node))
     }
 
-    /// Returns the ranges whose replica set differs in `next`, ascending. This is the minimum that a join or removal
-    /// must move: each range is copied to the nodes that gain it, and discarded by the nodes that lose it.
+    /// Returns the ranges whose replica set differs in `next`, ascending. This is the minimum that
+    /// a join or removal must move: each range is copied to the nodes that gain it, and discarded
+    /// by the nodes that lose it.
     ///
-    /// Adjacent identical moves are merged, and a change of preference order alone is ignored. O(tokens of both rings).
+    /// Adjacent identical moves are merged, and a change of preference order alone is ignored.
+    /// O(tokens of both rings).
     #[doc(hidden)]
     pub fn diff(&self, next: &Ring) -> Vec<RangeMove> {
         let mut moves = Vec::new();
@@ -292,8 +320,8 @@ impl Ring {
         let mut news = next.ranges();
         let mut old = olds.next();
         let mut new = news.next();
-        // Both lists cover all tokens in order, so the two current ranges always overlap. In that overlap neither ring
-        // changes its replicas.
+        // Both lists cover all tokens in order, so the two current ranges always overlap. In that
+        // overlap neither ring changes its replicas.
         while let (Some((old_range, old_owners)), Some((new_range, new_owners))) = (old, new) {
             let last = old_range.last.min(new_range.last);
             if !old_owners.same_set(new_owners) {
@@ -311,8 +339,9 @@ impl Ring {
         moves
     }
 
-    /// Returns the ranges between adjacent tokens with their replicas, ascending. They cover the ring exactly once; the
-    /// range that wraps around is split in two. An empty ring yields one range without replicas.
+    /// Returns the ranges between adjacent tokens with their replicas, ascending. They cover the
+    /// ring exactly once; the range that wraps around is split in two. An empty ring yields one
+    /// range without replicas.
     #[doc(hidden)]
     pub fn ranges(&self) -> impl Iterator<Item = (TokenRange, &Replicas)> {
         // No range follows a last token of `u64::MAX`.
@@ -334,10 +363,14 @@ impl Ring {
     /// Returns the tokens with the node that each belongs to, ascending.
     #[doc(hidden)]
     pub fn tokens(&self) -> impl Iterator<Item = (Token, NodeId)> {
-        self.tokens.iter().zip(&self.owners).filter_map(|(token, owners)| Some((*token, *owners.as_slice().first()?)))
+        self.tokens
+            .iter()
+            .zip(&self.owners)
+            .filter_map(|(token, owners)| Some((*token, *owners.as_slice().first()?)))
     }
 
-    /// Returns a hash of the tokens and owners, to check that nodes at the same epoch agree (RING-7). O(tokens).
+    /// Returns a hash of the tokens and owners, to check that nodes at the same epoch agree
+    /// (RING-7). O(tokens).
     #[doc(hidden)]
     pub fn fingerprint(&self) -> u64 {
         let mut hash = Xxh3::new();
@@ -352,8 +385,8 @@ impl Ring {
     }
 }
 
-/// Maps the top bits of a hash to the first token to look at. There are at least as many prefixes as tokens, and hashes
-/// are uniform, so few tokens share one.
+/// Maps the top bits of a hash to the first token to look at. There are at least as many prefixes
+/// as tokens, and hashes are uniform, so few tokens share one.
 #[derive(Clone, PartialEq)]
 struct PrefixIndex {
     /// For each prefix, the number of tokens with a lower prefix.
@@ -390,12 +423,13 @@ pub(crate) fn weighted_vnodes(vnodes: u16, weight: f64) -> u16 {
     ((f64::from(vnodes) * weight).round() as u16).clamp(1, MAX_VNODES)
 }
 
-/// Returns the tokens of one member. Each is the hash of its label, a zero byte and the vnode's number
-/// as two little-endian bytes. A higher weight adds tokens and moves none. Changing this moves every key of every
-/// cluster.
+/// Returns the tokens of one member. Each is the hash of its label, a zero byte and the vnode's
+/// number as two little-endian bytes. A higher weight adds tokens and moves none. Changing this
+/// moves every key of every cluster.
 fn member_tokens(member: &Member, owns_label: bool) -> impl Iterator<Item = Token> {
     let mut bytes = [member.label.as_bytes(), &[0; 3]].concat();
-    // Without its id, all its tokens would collide with those of the label's owner, and it would get no keys.
+    // Without its id, all its tokens would collide with those of the label's owner, and it would
+    // get no keys.
     if !owns_label {
         bytes.extend(member.id.0.to_le_bytes());
     }

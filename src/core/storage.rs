@@ -1,14 +1,17 @@
 //! The storage engine of one node. The WAL is the data, as in Bitcask (Sheehy and Smith, 2010).
 //!
-//! Every write is a [`record`] in the node's [`wal`]. An in-memory table maps each key to its newest record, and a
-//! [`cache`] holds recently read values. A cache miss costs one positioned read, and recovery is one scan of the WAL.
-//! [`store::Store`] joins the three. [`disk`] abstracts the file system, and [`directory`] manages the data directory.
+//! Every write is a [`record`] in the node's [`wal`]. An in-memory table maps each key to its
+//! newest record, and a [`cache`] holds recently read values. A cache miss costs one positioned
+//! read, and recovery is one scan of the WAL. [`store::Store`] joins the three. [`disk`] abstracts
+//! the file system, and [`directory`] manages the data directory.
 //!
-//! This module decides which bytes reach the disk, and when. It knows token ranges but not their owners.
+//! This module decides which bytes reach the disk, and when. It knows token ranges but not their
+//! owners.
 //!
-//! Tests: each part has a `tests.rs` in its directory. `wal/tests/crash.rs`, `wal/recovery/tests/` and
-//! `store/tests/crash.rs` crash at every step; `store/tests/model.rs` and `table/tests.rs` compare with naive models;
-//! `tests/stress/` and `tests/shuttle/main.rs` cover more corruption and thread schedules.
+//! Tests: each part has a `tests.rs` in its directory. `wal/tests/crash.rs`, `wal/recovery/tests/`
+//! and `store/tests/crash.rs` crash at every step; `store/tests/model.rs` and `table/tests.rs`
+//! compare with naive models; `tests/stress/` and `tests/shuttle/main.rs` cover more corruption and
+//! thread schedules.
 
 pub mod cache;
 pub mod directory;
@@ -24,7 +27,8 @@ pub use error::StorageError;
 
 use crate::types::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 
-/// Locks `mutex` and ignores poisoning: the code in this module keeps its state consistent at every step.
+/// Locks `mutex` and ignores poisoning: the code in this module keeps its state consistent at every
+/// step.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

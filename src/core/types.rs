@@ -1,10 +1,12 @@
-//! The basic types that all other modules share: nodes, tokens, keys, entries, times, durations, versions and epochs.
+//! The basic types that all other modules share: nodes, tokens, keys, entries, times, durations,
+//! versions and epochs.
 //!
-//! Apart from `clock` and `sync`, nothing here does I/O, reads a clock or holds a lock. Keys and entries are cheap to
-//! clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
+//! Apart from `clock` and `sync`, nothing here does I/O, reads a clock or holds a lock. Keys and
+//! entries are cheap to clone: a [`Value`] and a long [`Key`] are reference-counted, so the
+//! replicas in one process share their bytes.
 //!
-//! Tests: at the end of this file and of `violation`; the `tests.rs` in `key`, `escape`, `rng`, `transaction` and
-//! `update`.
+//! Tests: at the end of this file and of `violation`; the `tests.rs` in `key`, `escape`, `rng`,
+//! `transaction` and `update`.
 
 pub mod clock;
 mod diagnostic;
@@ -37,8 +39,8 @@ pub(crate) use intent::TransactionId;
 pub use key::{ByToken, Key, scatter};
 pub(crate) use limits::MAX_TRANSACTION_READ_BYTES;
 pub use limits::{
-    DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP,
-    MAX_VNODES, check_label, check_new_label,
+    DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, LimitError, Limits, MAX_COPIES, MAX_NODES,
+    MAX_VALUE_CAP, MAX_VNODES, check_label, check_new_label,
 };
 pub use named_enum::{named_enum, serde_by_name};
 pub(crate) use transaction::IntentChange;
@@ -48,14 +50,16 @@ pub use update::{Condition, KeyChange, Unchanged};
 pub use violation::{Invariant, Violation};
 
 /// A node's id. The topology assigns it and never reuses it. Users see the node's label instead.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
 pub struct NodeId(pub u32);
 
 /// Identifies one run of a node: 64 random bits, drawn at each start.
 ///
-/// A restarted node numbers its tasks and hints from 0 again, while replies to its previous run may still arrive.
-/// Requests and replies therefore carry the run id, and the node drops stale replies. The leader also uses it to detect
-/// that a node restarted during a ring change.
+/// A restarted node numbers its tasks and hints from 0 again, while replies to its previous run may
+/// still arrive. Requests and replies therefore carry the run id, and the node drops stale replies.
+/// The leader also uses it to detect that a node restarted during a ring change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct RunId(pub u64);
 
@@ -71,7 +75,8 @@ impl Token {
     }
 }
 
-/// The tokens from `first` to `last`, both included. A range never wraps: an arc that crosses zero is two ranges.
+/// The tokens from `first` to `last`, both included. A range never wraps: an arc that crosses zero
+/// is two ranges.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct TokenRange {
     /// The lowest token in the range.
@@ -97,22 +102,25 @@ impl TokenRange {
 
 /// A summary of a replica's data in some ranges. Anti-entropy compares digests instead of keys.
 ///
-/// Omits tombstones and expired values at or below the [floor](RangeFloor), because replicas purge them at different
-/// times.
+/// Omits tombstones and expired values at or below the [floor](RangeFloor), because replicas purge
+/// them at different times.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RangeDigest {
     /// The number of keys, with a value or with a tombstone.
     pub versions: u64,
-    /// The number of keys with a tombstone or an expired value. Both are kept until the floor is raised to them.
+    /// The number of keys with a tombstone or an expired value. Both are kept until the floor is
+    /// raised to them.
     pub tombstones: u64,
     /// The wrapping sum of a hash of each key and its version.
     pub sum: u64,
-    /// The floor's time, summed over all tokens. A replica that missed a floor update has a smaller sum.
+    /// The floor's time, summed over all tokens. A replica that missed a floor update has a smaller
+    /// sum.
     pub floors: u128,
 }
 
 impl RangeDigest {
-    /// Returns `true` if both replicas have the same keys at the same versions, barring a hash collision.
+    /// Returns `true` if both replicas have the same keys at the same versions, barring a hash
+    /// collision.
     pub(crate) fn holds_same(&self, other: &RangeDigest) -> bool {
         (self.versions, self.sum) == (other.versions, other.sum)
     }
@@ -126,19 +134,25 @@ impl RangeDigest {
     }
 }
 
-/// The two watermarks that make it safe to purge a range's tombstones. They move with the range to a new owner.
+/// The two watermarks that make it safe to purge a range's tombstones. They move with the range to
+/// a new owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RangeFloor {
     /// The range.
     pub range: TokenRange,
-    /// The *floor*: tombstones up to this version may be purged, so a missing key counts as deleted up to here.
+    /// The *floor*: tombstones up to this version may be purged, so a missing key counts as deleted
+    /// up to here.
     pub floor: Version,
-    /// The *promise*: the replica rejects puts and hints at or below this version. Never below the floor.
+    /// The *promise*: the replica rejects puts and hints at or below this version. Never below the
+    /// floor.
     pub promised: Version,
 }
 
-/// A topology's sequence number. Each ring change stage has its own, and replicas reject requests from older epochs.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+/// A topology's sequence number. Each ring change stage has its own, and replicas reject requests
+/// from older epochs.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
 pub struct Epoch(pub u64);
 
 impl Epoch {
@@ -149,7 +163,8 @@ impl Epoch {
     }
 }
 
-/// A point in time, in microseconds since the session began (virtual time) or since 1970 (wall-clock time).
+/// A point in time, in microseconds since the session began (virtual time) or since 1970
+/// (wall-clock time).
 ///
 /// ```
 /// use std::time::Duration;
@@ -158,7 +173,9 @@ impl Epoch {
 ///
 /// assert_eq!(Time(2_500).duration_since(Time(500)), Duration::from_millis(2));
 /// ```
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
 pub struct Time(pub u64);
 
 impl Time {
@@ -207,11 +224,14 @@ impl Time {
     }
 }
 
-/// The version of a write: (hybrid logical clock, coordinator, counter), compared in that order. The highest wins.
+/// The version of a write: (hybrid logical clock, coordinator, counter), compared in that order.
+/// The highest wins.
 ///
-/// `time` is the coordinator's clock, but never behind a version that it has seen (Kulkarni et al., "Logical Physical
-/// Clocks", 2014).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+/// `time` is the coordinator's clock, but never behind a version that it has seen (Kulkarni et al.,
+/// "Logical Physical Clocks", 2014).
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
 pub struct Version {
     /// Hybrid time in microseconds.
     pub time: Time,
@@ -225,7 +245,8 @@ impl Version {
     /// Lower than every version that is ever assigned.
     pub const ZERO: Version = Version { time: Time(0), coordinator: NodeId(0), counter: 0 };
     /// Higher than every version that is ever assigned.
-    pub const MAX: Version = Version { time: Time(u64::MAX), coordinator: NodeId(u32::MAX), counter: u32::MAX };
+    pub const MAX: Version =
+        Version { time: Time(u64::MAX), coordinator: NodeId(u32::MAX), counter: u32::MAX };
 }
 
 impl FromStr for Version {
@@ -260,9 +281,11 @@ pub struct Entry {
     pub value: Option<Value>,
     /// The version of the write.
     pub version: Version,
-    /// The time at which the value expires, by the coordinator's clock. From then on the entry counts as a tombstone.
+    /// The time at which the value expires, by the coordinator's clock. From then on the entry
+    /// counts as a tombstone.
     pub expires: Option<Time>,
-    /// The versions of the key's last few writes, and any pending intent. Only updates set this, not plain puts.
+    /// The versions of the key's last few writes, and any pending intent. Only updates set this,
+    /// not plain puts.
     pub lineage: Option<Lineage>,
 }
 
@@ -273,18 +296,24 @@ impl Entry {
         Entry { value, version, expires, lineage: None }
     }
 
-    /// Returns the version that clients see: that of the last write. An update that changes nothing does not raise it.
+    /// Returns the version that clients see: that of the last write. An update that changes nothing
+    /// does not raise it.
     #[inline]
     pub fn id(&self) -> Version {
-        self.lineage.as_ref().and_then(|lineage| lineage.ids().first().copied()).unwrap_or(self.version)
+        self.lineage
+            .as_ref()
+            .and_then(|lineage| lineage.ids().first().copied())
+            .unwrap_or(self.version)
     }
 
-    /// Returns the [id](Entry::id), or `None` if an update has stored the entry for a key that was never written.
+    /// Returns the [id](Entry::id), or `None` if an update has stored the entry for a key that was
+    /// never written.
     pub fn written_at(&self) -> Option<Version> {
         Some(self.id()).filter(|id| *id > Version::ZERO)
     }
 
-    /// Returns the pending write of an unfinished transaction. Until it is resolved, `value` is the old value.
+    /// Returns the pending write of an unfinished transaction. Until it is resolved, `value` is the
+    /// old value.
     #[inline]
     pub fn intent(&self) -> Option<&Intent> {
         self.lineage.as_ref()?.intent()
@@ -296,8 +325,8 @@ impl Entry {
         self.value.iter().chain(new).map(|value| value.len()).sum()
     }
 
-    /// Applies a clear up to `cleared_before` to an entry that an update rewrote at a higher version. Returns `None` if
-    /// the entry is unaffected.
+    /// Applies a clear up to `cleared_before` to an entry that an update rewrote at a higher
+    /// version. Returns `None` if the entry is unaffected.
     pub(crate) fn after_clear(&self, cleared_before: Version) -> Option<Entry> {
         let lineage = self.lineage.as_ref()?;
         if self.id() > cleared_before {
@@ -315,8 +344,9 @@ impl Entry {
 
     /// Returns `true` if this entry replaces `other`.
     ///
-    /// The newer version wins. At equal versions an entry without an intent wins, then a tombstone, then the larger
-    /// bytes, then the later expiry. The order is total, so merging entries in any order gives the same result.
+    /// The newer version wins. At equal versions an entry without an intent wins, then a tombstone,
+    /// then the larger bytes, then the later expiry. The order is total, so merging entries in any
+    /// order gives the same result.
     pub(crate) fn supersedes(&self, other: &Entry) -> bool {
         self.version.cmp(&other.version).then_with(|| self.rank().cmp(&other.rank())).is_gt()
     }
@@ -337,7 +367,8 @@ impl Entry {
     }
 }
 
-/// Bytes that are serialized as one string. serde's default for `[u8]` is a much slower sequence of numbers.
+/// Bytes that are serialized as one string. serde's default for `[u8]` is a much slower sequence of
+/// numbers.
 struct ByteString<'a>(&'a [u8]);
 
 impl Serialize for ByteString<'_> {
@@ -350,7 +381,9 @@ fn serialize_value<S: Serializer>(value: &Option<Value>, serializer: S) -> Resul
     value.as_deref().map(ByteString).serialize(serializer)
 }
 
-fn deserialize_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+fn deserialize_value<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Value>, D::Error> {
     Ok(Option::<&[u8]>::deserialize(deserializer)?.map(Value::from))
 }
 
@@ -360,8 +393,8 @@ pub enum CacheMode {
     /// Counts a hit or a miss, and makes the value the most recently used. For a client's get.
     #[default]
     Fill,
-    /// Uses a cached value, but changes neither the cache nor its counters. For scans, and for reads that serve a
-    /// write.
+    /// Uses a cached value, but changes neither the cache nor its counters. For scans, and for
+    /// reads that serve a write.
     Peek,
 }
 
@@ -376,7 +409,8 @@ impl<const N: usize> NodeSet<N> {
     /// The empty set.
     pub const NONE: Self = NodeSet(ArrayVec::from_array_empty([NodeId(0); N]));
 
-    /// Adds `node` at the end. Returns false, changing nothing, if it is already present or the set is full.
+    /// Adds `node` at the end. Returns false, changing nothing, if it is already present or the set
+    /// is full.
     pub fn push(&mut self, node: NodeId) -> bool {
         !self.contains(node) && self.0.try_push(node).is_none()
     }
@@ -455,7 +489,8 @@ named_enum! {
 }
 
 impl Level {
-    /// Returns the number of replies required from `replicas` nodes. It may exceed `replicas`, which causes E201.
+    /// Returns the number of replies required from `replicas` nodes. It may exceed `replicas`,
+    /// which causes E201.
     pub fn need(self, replicas: usize) -> usize {
         match self {
             Level::One => 1,
@@ -497,11 +532,16 @@ impl Levels {
 impl fmt::Display for Levels {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Levels { read, write } = self;
-        if read == write { f.write_str(read.name()) } else { write!(f, "read {}, write {}", read.name(), write.name()) }
+        if read == write {
+            f.write_str(read.name())
+        } else {
+            write!(f, "read {}, write {}", read.name(), write.name())
+        }
     }
 }
 
-/// A network partition. Messages between its sides are lost. A node that is on no side is not affected.
+/// A network partition. Messages between its sides are lost. A node that is on no side is not
+/// affected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Partition {
     /// The nodes of each side.
@@ -515,7 +555,8 @@ impl Partition {
     pub fn cuts(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
         let sides = || self.sides.iter().enumerate();
         let pairs = sides().flat_map(move |from| sides().map(move |to| (from, to)));
-        let cut = pairs.filter(|((from, _), (to, _))| if self.is_one_way { from < to } else { from != to });
+        let cut = pairs
+            .filter(|((from, _), (to, _))| if self.is_one_way { from < to } else { from != to });
         cut.flat_map(|((_, senders), (_, receivers))| {
             senders.iter().flat_map(move |from| receivers.iter().map(move |to| (*from, *to)))
         })
@@ -540,9 +581,20 @@ mod tests {
         for number in [0, 1, -1, 10, 100_000, i64::MAX, i64::MIN] {
             assert_eq!(parse_integer(number.to_string().as_bytes()), Some(number));
         }
-        for text in
-            ["", "-", "-0", "00", "01", "+1", " 1", "1 ", "1.0", "a", "9223372036854775808", "-9223372036854775809"]
-        {
+        for text in [
+            "",
+            "-",
+            "-0",
+            "00",
+            "01",
+            "+1",
+            " 1",
+            "1 ",
+            "1.0",
+            "a",
+            "9223372036854775808",
+            "-9223372036854775809",
+        ] {
             assert_eq!(parse_integer(text.as_bytes()), None, "{text}");
         }
     }

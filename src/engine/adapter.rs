@@ -1,12 +1,15 @@
 //! The traits of an adapter: [`Client`] talks to a cluster, and [`Engine`] knows how to run one.
 //!
-//! A request succeeds, fails or is indeterminate, and the errors here preserve that distinction. A timed-out write may
-//! still take effect, so recording it as failed could make a correct store look faulty.
+//! A request succeeds, fails or is indeterminate, and the errors here preserve that distinction. A
+//! timed-out write may still take effect, so recording it as failed could make a correct store look
+//! faulty.
 //!
-//! An advertised address such as `localhost` may reach a different server from this machine. An adapter therefore sends
-//! keys only to an [`Endpoint`] that was named explicitly, or whose server is verified as a cluster member.
+//! An advertised address such as `localhost` may reach a different server from this machine. An
+//! adapter therefore sends keys only to an [`Endpoint`] that was named explicitly, or whose server
+//! is verified as a cluster member.
 //!
-//! Guests see these errors too, so the hints must not suggest `heal` or `restart`, which guests cannot use.
+//! Guests see these errors too, so the hints must not suggest `heal` or `restart`, which guests
+//! cannot use.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -22,7 +25,8 @@ use super::live::never_connected;
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{CacheMode, Duration, Key, Level, Levels, Value, Version};
 use kvsim_sim::api::{
-    Diagnostic, Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Role, Scanned, WriteReport,
+    Diagnostic, Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Role, Scanned,
+    WriteReport,
 };
 
 use crate::engine::live::LiveClient;
@@ -42,19 +46,22 @@ pub trait Engine: Sync {
         1
     }
 
-    /// Returns a client. Clients with different numbers prefer different nodes, where the store leaves a choice.
+    /// Returns a client. Clients with different numbers prefer different nodes, where the store
+    /// leaves a choice.
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client>;
 
     /// Returns a new cluster's node and replica counts, filling in defaults.
     fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error>;
 
-    /// Prepares the directory of a node. Returns the command that starts it, now and after each kill.
+    /// Prepares the directory of a node. Returns the command that starts it, now and after each
+    /// kill.
     fn prepare(&self, launch: &Launch) -> io::Result<Command>;
 
     /// Returns installation instructions for the store.
     fn how_to_install(&self) -> &'static str;
 
-    /// Returns byte strings by which a proxy recognises the connections that `node` opens to other nodes.
+    /// Returns byte strings by which a proxy recognises the connections that `node` opens to other
+    /// nodes.
     fn marks(&self, node: &Site) -> Vec<String>;
 
     /// Forms a cluster from the initial nodes, which are already running.
@@ -67,13 +74,20 @@ pub trait Engine: Sync {
         Ok(())
     }
 
-    /// Returns true if the store is sharded. A primary then joins and leaves together with its replicas.
+    /// Returns true if the store is sharded. A primary then joins and leaves together with its
+    /// replicas.
     fn has_shards(&self) -> bool {
         false
     }
 
     /// Makes a started `node` a replica of a new `primary`, which has no keys yet.
-    fn replicate(&self, _node: &Site, _primary: &Site, _members: &[Site], _retry: &Retry) -> Result<(), Error> {
+    fn replicate(
+        &self,
+        _node: &Site,
+        _primary: &Site,
+        _members: &[Site],
+        _retry: &Retry,
+    ) -> Result<(), Error> {
         Ok(())
     }
 
@@ -90,7 +104,13 @@ pub trait Engine: Sync {
     /// Hands the keys of a node to the `others`, which are running, and makes them forget it.
     ///
     /// kvsim's own nodes need no such step, because their [client](Client::own_nodes) removes them.
-    fn remove(&self, _node: &Site, _is_down: bool, _others: &[Site], _retry: &Retry) -> Result<(), Error> {
+    fn remove(
+        &self,
+        _node: &Site,
+        _is_down: bool,
+        _others: &[Site],
+        _retry: &Retry,
+    ) -> Result<(), Error> {
         Ok(())
     }
 }
@@ -102,13 +122,15 @@ pub trait Client: Send {
 
     /// Batches puts or deletes of distinct keys. All must have the same level and no `via`.
     ///
-    /// Returns one result per request. `None` means that it had no effect and needs its own [`Client::call`]. If an
-    /// `only_if_absent` put would find a value, all results are `None`, because `load` must stop there.
+    /// Returns one result per request. `None` means that it had no effect and needs its own
+    /// [`Client::call`]. If an `only_if_absent` put would find a value, all results are `None`,
+    /// because `load` must stop there.
     fn write_batch(&mut self, requests: &[Request]) -> BatchResults {
         requests.iter().map(|_| None).collect()
     }
 
-    /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters, digits and colons.
+    /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters,
+    /// digits and colons.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
 
     /// Checks that the user may list the keys under `prefix`.
@@ -203,12 +225,22 @@ impl Answer {
         } else {
             let key = request.key.bytes().to_vec();
             let ttl = ttl.map(Into::into);
-            OpReport::Read(ReadReport { key, value, version, ttl, replicas, acks, needed, ..ReadReport::default() })
+            OpReport::Read(ReadReport {
+                key,
+                value,
+                version,
+                ttl,
+                replicas,
+                acks,
+                needed,
+                ..ReadReport::default()
+            })
         }
     }
 }
 
-/// A node's view of itself and its cluster. A metric is `None` if the user lacks permission to read it.
+/// A node's view of itself and its cluster. A metric is `None` if the user lacks permission to read
+/// it.
 pub struct NodeView {
     pub version: Option<String>,
     pub role: Option<Role>,
@@ -263,8 +295,8 @@ pub struct Access {
     pub uses_tls: bool,
     /// The database number, on Valkey and Redis.
     pub database: u32,
-    /// The highest replica count that any client has seen, or 0. Consistency levels use this count, so that a quorum
-    /// does not shrink when a replica dies.
+    /// The highest replica count that any client has seen, or 0. Consistency levels use this count,
+    /// so that a quorum does not shrink when a replica dies.
     pub copies: AtomicUsize,
     /// A notice about where requests are redirected, while the URL points to a replica.
     pub detour: Mutex<Option<String>>,
@@ -363,12 +395,16 @@ impl Retry {
         self.interrupt.load(Ordering::Relaxed)
     }
 
-    /// Calls `step` until it succeeds. Returns its last error after a minute, after Ctrl-C, or if retrying cannot help.
+    /// Calls `step` until it succeeds. Returns its last error after a minute, after Ctrl-C, or if
+    /// retrying cannot help.
     pub fn until<T>(&self, mut step: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
         let clock = MonotonicClock::start();
         loop {
             match step() {
-                Err(error) if [ErrorCode::EngineFailed, ErrorCode::Unsupported].contains(&error.code()) => {
+                Err(error)
+                    if [ErrorCode::EngineFailed, ErrorCode::Unsupported]
+                        .contains(&error.code()) =>
+                {
                     return Err(error);
                 }
                 Err(_) if clock.elapsed() < MAX_WAIT && !self.is_interrupted() => self.pause(),
@@ -378,7 +414,10 @@ impl Retry {
     }
 
     /// Sleeps briefly between attempts.
-    #[expect(clippy::disallowed_methods, reason = "only asking again can find out when another program is ready")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "only asking again can find out when another program is ready"
+    )]
     pub fn pause(&self) {
         thread::sleep(RETRY_DELAY);
     }
@@ -397,25 +436,42 @@ pub fn error(code: ErrorCode, message: impl Into<String>, hint: impl Into<String
 /// Returns E145: the request was not sent.
 pub fn unreachable(node: &Endpoint, why: impl Display) -> Error {
     let message = format!("cannot connect to {}: {why}", node.name);
-    error(ErrorCode::NoAnswer, message, "check that the node is running, or wait for a failover (wait failover)")
+    error(
+        ErrorCode::NoAnswer,
+        message,
+        "check that the node is running, or wait for a failover (wait failover)",
+    )
 }
 
-/// Returns E136: the server at an advertised address could not be verified, so no key was sent to it.
+/// Returns E136: the server at an advertised address could not be verified, so no key was sent to
+/// it.
 pub fn unproven(node: &Endpoint) -> Error {
-    let message = format!("the server at {} cannot prove that it is the cluster's node {}", node.address, node.name);
-    error(ErrorCode::NodeState, message, "give --connect an address that leads to that node from here")
+    let message = format!(
+        "the server at {} cannot prove that it is the cluster's node {}",
+        node.address, node.name
+    );
+    error(
+        ErrorCode::NodeState,
+        message,
+        "give --connect an address that leads to that node from here",
+    )
 }
 
 /// Returns E203: the node rejected the request.
 pub fn refused(node: &Endpoint, why: impl Display) -> Error {
     let message = format!("{} refuses: {why}", node.name);
-    error(ErrorCode::Unavailable, message, "if nodes are down or cut off: bring them back or wait failover")
+    error(
+        ErrorCode::Unavailable,
+        message,
+        "if nodes are down or cut off: bring them back or wait failover",
+    )
 }
 
 /// Returns E124: the node rejects writes because it is out of space.
 pub fn full(node: &Endpoint, why: impl Display, is_indeterminate: bool) -> Error {
     let effect = if is_indeterminate { ": the write may or may not take effect" } else { "" };
-    let diagnostic = Diagnostic::new(ErrorCode::NoRoom, format!("{} is full: {why}{effect}", node.name));
+    let diagnostic =
+        Diagnostic::new(ErrorCode::NoRoom, format!("{} is full: {why}{effect}", node.name));
     Error::Relayed(Diagnostic {
         is_indeterminate,
         ..diagnostic.hint("free some space in the store, or raise its limit")
@@ -424,7 +480,8 @@ pub fn full(node: &Endpoint, why: impl Display, is_indeterminate: bool) -> Error
 
 /// Returns E122: the node does not accept this user.
 pub fn denied(node: &Endpoint, why: impl Display) -> Error {
-    let hint = "set KVSIM_PASSWORD, and KVSIM_USER if it needs one, to a user with the required permissions";
+    let hint = "set KVSIM_PASSWORD, and KVSIM_USER if it needs one, to a user with the required \
+                permissions";
     error(ErrorCode::AccessDenied, format!("{} denies access: {why}", node.name), hint)
 }
 
@@ -433,12 +490,13 @@ pub fn unconfirmed(node: &Endpoint, why: impl Display, is_write: bool) -> Error 
     let (effect, hint) = match is_write {
         true => (
             ": the write may or may not take effect",
-            "it can take effect even after a read: bring nodes back or wait failover; then repeat it, unless it \
-             is an incr, which could count twice",
+            "it can take effect even after a read: bring nodes back or wait failover; \
+             then repeat it, unless it is an incr, which could count twice",
         ),
         false => ("", "bring nodes back or wait failover; then try again"),
     };
-    let diagnostic = Diagnostic::new(ErrorCode::Timeout, format!("{}: {why}{effect}", node.name)).hint(hint);
+    let diagnostic =
+        Diagnostic::new(ErrorCode::Timeout, format!("{}: {why}{effect}", node.name)).hint(hint);
     Error::Relayed(Diagnostic { is_indeterminate: is_write, ..diagnostic })
 }
 
@@ -475,11 +533,13 @@ pub fn no_response(node: &Endpoint, failure: &ureq::Error, is_write: bool) -> Er
 
 /// The node that a client uses, in a store where any node can serve any request.
 ///
-/// A client stays with one node until a request fails there, and chooses only among the named nodes, as etcdctl does.
+/// A client stays with one node until a request fails there, and chooses only among the named
+/// nodes, as etcdctl does.
 pub struct PreferredNode(pub usize);
 
 impl PreferredNode {
-    /// Sends a request to `via` or the preferred node. Without `via`, tries the next node if nothing was sent.
+    /// Sends a request to `via` or the preferred node. Without `via`, tries the next node if
+    /// nothing was sent.
     pub fn send<T>(
         &mut self,
         access: &Access,
@@ -503,11 +563,15 @@ impl PreferredNode {
             }
         }
         result.map_err(|error| {
-            if error.code() != ErrorCode::NoAnswer || access.endpoints().iter().all(|node| node.is_named) {
+            if error.code() != ErrorCode::NoAnswer
+                || access.endpoints().iter().all(|node| node.is_named)
+            {
                 return error;
             }
             Error::Relayed(
-                error.diagnostic().hint("start it, or list more members: --connect etcd://HOST:PORT,HOST:PORT"),
+                error
+                    .diagnostic()
+                    .hint("start it, or list more members: --connect etcd://HOST:PORT,HOST:PORT"),
             )
         })
     }
@@ -531,7 +595,8 @@ pub fn one_group(leader: Option<&String>, members: &[Endpoint]) -> Vec<Vec<Strin
 
 /// The timeout for one administrative step.
 pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum time to wait for a cluster. With default settings, a Valkey failover takes about 20 s.
+/// The maximum time to wait for a cluster. With default settings, a Valkey failover takes about
+/// 20 s.
 pub const MAX_WAIT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
 const TOO_LATE: &str = "no answer in time";
@@ -544,7 +609,8 @@ mod tests {
     fn asked(failure: fn(&Endpoint) -> Error) -> String {
         let access = Access::new(Duration::SECOND);
         let advertised = Endpoint { is_named: false, ..Endpoint::named("x", "x") };
-        *locked(&access.endpoints) = vec![Endpoint::named("a", "a"), advertised, Endpoint::named("b", "b")];
+        *locked(&access.endpoints) =
+            vec![Endpoint::named("a", "a"), advertised, Endpoint::named("b", "b")];
         let mut preferred = PreferredNode(0);
         let mut asked = String::new();
         for _ in 0..2 {

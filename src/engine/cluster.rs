@@ -17,13 +17,15 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Key, Level, Levels, MAX_COPIES, NodeId, check_new_label};
 use kvsim_sim::api::workload::{KEY_PREFIX, Workload};
 use kvsim_sim::api::{
-    AdminResult, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode, FailoverReport, KeyAction,
-    KeyRequest, Load, NodeState, OpReport, OpenTransactions, Role, ServerChangeReport, ServerReport,
+    AdminResult, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode,
+    FailoverReport, KeyAction, KeyRequest, Load, NodeState, OpReport, OpenTransactions, Role,
+    ServerChangeReport, ServerReport,
 };
 use kvsim_sim::history::{HistoryRecorder, Ownership, RecordedHistory};
 
 use super::adapter::{
-    Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Site, error, locked, unsupported,
+    Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Site, error,
+    locked, unsupported,
 };
 use super::local::LocalCluster;
 use super::process::KeyCleaner;
@@ -60,7 +62,8 @@ pub enum PutMode {
     Plain,
     /// The keys get the [session's prefix](EngineCluster::prefix).
     Scratch,
-    /// Overwriting a different value is an error, unless an earlier put in this mode `created` the key.
+    /// Overwriting a different value is an error, unless an earlier put in this mode `created` the
+    /// key.
     KeepExisting { created: BTreeSet<Key> },
 }
 
@@ -91,8 +94,8 @@ pub struct EngineCluster {
     levels: Levels,
     history: Arc<SharedHistory>,
     retry: Retry,
-    /// Other stores reject `begin`. The spoiled transaction is still tracked, so that its steps do not run on their
-    /// own.
+    /// Other stores reject `begin`. The spoiled transaction is still tracked, so that its steps do
+    /// not run on their own.
     transactions: OpenTransactions,
     /// Dropped before `local`, so that the clients end while their nodes still answer.
     clients: Option<BackgroundClients>,
@@ -100,13 +103,17 @@ pub struct EngineCluster {
 }
 
 impl EngineCluster {
-    /// Starts a local cluster and waits until it is ready. Dropping it kills the processes and removes their files.
+    /// Starts a local cluster and waits until it is ready. Dropping it kills the processes and
+    /// removes their files.
     pub fn start(kind: EngineKind, settings: &EngineSettings) -> Result<EngineCluster, Error> {
         let mut cluster = EngineCluster::new(kind, Access::new(settings.timeout), settings)?;
         let (nodes, replicas) = cluster.engine.size(settings.nodes, settings.replicas)?;
         check_size(nodes)?;
-        let local =
-            cluster.local.insert(LocalCluster::start(cluster.engine, (nodes, replicas), settings.options.clone())?);
+        let local = cluster.local.insert(LocalCluster::start(
+            cluster.engine,
+            (nodes, replicas),
+            settings.options.clone(),
+        )?);
         let sites = local.sites();
         cluster.update_endpoints();
 
@@ -118,11 +125,18 @@ impl EngineCluster {
         Ok(cluster)
     }
 
-    fn new(kind: EngineKind, access: Access, settings: &EngineSettings) -> Result<EngineCluster, Error> {
+    fn new(
+        kind: EngineKind,
+        access: Access,
+        settings: &EngineSettings,
+    ) -> Result<EngineCluster, Error> {
         let engine = kind.adapter();
         let access = Arc::new(access);
         let usual = engine.default_levels();
-        let levels = Levels { read: settings.read.unwrap_or(usual.read), write: settings.write.unwrap_or(usual.write) };
+        let levels = Levels {
+            read: settings.read.unwrap_or(usual.read),
+            write: settings.write.unwrap_or(usual.write),
+        };
         let cluster = EngineCluster {
             kind,
             version: String::new(),
@@ -148,7 +162,8 @@ impl EngineCluster {
         Ok(cluster)
     }
 
-    /// Stops the clients and removes the keys under the session's prefix. Returns the number removed.
+    /// Stops the clients and removes the keys under the session's prefix. Returns the number
+    /// removed.
     pub(crate) fn close(mut self) -> Result<u64, Error> {
         self.clients = None;
         if !self.is_prefix_used {
@@ -163,14 +178,18 @@ impl EngineCluster {
         removed
     }
 
-    /// Removes the keys under a session's prefix from an external cluster. Returns the number removed.
+    /// Removes the keys under a session's prefix from an external cluster. Returns the number
+    /// removed.
     pub(crate) fn remove_prefix(&mut self, prefix: &str) -> Result<u64, Error> {
         self.delete_all(prefix).map_err(|failure| {
             let url = self.url.as_ref().map_or_else(String::new, EngineUrl::to_string);
             let hint = format!(
-                "once the cluster is available, with the same login: kvsim --connect {url} --remove-prefix {prefix}"
+                "once the cluster is available, with the same login: kvsim --connect {url} \
+                 --remove-prefix {prefix}"
             );
-            Error::Relayed(failure.diagnostic().hint(hint).context("kvsim's own keys were not removed"))
+            Error::Relayed(
+                failure.diagnostic().hint(hint).context("kvsim's own keys were not removed"),
+            )
         })
     }
 
@@ -225,8 +244,12 @@ impl EngineCluster {
 
     fn local(&mut self) -> Result<&mut LocalCluster, Error> {
         self.local.as_mut().ok_or_else(|| {
-            let message = "kvsim does not break, heal, resize or clear a cluster that it has not started";
-            unsupported(message, &format!("try it on a new cluster: kvsim --engine {}", self.kind.name()))
+            let message =
+                "kvsim does not break, heal, resize or clear a cluster that it has not started";
+            unsupported(
+                message,
+                &format!("try it on a new cluster: kvsim --engine {}", self.kind.name()),
+            )
         })
     }
 
@@ -235,7 +258,8 @@ impl EngineCluster {
             self.local.iter().flat_map(LocalCluster::sites).map(|it| it.endpoint()).collect();
     }
 
-    /// Returns another client. Clients with different numbers prefer different nodes, where the store leaves a choice.
+    /// Returns another client. Clients with different numbers prefer different nodes, where the
+    /// store leaves a choice.
     fn new_client(&mut self, number: usize) -> Box<dyn Client> {
         match self.client.own_nodes() {
             Some(own) => Box::new(own.fork()),
@@ -261,21 +285,37 @@ impl EngineCluster {
                 }
                 Some(Err(_)) => (NodeState::NoAnswer, None),
             };
-            let (role, keys, bytes) = view.as_ref().map(|view| (view.role, view.keys, view.bytes)).unwrap_or_default();
-            (ServerReport { name: node.name.clone(), address: node.address.clone(), state, role, keys, bytes }, view)
+            let (role, keys, bytes) =
+                view.as_ref().map(|view| (view.role, view.keys, view.bytes)).unwrap_or_default();
+            (
+                ServerReport {
+                    name: node.name.clone(),
+                    address: node.address.clone(),
+                    state,
+                    role,
+                    keys,
+                    bytes,
+                },
+                view,
+            )
         };
         thread::scope(|scope| {
             let threads = endpoints.iter().zip(states).zip(clients);
-            let threads = threads.map(|((node, state), client)| scope.spawn(move || ask(node, state, client)));
+            let threads = threads
+                .map(|((node, state), client)| scope.spawn(move || ask(node, state, client)));
             Vec::from_iter(threads).into_iter().filter_map(|thread| thread.join().ok()).collect()
         })
     }
 
     /// Returns one node's view, preferring a node that is ready and not cut off.
     fn best_view(&mut self) -> Result<NodeView, Error> {
-        let views = self.views().into_iter().filter_map(|(node, view)| Some((node.state != NodeState::Up, view?)));
+        let views = self
+            .views()
+            .into_iter()
+            .filter_map(|(node, view)| Some((node.state != NodeState::Up, view?)));
         let best = views.min_by_key(|(is_cut_off, view)| (*is_cut_off, !view.is_ready));
-        best.map(|(_, view)| view).ok_or_else(|| error(ErrorCode::NoAnswer, "no node answers", "bring the nodes back"))
+        best.map(|(_, view)| view)
+            .ok_or_else(|| error(ErrorCode::NoAnswer, "no node answers", "bring the nodes back"))
     }
 
     /// Asks all nodes for their state.
@@ -292,7 +332,10 @@ impl EngineCluster {
     }
 
     /// Implements [`Servers::wait_for_failover`](kvsim_sim::api::Servers::wait_for_failover).
-    fn settle(&mut self, progress: &mut dyn FnMut(Duration, Duration)) -> Result<FailoverReport, Error> {
+    fn settle(
+        &mut self,
+        progress: &mut dyn FnMut(Duration, Duration),
+    ) -> Result<FailoverReport, Error> {
         let clock = MonotonicClock::start();
         let retry = self.retry.clone();
         let ask = || self.settled_heads().inspect_err(|_| progress(clock.elapsed(), MAX_WAIT));
@@ -328,22 +371,30 @@ impl EngineCluster {
             }
         }
 
-        let Some((_, first)) = up.first() else { return unsettled("no node reaches a majority".to_owned()) };
+        let Some((_, first)) = up.first() else {
+            return unsettled("no node reaches a majority".to_owned());
+        };
         check_sees_roles(first)?;
         let heads: Vec<String> = first.groups.iter().map(|group| group[0].clone()).collect();
         if let Some(head) = heads.iter().find(|head| up.iter().all(|(name, _)| name != head)) {
             return unsettled(format!("no node has replaced {head}"));
         }
         let knows_all = |view: &NodeView| self.local.is_none() || view.members.len() == all.len();
-        let replicates =
-            |name: &String, view: &NodeView| view.role != Some(Role::Replica) || view.groups.concat().contains(name);
+        let replicates = |name: &String, view: &NodeView| {
+            view.role != Some(Role::Replica) || view.groups.concat().contains(name)
+        };
         let lags = |(name, view): &&(&String, &NodeView)| {
-            !(view.is_ready && view.groups == first.groups && knows_all(view) && replicates(name, view))
+            !(view.is_ready
+                && view.groups == first.groups
+                && knows_all(view)
+                && replicates(name, view))
         };
         if let Some((name, _)) = up.iter().find(lags) {
             return unsettled(format!("{name} is not ready"));
         }
-        if let Some((name, _)) = up.iter().find(|(name, _)| up.iter().any(|(_, view)| view.suspected.contains(name))) {
+        if let Some((name, _)) =
+            up.iter().find(|(name, _)| up.iter().any(|(_, view)| view.suspected.contains(name)))
+        {
             return unsettled(format!("{name} is still believed to be down"));
         }
         if let Some(version) = &first.version {
@@ -366,7 +417,8 @@ impl EngineCluster {
         local.restart(name)?;
         let site = local.sites().swap_remove(local.index(name)?);
 
-        // A member of etcd answers only once it has reached a majority, which may have to be restarted next.
+        // A member of etcd answers only once it has reached a majority, which may have to be
+        // restarted next.
         let clock = MonotonicClock::start();
         while clock.elapsed() < MAX_RESTART && !self.retry.is_interrupted() {
             self.local()?.check_running(&site)?;
@@ -400,7 +452,9 @@ impl EngineCluster {
             return Err(failure);
         }
         let joined = self.join(&site, &followers, &members);
-        joined.map_err(|failure| unfinished(&failure, format!("removenode {name} removes the node again")))?;
+        joined.map_err(|failure| {
+            unfinished(&failure, format!("removenode {name} removes the node again"))
+        })?;
         if self.kind == EngineKind::Kvsim {
             return self.report_own_join(name, baseline, clock.elapsed());
         }
@@ -433,10 +487,15 @@ impl EngineCluster {
             return Err(Error::LeavingNodeDown { label: name.to_owned() });
         }
         if others.is_empty() {
-            let hint = if self.kind == EngineKind::Redis { "exit ends the cluster" } else { "add another node first" };
+            let hint = if self.kind == EngineKind::Redis {
+                "exit ends the cluster"
+            } else {
+                "add another node first"
+            };
             return Err(error(ErrorCode::LastNode, format!("'{name}' is the last node"), hint));
         }
-        // kvsim's nodes can remove several dead nodes at once, and may have no leader until they do.
+        // kvsim's nodes can remove several dead nodes at once, and may have no leader until they
+        // do.
         let names = members.iter().map(|site| site.name.clone());
         let down = Vec::from_iter(names.filter(|it| local.state(it) == NodeState::Down));
         if kind == EngineKind::Kvsim
@@ -454,24 +513,39 @@ impl EngineCluster {
         self.note_faults(true);
 
         let clock = MonotonicClock::start();
-        self.engine.remove(&site, is_down, &others, &self.retry).map_err(|failure| match failure.code() {
-            ErrorCode::Unsupported | ErrorCode::NodeState => failure,
-            _ => unfinished(&failure, format!("repeat removenode {name}")),
-        })?;
+        self.engine.remove(&site, is_down, &others, &self.retry).map_err(
+            |failure| match failure.code() {
+                ErrorCode::Unsupported | ErrorCode::NodeState => failure,
+                _ => unfinished(&failure, format!("repeat removenode {name}")),
+            },
+        )?;
         self.local()?.discard(name);
         self.update_endpoints();
         self.remove_followers(&followers, &others)?;
         // Only a removal may shrink the quorum. The next view recounts the replicas.
         self.access.copies.store(0, Ordering::Relaxed);
         self.wait_until_settled()?;
-        self.movement(name, &members, &before, followers.into_iter().map(|site| site.name).collect(), clock.elapsed())
+        self.movement(
+            name,
+            &members,
+            &before,
+            followers.into_iter().map(|site| site.name).collect(),
+            clock.elapsed(),
+        )
     }
 
-    /// Checks that no `needed` node is down and no fault but latency is active. Returns the current placement.
+    /// Checks that no `needed` node is down and no fault but latency is active. Returns the current
+    /// placement.
     fn prepare_change(&mut self, needed: &[Site]) -> Result<Placement, Error> {
         let local = self.local()?;
-        if let Some(fault) = local.faults.iter().find(|fault| !matches!(fault, kvsim_sim::api::Fault::Latency(_))) {
-            return Err(error(ErrorCode::NodeState, format!("a fault is active: {fault}"), "heal it first"));
+        if let Some(fault) =
+            local.faults.iter().find(|fault| !matches!(fault, kvsim_sim::api::Fault::Latency(_)))
+        {
+            return Err(error(
+                ErrorCode::NodeState,
+                format!("a fault is active: {fault}"),
+                "heal it first",
+            ));
         }
         if let Some(site) = needed.iter().find(|site| local.state(&site.name) == NodeState::Down) {
             return Err(Error::NodeDown { label: site.name.clone() });
@@ -479,7 +553,8 @@ impl EngineCluster {
         Ok(self.best_view()?.placement)
     }
 
-    /// Compares the keys that another store has moved with those that kvsim's ring would have moved.
+    /// Compares the keys that another store has moved with those that kvsim's ring would have
+    /// moved.
     fn movement(
         &mut self,
         name: &str,
@@ -494,15 +569,25 @@ impl EngineCluster {
         let ring = |sites: &[Site]| {
             let vnodes = ClusterSettings::default().vnodes;
             // Ports are unique, so they serve as node ids on both rings.
-            let member =
-                |site: &Site| Member { id: NodeId(site.client.own.into()), label: (*site.name).into(), vnodes };
+            let member = |site: &Site| Member {
+                id: NodeId(site.client.own.into()),
+                label: (*site.name).into(),
+                vnodes,
+            };
             Ring::of_members(&Vec::from_iter(sites.iter().map(member)), replicas as u8)
         };
         let (old_ring, new_ring) = (ring(members_before), ring(&local.sites()));
 
-        let address = local.sites().iter().find(|site| site.name == name).map(|site| site.endpoint().address);
-        let mut movement =
-            ServerChangeReport { node: name.to_owned(), address, replicas, followers, took, ..Default::default() };
+        let address =
+            local.sites().iter().find(|site| site.name == name).map(|site| site.endpoint().address);
+        let mut movement = ServerChangeReport {
+            node: name.to_owned(),
+            address,
+            replicas,
+            followers,
+            took,
+            ..Default::default()
+        };
         for key in self.client.scan("")?.found.into_iter().filter_map(|key| Key::new(key).ok()) {
             let had = BTreeSet::from_iter(before(&key));
             let has = BTreeSet::from_iter(after(&key));
@@ -511,8 +596,9 @@ impl EngineCluster {
             movement.changed += u64::from(has != had);
             movement.minimum += gained;
             movement.moved += u64::from(gained > 0);
-            movement.on_ring +=
-                u64::from(!new_ring.owners(key.token()).without(old_ring.owners(key.token())).is_empty());
+            movement.on_ring += u64::from(
+                !new_ring.owners(key.token()).without(old_ring.owners(key.token())).is_empty(),
+            );
         }
         Ok(AdminResult::ServerChanged(movement))
     }
@@ -525,7 +611,8 @@ impl EngineCluster {
         max_requests: u64,
     ) -> Result<ClientsPlan, Error> {
         Workload::check(options, self.max_value())?;
-        // Each client may have a connection to each node, and each connection through a proxy takes three descriptors.
+        // Each client may have a connection to each node, and each connection through a proxy takes
+        // three descriptors.
         if let Load::Clients(given) = options.load
             && given > MAX_CLIENTS
         {
@@ -542,19 +629,30 @@ impl EngineCluster {
         let level_if = |is_used: bool| options.level.filter(|_| is_used);
         self.check_request_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
 
-        let permit = self.admit(Demand::of_clients(&options, workload::client_count(options.load)))?;
+        let permit =
+            self.admit(Demand::of_clients(&options, workload::client_count(options.load)))?;
         if options.reads < 1.0 {
             self.use_prefix()?;
         }
         let (access, prefix) = (Arc::clone(&self.access), self.prefix.clone() + prefix);
-        Ok(ClientsPlan { access, history, options, levels: self.levels, prefix, max_requests, permit })
+        Ok(ClientsPlan {
+            access,
+            history,
+            options,
+            levels: self.levels,
+            prefix,
+            max_requests,
+            permit,
+        })
     }
 
-    /// Tells the history and running clients which faults are active, and whether the ring `is_changing`.
+    /// Tells the history and running clients which faults are active, and whether the ring
+    /// `is_changing`.
     pub(crate) fn note_faults(&mut self, is_changing: bool) {
         let Some(local) = &mut self.local else { return };
         let mut faults: Vec<String> = local.faults.iter().map(ToString::to_string).collect();
-        let down = local.sites().into_iter().filter(|site| local.state(&site.name) == NodeState::Down);
+        let down =
+            local.sites().into_iter().filter(|site| local.state(&site.name) == NodeState::Down);
         faults.extend(down.map(|site| format!("{} down", site.name)));
         faults.extend(is_changing.then(|| "ring change".to_owned()));
         self.history.note_faults(faults.clone());
@@ -585,11 +683,17 @@ impl EngineCluster {
     ) -> Result<Vec<ClientsReport>, Error> {
         let mut reports = Vec::new();
         let ran = workloads.iter().try_for_each(|options| {
-            let plan = self.plan(*options, SharedHistory::new(HistoryRecorder::default()), BENCHMARK, max_requests)?;
+            let plan = self.plan(
+                *options,
+                SharedHistory::new(HistoryRecorder::default()),
+                BENCHMARK,
+                max_requests,
+            )?;
             self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
             reports.extend(self.finish_clients());
             let stopped = reports.last().and_then(|report| report.stopped_by.clone());
-            stopped.map_or(Ok(()), |why| Err(Error::Relayed(why.context("the benchmark was stopped"))))
+            stopped
+                .map_or(Ok(()), |why| Err(Error::Relayed(why.context("the benchmark was stopped"))))
         });
         if reports.is_empty() {
             return ran.map(|()| reports);
@@ -608,32 +712,49 @@ impl EngineCluster {
         let keys = self.client.scan(prefix)?.found;
         for batch in keys.chunks(self.engine.max_batch()) {
             if self.retry.is_interrupted() {
-                return Err(error(ErrorCode::Unavailable, "stopped: some keys are deleted", "repeat the command"));
+                return Err(error(
+                    ErrorCode::Unavailable,
+                    "stopped: some keys are deleted",
+                    "repeat the command",
+                ));
             }
             let keys = batch.iter().map(Key::new).collect::<Result<Vec<_>, _>>()?;
-            let deletes = Vec::from_iter(keys.iter().map(|key| Request::new(key, &KeyAction::Delete, level)));
-            workload::call_batch(&mut *self.client, &deletes).into_iter().try_for_each(|result| result.map(drop))?;
+            let deletes =
+                Vec::from_iter(keys.iter().map(|key| Request::new(key, &KeyAction::Delete, level)));
+            workload::call_batch(&mut *self.client, &deletes)
+                .into_iter()
+                .try_for_each(|result| result.map(drop))?;
         }
         Ok(keys.len() as u64)
     }
 
-    /// Returns true if the cluster is local, no node is down, and no fault other than latency is active.
+    /// Returns true if the cluster is local, no node is down, and no fault other than latency is
+    /// active.
     pub(crate) fn is_healed(&mut self) -> bool {
         let sites = self.local.as_ref().map(LocalCluster::sites);
         sites.is_some_and(|sites| self.prepare_change(&sites).is_ok())
     }
 
-    /// Rereads every key in the history, as reliably as the engine allows. Returns the number of unreadable keys.
+    /// Rereads every key in the history, as reliably as the engine allows. Returns the number of
+    /// unreadable keys.
     ///
     /// Calls `progress` with the number of keys so far and the total.
     pub(crate) fn read_back(&mut self, progress: &mut dyn FnMut(u64, u64)) -> usize {
         // On kvsim's nodes, a write at level one may be on a single replica.
-        let level = if self.kind == EngineKind::Kvsim { Level::All } else { self.engine.default_levels().read };
+        let level = if self.kind == EngineKind::Kvsim {
+            Level::All
+        } else {
+            self.engine.default_levels().read
+        };
         let first_up = self.first_up();
         // A guest opens no extra connections, because they use server memory.
         let new_clients = if self.is_guest() { 0 } else { read_back::MAX_NEW_CLIENTS };
         let new_clients = Vec::from_iter((0..new_clients).map(|_| self.new_client(first_up)));
-        ReadBack::new(&self.history, level, &self.retry).run(&mut *self.client, new_clients.into_iter(), progress)
+        ReadBack::new(&self.history, level, &self.retry).run(
+            &mut *self.client,
+            new_clients.into_iter(),
+            progress,
+        )
     }
 
     /// Returns the requests so far.
@@ -661,7 +782,8 @@ impl EngineCluster {
             key = Key::new([self.prefix.as_bytes(), key.bytes()].concat())?;
         }
 
-        let usual = if matches!(action, KeyAction::Get) { self.levels.read } else { self.levels.write };
+        let usual =
+            if matches!(action, KeyAction::Get) { self.levels.read } else { self.levels.write };
         let request = Request {
             key: &key,
             action: &action,
@@ -686,7 +808,12 @@ fn new_history(ownership: Ownership) -> Arc<SharedHistory> {
 }
 
 fn check_sees_roles(view: &NodeView) -> Result<(), Error> {
-    let hidden = || unsupported("this user may not see which node leads", "connect as a user with more permissions");
+    let hidden = || {
+        unsupported(
+            "this user may not see which node leads",
+            "connect as a user with more permissions",
+        )
+    };
     view.role.map(drop).ok_or_else(hidden)
 }
 
@@ -694,7 +821,12 @@ fn check_size(nodes: usize) -> Result<(), Error> {
     if (1..=MAX_NODES).contains(&nodes) {
         return Ok(());
     }
-    Err(Error::Setting { setting: "the number of real nodes", given: nodes, least: 1, most: MAX_NODES })
+    Err(Error::Setting {
+        setting: "the number of real nodes",
+        given: nodes,
+        least: 1,
+        most: MAX_NODES,
+    })
 }
 
 /// Marks an error as leaving a membership change incomplete.

@@ -1,11 +1,12 @@
 //! etcd, through its JSON gateway.
 //!
-//! Every member holds every key, and every write goes through Raft to a majority. A read at level one is
-//! *serializable*: the node answers from its own copy. A read at quorum is *linearizable*.
+//! Every member holds every key, and every write goes through Raft to a majority. A read at level
+//! one is *serializable*: the node answers from its own copy. A read at quorum is *linearizable*.
 //!
 //! Each key with a TTL gets its own lease. Leases have a resolution of one second.
 //!
-//! Keys are sent to the members in the URL. Other members are used only with `--via`, after verifying their identity.
+//! Keys are sent to the members in the URL. Other members are used only with `--via`, after
+//! verifying their identity.
 //!
 //! The gateway writes 64-bit numbers as strings, and omits fields that are zero or false.
 
@@ -27,8 +28,8 @@ use kvsim_core::types::{Duration, Entry, Found, KeyChange, Level, Levels, Time, 
 use kvsim_sim::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
 
 use super::adapter::{
-    ADMIN_TIMEOUT, Access, Answer, BatchResults, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request,
-    Retry, Site, error, no_transactions, one_group, unproven, unsupported,
+    ADMIN_TIMEOUT, Access, Answer, BatchResults, Client, Endpoint, Engine, Launch, NodeView,
+    PreferredNode, Request, Retry, Site, error, no_transactions, one_group, unproven, unsupported,
 };
 
 pub struct Etcd;
@@ -58,18 +59,27 @@ impl Engine for Etcd {
     fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error> {
         let nodes = nodes.or(replicas).unwrap_or(3);
         if replicas.is_some_and(|replicas| replicas != nodes) {
-            return Err(error(ErrorCode::Usage, "etcd stores every key on every node", "omit --replicas"));
+            return Err(error(
+                ErrorCode::Usage,
+                "etcd stores every key on every node",
+                "omit --replicas",
+            ));
         }
         Ok((nodes, nodes))
     }
 
-    fn prepare(&self, Launch { node, members, is_joining, settings, .. }: &Launch) -> io::Result<Command> {
-        let cluster: Vec<String> = members.iter().map(|site| format!("{}={}", site.name, peer_url(site))).collect();
+    fn prepare(
+        &self,
+        Launch { node, members, is_joining, settings, .. }: &Launch,
+    ) -> io::Result<Command> {
+        let cluster: Vec<String> =
+            members.iter().map(|site| format!("{}={}", site.name, peer_url(site))).collect();
         let mut command = Command::new("etcd");
-        // etcd also reads flags from `ETCD_*` variables, which may point at the user's own cluster or WAL directory.
-        // Keep only the variable that etcd 3.4 needs on ARM.
+        // etcd also reads flags from `ETCD_*` variables, which may point at the user's own cluster
+        // or WAL directory. Keep only the variable that etcd 3.4 needs on ARM.
         let is_flag = |name: &str| name.starts_with("ETCD_") && name != "ETCD_UNSUPPORTED_ARCH";
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_flag)) {
+        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_flag))
+        {
             command.env_remove(name);
         }
         command.args(["--name", &node.name, "--data-dir", "data"]);
@@ -102,18 +112,30 @@ impl Engine for Etcd {
 
     fn after_join(&self, node: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
         change_member(node, members, retry, |member| {
-            member.filter(|member| member["isLearner"] == true).map(|member| Call::PromoteMember(id_of(member)))
+            member
+                .filter(|member| member["isLearner"] == true)
+                .map(|member| Call::PromoteMember(id_of(member)))
         })
     }
 
-    fn remove(&self, node: &Site, _is_down: bool, others: &[Site], retry: &Retry) -> Result<(), Error> {
-        change_member(node, others, retry, |member| member.map(|member| Call::RemoveMember(id_of(member))))
+    fn remove(
+        &self,
+        node: &Site,
+        _is_down: bool,
+        others: &[Site],
+        retry: &Retry,
+    ) -> Result<(), Error> {
+        change_member(node, others, retry, |member| {
+            member.map(|member| Call::RemoveMember(id_of(member)))
+        })
     }
 }
 
-/// Sends the call that `next` derives from `node`'s member entry, until it succeeds or none is needed.
+/// Sends the call that `next` derives from `node`'s member entry, until it succeeds or none is
+/// needed.
 ///
-/// etcd rejects a change until its members have been connected for five seconds, or while a learner lags.
+/// etcd rejects a change until its members have been connected for five seconds, or while a learner
+/// lags.
 fn change_member(
     node: &Site,
     others: &[Site],
@@ -124,7 +146,8 @@ fn change_member(
     let contact = others.first().ok_or(Error::NoNodes)?.endpoint();
     retry.until(|| {
         let list = gateway.post(&contact, &Call::ListMembers {})?;
-        let member = items(&list["members"]).iter().find(|member| member["peerURLs"][0] == peer_url(node));
+        let member =
+            items(&list["members"]).iter().find(|member| member["peerURLs"][0] == peer_url(node));
         let Some(call) = next(member) else { return Ok(()) };
         gateway.post(&contact, &call).map(drop)
     })
@@ -151,14 +174,16 @@ impl EtcdClient {
             request.note_node(node);
             Ok((node.name.clone(), self.gateway.post(node, call)?))
         })?;
-        let replicas: Vec<String> = access.endpoints().into_iter().map(|endpoint| endpoint.name).collect();
+        let replicas: Vec<String> =
+            access.endpoints().into_iter().map(|endpoint| endpoint.name).collect();
         let needed = Level::Quorum.need(replicas.len());
         Ok((reply, Answer { needed, acks: vec![node], replicas, ..Answer::default() }))
     }
 
     /// Checks that `node` sees a lease which a named member has just granted.
     ///
-    /// Ids are not enough: etcd derives them from the peer URLs, so identically configured clusters share them.
+    /// Ids are not enough: etcd derives them from the peer URLs, so identically configured clusters
+    /// share them.
     fn prove(&mut self, node: &Endpoint) -> Result<(), Error> {
         let lease = id_of(&self.post(&Call::GrantLease { seconds: PROOF_SECONDS })?);
         let seen = self.gateway.post(node, &Call::ReadLease(lease));
@@ -183,13 +208,16 @@ impl EtcdClient {
         let is_serializable = !request.is_write() && request.level == Level::One;
         let put = |value| Put { key, value: Bytes(value), lease, ignore_lease: false };
         let call = match request.action {
-            KeyAction::Get => Call::Range(Range { key, serializable: is_serializable, ..Range::default() }),
+            KeyAction::Get => {
+                Call::Range(Range { key, serializable: is_serializable, ..Range::default() })
+            }
             KeyAction::Change(change) => return self.change(request, change, lease),
             KeyAction::Transaction(_) => return Err(no_transactions()),
             KeyAction::Delete => Call::Delete(Delete { key }),
-            KeyAction::Put(value) if request.only_if_absent => {
-                Call::Transaction { compare: vec![Compare::is_absent(key)], success: vec![Write::Put(put(value))] }
-            }
+            KeyAction::Put(value) if request.only_if_absent => Call::Transaction {
+                compare: vec![Compare::is_absent(key)],
+                success: vec![Write::Put(put(value))],
+            },
             KeyAction::Put(value) => Call::Put(put(value)),
         };
 
@@ -198,16 +226,29 @@ impl EtcdClient {
         let answer = Answer {
             value,
             version,
-            existed: if request.only_if_absent { reply["succeeded"] != true } else { number(&reply["deleted"]) > 0 },
+            existed: if request.only_if_absent {
+                reply["succeeded"] != true
+            } else {
+                number(&reply["deleted"]) > 0
+            },
             needed: if is_serializable { 1 } else { answer.needed },
             ..answer
         };
         let lease = wide_number(&reply["kvs"][0]["lease"]);
-        if request.reads_ttl && lease != NO_LEASE { self.with_ttl(request, lease, answer) } else { Ok(answer) }
+        if request.reads_ttl && lease != NO_LEASE {
+            self.with_ttl(request, lease, answer)
+        } else {
+            Ok(answer)
+        }
     }
 
     /// Adds the remaining TTL of `lease` to a get's response.
-    fn with_ttl(&mut self, request: &Request, lease: Number, answer: Answer) -> Result<Answer, Error> {
+    fn with_ttl(
+        &mut self,
+        request: &Request,
+        lease: Number,
+        answer: Answer,
+    ) -> Result<Answer, Error> {
         let (reply, _) = self.send(request, &Call::ReadLease(Id { id: lease }))?;
         // The lease expired after the get, deleting the value.
         if reply["TTL"].as_str().is_some_and(|seconds| seconds.starts_with('-')) {
@@ -219,11 +260,17 @@ impl EtcdClient {
     }
 
     /// Runs a read-modify-write as a compare-and-swap on the key's revision, retrying on conflict.
-    fn change(&mut self, request: &Request, change: &KeyChange, lease: Number) -> Result<Answer, Error> {
+    fn change(
+        &mut self,
+        request: &Request,
+        change: &KeyChange,
+        lease: Number,
+    ) -> Result<Answer, Error> {
         let key = Bytes(request.key.bytes());
         for _ in 0..MAX_ATTEMPTS {
             let (read, _) = self.send(request, &Call::Range(Range { key, ..Range::default() }))?;
-            let old = found_in(&read).map(|(value, version)| Entry::new(Some(value), version, None));
+            let old =
+                found_in(&read).map(|(value, version)| Entry::new(Some(value), version, None));
             let applied = change.apply(old.as_ref(), Time(0), None);
             let (value, _) = applied.map_err(|reason| Error::unchanged(request.key, reason))?;
 
@@ -243,7 +290,9 @@ impl EtcdClient {
 
 /// Returns the first value in the reply to a range, with its version.
 fn found_in(reply: &Json) -> Found {
-    items(&reply["kvs"]).first().map(|item| (decoded(&item["value"]).into(), version_of(&item["mod_revision"])))
+    items(&reply["kvs"])
+        .first()
+        .map(|item| (decoded(&item["value"]).into(), version_of(&item["mod_revision"])))
 }
 
 /// Converts a revision to a version: 7 becomes `7.0.0`.
@@ -283,11 +332,13 @@ impl Client for EtcdClient {
 
     /// Sends one transaction, stopping before the first put that needs a lease.
     ///
-    /// One condition covers all keys. Nested transactions would allow one each, but etcd 3.4 skips their access checks.
+    /// One condition covers all keys. Nested transactions would allow one each, but etcd 3.4 skips
+    /// their access checks.
     fn write_batch(&mut self, requests: &[Request]) -> BatchResults {
         let mut results: BatchResults = requests.iter().map(|_| None).collect();
         // A later put must not overtake one that may stop the load.
-        let batch = &requests[..requests.iter().take_while(|request| request.ttl.is_none()).count()];
+        let batch =
+            &requests[..requests.iter().take_while(|request| request.ttl.is_none()).count()];
         let Some(first) = batch.first() else { return results };
 
         let mut compare = Vec::new();
@@ -297,7 +348,12 @@ impl Client for EtcdClient {
             if request.only_if_absent {
                 compare.push(Compare::is_absent(key));
             }
-            success.push(Write::new(key, request.action.value().map(|value| &value[..]), NO_LEASE, false));
+            success.push(Write::new(
+                key,
+                request.action.value().map(|value| &value[..]),
+                NO_LEASE,
+                false,
+            ));
         }
 
         let sent = self.send(first, &Call::Transaction { compare, success });
@@ -306,7 +362,8 @@ impl Client for EtcdClient {
         match sent {
             Ok((reply, answer)) if reply["succeeded"] == true => {
                 for (at, result) in results[..batch.len()].iter_mut().enumerate() {
-                    let existed = number(&reply["responses"][at]["response_delete_range"]["deleted"]) > 0;
+                    let existed =
+                        number(&reply["responses"][at]["response_delete_range"]["deleted"]) > 0;
                     *result = Some(Ok(Answer { existed, ..answer.clone() }));
                 }
             }
@@ -340,11 +397,18 @@ impl Client for EtcdClient {
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
         let status = self.gateway.post_if_allowed(node, &Call::Status {})?;
-        // Any user may send an empty transaction, which distinguishes a missing permission from a wrong password.
+        // Any user may send an empty transaction, which distinguishes a missing permission from a
+        // wrong password.
         let own = status.clone().map_or_else(|| self.gateway.post(node, &Call::IDENTIFY), Ok)?;
         let list = self.gateway.post_if_allowed(node, &Call::ListMembers {})?.unwrap_or_default();
         let all = Bytes(&[0]);
-        let count = Range { key: all, range_end: all, count_only: true, serializable: true, ..Range::default() };
+        let count = Range {
+            key: all,
+            range_end: all,
+            count_only: true,
+            serializable: true,
+            ..Range::default()
+        };
         let count = self.gateway.post_if_allowed(node, &Call::Range(count))?;
 
         let header = &own["header"];
@@ -356,7 +420,12 @@ impl Client for EtcdClient {
             }
             let mut urls = items(&member["clientURLs"]).iter().filter_map(Json::as_str);
             let address = urls.find_map(|url| url.strip_prefix(self.gateway.scheme()))?.to_owned();
-            Some(Endpoint { name, address, id: Some(member_id(header, &member["ID"])), is_named: false })
+            Some(Endpoint {
+                name,
+                address,
+                id: Some(member_id(header, &member["ID"])),
+                is_named: false,
+            })
         };
         let listed = items(&list["members"]);
         let mut members: Vec<Endpoint> = listed.iter().filter_map(endpoint).collect();
@@ -371,8 +440,12 @@ impl Client for EtcdClient {
         let names = || members.iter().map(|member| member.name.clone()).collect();
         let replicas: Vec<String> = groups.first().cloned().unwrap_or_else(names);
         Ok(NodeView {
-            version: status.as_ref().and_then(|status| status["version"].as_str()).map(str::to_owned),
-            role: leader_id.map(|id| if *id == header["member_id"] { Role::Leader } else { Role::Follower }),
+            version: status
+                .as_ref()
+                .and_then(|status| status["version"].as_str())
+                .map(str::to_owned),
+            role: leader_id
+                .map(|id| if *id == header["member_id"] { Role::Leader } else { Role::Follower }),
             keys: count.map(|count| number(&count["count"])),
             bytes: status.as_ref().map(|status| number(&status["dbSize"])),
             is_ready: leader.is_some(),

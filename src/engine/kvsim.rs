@@ -5,12 +5,18 @@ use std::sync::Arc;
 use std::{env, io};
 
 use kvsim_core::types::{Duration, Key, Level, Levels};
-use kvsim_sim::api::{ClusterSettings, Error, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned};
+use kvsim_sim::api::{
+    ClusterSettings, Error, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned,
+};
 use serde::de::DeserializeOwned;
 
-use super::adapter::{Access, Client, Endpoint, Engine, Launch, NodeView, Request, Site, one_group, refused};
+use super::adapter::{
+    Access, Client, Endpoint, Engine, Launch, NodeView, Request, Site, one_group, refused,
+};
 use crate::engine::live::messages::{MembersPage, StatusPage};
-use crate::engine::live::{ClientSettings, LiveClient, NodeAddr, NodeRequest, RoutingTable, sender_name};
+use crate::engine::live::{
+    ClientSettings, LiveClient, NodeAddr, NodeRequest, RoutingTable, sender_name,
+};
 
 pub struct Kvsim;
 
@@ -27,9 +33,19 @@ impl Engine for Kvsim {
         Ok((nodes.unwrap_or(3), replicas.unwrap_or(3)))
     }
 
-    fn prepare(&self, Launch { node, members, replicas, settings, .. }: &Launch) -> io::Result<Command> {
+    fn prepare(
+        &self,
+        Launch { node, members, replicas, settings, .. }: &Launch,
+    ) -> io::Result<Command> {
         let mut command = Command::new(env::current_exe()?);
-        command.args(["node", &node.client.own.to_string(), "--id", &node.name, "--data-dir", "data"]);
+        command.args([
+            "node",
+            &node.client.own.to_string(),
+            "--id",
+            &node.name,
+            "--data-dir",
+            "data",
+        ]);
         command.args(["--advertise", &node.endpoint().address]);
         match &members[0] {
             first if first.name == node.name => command.args(["--replicas", &replicas.to_string()]),
@@ -63,8 +79,12 @@ fn client_of_started_nodes(timeout: Duration) -> LiveClient {
 impl Client for LiveClient {
     fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
         let via = request.via.as_ref().map(|node| node.name.clone());
-        let options =
-            RequestOptions { level: Some(request.level), via, ttl: request.ttl.map(Into::into), cache: request.cache };
+        let options = RequestOptions {
+            level: Some(request.level),
+            via,
+            ttl: request.ttl.map(Into::into),
+            cache: request.cache,
+        };
         let result = self.request(request.key, request.action, &options);
         request.sent_to.set(self.take_last_asked());
         result
@@ -90,7 +110,11 @@ impl Client for LiveClient {
         let leader = status.leader;
         Ok(NodeView {
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
-            role: Some(if leader.as_ref() == Some(&node.name) { Role::Leader } else { Role::Follower }),
+            role: Some(if leader.as_ref() == Some(&node.name) {
+                Role::Leader
+            } else {
+                Role::Follower
+            }),
             keys: Some(status.keys),
             bytes: Some(status.log_bytes),
             is_ready: status.state == NodeState::Up && leader.is_some() && ring.change.is_none(),
@@ -99,14 +123,17 @@ impl Client for LiveClient {
             members,
             suspected: suspected.map(|member| member.node).collect(),
             leader,
-            placement: Box::new(move |key: &Key| ring.owners(key).map(|member| member.label.to_string()).collect()),
+            placement: Box::new(move |key: &Key| {
+                ring.owners(key).map(|member| member.label.to_string()).collect()
+            }),
         })
     }
 }
 
 /// Returns the ring that `node` has.
 pub fn ring(client: &LiveClient, node: &Endpoint) -> Result<RoutingTable, Error> {
-    RoutingTable::read(&page(client, node, "/ring")?).ok_or_else(|| refused(node, "it has not joined a ring yet"))
+    RoutingTable::read(&page(client, node, "/ring")?)
+        .ok_or_else(|| refused(node, "it has not joined a ring yet"))
 }
 
 fn page<T: DeserializeOwned>(client: &LiveClient, node: &Endpoint, path: &str) -> Result<T, Error> {

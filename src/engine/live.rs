@@ -1,23 +1,26 @@
-//! The client of kvsim's own nodes. `kvsim client`, `--connect kvsim://` and `--engine kvsim` all use it.
+//! The client of kvsim's own nodes. `kvsim client`, `--connect kvsim://` and `--engine kvsim` all
+//! use it.
 //!
-//! A request goes to the key's primary, then falls back to the rest of the preference list, then to any other node. An
-//! unresponsive node is reported once and tried last for a while. One HTTP request and its fallbacks take at most twice
-//! the per-node timeout, and Ctrl-C ends the wait.
+//! A request goes to the key's primary, then falls back to the rest of the preference list, then to
+//! any other node. An unresponsive node is reported once and tried last for a while. One HTTP
+//! request and its fallbacks take at most twice the per-node timeout, and Ctrl-C ends the wait.
 //!
-//! A write that a node may have received is never retried: its result is indeterminate. A second put would get a newer
-//! version, and could hide another client's intervening write.
+//! A write that a node may have received is never retried: its result is indeterminate. A second
+//! put would get a newer version, and could hide another client's intervening write.
 //!
 //! Any node can report the ring's members, and the client computes the tokens with the nodes' own
-//! [`Ring`](kvsim_core::ring::Ring). It discovers new nodes by refreshing the ring every second while in use, and
-//! whenever a response contradicts it. With `--static` the peers are the whole ring, with one copy of each key, and
-//! only a key's owner is asked.
+//! [`Ring`](kvsim_core::ring::Ring). It discovers new nodes by refreshing the ring every second
+//! while in use, and whenever a response contradicts it. With `--static` the peers are the whole
+//! ring, with one copy of each key, and only a key's owner is asked.
 //!
 //! # Caveats
-//! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes memory for every
-//!   key, and others may write meanwhile.
-//! - A node counts as unresponsive after 1.25 times `--timeout`. A healthy node replies within that timeout.
+//! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes
+//!   memory for every key, and others may write meanwhile.
+//! - A node counts as unresponsive after 1.25 times `--timeout`. A healthy node replies within that
+//!   timeout.
 //!
-//! Tests: `live/tests.rs` against fake nodes, `tests/integration/processes/client.rs` against real processes.
+//! Tests: `live/tests.rs` against fake nodes, `tests/integration/processes/client.rs` against real
+//! processes.
 
 mod admin;
 mod backend;
@@ -105,7 +108,8 @@ pub(crate) struct LiveClient {
 }
 
 impl LiveClient {
-    /// Creates a client without contacting any node. The peers stand in for the ring until it is fetched.
+    /// Creates a client without contacting any node. The peers stand in for the ring until it is
+    /// fetched.
     pub(crate) fn new(config: ClientSettings) -> LiveClient {
         let routing = Arc::new(RoutingTable::of_peers(&config.peers, config.vnodes));
         LiveClient::with_routing(config, routing)
@@ -147,10 +151,20 @@ impl LiveClient {
         self.last_asked.take()
     }
 
-    /// Sends a request to the node at `address`. If the ring has a member there, only that member may answer.
-    pub(crate) fn ask(&self, label: &str, address: &str, request: NodeRequest) -> Result<NodeResponse, Error> {
+    /// Sends a request to the node at `address`. If the ring has a member there, only that member
+    /// may answer.
+    pub(crate) fn ask(
+        &self,
+        label: &str,
+        address: &str,
+        request: NodeRequest,
+    ) -> Result<NodeResponse, Error> {
         let member = self.routing.nodes().into_iter().find(|member| member.address == address);
-        let node = member.unwrap_or(NodeAddr { label: label.to_owned(), address: address.to_owned(), identity: None });
+        let node = member.unwrap_or(NodeAddr {
+            label: label.to_owned(),
+            address: address.to_owned(),
+            identity: None,
+        });
         let response = self.http.send(&node, request, self.timeout_for(&node));
         response.map_err(|failure| unanswered(failure.describe(&node), &self.start_again("it")))
     }
@@ -186,15 +200,25 @@ impl LiveClient {
         let peers = self.config.peers.clone();
         let pages = self.pages::<RingPage>(&peers, "/ring")?;
         if pages.iter().all(|(_, page)| page.is_none()) {
-            let asked = format!("{} {} not answer", addresses(&peers), if peers.len() == 1 { "does" } else { "do" });
-            return Err(unanswered(asked, "start them (kvsim node PORT), or connect to other nodes"));
+            let asked = format!(
+                "{} {} not answer",
+                addresses(&peers),
+                if peers.len() == 1 { "does" } else { "do" }
+            );
+            return Err(unanswered(
+                asked,
+                "start them (kvsim node PORT), or connect to other nodes",
+            ));
         }
 
-        let rings: Vec<_> = pages.iter().map(|(_, page)| RoutingTable::read(page.as_ref()?)).collect();
+        let rings: Vec<_> =
+            pages.iter().map(|(_, page)| RoutingTable::read(page.as_ref()?)).collect();
         // If the peers span several clusters, use the first one.
         let cluster = rings.iter().flatten().find_map(|ring| ring.cluster);
-        let foreign: Vec<bool> =
-            rings.iter().map(|ring| ring.as_ref().is_some_and(|ring| ring.cluster != cluster)).collect();
+        let foreign: Vec<bool> = rings
+            .iter()
+            .map(|ring| ring.as_ref().is_some_and(|ring| ring.cluster != cluster))
+            .collect();
 
         if self.config.is_static {
             for (peer, ring) in peers.iter().zip(&rings) {
@@ -207,7 +231,8 @@ impl LiveClient {
         } else {
             let own_rings = rings.into_iter().flatten().filter(|ring| ring.cluster == cluster);
             let newest = own_rings.max_by_key(|ring| ring.epoch);
-            let asked = format!("no reachable node has joined a ring (tried {})", addresses(&peers));
+            let asked =
+                format!("no reachable node has joined a ring (tried {})", addresses(&peers));
             let remedy = "wait until they have joined, or connect to other nodes";
             self.routing = Arc::new(newest.ok_or_else(|| unanswered(asked, remedy))?);
         }
@@ -217,10 +242,12 @@ impl LiveClient {
         Ok(())
     }
 
-    /// Notes the peers that are silent, outside the ring, or in another cluster. `foreign` has one flag per page.
+    /// Notes the peers that are silent, outside the ring, or in another cluster. `foreign` has one
+    /// flag per page.
     fn note_unused_peers(&mut self, pages: &[(NodeAddr, Option<RingPage>)], foreign: &[bool]) {
         let members = self.routing.nodes();
-        let member_at = |peer: &NodeAddr| members.iter().find(|member| member.address == peer.address);
+        let member_at =
+            |peer: &NodeAddr| members.iter().find(|member| member.address == peer.address);
         for (peer, _) in pages.iter().filter(|(_, page)| page.is_none()) {
             self.notes.push(format!("{} does not answer", member_at(peer).unwrap_or(peer)));
         }
@@ -242,8 +269,8 @@ impl LiveClient {
             let address = &member.address;
             self.notes.push(format!("not used, because they are not in this cluster: {nodes}"));
             self.notes.push(format!(
-                "to make one cluster, start them with --join {address} and a new --data-dir; to spread keys over \
-                 separate nodes, run kvsim client --static"
+                "to make one cluster, start them with --join {address} and a new --data-dir; \
+                 to spread keys over separate nodes, run kvsim client --static"
             ));
         }
     }
@@ -255,13 +282,16 @@ impl LiveClient {
         let answered = pages.iter().filter(|(_, page)| page.is_some());
         let reached: Vec<&str> = answered.map(|(node, _)| &*node.label).collect();
 
-        let some_of = if reached.len() == all { String::new() } else { format!("{} of ", reached.len()) };
-        let counted = |number: usize, noun| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
+        let some_of =
+            if reached.len() == all { String::new() } else { format!("{} of ", reached.len()) };
+        let counted =
+            |number: usize, noun| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
         let nodes = counted(all, "node");
         let copies = counted(self.routing.copies.into(), "replica");
 
         // A node in an older term may still name a leader that has been replaced.
-        let newest = pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status.term);
+        let newest =
+            pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status.term);
         let ring = if self.config.is_static {
             "client-side ring".to_owned()
         } else if let Some(leader) = newest.and_then(|status| status.leader.as_ref()) {
@@ -269,7 +299,10 @@ impl LiveClient {
         } else {
             "no leader".to_owned()
         };
-        Ok(format!("{some_of}{nodes} ({}), {copies}, wall clock; {ring}", first_names(&reached, MAX_LISTED)))
+        Ok(format!(
+            "{some_of}{nodes} ({}), {copies}, wall clock; {ring}",
+            first_names(&reached, MAX_LISTED)
+        ))
     }
 
     /// Refreshes the ring if due. The timeout is short, because a stale ring is still usable.
@@ -279,34 +312,48 @@ impl LiveClient {
         }
 
         let members = self.routing.nodes();
-        let others =
-            self.config.peers.iter().filter(|peer| members.iter().all(|member| member.address != peer.address));
+        let others = self
+            .config
+            .peers
+            .iter()
+            .filter(|peer| members.iter().all(|member| member.address != peer.address));
         let mut nodes: Vec<&NodeAddr> = members.iter().chain(others).collect();
         // Only the first few are asked, so the silent nodes go last.
         nodes.sort_by_key(|node| self.silent.contains_key(&node.address));
 
-        let fetch = |node| self.http.send(node, NodeRequest::new("GET", "/ring"), SHORT_TIMEOUT).ok();
-        let mut rings =
-            nodes.into_iter().take(MAX_ASKED).filter_map(|node| RoutingTable::read(&fetch(node)?.parse().ok()?));
-        // A peer may belong to another cluster, and a node may lag behind the ring that the client has already.
-        let current = rings.find(|ring| ring.cluster == self.routing.cluster && ring.epoch >= self.routing.epoch);
+        let fetch =
+            |node| self.http.send(node, NodeRequest::new("GET", "/ring"), SHORT_TIMEOUT).ok();
+        let mut rings = nodes
+            .into_iter()
+            .take(MAX_ASKED)
+            .filter_map(|node| RoutingTable::read(&fetch(node)?.parse().ok()?));
+        // A peer may belong to another cluster, and a node may lag behind the ring that the client
+        // has already.
+        let current = rings
+            .find(|ring| ring.cluster == self.routing.cluster && ring.epoch >= self.routing.epoch);
         if let Some(ring) = current {
             self.routing = Arc::new(ring);
         }
         self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
     }
 
-    /// Gets `path` from all `nodes` at once. Returns the successful responses in the order of the nodes.
+    /// Gets `path` from all `nodes` at once. Returns the successful responses in the order of the
+    /// nodes.
     fn get_each(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<Option<NodeResponse>> {
-        let requests = nodes.iter().map(|node| (node, NodeRequest::new("GET", path), self.timeout_for(node)));
+        let requests =
+            nodes.iter().map(|node| (node, NodeRequest::new("GET", path), self.timeout_for(node)));
         let responses = self.http.send_all(requests.collect());
         for (node, response) in nodes.iter().zip(&responses) {
             self.observe(node, response.as_ref().err());
         }
-        responses.into_iter().map(|response| response.ok().filter(NodeResponse::is_success)).collect()
+        responses
+            .into_iter()
+            .map(|response| response.ok().filter(NodeResponse::is_success))
+            .collect()
     }
 
-    /// Fetches a page from each node, or `None` if the request fails. Fails with E199 if a page is malformed.
+    /// Fetches a page from each node, or `None` if the request fails. Fails with E199 if a page is
+    /// malformed.
     fn pages<T: DeserializeOwned>(
         &mut self,
         nodes: &[NodeAddr],
@@ -322,13 +369,19 @@ impl LiveClient {
     }
 
     /// Gets a page from every node. Fails with E145 if none answers.
-    fn all_pages<T: DeserializeOwned>(&mut self, path: &str) -> Result<Vec<(NodeAddr, Option<T>)>, Error> {
+    fn all_pages<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+    ) -> Result<Vec<(NodeAddr, Option<T>)>, Error> {
         let nodes = self.routing.nodes();
         let pages = self.pages(&nodes, path)?;
         if pages.iter().any(|(_, page)| page.is_some()) && !self.http.is_interrupted() {
             return Ok(pages);
         }
-        Err(unanswered(format!("no node answers ({})", addresses(&nodes)), &self.start_again("them")))
+        Err(unanswered(
+            format!("no node answers ({})", addresses(&nodes)),
+            &self.start_again("them"),
+        ))
     }
 
     /// Returns the advice to start `nodes` again.
@@ -341,7 +394,9 @@ impl LiveClient {
         if self.config.is_static {
             let instead = "start the nodes with --join, and the client without --static";
             let message = format!("{what} is not available on peers that do not know each other");
-            return Err(Error::Relayed(Diagnostic::new(ErrorCode::Unsupported, message).hint(instead)));
+            return Err(Error::Relayed(
+                Diagnostic::new(ErrorCode::Unsupported, message).hint(instead),
+            ));
         }
         Ok(())
     }

@@ -10,7 +10,8 @@ use kvsim_core::types::Time;
 use kvsim_core::types::clock::boot_id;
 use kvsim_core::types::rng::Rng;
 use kvsim_sim::api::{
-    Error, ErrorCode, Fault, FaultInjection, FaultReport, HealReport, HealScope, NodeState, PowerLossReport,
+    Error, ErrorCode, Fault, FaultInjection, FaultReport, HealReport, HealScope, NodeState,
+    PowerLossReport,
 };
 
 use super::adapter::{Engine, Launch, Port, Site, error, unsupported};
@@ -73,7 +74,8 @@ impl LocalCluster {
         self.created += 1;
         let directory = self.directory().join(format!("{}-{name}", self.created));
         fs::create_dir(&directory).map_err(cannot_start)?;
-        let mut port = || Ok::<_, Error>(Port { own: self.free_port()?, advertised: self.free_port()? });
+        let mut port =
+            || Ok::<_, Error>(Port { own: self.free_port()?, advertised: self.free_port()? });
         let site = Site { name: name.to_owned(), client: port()?, peer: port()?, directory };
 
         // Register marks before the node starts: an unrecognised connection cannot be cut.
@@ -101,7 +103,13 @@ impl LocalCluster {
 
     /// Starts a node for the first time. `members` includes it.
     pub fn add(&mut self, site: &Site, members: &[Site], is_joining: bool) -> Result<(), Error> {
-        let launch = Launch { node: site, members, is_joining, replicas: self.replicas, settings: &self.settings };
+        let launch = Launch {
+            node: site,
+            members,
+            is_joining,
+            replicas: self.replicas,
+            settings: &self.settings,
+        };
         let command = self.engine.prepare(&launch).map_err(cannot_start)?;
         self.nodes.push(LocalNode { site: site.clone(), command });
         self.restart(&site.name)
@@ -120,12 +128,17 @@ impl LocalCluster {
         for port in [site.client, site.peer] {
             self.network.open(name, port).map_err(cannot_start)?;
         }
-        self.processes.start(name, command, &site.directory).map_err(|failure| match failure.kind() {
-            ErrorKind::NotFound => {
-                let message = format!("the program {} is not in the PATH", command.get_program().display());
-                error(ErrorCode::EngineFailed, message, self.engine.how_to_install())
+        self.processes.start(name, command, &site.directory).map_err(|failure| {
+            match failure.kind() {
+                ErrorKind::NotFound => {
+                    let message = format!(
+                        "the program {} is not in the PATH",
+                        command.get_program().display()
+                    );
+                    error(ErrorCode::EngineFailed, message, self.engine.how_to_install())
+                }
+                _ => cannot_start(failure),
             }
-            _ => cannot_start(failure),
         })
     }
 
@@ -159,7 +172,8 @@ impl LocalCluster {
     /// Returns the state implied by the injected faults, without contacting the node.
     pub fn state(&mut self, name: &str) -> NodeState {
         let has_link = |other: &&LocalNode| {
-            !self.network.is_cut(name, &other.site.name) && !self.network.is_cut(&other.site.name, name)
+            !self.network.is_cut(name, &other.site.name)
+                && !self.network.is_cut(&other.site.name, name)
         };
         let reaches_majority = self.nodes.iter().filter(has_link).count() > self.nodes.len() / 2;
         if !self.processes.is_running(name) {
@@ -179,7 +193,11 @@ impl LocalCluster {
             return Ok(());
         }
         let message = format!("{} has ended: {}", site.name, last_words(&site.directory));
-        let hint = if self.settings.is_empty() { "remove the cause, then try again" } else { "correct or omit --set" };
+        let hint = if self.settings.is_empty() {
+            "remove the cause, then try again"
+        } else {
+            "correct or omit --set"
+        };
         Err(error(ErrorCode::EngineFailed, message, hint))
     }
 
@@ -189,7 +207,11 @@ impl LocalCluster {
 
     fn check_up(&mut self, name: &str) -> Result<(), Error> {
         self.index(name)?;
-        if self.processes.is_running(name) { Ok(()) } else { Err(Error::NodeDown { label: name.to_owned() }) }
+        if self.processes.is_running(name) {
+            Ok(())
+        } else {
+            Err(Error::NodeDown { label: name.to_owned() })
+        }
     }
 
     /// Returns the nodes that are on no side of a partition, or an error if the sides are invalid.
@@ -203,7 +225,12 @@ impl LocalCluster {
                 }
             }
         }
-        Ok(self.nodes.iter().map(|node| node.site.name.clone()).filter(|name| !named.contains(name)).collect())
+        Ok(self
+            .nodes
+            .iter()
+            .map(|node| node.site.name.clone())
+            .filter(|name| !named.contains(name))
+            .collect())
     }
 
     /// Applies the active faults to the proxies.
@@ -213,7 +240,9 @@ impl LocalCluster {
             links.latency = None;
             for fault in &self.faults {
                 match fault {
-                    Fault::Partition { sides, is_one_way } => links.cuts.extend(cuts(sides, *is_one_way)),
+                    Fault::Partition { sides, is_one_way } => {
+                        links.cuts.extend(cuts(sides, *is_one_way))
+                    }
                     Fault::Latency(latency) => links.latency = Some(latency.clone()),
                     _ => {}
                 }
@@ -230,7 +259,8 @@ impl FaultInjection for LocalCluster {
     }
 
     fn cut_power(&mut self, _node: &str) -> Result<PowerLossReport, Error> {
-        let message = "cannot simulate a power loss on a real node: the OS keeps its unsynced writes";
+        let message =
+            "cannot simulate a power loss on a real node: the OS keeps its unsynced writes";
         Err(unsupported(message, "omit --power-loss, or use the simulated cluster"))
     }
 
@@ -239,21 +269,30 @@ impl FaultInjection for LocalCluster {
         match &fault {
             Fault::Partition { sides, .. } => bystanders = self.bystanders(sides)?,
             Fault::Latency(_) => self.faults.retain(|fault| !matches!(fault, Fault::Latency(_))),
-            Fault::Pause { node } if self.is_paused(node) => return Err(Error::NodePaused { label: node.clone() }),
+            Fault::Pause { node } if self.is_paused(node) => {
+                return Err(Error::NodePaused { label: node.clone() });
+            }
             Fault::Pause { node } => {
                 self.check_up(node)?;
                 self.processes.signal(node, Signal::Stop);
             }
             Fault::Drop { .. } | Fault::Duplicate { .. } => {
-                let message = "real nodes talk over TCP, which neither loses nor repeats single messages";
-                return Err(unsupported(message, "use partition or latency, or the simulated cluster"));
+                let message =
+                    "real nodes talk over TCP, which neither loses nor repeats single messages";
+                return Err(unsupported(
+                    message,
+                    "use partition or latency, or the simulated cluster",
+                ));
             }
             Fault::Slow { .. } | Fault::Skew { .. } | Fault::Disk { .. } => {
                 let message = "real nodes on one machine share its clock and its disk";
                 return Err(unsupported(message, "use pause or latency, or the simulated cluster"));
             }
             Fault::ScheduledKill { .. } => {
-                return Err(unsupported("kvsim cannot see the stages inside a real node", "omit --at"));
+                return Err(unsupported(
+                    "kvsim cannot see the stages inside a real node",
+                    "omit --at",
+                ));
             }
         }
 
@@ -283,18 +322,31 @@ impl FaultInjection for LocalCluster {
 
         let names = self.nodes.iter().map(|node| &node.site.name);
         let down = names.filter(|name| scope == HealScope::All && !self.processes.is_running(name));
-        let notes = down.map(|name| format!("{name} is down: restart {name} brings it back")).collect();
+        let notes =
+            down.map(|name| format!("{name} is down: restart {name} brings it back")).collect();
         HealReport { ended, lost: Vec::new(), notes }
     }
 }
 
 fn report(fault: Fault, is_on: bool) -> FaultReport {
-    FaultReport { fault, is_on, bystanders: Vec::new(), waited: None, notes: Vec::new(), now: Time(0) }
+    FaultReport {
+        fault,
+        is_on,
+        bystanders: Vec::new(),
+        waited: None,
+        notes: Vec::new(),
+        now: Time(0),
+    }
 }
 
 /// Returns the (sender, receiver) links that a partition cuts.
 fn cuts(sides: &[Vec<String>], is_one_way: bool) -> Vec<(String, String)> {
-    let nodes = || sides.iter().enumerate().flat_map(|(side, names)| names.iter().map(move |name| (side, name)));
+    let nodes = || {
+        sides
+            .iter()
+            .enumerate()
+            .flat_map(|(side, names)| names.iter().map(move |name| (side, name)))
+    };
     let pairs = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
     let cut = pairs.filter(|((from, _), (to, _))| if is_one_way { from < to } else { from != to });
     cut.map(|((_, from), (_, to))| (from.clone(), to.clone())).collect()
@@ -302,7 +354,8 @@ fn cuts(sides: &[Vec<String>], is_one_way: bool) -> Vec<(String, String)> {
 
 /// Reserves a free TCP port against other kvsim clusters until the socket is dropped.
 ///
-/// A node holds its TCP port only while running, so the UDP port with the same number acts as the lock.
+/// A node holds its TCP port only while running, so the UDP port with the same number acts as the
+/// lock.
 fn reserve(port: u16) -> io::Result<UdpSocket> {
     let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
     TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
@@ -310,10 +363,15 @@ fn reserve(port: u16) -> io::Result<UdpSocket> {
 }
 
 fn cannot_start(failure: io::Error) -> Error {
-    error(ErrorCode::EngineFailed, format!("cannot start a node: {failure}"), "remove the cause, then try again")
+    error(
+        ErrorCode::EngineFailed,
+        format!("cannot start a node: {failure}"),
+        "remove the cause, then try again",
+    )
 }
 
-/// Node ports lie below the ephemeral range, so that an outgoing connection cannot take a killed node's port.
+/// Node ports lie below the ephemeral range, so that an outgoing connection cannot take a killed
+/// node's port.
 const PORTS: std::ops::Range<u16> = 10_000..32_000;
 
 #[cfg(test)]
@@ -322,7 +380,8 @@ mod tests {
 
     #[test]
     fn reserved_port_is_left_to_its_node() {
-        let (port, _reservation) = PORTS.into_iter().find_map(|port| Some((port, reserve(port).ok()?))).unwrap();
+        let (port, _reservation) =
+            PORTS.into_iter().find_map(|port| Some((port, reserve(port).ok()?))).unwrap();
         assert_eq!(reserve(port).unwrap_err().kind(), ErrorKind::AddrInUse);
         TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
     }

@@ -1,11 +1,13 @@
 //! Local node processes and their temporary directory. Neither outlives kvsim.
 //!
-//! kvsim cannot clean up after `kill -9`, so a watchdog shell does. The shell reads the process list from a pipe. When
-//! the pipe closes for any reason, it kills the processes and removes the directory.
+//! kvsim cannot clean up after `kill -9`, so a watchdog shell does. The shell reads the process
+//! list from a pipe. When the pipe closes for any reason, it kills the processes and removes the
+//! directory.
 //!
 //! On an external cluster, a [`KeyCleaner`] removes kvsim's keys in the same way.
 //!
-//! The shell and each node have a process group of their own, so that Ctrl-C at the terminal does not reach them.
+//! The shell and each node have a process group of their own, so that Ctrl-C at the terminal does
+//! not reach them.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -34,7 +36,8 @@ impl Processes {
         let directory = tempfile::Builder::new().prefix("kvsim-engine-").tempdir()?;
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", CLEAN_UP, "kvsim-cleaner"]).arg(directory.path());
-        let cleaner = spawn_group(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()))?;
+        let cleaner =
+            spawn_group(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()))?;
         Ok(Processes { directory: directory.keep(), cleaner, children: BTreeMap::new() })
     }
 
@@ -70,7 +73,8 @@ impl Processes {
 
     /// Returns true if the node's process is alive.
     pub fn is_running(&mut self, name: &str) -> bool {
-        let is_running = self.children.get_mut(name).is_some_and(|child| matches!(child.try_wait(), Ok(None)));
+        let is_running =
+            self.children.get_mut(name).is_some_and(|child| matches!(child.try_wait(), Ok(None)));
         if !is_running && self.children.remove(name).is_some() {
             self.tell_cleaner();
         }
@@ -78,7 +82,8 @@ impl Processes {
     }
 
     fn tell_cleaner(&mut self) {
-        let groups: String = self.children.values().map(|child| format!("-{} ", child.id())).collect();
+        let groups: String =
+            self.children.values().map(|child| format!("-{} ", child.id())).collect();
         if let Some(pipe) = &mut self.cleaner.stdin {
             // Fails only if the cleaner was killed. `drop` still cleans up.
             let _ = pipe.write_all((groups + "\n").as_bytes());
@@ -101,12 +106,17 @@ impl Drop for Processes {
 pub struct KeyCleaner(Child);
 
 impl KeyCleaner {
-    /// Schedules the cleanup. Pass secrets in `variables`, because other local users can read `arguments`.
+    /// Schedules the cleanup. Pass secrets in `variables`, because other local users can read
+    /// `arguments`.
     pub fn schedule(arguments: &[&str], variables: &[(&str, &str)]) -> io::Result<KeyCleaner> {
         let mut shell = Command::new("/bin/sh");
         shell.envs(variables.iter().copied());
-        shell.args(["-c", r#"read -r line || exec "$@""#, "kvsim-cleaner"]).arg(env::current_exe()?).args(arguments);
-        spawn_group(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null())).map(KeyCleaner)
+        shell
+            .args(["-c", r#"read -r line || exec "$@""#, "kvsim-cleaner"])
+            .arg(env::current_exe()?)
+            .args(arguments);
+        spawn_group(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()))
+            .map(KeyCleaner)
     }
 
     pub fn cancel(mut self) {
@@ -169,7 +179,11 @@ mod tests {
     #[test]
     fn stack_trace_does_not_hide_the_cause() {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join(LOG), "panic: no space left on device\n\nmain.main()\n\tmain.go:28\n").unwrap();
+        fs::write(
+            directory.path().join(LOG),
+            "panic: no space left on device\n\nmain.main()\n\tmain.go:28\n",
+        )
+        .unwrap();
         assert_eq!(last_words(directory.path()), "panic: no space left on device");
     }
 }

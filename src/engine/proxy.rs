@@ -1,11 +1,12 @@
 //! Cuts and delays the links between nodes on this machine, without root.
 //!
-//! Each port of a node has a TCP proxy in front of it, and the node advertises the proxy's port. The proxy identifies
-//! the connecting node by a *mark*, a known string in the byte stream. Unmarked connections belong to clients and are
-//! never cut.
+//! Each port of a node has a TCP proxy in front of it, and the node advertises the proxy's port.
+//! The proxy identifies the connecting node by a *mark*, a known string in the byte stream.
+//! Unmarked connections belong to clients and are never cut.
 //!
-//! Like TCP, a cut link delays bytes rather than dropping them: they arrive once the link heals. Each direction is cut
-//! independently, because the node that opened a connection may be the receiver.
+//! Like TCP, a cut link delays bytes rather than dropping them: they arrive once the link heals.
+//! Each direction is cut independently, because the node that opened a connection may be the
+//! receiver.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -60,8 +61,10 @@ impl Network {
 
     /// Opens the proxy in front of a port of `node`.
     pub fn open(&mut self, node: &str, port: Port) -> io::Result<()> {
-        let listener = self.runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port.advertised)))?;
-        let task = self.runtime.spawn(accept(listener, node.into(), port.own, self.links.subscribe()));
+        let listener =
+            self.runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port.advertised)))?;
+        let task =
+            self.runtime.spawn(accept(listener, node.into(), port.own, self.links.subscribe()));
         self.proxies.push((node.to_owned(), task));
         Ok(())
     }
@@ -83,7 +86,11 @@ impl Links {
     /// Returns the node whose mark comes first. A message may name other nodes after its sender.
     fn sender_of(&self, bytes: &[u8]) -> Option<&String> {
         let head = String::from_utf8_lossy(&bytes[..bytes.len().min(MARKED_BYTES)]);
-        self.marks.iter().filter_map(|(mark, node)| Some((head.find(mark)?, node))).min().map(|(_, node)| node)
+        self.marks
+            .iter()
+            .filter_map(|(mark, node)| Some((head.find(mark)?, node)))
+            .min()
+            .map(|(_, node)| node)
     }
 }
 
@@ -92,7 +99,9 @@ async fn accept(listener: TcpListener, node: Arc<str>, port: u16, links: watch::
     let mut connections = JoinSet::new();
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => _ = connections.spawn(relay(stream, Arc::clone(&node), port, links.clone())),
+            Ok((stream, _)) => {
+                _ = connections.spawn(relay(stream, Arc::clone(&node), port, links.clone()))
+            }
             // Probably out of file descriptors. Back off, so that other tasks can close some.
             Err(_) => sleep(Duration::from_millis(10)).await,
         }
@@ -101,7 +110,12 @@ async fn accept(listener: TcpListener, node: Arc<str>, port: u16, links: watch::
 }
 
 /// Connects to the node and relays bytes in both directions.
-async fn relay(outer: TcpStream, node: Arc<str>, port: u16, links: watch::Receiver<Links>) -> io::Result<()> {
+async fn relay(
+    outer: TcpStream,
+    node: Arc<str>,
+    port: u16,
+    links: watch::Receiver<Links>,
+) -> io::Result<()> {
     let inner = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
     outer.set_nodelay(true)?;
     inner.set_nodelay(true)?;
@@ -111,7 +125,8 @@ async fn relay(outer: TcpStream, node: Arc<str>, port: u16, links: watch::Receiv
     let (from_peer, to_peer) = outer.into_split();
     let (from_node, to_node) = inner.into_split();
     let peer = OnceLock::new();
-    let direction = |is_inbound| Direction { node: &node, peer: &peer, is_inbound, links: links.clone() };
+    let direction =
+        |is_inbound| Direction { node: &node, peer: &peer, is_inbound, links: links.clone() };
     let inbound = direction(true).forward(from_peer, to_node, Rng::from_seed(seed));
     let outbound = direction(false).forward(from_node, to_peer, Rng::from_seed(!seed));
     tokio::join!(inbound, outbound);
@@ -176,7 +191,8 @@ impl Direction<'_> {
 
     async fn until_healed(&self) {
         let Some(peer) = self.peer.get() else { return };
-        let (from, to) = if self.is_inbound { (peer.as_str(), self.node) } else { (self.node, peer.as_str()) };
+        let (from, to) =
+            if self.is_inbound { (peer.as_str(), self.node) } else { (self.node, peer.as_str()) };
         // This fails only when the network is dropped.
         let _ = self.links.clone().wait_for(|links| !links.is_cut(from, to)).await;
     }
@@ -195,16 +211,22 @@ mod tests {
 
     use super::*;
 
-    /// Returns a network with a proxy in front of node `b`, the node's listener, and the proxy's port.
+    /// Returns a network with a proxy in front of node `b`, the node's listener, and the proxy's
+    /// port.
     fn network() -> (Network, TcpListener, u16) {
         let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let listener = bind();
         let mut network = Network::new().unwrap();
-        network.change(|links| links.marks = vec![("<a>".into(), "a".into()), ("<c>".into(), "c".into())]);
+        network.change(|links| {
+            links.marks = vec![("<a>".into(), "a".into()), ("<c>".into(), "c".into())]
+        });
         loop {
             let advertised = bind().local_addr().unwrap().port();
             // Another test may take the port in between.
-            if network.open("b", Port { own: listener.local_addr().unwrap().port(), advertised }).is_ok() {
+            if network
+                .open("b", Port { own: listener.local_addr().unwrap().port(), advertised })
+                .is_ok()
+            {
                 return (network, listener, advertised);
             }
         }
@@ -229,7 +251,10 @@ mod tests {
         let (mut a, mut from_a) = connect(&listener, port, "<a> knows <c>");
         let (_c, mut from_c) = connect(&listener, port, "<c> knows <a>");
         let (_client, mut from_client) = connect(&listener, port, "no mark");
-        assert!(receives(&mut from_c, "<c> knows <a>", 60.0) && receives(&mut from_client, "no mark", 60.0));
+        assert!(
+            receives(&mut from_c, "<c> knows <a>", 60.0)
+                && receives(&mut from_client, "no mark", 60.0)
+        );
         assert!(!receives(&mut from_a, "<", 0.2));
 
         from_a.write_all(b"back").unwrap();

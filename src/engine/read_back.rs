@@ -23,11 +23,13 @@ pub struct ReadBack<'a> {
 
 impl<'a> ReadBack<'a> {
     pub fn new(history: &'a SharedHistory, level: Level, retry: &'a Retry) -> ReadBack<'a> {
-        let keys = history.recorder().keys().iter().filter_map(|key| Key::new(&**key).ok()).collect();
+        let keys =
+            history.recorder().keys().iter().filter_map(|key| Key::new(&**key).ok()).collect();
         ReadBack { history, level, retry, keys, next: 0.into(), read: 0.into(), timeouts: 0.into() }
     }
 
-    /// Reads with `client`, plus `new_clients` if there are many keys. Returns the number of unread keys.
+    /// Reads with `client`, plus `new_clients` if there are many keys. Returns the number of unread
+    /// keys.
     pub fn run(
         &self,
         client: &mut dyn Client,
@@ -37,10 +39,14 @@ impl<'a> ReadBack<'a> {
         thread::scope(|scope| {
             for mut client in new_clients.take(self.keys.len() / KEYS_PER_CLIENT) {
                 // If a thread cannot start, the others read its keys.
-                let _ = thread::Builder::new().spawn_scoped(scope, move || while self.read_next(&mut *client) {});
+                let _ = thread::Builder::new()
+                    .spawn_scoped(scope, move || while self.read_next(&mut *client) {});
             }
             while self.read_next(client) {
-                progress(self.next.load(Relaxed).min(self.keys.len()) as u64, self.keys.len() as u64);
+                progress(
+                    self.next.load(Relaxed).min(self.keys.len()) as u64,
+                    self.keys.len() as u64,
+                );
             }
         });
         self.keys.len() - self.read.load(Relaxed)
@@ -53,18 +59,22 @@ impl<'a> ReadBack<'a> {
             return false;
         }
         let Some(key) = self.keys.get(self.next.fetch_add(1, Relaxed)) else { return false };
-        let get = Request { cache: CacheMode::Peek, ..Request::new(key, &KeyAction::Get, self.level) };
+        let get =
+            Request { cache: CacheMode::Peek, ..Request::new(key, &KeyAction::Get, self.level) };
         match self.history.call(client, &get) {
             Ok(_) => self.read.fetch_add(1, Relaxed),
             // The client tried several nodes, and may have timed out on them.
             Err(Error::NoNodeAnswered { .. }) => self.timeouts.fetch_add(1, Relaxed),
-            Err(error) => self.timeouts.fetch_add(usize::from(error.code() == ErrorCode::Timeout), Relaxed),
+            Err(error) => {
+                self.timeouts.fetch_add(usize::from(error.code() == ErrorCode::Timeout), Relaxed)
+            }
         };
         true
     }
 }
 
-/// Reads run in parallel, because one client would need minutes for a workload's keys on a slow network.
+/// Reads run in parallel, because one client would need minutes for a workload's keys on a slow
+/// network.
 pub const MAX_NEW_CLIENTS: usize = 7;
 const KEYS_PER_CLIENT: usize = 100;
 /// The number of reads that may time out.

@@ -1,13 +1,15 @@
-//! A guest's space quota (`--room`). The key prefix prevents name clashes, but does not stop kvsim filling the store.
+//! A guest's space quota (`--room`). The key prefix prevents name clashes, but does not stop kvsim
+//! filling the store.
 //!
-//! A session uses at most 10 % of the free space on the fullest node, and nothing once a node is half full, so repeated
-//! sessions cannot fill a store. `--room` sets the quota explicitly and raises the ceiling to 90 %.
+//! A session uses at most 10 % of the free space on the fullest node, and nothing once a node is
+//! half full, so repeated sessions cannot fill a store. `--room` sets the quota explicitly and
+//! raises the ceiling to 90 %.
 //!
-//! The quota is enforced in two ways. Each write is charged a conservative estimate before it is sent, because the
-//! store's metrics lag. The nodes are also polled, because the owner writes too.
+//! The quota is enforced in two ways. Each write is charged a conservative estimate before it is
+//! sent, because the store's metrics lag. The nodes are also polled, because the owner writes too.
 //!
-//! Caveats: each write is charged to every node, even if only one shard gets it. Free disk space and container limits
-//! are not visible to kvsim.
+//! Caveats: each write is charged to every node, even if only one shard gets it. Free disk space
+//! and container limits are not visible to kvsim.
 
 #[cfg(test)]
 mod tests;
@@ -74,7 +76,12 @@ impl Demand {
             Some(Ycsb::Load) if options.duration == Duration::MAX => options.keys,
             _ => u64::from(options.reads < 1.0),
         };
-        Demand { keys, bytes: keys.saturating_mul(value_size + CLIENT_KEY_BYTES), clients, value_size }
+        Demand {
+            keys,
+            bytes: keys.saturating_mul(value_size + CLIENT_KEY_BYTES),
+            clients,
+            value_size,
+        }
     }
 }
 
@@ -90,10 +97,12 @@ impl Room {
         Room { access, account: Arc::new(Mutex::new(Account::new(footprint, granted))) }
     }
 
-    /// Measures the nodes and returns a permit for a workload, or E124 if free space is insufficient or unknown.
+    /// Measures the nodes and returns a permit for a workload, or E124 if free space is
+    /// insufficient or unknown.
     pub fn admit(&self, demand: Demand) -> Result<Permit, Error> {
         let footprint = locked(&self.account).footprint;
-        let mut permit = Permit { account: Arc::clone(&self.account), is_free: false, watchers: Vec::new() };
+        let mut permit =
+            Permit { account: Arc::clone(&self.account), is_free: false, watchers: Vec::new() };
         if demand.keys == 0 && footprint.per_client.is_none() {
             return Ok(Permit { is_free: true, ..permit });
         }
@@ -119,19 +128,25 @@ impl Room {
         let watch = move || {
             let mut seen = 0;
             while receiver.recv_timeout(MEASURE_EVERY.into()) == Err(RecvTimeoutError::Timeout) {
-                // Skip polling while idle: finished clients keep their permit until the next command.
+                // Skip polling while idle: finished clients keep their permit until the next
+                // command.
                 let requests = locked(&account).requests;
                 if std::mem::replace(&mut seen, requests) == requests {
                     continue;
                 }
-                // Ignore a down node: the owner may be testing a failover. Writes are still charged.
+                // Ignore a down node: the owner may be testing a failover. Writes are still
+                // charged.
                 if let Ok(space) = gauge.measure(&node) {
                     locked(&account).on_measured(&node, space);
                 }
             }
         };
         thread::Builder::new().spawn(watch).map_err(|failure| {
-            error(ErrorCode::Unavailable, format!("cannot monitor the store's free space: {failure}"), "try again")
+            error(
+                ErrorCode::Unavailable,
+                format!("cannot monitor the store's free space: {failure}"),
+                "try again",
+            )
         })?;
         Ok(sender)
     }
@@ -146,12 +161,14 @@ pub struct Permit {
 }
 
 impl Permit {
-    /// Charges a request to the quota before it is sent. On E124, the caller must drop it and stop the workload.
+    /// Charges a request to the quota before it is sent. On E124, the caller must drop it and stop
+    /// the workload.
     pub(crate) fn charge(&self, request: &Request) -> Result<(), Error> {
         if self.is_free {
             return Ok(());
         }
-        let written = request.is_write().then(|| request.action.value().map_or(0, |value| value.len()));
+        let written =
+            request.is_write().then(|| request.action.value().map_or(0, |value| value.len()));
         locked(&self.account).charge(request.key.bytes(), written)
     }
 }
@@ -166,7 +183,8 @@ struct Account {
     taken: u64,
     buffers: u64,
     left: u64,
-    /// The charge so far per key hash, for stores that overwrite in place. The quota bounds its size.
+    /// The charge so far per key hash, for stores that overwrite in place. The quota bounds its
+    /// size.
     charges: HashMap<u64, u64>,
     requests: u64,
     /// The error that stops running workloads.
@@ -176,10 +194,24 @@ struct Account {
 impl Account {
     fn new(footprint: &'static Footprint, granted: Option<u64>) -> Account {
         let (spaces, charges) = (BTreeMap::new(), HashMap::new());
-        Account { footprint, granted, spaces, taken: 0, buffers: 0, left: 0, charges, requests: 0, alarm: None }
+        Account {
+            footprint,
+            granted,
+            spaces,
+            taken: 0,
+            buffers: 0,
+            left: 0,
+            charges,
+            requests: 0,
+            alarm: None,
+        }
     }
 
-    fn admit(&mut self, measured: Vec<(String, Result<Space, Error>)>, demand: Demand) -> Result<(), Error> {
+    fn admit(
+        &mut self,
+        measured: Vec<(String, Result<Space, Error>)>,
+        demand: Demand,
+    ) -> Result<(), Error> {
         // A connection has a buffer for the request, and one for the reply.
         let per_client = self.footprint.per_client.map_or(0, |idle| idle + 2 * demand.value_size);
         let new_buffers = (demand.clients * per_client).saturating_sub(self.buffers);
@@ -190,21 +222,30 @@ impl Account {
                 Ok(space) => _ = self.spaces.insert(name, space),
                 Err(_) if self.granted.is_some() || self.spaces.contains_key(&name) => {}
                 Err(why) => {
-                    let message =
-                        format!("kvsim cannot determine the store's free space ({})", why.diagnostic().message);
+                    let message = format!(
+                        "kvsim cannot determine the store's free space ({})",
+                        why.diagnostic().message
+                    );
                     return Err(Error::Relayed(self.refusal(message, needed).unchanged()));
                 }
             }
         }
         if let Some((name, _)) = self.spaces.iter().find(|(_, space)| space.has_alarm) {
             let message = format!("{name} is full: {HAS_ALARM}");
-            return Err(error(ErrorCode::NoRoom, message, "free some space in the store, and disarm its alarm"));
+            return Err(error(
+                ErrorCode::NoRoom,
+                message,
+                "free some space in the store, and disarm its alarm",
+            ));
         }
 
         self.left = self.share().saturating_sub(self.taken).min(self.headroom(self.ceiling()));
         if needed > self.left {
-            let message =
-                format!("not enough space: this needs about {}, and kvsim may take {}", size(needed), size(self.left));
+            let message = format!(
+                "not enough space: this needs about {}, and kvsim may take {}",
+                size(needed),
+                size(self.left)
+            );
             return Err(Error::Relayed(self.refusal(message, needed).unchanged()));
         }
         self.buffers += new_buffers;
@@ -226,8 +267,10 @@ impl Account {
         let cost = self.cost(1, (key.len() + written) as u64);
         let growth = cost.saturating_sub(self.charges.get(&hash).copied().unwrap_or(0));
         if growth > self.left {
-            let message =
-                format!("kvsim has used up its share of {}, by a conservative estimate", size(self.taken + self.left));
+            let message = format!(
+                "kvsim has used up its share of {}, by a conservative estimate",
+                size(self.taken + self.left)
+            );
             return Err(Error::Relayed(self.refusal(message, growth)));
         }
         if growth > 0 && !self.footprint.keeps_revisions {
@@ -252,7 +295,8 @@ impl Account {
         self.alarm.get_or_insert(alarm);
     }
 
-    /// Estimates the space for `keys` keys totalling `bytes`, doubled for allocator and page rounding.
+    /// Estimates the space for `keys` keys totalling `bytes`, doubled for allocator and page
+    /// rounding.
     fn cost(&self, keys: u64, bytes: u64) -> u64 {
         keys.saturating_mul(self.footprint.per_key).saturating_add(bytes.saturating_mul(2))
     }
@@ -271,21 +315,29 @@ impl Account {
         self.spaces.values().map(|space| headroom(space, percent)).min().unwrap_or(u64::MAX)
     }
 
-    /// Returns E124 for a load that needs `needed` more bytes. The hint offers `--room` only if that would help.
+    /// Returns E124 for a load that needs `needed` more bytes. The hint offers `--room` only if
+    /// that would help.
     fn refusal(&self, mut message: String, needed: u64) -> Diagnostic {
-        if let Some((name, space)) = self.spaces.iter().min_by_key(|(_, space)| headroom(space, self.ceiling())) {
+        if let Some((name, space)) =
+            self.spaces.iter().min_by_key(|(_, space)| headroom(space, self.ceiling()))
+        {
             message += &format!("; {name} uses {} of {}", size(space.used), size(space.limit));
         }
-        let is_at_ceiling = self.granted.is_some_and(|granted| granted.saturating_sub(self.taken) >= needed);
+        let is_at_ceiling =
+            self.granted.is_some_and(|granted| granted.saturating_sub(self.taken) >= needed);
         let hint = if is_at_ceiling || needed > self.headroom(GRANTED_CEILING) {
             format!(
-                "write less, free some space or raise the store's limit: even --room stops at {GRANTED_CEILING} % of it"
+                "write less, free some space or raise the store's limit: even --room stops at \
+                 {GRANTED_CEILING} % of it"
             )
         } else {
             let wanted = self.taken.saturating_add(needed).saturating_mul(2).max(10_000_000);
-            let megabytes = wanted.min(self.taken.saturating_add(self.headroom(GRANTED_CEILING))).div_ceil(1_000_000);
+            let megabytes = wanted
+                .min(self.taken.saturating_add(self.headroom(GRANTED_CEILING)))
+                .div_ceil(1_000_000);
             format!(
-                "if the store can spare it, allow kvsim more: start it with --room SIZE, such as --room {megabytes}MB"
+                "if the store can spare it, allow kvsim more: start it with --room SIZE, such as \
+                 --room {megabytes}MB"
             )
         };
         Diagnostic::new(ErrorCode::NoRoom, message).hint(hint)

@@ -1,7 +1,7 @@
 //! TLS connections to external clusters. Requires the `tls` feature.
 //!
-//! A server's certificate must match its host name, and be signed by a CA that the system trusts. As in OpenSSL, the
-//! variables `SSL_CERT_FILE` and `SSL_CERT_DIR` select other CAs.
+//! A server's certificate must match its host name, and be signed by a CA that the system trusts.
+//! As in OpenSSL, the variables `SSL_CERT_FILE` and `SSL_CERT_DIR` select other CAs.
 
 use std::io;
 use std::net::TcpStream;
@@ -22,12 +22,17 @@ pub(crate) fn http_config() -> TlsConfig {
     TlsConfig::builder().root_certs(RootCerts::from(authorities)).build()
 }
 
-/// Completes the handshake with `address` up front, so that a bad certificate fails before any request is sent.
-#[expect(deprecated, reason = "ring has no post-quantum key exchange, but ureq uses it too, and it builds everywhere")]
+/// Completes the handshake with `address` up front, so that a bad certificate fails before any
+/// request is sent.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but ureq uses it too, and it builds everywhere"
+)]
 pub(crate) fn secure(mut stream: TcpStream, address: &str) -> io::Result<Box<dyn Socket>> {
     let mut authorities = RootCertStore::empty();
     authorities.add_parsable_certificates(AUTHORITIES.iter().cloned());
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config =
+        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
     let config = config.with_root_certificates(authorities).with_no_client_auth();
 

@@ -9,7 +9,8 @@ use percent_encoding::percent_decode_str;
 use super::EngineKind;
 use crate::engine::live::{NodeAddr, parse_peer};
 
-/// An external cluster, such as `redis://USER:PASSWORD@HOST:PORT/0` or `etcd://HOST:PORT,HOST:PORT`.
+/// An external cluster, such as `redis://USER:PASSWORD@HOST:PORT/0` or
+/// `etcd://HOST:PORT,HOST:PORT`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EngineUrl {
     pub(super) kind: EngineKind,
@@ -34,7 +35,10 @@ impl EngineUrl {
         };
         let uses_tls = ["etcds", "https", "valkeys", "rediss"].contains(&scheme);
         if uses_tls && !cfg!(feature = "tls") {
-            return Err("this build has no TLS: use a release, or cargo install --locked --path . --features tls");
+            return Err(
+                "this build has no TLS: use a release, or cargo install --locked --path . \
+                 --features tls",
+            );
         }
 
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
@@ -47,8 +51,10 @@ impl EngineUrl {
 
         let (addresses, database) = if kind == EngineKind::Etcd {
             let repeated = format!("{scheme}://");
-            let members = rest.split(',').map(|member| member.strip_prefix(&repeated).unwrap_or(member));
-            let addresses = members.map(|member| address(member.strip_suffix('/').unwrap_or(member), usual_port));
+            let members =
+                rest.split(',').map(|member| member.strip_prefix(&repeated).unwrap_or(member));
+            let addresses = members
+                .map(|member| address(member.strip_suffix('/').unwrap_or(member), usual_port));
             (addresses.collect::<Result<_, _>>()?, "")
         } else {
             let (server, database) = rest.split_once('/').unwrap_or((rest, ""));
@@ -57,20 +63,38 @@ impl EngineUrl {
         let database = match database_in(query)?.unwrap_or(database) {
             "" => 0,
             _ if kind == EngineKind::Etcd => return Err("etcd has no databases"),
-            number => number.parse().map_err(|_| "expected a database number, as in redis://HOST:PORT/0")?,
+            number => number
+                .parse()
+                .map_err(|_| "expected a database number, as in redis://HOST:PORT/0")?,
         };
-        Ok(EngineUrl { kind, addresses, uses_tls, database, user: decoded(user)?, password: decoded(password)? })
+        Ok(EngineUrl {
+            kind,
+            addresses,
+            uses_tls,
+            database,
+            user: decoded(user)?,
+            password: decoded(password)?,
+        })
     }
 
     /// Returns the URL of kvsim's own nodes.
     pub(crate) fn of_peers(peers: &[NodeAddr]) -> EngineUrl {
         let addresses = peers.iter().map(|peer| peer.address.clone()).collect();
-        EngineUrl { kind: EngineKind::Kvsim, addresses, uses_tls: false, database: 0, user: None, password: None }
+        EngineUrl {
+            kind: EngineKind::Kvsim,
+            addresses,
+            uses_tls: false,
+            database: 0,
+            user: None,
+            password: None,
+        }
     }
 
     fn parse_peers(list: &str) -> Result<EngineUrl, &'static str> {
         let peers: Result<Vec<NodeAddr>, _> = list.split(',').map(parse_peer).collect();
-        Ok(EngineUrl::of_peers(&peers.map_err(|_| "expected kvsim://HOST:PORT, or kvsim://HOST:PORT,HOST:PORT")?))
+        Ok(EngineUrl::of_peers(
+            &peers.map_err(|_| "expected kvsim://HOST:PORT, or kvsim://HOST:PORT,HOST:PORT")?,
+        ))
     }
 
     /// Returns true if kvsim is a guest there. On its own nodes it is the operator.
@@ -81,7 +105,13 @@ impl EngineUrl {
 
 impl fmt::Display for EngineUrl {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}{}://{}", self.kind.name(), if self.uses_tls { "s" } else { "" }, self.addresses.join(","))?;
+        write!(
+            out,
+            "{}{}://{}",
+            self.kind.name(),
+            if self.uses_tls { "s" } else { "" },
+            self.addresses.join(",")
+        )?;
         if self.database != 0 {
             write!(out, "/{}", self.database)?;
         }
@@ -102,19 +132,25 @@ fn address(text: &str, usual_port: u16) -> Result<String, &'static str> {
         Some((host, port)) => (host, port.parse::<u16>().map_err(|_| FORM)?),
         None => (text, usual_port),
     };
-    let is_host = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_[]:".contains(c));
+    let is_host =
+        !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_[]:".contains(c));
     if is_host && port > 0 { Ok(format!("{host}:{port}")) } else { Err(FORM) }
 }
 
-/// Returns the `db` option. Skips client tuning options and rejects all others, because ignoring `ssl=true` would send
-/// the password in the clear.
+/// Returns the `db` option. Skips client tuning options and rejects all others, because ignoring
+/// `ssl=true` would send the password in the clear.
 fn database_in(query: &str) -> Result<Option<&str>, &'static str> {
     let mut database = None;
     for option in query.split('&').filter(|option| !option.is_empty()) {
         match option.split_once('=').unwrap_or((option, "")) {
             ("db", number) => database = Some(number),
-            (name, _) if name.to_ascii_lowercase().contains("timeout") || TUNING.contains(&name) => {}
-            _ => return Err("unknown option after the ?: omit it; for TLS, use rediss:// and so on"),
+            (name, _)
+                if name.to_ascii_lowercase().contains("timeout") || TUNING.contains(&name) => {}
+            _ => {
+                return Err(
+                    "unknown option after the ?: omit it; for TLS, use rediss:// and so on",
+                );
+            }
         }
     }
     Ok(database)
@@ -122,11 +158,14 @@ fn database_in(query: &str) -> Result<Option<&str>, &'static str> {
 
 /// Percent-decodes a user or password; `None` if empty.
 fn decoded(text: &str) -> Result<Option<String>, &'static str> {
-    let text = percent_decode_str(text).decode_utf8().map_err(|_| "the user and the password must be UTF-8")?;
+    let text = percent_decode_str(text)
+        .decode_utf8()
+        .map_err(|_| "the user and the password must be UTF-8")?;
     Ok(Some(text.into_owned()).filter(|text| !text.is_empty()))
 }
 
-const FORM: &str = "expected etcd://HOST:PORT, valkey://HOST:PORT, redis://HOST:PORT or kvsim://HOST:PORT; with TLS, etcds:// and so on";
+const FORM: &str = "expected etcd://HOST:PORT, valkey://HOST:PORT, redis://HOST:PORT or \
+                    kvsim://HOST:PORT; with TLS, etcds:// and so on";
 /// Options of redis-py, go-redis and ioredis that change neither the server nor the data.
 const TUNING: [&str; 10] = [
     "client_name",
@@ -171,10 +210,26 @@ mod tests {
 
     #[test]
     fn invalid_url_is_refused() {
-        let hosts =
-            ["", "etcd", "etcd://", "ftp://a:1", "redis://a:0", "redis://a:x", "redis://a,b", "http://a,https://b"];
-        let rests = ["redis://a/x", "etcd://a/3", "etcd://a?db=1", "redis://a?ssl=true", "redis://a?password=x@y"];
-        for wrong in hosts.into_iter().chain(rests).chain(["kvsim://a", "kvsim://me@a:1", "kvsim://a:1/0"]) {
+        let hosts = [
+            "",
+            "etcd",
+            "etcd://",
+            "ftp://a:1",
+            "redis://a:0",
+            "redis://a:x",
+            "redis://a,b",
+            "http://a,https://b",
+        ];
+        let rests = [
+            "redis://a/x",
+            "etcd://a/3",
+            "etcd://a?db=1",
+            "redis://a?ssl=true",
+            "redis://a?password=x@y",
+        ];
+        for wrong in
+            hosts.into_iter().chain(rests).chain(["kvsim://a", "kvsim://me@a:1", "kvsim://a:1/0"])
+        {
             assert!(EngineUrl::parse(wrong).is_err(), "{wrong}");
         }
         assert_eq!(EngineUrl::parse("rediss://a").is_ok(), cfg!(feature = "tls"));

@@ -1,7 +1,8 @@
 //! Valkey and Redis in cluster mode.
 //!
-//! A key belongs to one of 16,384 hash slots, and a slot to one primary. The primary acknowledges a write at once, and
-//! replicates it asynchronously. A write at a level above one is followed by `WAIT`. There is no quorum read.
+//! A key belongs to one of 16,384 hash slots, and a slot to one primary. The primary acknowledges a
+//! write at once, and replicates it asynchronously. A write at a level above one is followed by
+//! `WAIT`. There is no quorum read.
 
 mod client;
 mod connection;
@@ -23,10 +24,12 @@ use kvsim_sim::api::{Error, ErrorCode};
 
 use self::slots::{SLOTS, SlotMap};
 use super::adapter::{
-    ADMIN_TIMEOUT, Access, Client, Engine, Launch, Request, Retry, Site, error, locked, refused, unsupported,
+    ADMIN_TIMEOUT, Access, Client, Engine, Launch, Request, Retry, Site, error, locked, refused,
+    unsupported,
 };
 
-/// The engine for Valkey or Redis. They differ only in their packages, and in whether kvsim can move their slots.
+/// The engine for Valkey or Redis. They differ only in their packages, and in whether kvsim can
+/// move their slots.
 pub struct Valkey {
     program: &'static str,
     how_to_install: &'static str,
@@ -34,7 +37,8 @@ pub struct Valkey {
 
 pub const VALKEY: Valkey = Valkey {
     program: "valkey-server",
-    how_to_install: "install it: conda install -c conda-forge valkey-server, or brew install valkey",
+    how_to_install: "install it: conda install -c conda-forge valkey-server, or brew \
+                     install valkey",
 };
 pub const REDIS: Valkey = Valkey {
     program: "redis-server",
@@ -68,17 +72,27 @@ impl Engine for Valkey {
         let replicas = replicas.unwrap_or(2);
         let nodes = nodes.unwrap_or(3 * replicas);
         if !nodes.is_multiple_of(replicas) {
-            let message =
-                format!("{nodes} nodes cannot form shards of {replicas}: a node holds the keys of one primary");
-            return Err(error(ErrorCode::Usage, message, "omit --nodes, or make it a multiple of --replicas"));
+            let message = format!(
+                "{nodes} nodes cannot form shards of {replicas}: a node holds the keys of \
+                 one primary"
+            );
+            return Err(error(
+                ErrorCode::Usage,
+                message,
+                "omit --nodes, or make it a multiple of --replicas",
+            ));
         }
         Ok((nodes, replicas))
     }
 
     fn prepare(&self, Launch { node, settings, .. }: &Launch) -> io::Result<Command> {
-        // Preassign the normally random node id, because the proxies need it before the node sends anything.
+        // Preassign the normally random node id, because the proxies need it before the node sends
+        // anything.
         let own_line = format!("{} :0@0 myself,master - 0 0 0 connected", id(node));
-        fs::write(node.directory.join("nodes.conf"), own_line + "\nvars currentEpoch 0 lastVoteEpoch 0\n")?;
+        fs::write(
+            node.directory.join("nodes.conf"),
+            own_line + "\nvars currentEpoch 0 lastVoteEpoch 0\n",
+        )?;
 
         let mut command = Command::new(self.program);
         let mut set = |name: &str, value: &str| _ = command.args([&format!("--{name}"), value]);
@@ -104,7 +118,8 @@ impl Engine for Valkey {
         self.how_to_install
     }
 
-    /// Messages on the cluster bus begin with the id of their sender. A replica tells its primary where it listens.
+    /// Messages on the cluster bus begin with the id of their sender. A replica tells its primary
+    /// where it listens.
     fn marks(&self, node: &Site) -> Vec<String> {
         let port = node.client.own.to_string();
         vec![id(node), format!("listening-port\r\n${}\r\n{port}\r\n", port.len())]
@@ -136,7 +151,13 @@ impl Engine for Valkey {
         true
     }
 
-    fn replicate(&self, node: &Site, primary: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
+    fn replicate(
+        &self,
+        node: &Site,
+        primary: &Site,
+        members: &[Site],
+        retry: &Retry,
+    ) -> Result<(), Error> {
         // Wait until the primary listens, or the handshake would be abandoned.
         retry.until(|| open(primary)?.ask(&["PING"]))?;
         retry.until(|| meet(node, members))?;
@@ -147,7 +168,9 @@ impl Engine for Valkey {
         // The slot map omits a primary whose join failed, which has replicas but no slots.
         let lines = open(&others[0])?.text(&["CLUSTER", "NODES"])?;
         let follows = |node: &&Site| {
-            lines.lines().any(|line| line.starts_with(&id(node)) && line.split(' ').nth(3) == Some(&id(primary)))
+            lines.lines().any(|line| {
+                line.starts_with(&id(node)) && line.split(' ').nth(3) == Some(&id(primary))
+            })
         };
         Ok(others.iter().filter(follows).cloned().collect())
     }
@@ -167,14 +190,22 @@ impl Engine for Valkey {
         Ok(())
     }
 
-    fn remove(&self, node: &Site, is_down: bool, others: &[Site], retry: &Retry) -> Result<(), Error> {
+    fn remove(
+        &self,
+        node: &Site,
+        is_down: bool,
+        others: &[Site],
+        retry: &Retry,
+    ) -> Result<(), Error> {
         let all = [others, std::slice::from_ref(node)].concat();
         let map = slot_map(&others[0], &all)?;
         let slots = map.slots_of(&node.name);
         if !slots.is_empty() {
-            let heirs: Vec<&Site> = others.iter().filter(|other| !map.slots_of(&other.name).is_empty()).collect();
+            let heirs: Vec<&Site> =
+                others.iter().filter(|other| !map.slots_of(&other.name).is_empty()).collect();
             let stuck = |hint| {
-                let message = format!("{} is a primary, and cannot hand its slots to another", node.name);
+                let message =
+                    format!("{} is a primary, and cannot hand its slots to another", node.name);
                 Err(error(ErrorCode::NodeState, message, hint))
             };
             if is_down {
@@ -191,9 +222,11 @@ impl Engine for Valkey {
         }
 
         for other in others {
-            retry.until(|| match slot_map(other, &all)?.members.iter().any(|member| member.name == node.name) {
-                true => cluster_command(other, &["FORGET", &id(node)]),
-                false => Ok(()),
+            retry.until(|| {
+                match slot_map(other, &all)?.members.iter().any(|member| member.name == node.name) {
+                    true => cluster_command(other, &["FORGET", &id(node)]),
+                    false => Ok(()),
+                }
             })?;
         }
         Ok(())
@@ -229,15 +262,17 @@ fn meet(node: &Site, others: &[Site]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Rejects servers without `MIGRATESLOTS`. Key-by-key migration takes minutes, and kvsim does not support the
-/// equivalent command in newer Redis versions.
+/// Rejects servers without `MIGRATESLOTS`. Key-by-key migration takes minutes, and kvsim does not
+/// support the equivalent command in newer Redis versions.
 fn check_can_move_slots(node: &Site) -> Result<(), Error> {
     let info = open(node)?.text(&["INFO"])?;
-    let major = field(&info, "valkey_version").and_then(|version| version.split('.').next()?.parse::<u32>().ok());
+    let major = field(&info, "valkey_version")
+        .and_then(|version| version.split('.').next()?.parse::<u32>().ok());
     if major >= Some(9) {
         return Ok(());
     }
-    let message = "kvsim moves slots only with CLUSTER MIGRATESLOTS, and this server lacks that command";
+    let message =
+        "kvsim moves slots only with CLUSTER MIGRATESLOTS, and this server lacks that command";
     Err(unsupported(message, "run kvsim --engine valkey, with Valkey 9 or later"))
 }
 
@@ -245,8 +280,10 @@ fn check_can_move_slots(node: &Site) -> Result<(), Error> {
 fn move_slots(donor: &Site, receiver: &Site, slots: &[u16], retry: &Retry) -> Result<(), Error> {
     let Some(first) = slots.first() else { return Ok(()) };
     let ranges = slots.chunk_by(|slot, next| slot + 1 == *next);
-    let bounds: Vec<String> =
-        ranges.flat_map(|range| [range[0], range[range.len() - 1]]).map(|it| it.to_string()).collect();
+    let bounds: Vec<String> = ranges
+        .flat_map(|range| [range[0], range[range.len() - 1]])
+        .map(|it| it.to_string())
+        .collect();
     let bounds: Vec<&str> = bounds.iter().map(String::as_str).collect();
     let receiver_id = id(receiver);
     let words = [&["MIGRATESLOTS", "SLOTSRANGE"], &bounds[..], &["NODE", &receiver_id]].concat();

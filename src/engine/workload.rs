@@ -8,7 +8,9 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{Duration, Key, Levels, Time, Value, escape};
 use kvsim_sim::api::workload::{FaultLog, Workload, WorkloadRequest};
-use kvsim_sim::api::{ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode, KeyAction, Load, OpReport};
+use kvsim_sim::api::{
+    ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode, KeyAction, Load, OpReport,
+};
 use kvsim_sim::history::{HistoryRecorder, Ticket};
 
 use super::adapter::{Access, Client, Request, Retry, error, locked};
@@ -56,7 +58,11 @@ impl SharedHistory {
     }
 
     /// Like [`call_batch`], but records each request. Skipped requests are recorded as failed.
-    pub fn call_batch(&self, client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
+    pub fn call_batch(
+        &self,
+        client: &mut dyn Client,
+        requests: &[Request],
+    ) -> Vec<Result<OpReport, Error>> {
         let tickets = Vec::from_iter(requests.iter().map(|request| self.begin(request)));
         let results = call_batch(client, requests);
         for ((ticket, request), result) in tickets.into_iter().zip(requests).zip(&results) {
@@ -66,8 +72,9 @@ impl SharedHistory {
     }
 }
 
-/// Sends the requests of a [batch](Client::write_batch) without recording them. Requests that cannot be batched are
-/// sent in order, up to the first failure. Each report gets its share of the batch's time.
+/// Sends the requests of a [batch](Client::write_batch) without recording them. Requests that
+/// cannot be batched are sent in order, up to the first failure. Each report gets its share of the
+/// batch's time.
 pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
     let clock = MonotonicClock::start();
     let answers = client.write_batch(requests);
@@ -77,10 +84,13 @@ pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<O
     let mut results = Vec::new();
     for (request, answer) in requests.iter().zip(answers) {
         let result = match answer {
-            Some(answer) => answer.and_then(|answer| finish(client, request, answer.into_report(request), share)),
-            None if has_failed => {
-                Err(error(ErrorCode::Unavailable, "an earlier request has failed", "repeat the command"))
-            }
+            Some(answer) => answer
+                .and_then(|answer| finish(client, request, answer.into_report(request), share)),
+            None if has_failed => Err(error(
+                ErrorCode::Unavailable,
+                "an earlier request has failed",
+                "repeat the command",
+            )),
             None => call(client, request),
         };
         has_failed |= result.is_err();
@@ -97,7 +107,12 @@ pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Erro
 }
 
 /// Sets the report's duration. Fails if an `only_if_absent` put found a conflicting value.
-fn finish(client: &mut dyn Client, request: &Request, mut report: OpReport, took: Duration) -> Result<OpReport, Error> {
+fn finish(
+    client: &mut dyn Client,
+    request: &Request,
+    mut report: OpReport,
+    took: Duration,
+) -> Result<OpReport, Error> {
     if let (KeyAction::Put(value), OpReport::Written(written)) = (request.action, &report)
         && request.only_if_absent
         && written.existed
@@ -113,12 +128,17 @@ fn finish(client: &mut dyn Client, request: &Request, mut report: OpReport, took
     Ok(report)
 }
 
-/// Returns E138 unless the existing key matches `put`: the same `value`, and both or neither have a TTL.
+/// Returns E138 unless the existing key matches `put`: the same `value`, and both or neither have a
+/// TTL.
 ///
 /// Accepting a match lets an interrupted load be repeated.
 fn check_same(client: &mut dyn Client, put: &Request, value: &Value) -> Result<(), Error> {
     let read = Request { reads_ttl: true, ..Request::new(put.key, &KeyAction::Get, put.level) };
-    let same = client.call(&read).ok().map(OpReport::into_read).filter(|found| found.value.as_ref() == Some(value));
+    let same = client
+        .call(&read)
+        .ok()
+        .map(OpReport::into_read)
+        .filter(|found| found.value.as_ref() == Some(value));
     let conflict = match same.map(|found| found.ttl.is_some()) {
         Some(has_ttl) if has_ttl == put.ttl.is_some() => return Ok(()),
         Some(true) => "this value already, but with a TTL",
@@ -145,8 +165,9 @@ pub struct ClientsPlan {
 
 /// Clients on threads of their own, each with its own connections.
 ///
-/// In a closed loop, each client waits for a response before sending its next request. In an open loop, clients share
-/// an arrival schedule, and latency is measured from the scheduled arrival even if no client was free (as in wrk2).
+/// In a closed loop, each client waits for a response before sending its next request. In an open
+/// loop, clients share an arrival schedule, and latency is measured from the scheduled arrival even
+/// if no client was free (as in wrk2).
 pub struct BackgroundClients {
     shared: Arc<SharedRun>,
     threads: Vec<JoinHandle<()>>,
@@ -177,8 +198,12 @@ impl BackgroundClients {
     ) -> Result<BackgroundClients, Error> {
         let started = plan.history.clock.now();
         let workload = Workload::new(plan.options, started);
-        let state =
-            Mutex::new(RunState { workload, rng: Rng::from_seed(started.0), requests: 0, ended: Duration::ZERO });
+        let state = Mutex::new(RunState {
+            workload,
+            rng: Rng::from_seed(started.0),
+            requests: 0,
+            ended: Duration::ZERO,
+        });
         let shared = Arc::new(SharedRun {
             plan,
             clock: MonotonicClock::start(),
@@ -187,13 +212,20 @@ impl BackgroundClients {
             state,
         });
 
-        let mut clients = BackgroundClients { shared, threads: Vec::new(), faults: FaultLog::new(Time(0)) };
+        let mut clients =
+            BackgroundClients { shared, threads: Vec::new(), faults: FaultLog::new(Time(0)) };
         for number in 0..clients.count() {
             let shared = Arc::clone(&clients.shared);
             let client = new_client(number);
-            let thread = thread::Builder::new().spawn(move || shared.run_client(client)).map_err(|failure| {
-                error(ErrorCode::Unavailable, format!("cannot start a client: {failure}"), "start fewer clients")
-            })?;
+            let thread = thread::Builder::new().spawn(move || shared.run_client(client)).map_err(
+                |failure| {
+                    error(
+                        ErrorCode::Unavailable,
+                        format!("cannot start a client: {failure}"),
+                        "start fewer clients",
+                    )
+                },
+            )?;
             clients.threads.push(thread);
         }
         Ok(clients)
@@ -264,7 +296,9 @@ impl SharedRun {
     /// Waits for the next request, and returns it with the time of its arrival.
     fn next_request(&self) -> Option<(WorkloadRequest, Duration)> {
         let arrival = self.with_workload(|workload, now, rng| match workload.options.load {
-            Load::Rate(rate) if !workload.is_over(Duration::ZERO) => workload.next_arrival(rate, rng),
+            Load::Rate(rate) if !workload.is_over(Duration::ZERO) => {
+                workload.next_arrival(rate, rng)
+            }
             _ => now,
         });
         self.wait_until(arrival);
@@ -279,16 +313,24 @@ impl SharedRun {
     }
 
     /// Sends one attempt. If another is needed, returns the request and the delay before it.
-    fn send_attempt(&self, client: &mut dyn Client, request: WorkloadRequest) -> Option<(WorkloadRequest, Duration)> {
+    fn send_attempt(
+        &self,
+        client: &mut dyn Client,
+        request: WorkloadRequest,
+    ) -> Option<(WorkloadRequest, Duration)> {
         let ClientsPlan { options, levels, prefix, .. } = &self.plan;
         let (key, action) = self.with_workload(|workload, _, _| workload.attempt(&request));
-        let level = options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
+        let level =
+            options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
         let result = Key::new(prefix.clone() + &key)
             .map_err(Error::from)
             .and_then(|key| self.call(client, &Request::new(&key, &action, level)));
 
-        let next = self.with_workload(|workload, now, rng| workload.on_answer(request, result.as_ref(), now, rng));
-        // Back off, or instant errors in a closed loop would flood the history and starve the nodes of CPU.
+        let next = self.with_workload(|workload, now, rng| {
+            workload.on_answer(request, result.as_ref(), now, rng)
+        });
+        // Back off, or instant errors in a closed loop would flood the history and starve the nodes
+        // of CPU.
         if result.is_err() && matches!(options.load, Load::Clients(_)) {
             Retry::default().pause();
         }
@@ -297,7 +339,9 @@ impl SharedRun {
 
     /// Sends a request. A guest stops all its clients on the first out-of-space error.
     fn call(&self, client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
-        let Some(permit) = &self.plan.permit else { return self.plan.history.call(client, request) };
+        let Some(permit) = &self.plan.permit else {
+            return self.plan.history.call(client, request);
+        };
         let result = permit.charge(request).and_then(|()| self.plan.history.call(client, request));
         if let Err(error) = &result
             && error.code() == ErrorCode::NoRoom
@@ -315,7 +359,8 @@ impl SharedRun {
         state.workload.stop_at(self.clock.elapsed());
     }
 
-    /// Calls `act` with the workload and the time. Reading the clock under the lock keeps times monotonic.
+    /// Calls `act` with the workload and the time. Reading the clock under the lock keeps times
+    /// monotonic.
     fn with_workload<T>(&self, act: impl FnOnce(&mut Workload, Duration, &mut Rng) -> T) -> T {
         let RunState { workload, rng, .. } = &mut *locked(&self.state);
         let now = self.clock.elapsed();
@@ -345,7 +390,8 @@ fn end_intervals(workload: &mut Workload, now: Duration) {
     }
 }
 
-/// The maximum number of open-loop requests in flight. Each client needs several file descriptors per node.
+/// The maximum number of open-loop requests in flight. Each client needs several file descriptors
+/// per node.
 const OPEN_LOOP_CLIENTS: usize = 64;
 /// The interval at which sleeping clients check whether another client has stopped the run.
 const MAX_SLEEP: Duration = Duration::from_millis(100);

@@ -55,7 +55,9 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
     let events = || recording.events.iter().map(|timed| &timed.event);
     let dial = |wanted: &str| {
         events().find_map(|event| match event {
-            RecordedEvent::Ring { id, members, replicas, .. } if id == wanted => Some(Dial::new(members, *replicas)),
+            RecordedEvent::Ring { id, members, replicas, .. } if id == wanted => {
+                Some(Dial::new(members, *replicas))
+            }
             _ => None,
         })
     };
@@ -73,7 +75,10 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
         }
         ["walk", ring, text] => {
             // Long keys are abbreviated, so look up the full key in the events.
-            let known = events().filter_map(key_of).find(|key| key.to_string() == text).map(|key| key.0.clone());
+            let known = events()
+                .filter_map(key_of)
+                .find(|key| key.to_string() == text)
+                .map(|key| key.0.clone());
             Some(Layer::Walk(walk::draw(&dial(ring)?, &known.or_else(|| typed_key(text))?)))
         }
         ["moved", wanted] => events().find_map(|event| match event {
@@ -86,7 +91,8 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
     }
 }
 
-/// Draws the layers that a recording needs, by name. Each kind has a budget, which favours later layers.
+/// Draws the layers that a recording needs, by name. Each kind has a budget, which favours later
+/// layers.
 pub fn for_saved_page(recording: &Recording) -> BTreeMap<String, Layer> {
     let names = LayerNames::of(recording);
     let mut layers = BTreeMap::new();
@@ -169,7 +175,8 @@ impl LayerNames {
     fn add_walks(&mut self, recording: &Recording) {
         let (mut ring, mut focus, mut named) = ("", None, Vec::new());
         let mut rings = Vec::new();
-        // The key in focus when the present command began, its number of requests, and the kinds of its marks.
+        // The key in focus when the present command began, its number of requests, and the kinds of
+        // its marks.
         let (mut earlier_focus, mut requests, mut marks) = (None, 0, Vec::new());
         for event in recording.events.iter().map(|timed| &timed.event) {
             let key = key_of(event);
@@ -203,7 +210,9 @@ impl LayerNames {
         named.dedup();
         rings.dedup();
         for ring in rings {
-            self.other_walks.extend(named.iter().rev().take(FEW_KEYS).rev().map(|key| format!("walk/{ring}/{key}")));
+            self.other_walks.extend(
+                named.iter().rev().take(FEW_KEYS).rev().map(|key| format!("walk/{ring}/{key}")),
+            );
         }
     }
 }
@@ -217,7 +226,9 @@ fn is_bulk(command: &str) -> bool {
 fn key_of(event: &RecordedEvent) -> Option<&ShortKey> {
     match event {
         RecordedEvent::Start(start) => Some(&start.key.0),
-        RecordedEvent::Focus { key } | RecordedEvent::Mark { key, .. } => key.as_ref().map(|key| &key.0),
+        RecordedEvent::Focus { key } | RecordedEvent::Mark { key, .. } => {
+            key.as_ref().map(|key| &key.0)
+        }
         _ => None,
     }
 }
@@ -228,7 +239,8 @@ fn typed_key(text: &str) -> Option<Key> {
     Key::new(escape::unquote(b'"', quoted.as_bytes())?.0).ok()
 }
 
-/// The values of the sliders. `read` and `write` are the numbers of replicas that a request waits for.
+/// The values of the sliders. `read` and `write` are the numbers of replicas that a request waits
+/// for.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct RingSettings {
@@ -243,7 +255,12 @@ impl RingSettings {
     pub fn of(cluster: &Cluster, vnodes: u16, replicas: u8) -> RingSettings {
         let levels = cluster.config().levels;
         let holders = cluster.world_view().ring_members().len().min(replicas.into());
-        RingSettings { vnodes, replicas, read: levels.read.need(holders), write: levels.write.need(holders) }
+        RingSettings {
+            vnodes,
+            replicas,
+            read: levels.read.need(holders),
+            write: levels.write.need(holders),
+        }
     }
 }
 
@@ -259,7 +276,8 @@ pub struct Preview {
     copies: Vec<(Label, u64)>,
 }
 
-/// Draws the keys of `cluster` on a ring with other settings. The nodes keep their weights. Takes O(keys).
+/// Draws the keys of `cluster` on a ring with other settings. The nodes keep their weights. Takes
+/// O(keys).
 pub fn preview(cluster: &Cluster, vnodes: u16, replicas: u8, key: Option<&str>) -> Preview {
     let scale = f64::from(vnodes) / f64::from(cluster.config().vnodes);
     let scaled = |member: &Member| {
@@ -271,7 +289,8 @@ pub fn preview(cluster: &Cluster, vnodes: u16, replicas: u8, key: Option<&str>) 
 
     let keys = cluster.world_view().stored_keys().keys;
     let copies = copies_by_node(&keys, &dial.ring, usize::MAX);
-    let copies_of = |member: &Member| (member.label.clone(), copies.get(&member.id).copied().unwrap_or(0));
+    let copies_of =
+        |member: &Member| (member.label.clone(), copies.get(&member.id).copied().unwrap_or(0));
     Preview {
         settings: RingSettings::of(cluster, vnodes, replicas),
         arcs: dial.arcs(),

@@ -25,8 +25,9 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
         MessageEnd::InFlight => answered,
     };
 
-    // A row is (time, message number). Each message ends in its own row, so that labels do not overlap. It starts in
-    // the first row with its send time; row (time, 0) is added if there is none.
+    // A row is (time, message number). Each message ends in its own row, so that labels do not
+    // overlap. It starts in the first row with its send time; row (time, 0) is added if there is
+    // none.
     let ends = messages.iter().enumerate().map(|(nth, message)| (end(message), nth + 1));
     let mut rows: Vec<(Time, usize)> = ends.collect();
     for message in &messages {
@@ -36,14 +37,17 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
     }
     rows.sort_unstable();
     let y = |row: (Time, usize)| 130.0 + 40.0 * rows.partition_point(|other| *other < row) as f64;
-    let x = |node: &str| 290.0 + 210.0 * nodes.iter().position(|other| *other == node).unwrap_or(0) as f64;
+    let x = |node: &str| {
+        290.0 + 210.0 * nodes.iter().position(|other| *other == node).unwrap_or(0) as f64
+    };
     let bottom = 120.0 + 40.0 * rows.len() as f64;
 
     let title = match put {
         Some(value) => format!("put {} = {}", short(key, 20), short(value, 20)),
         None => format!("{operation} {}", short(key, 40)),
     };
-    let mut svg = Svg::new(f64::max(820.0, 270.0 + 210.0 * nodes.len() as f64), bottom + 70.0, &title);
+    let mut svg =
+        Svg::new(f64::max(820.0, 270.0 + 210.0 * nodes.len() as f64), bottom + 70.0, &title);
     svg.text((24.0, 36.0), "large", &title);
     for node in &nodes {
         svg.text((x(node), 76.0), "middle bold", &short(node.as_bytes(), 20));
@@ -90,7 +94,9 @@ fn without_retries(messages: &[TracedMessage]) -> Vec<&TracedMessage> {
 fn outcome(trace: &Explanation) -> String {
     let took = timespan(trace.took);
     let (result, acks, replicas, needed) = match &trace.answer {
-        Ok(OpReport::Written(write)) => ("acknowledged".to_owned(), &write.acks, &write.replicas, write.needed),
+        Ok(OpReport::Written(write)) => {
+            ("acknowledged".to_owned(), &write.acks, &write.replicas, write.needed)
+        }
         Ok(OpReport::Read(read)) => {
             let value = read.value.as_ref().map_or("(nil)".to_owned(), |value| short(value, 20));
             let stale = if read.missed.is_some() { " (stale)" } else { "" };
@@ -99,13 +105,19 @@ fn outcome(trace: &Explanation) -> String {
         Ok(OpReport::Committed(_)) => return format!("committed after {took}"),
         Err(error) => return format!("{} after {took}: {}", error.code(), failure(error)),
     };
-    format!("{result} after {took}: {} of {} replicas answered, {needed} needed", acks.len(), replicas.len())
+    format!(
+        "{result} after {took}: {} of {} replicas answered, {needed} needed",
+        acks.len(),
+        replicas.len()
+    )
 }
 
 /// Describes an error in a few words.
 fn failure(error: &Error) -> &'static str {
     match error.code() {
-        ErrorCode::ConditionFailed | ErrorCode::NotANumber | ErrorCode::TooLarge => "nothing was changed",
+        ErrorCode::ConditionFailed | ErrorCode::NotANumber | ErrorCode::TooLarge => {
+            "nothing was changed"
+        }
         _ if error.is_indeterminate() => "it may or may not have taken effect",
         ErrorCode::Unavailable => "other requests came first",
         _ => "too few replicas answered",
@@ -119,34 +131,44 @@ struct Svg(String);
 impl Svg {
     fn new(width: f64, height: f64, title: &str) -> Svg {
         Svg(format!(
-            r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" role="img">
-<title>{}</title>
-<style>
-text {{ font-family: system-ui, sans-serif; font-size: 15px; fill: {INK} }}
-.middle {{ text-anchor: middle }} .end {{ text-anchor: end }} .bold {{ font-weight: 600 }}
-.large {{ font-size: 22px; font-weight: 600 }} .dim {{ font-size: 14px; fill: #59636e }}
-</style>
-<marker id="tip" viewBox="0 0 10 10" refX="10" refY="5" markerWidth="5" markerHeight="5" orient="auto">
-<path d="M0 0L10 5L0 10z" fill="{INK}"/>
-</marker>
-<rect width="100%" height="100%" rx="12" fill="#fff"/>
-"##,
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" \
+             width=\"{width}\" role=\"img\">\n\
+             <title>{}</title>\n\
+             <style>\n\
+             text {{ font-family: system-ui, sans-serif; font-size: 15px; fill: {INK} }}\n\
+             .middle {{ text-anchor: middle }} .end {{ text-anchor: end }} \
+             .bold {{ font-weight: 600 }}\n\
+             .large {{ font-size: 22px; font-weight: 600 }} \
+             .dim {{ font-size: 14px; fill: #59636e }}\n\
+             </style>\n\
+             <marker id=\"tip\" viewBox=\"0 0 10 10\" refX=\"10\" refY=\"5\" markerWidth=\"5\" \
+             markerHeight=\"5\" orient=\"auto\">\n\
+             <path d=\"M0 0L10 5L0 10z\" fill=\"{INK}\"/>\n\
+             </marker>\n\
+             <rect width=\"100%\" height=\"100%\" rx=\"12\" fill=\"#fff\"/>\n",
             xml(title)
         ))
     }
 
     fn text(&mut self, (x, y): Point, class: &str, text: &str) {
-        self.add(&format!(r#"<text x="{x:.1}" y="{y:.1}" dy=".35em" class="{class}">{}</text>"#, xml(text)));
+        self.add(&format!(
+            r#"<text x="{x:.1}" y="{y:.1}" dy=".35em" class="{class}">{}</text>"#,
+            xml(text)
+        ));
     }
 
     fn dot(&mut self, (x, y): Point, radius: f64, color: &str) {
         self.add(&format!(
-            r##"<circle cx="{x:.1}" cy="{y:.1}" r="{radius}" fill="{color}" stroke="#fff" stroke-width="2"/>"##
+            "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"{radius}\" fill=\"{color}\" stroke=\"#fff\" \
+             stroke-width=\"2\"/>"
         ));
     }
 
     fn line(&mut self, (x1, y1): Point, (x2, y2): Point, color: &str, style: &str) {
-        self.add(&format!(r#"<path d="M{x1:.1} {y1:.1}L{x2:.1} {y2:.1}" stroke="{color}" stroke-width="2"{style}/>"#));
+        self.add(&format!(
+            "<path d=\"M{x1:.1} {y1:.1}L{x2:.1} {y2:.1}\" stroke=\"{color}\" \
+             stroke-width=\"2\"{style}/>"
+        ));
     }
 
     fn add(&mut self, element: &str) {
@@ -160,17 +182,26 @@ text {{ font-family: system-ui, sans-serif; font-size: 15px; fill: {INK} }}
 
 fn short(bytes: &[u8], max_chars: usize) -> String {
     let text = escape::abbreviated(bytes);
-    if text.chars().count() <= max_chars { text } else { text.chars().take(max_chars - 1).chain(['…']).collect() }
+    if text.chars().count() <= max_chars {
+        text
+    } else {
+        text.chars().take(max_chars - 1).chain(['…']).collect()
+    }
 }
 
 fn xml(text: &str) -> String {
-    // `&` comes first, or the other escapes would be escaped again. XML does not allow U+FFFE and U+FFFF at all.
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}")
+    // `&` comes first, or the other escapes would be escaped again. XML does not allow U+FFFE and
+    // U+FFFF at all.
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}")
 }
 
 const INK: &str = "#1f2328";
 /// Colours that colour-blind people can tell apart (Okabe and Ito, "Color Universal Design", 2008).
-const COLORS: [&str; 7] = ["#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#f0e442"];
+const COLORS: [&str; 7] =
+    ["#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#f0e442"];
 const ARROW: &str = r#" marker-end="url(#tip)""#;
 const DASHED: &str = r#" stroke-dasharray="5 5""#;
 
@@ -180,7 +211,13 @@ mod tests {
 
     #[test]
     fn contention_is_not_blamed_on_replicas() {
-        assert_eq!(failure(&Error::Contended { may_have_written: false }), "other requests came first");
-        assert_eq!(failure(&Error::Contended { may_have_written: true }), "it may or may not have taken effect");
+        assert_eq!(
+            failure(&Error::Contended { may_have_written: false }),
+            "other requests came first"
+        );
+        assert_eq!(
+            failure(&Error::Contended { may_have_written: true }),
+            "it may or may not have taken effect"
+        );
     }
 }

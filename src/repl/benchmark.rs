@@ -1,4 +1,5 @@
-//! The prompt's `benchmark`. It runs on a separate cluster with the session's settings and number of nodes.
+//! The prompt's `benchmark`. It runs on a separate cluster with the session's settings and number
+//! of nodes.
 //!
 //! The session's data, faults and node weights are not copied.
 
@@ -11,7 +12,8 @@ use crate::command::{CommandError, Response};
 
 /// Runs the prompt's `benchmark [OPS]` on a cluster like the session's.
 ///
-/// The results go to standard output only at a text prompt, because a script's output must be deterministic.
+/// The results go to standard output only at a text prompt, because a script's output must be
+/// deterministic.
 pub fn run(
     ops: Option<u64>,
     cluster: &Cluster,
@@ -20,7 +22,11 @@ pub fn run(
     is_prompt: bool,
 ) -> Result<Response, CommandError> {
     if let Some(ops) = ops {
-        check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_OPS)?;
+        check_range(
+            "the number of operations",
+            usize::try_from(ops).unwrap_or(usize::MAX),
+            MAX_OPS,
+        )?;
     }
 
     // The configuration has the initial number of nodes, but nodes may have joined or left since.

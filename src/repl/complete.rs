@@ -1,4 +1,5 @@
-//! Completion and hints for the word under the cursor, based on the grammar, node names and recently used keys.
+//! Completion and hints for the word under the cursor, based on the grammar, node names and
+//! recently used keys.
 //!
 //! Inside quotes only files are offered.
 
@@ -24,7 +25,8 @@ pub struct KnownNames {
     pub keys: Vec<String>,
 }
 
-/// Recently used keys, oldest first. Duplicates are allowed, so that scripts do not pay for a search per command.
+/// Recently used keys, oldest first. Duplicates are allowed, so that scripts do not pay for a
+/// search per command.
 #[derive(Debug, Default)]
 pub struct UsedKeys(Vec<Key>);
 
@@ -105,7 +107,11 @@ pub fn word_at_end(text: &str) -> CursorWord<'_> {
         WordRole::Command
     };
     let found = CursorWord { start, word, role };
-    if quote.is_some() && !found.is_file() { CursorWord { role: WordRole::Nothing, ..found } } else { found }
+    if quote.is_some() && !found.is_file() {
+        CursorWord { role: WordRole::Nothing, ..found }
+    } else {
+        found
+    }
 }
 
 /// Returns the role of `word` in a command, after the arguments and flags `before` it.
@@ -134,7 +140,9 @@ impl CursorWord<'_> {
     /// Returns the kind of value that the word must be, if that is known.
     pub fn kind(&self) -> Option<ArgKind> {
         match self.role {
-            WordRole::Argument { spec, index } => spec.arguments.get(index).map(|argument| argument.kind),
+            WordRole::Argument { spec, index } => {
+                spec.arguments.get(index).map(|argument| argument.kind)
+            }
             WordRole::FlagValue(kind) => Some(kind),
             WordRole::Command | WordRole::Flag(_) | WordRole::Nothing => None,
         }
@@ -148,24 +156,37 @@ impl CursorWord<'_> {
     pub fn files(&self) -> Vec<(String, String)> {
         let typed = match self.word.as_bytes() {
             [quote @ (b'"' | b'\''), rest @ ..] => {
-                let Some((path, _)) = escape::unquote(*quote, &[rest, &[*quote]].concat()) else { return Vec::new() };
+                let Some((path, _)) = escape::unquote(*quote, &[rest, &[*quote]].concat()) else {
+                    return Vec::new();
+                };
                 String::from_utf8_lossy(&path).into_owned()
             }
             _ => self.word.to_owned(),
         };
-        let (directory, start) = typed.split_at(typed.rfind(path::is_separator).map_or(0, |at| at + 1));
-        let entries = Path::new(".").join(paths::expand_home(directory)).read_dir().into_iter().flatten().flatten();
+        let (directory, start) =
+            typed.split_at(typed.rfind(path::is_separator).map_or(0, |at| at + 1));
+        let entries = Path::new(".")
+            .join(paths::expand_home(directory))
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten();
         let name = |entry: DirEntry| {
-            Some(entry.file_name().into_string().ok()? + if entry.path().is_dir() { "/" } else { "" })
+            Some(
+                entry.file_name().into_string().ok()?
+                    + if entry.path().is_dir() { "/" } else { "" },
+            )
         };
-        let names = BTreeSet::from_iter(entries.filter_map(name).filter(|name| name.starts_with(start)));
+        let names =
+            BTreeSet::from_iter(entries.filter_map(name).filter(|name| name.starts_with(start)));
 
         // TAB inserts the common prefix of the paths, so all of them are quoted or none is.
         let path_of = |name: &String| format!("{directory}{name}");
-        let is_plain =
-            typed == self.word && names.iter().map(path_of).all(|path| escape::word(path.as_bytes()) == path);
+        let is_plain = typed == self.word
+            && names.iter().map(path_of).all(|path| escape::word(path.as_bytes()) == path);
         let complete = |name: &String| {
-            let mut path = if is_plain { path_of(name) } else { escape::quoted(path_of(name).as_bytes()) };
+            let mut path =
+                if is_plain { path_of(name) } else { escape::quoted(path_of(name).as_bytes()) };
             // Leave the quote open, so that completion can continue inside the directory.
             if !is_plain && name.ends_with('/') {
                 path.pop();
@@ -180,32 +201,52 @@ impl CursorWord<'_> {
         let commands = || SPECS.iter().flat_map(Spec::names).map(str::to_owned).collect();
         let all: Vec<String> = match (self.role, self.kind()) {
             (WordRole::Command, _) | (_, Some(ArgKind::Command)) => commands(),
-            (WordRole::Flag(spec), _) => spec.flags.iter().map(|flag| flag.name.to_owned()).collect(),
-            (_, Some(ArgKind::Node | ArgKind::Sides)) if self.word.starts_with('@') => roles(&names.keys),
+            (WordRole::Flag(spec), _) => {
+                spec.flags.iter().map(|flag| flag.name.to_owned()).collect()
+            }
+            (_, Some(ArgKind::Node | ArgKind::Sides)) if self.word.starts_with('@') => {
+                roles(&names.keys)
+            }
             (_, Some(ArgKind::Node | ArgKind::Sides)) => names.nodes.clone(),
             (_, Some(ArgKind::NewNode)) => vec![free_id(&names.nodes)],
             (_, Some(ArgKind::Key)) => names.keys.clone(),
-            (_, Some(ArgKind::NodeOrKey)) => names.nodes.iter().chain(&names.keys).cloned().collect(),
-            (_, Some(ArgKind::Level)) => Level::ALL.iter().map(|level| level.name().to_owned()).collect(),
+            (_, Some(ArgKind::NodeOrKey)) => {
+                names.nodes.iter().chain(&names.keys).cloned().collect()
+            }
+            (_, Some(ArgKind::Level)) => {
+                Level::ALL.iter().map(|level| level.name().to_owned()).collect()
+            }
             (_, Some(ArgKind::Switch)) => vec!["on".to_owned(), "off".to_owned()],
             (_, Some(ArgKind::Failover)) => vec!["failover".to_owned()],
             (_, Some(ArgKind::Clients)) => vec!["stop".to_owned()],
-            (_, Some(ArgKind::Setting)) => SettingName::ALL.map(|name| name.name().to_owned()).into(),
-            (_, Some(ArgKind::Scope)) => HealScope::ALL.map(|scope| scope.name().to_owned()).into(),
-            (_, Some(ArgKind::EventKind)) => EventKind::ALL.map(|kind| kind.name().to_owned()).into(),
-            (_, Some(ArgKind::Stage)) => KillStage::ALL.map(|at| at.name().to_owned()).into(),
-            (_, Some(ArgKind::FileFormat)) => FileFormat::ALL.map(|format| format.name().to_owned()).into(),
-            (_, Some(ArgKind::Workload)) => Ycsb::ALL.map(|ycsb| ycsb.name().to_owned()).into(),
-            (_, Some(ArgKind::DiskState)) => {
-                DiskFault::ALL.map(DiskFault::name).into_iter().chain(["ok"]).map(str::to_owned).collect()
+            (_, Some(ArgKind::Setting)) => {
+                SettingName::ALL.map(|name| name.name().to_owned()).into()
             }
+            (_, Some(ArgKind::Scope)) => HealScope::ALL.map(|scope| scope.name().to_owned()).into(),
+            (_, Some(ArgKind::EventKind)) => {
+                EventKind::ALL.map(|kind| kind.name().to_owned()).into()
+            }
+            (_, Some(ArgKind::Stage)) => KillStage::ALL.map(|at| at.name().to_owned()).into(),
+            (_, Some(ArgKind::FileFormat)) => {
+                FileFormat::ALL.map(|format| format.name().to_owned()).into()
+            }
+            (_, Some(ArgKind::Workload)) => Ycsb::ALL.map(|ycsb| ycsb.name().to_owned()).into(),
+            (_, Some(ArgKind::DiskState)) => DiskFault::ALL
+                .map(DiskFault::name)
+                .into_iter()
+                .chain(["ok"])
+                .map(str::to_owned)
+                .collect(),
             _ => Vec::new(),
         };
 
         // Keys that differ only in case are different keys.
         let is_key = self.kind() == Some(ArgKind::Key);
-        let matches = |start: &str| start == self.word || !is_key && start.eq_ignore_ascii_case(self.word);
-        all.into_iter().filter(|candidate| candidate.get(..self.word.len()).is_some_and(matches)).collect()
+        let matches =
+            |start: &str| start == self.word || !is_key && start.eq_ignore_ascii_case(self.word);
+        all.into_iter()
+            .filter(|candidate| candidate.get(..self.word.len()).is_some_and(matches))
+            .collect()
     }
 
     /// Returns the names of the remaining arguments, if the cursor follows a space.
@@ -215,9 +256,13 @@ impl CursorWord<'_> {
         if !self.word.is_empty() || rest.is_empty() {
             return None;
         }
-        let names = rest
-            .iter()
-            .map(|argument| if argument.optional { format!("[{}]", argument.name) } else { argument.name.to_owned() });
+        let names = rest.iter().map(|argument| {
+            if argument.optional {
+                format!("[{}]", argument.name)
+            } else {
+                argument.name.to_owned()
+            }
+        });
         Some(names.collect::<Vec<_>>().join(" "))
     }
 }

@@ -1,4 +1,5 @@
-//! Passes one statement from a driver to a session: checks it, confirms it, runs it and prints the result.
+//! Passes one statement from a driver to a session: checks it, confirms it, runs it and prints the
+//! result.
 //!
 //! Commands that use the terminal, or that need a file name confirmed, are handled here.
 
@@ -15,10 +16,13 @@ use super::progress::{Progress, Report};
 use super::save::{self, SaveTarget};
 use super::session::Session;
 use super::{CtrlC, Flow, LineSource, OutputFormat, Printer, SessionOptions, benchmark};
-use crate::command::grammar::{BulkCommand, DataCommand, InspectCommand, OperatorCommand, SessionCommand};
+use crate::command::grammar::{
+    BulkCommand, DataCommand, InspectCommand, OperatorCommand, SessionCommand,
+};
 use crate::command::numbers::timespan;
 use crate::command::{
-    Command, CommandError, CommandResult, Effect, Milestone, ParsedCommand, Response, UsageError, paths,
+    Command, CommandError, CommandResult, Effect, Milestone, ParsedCommand, Response, UsageError,
+    paths,
 };
 
 /// The user-facing side of the REPL, shared by the main session and lessons.
@@ -64,8 +68,14 @@ impl Console {
         std::mem::replace(&mut self.output, output)
     }
 
-    /// Runs a statement under the rules of `driver`, and prints its result. Fails only if that cannot be written.
-    pub fn run(&mut self, session: &mut Session, mut input: Input, driver: &mut dyn Driver) -> io::Result<Ran> {
+    /// Runs a statement under the rules of `driver`, and prints its result. Fails only if that
+    /// cannot be written.
+    pub fn run(
+        &mut self,
+        session: &mut Session,
+        mut input: Input,
+        driver: &mut dyn Driver,
+    ) -> io::Result<Ran> {
         input.check(|parsed, _| {
             driver.allow(parsed)?;
             self.check_files(&parsed.command)?;
@@ -73,7 +83,10 @@ impl Console {
             Ok(())
         });
         // Flush buffered output before any potentially slow command.
-        if driver.has_next() && session.simulation().is_some() && input.command().is_some_and(is_single_request) {
+        if driver.has_next()
+            && session.simulation().is_some()
+            && input.command().is_some_and(is_single_request)
+        {
             self.output.start_buffering();
         } else {
             self.output.flush()?;
@@ -100,7 +113,12 @@ impl Console {
     }
 
     /// Prints an error that arose outside the session. An output error ends the REPL instead.
-    pub fn fail(&mut self, name: Option<&str>, error: CommandError, driver: &mut dyn Driver) -> io::Result<Flow> {
+    pub fn fail(
+        &mut self,
+        name: Option<&str>,
+        error: CommandError,
+        driver: &mut dyn Driver,
+    ) -> io::Result<Flow> {
         if let CommandError::Output(error) = error {
             return Err(error);
         }
@@ -109,7 +127,11 @@ impl Console {
         Ok(Flow::after(&result))
     }
 
-    pub fn report(&mut self, reports: impl IntoIterator<Item = Report>, driver: &mut dyn Driver) -> io::Result<()> {
+    pub fn report(
+        &mut self,
+        reports: impl IntoIterator<Item = Report>,
+        driver: &mut dyn Driver,
+    ) -> io::Result<()> {
         let mut progress = PrintedProgress { output: &mut self.output, driver };
         reports.into_iter().try_for_each(|report| progress.report(report))
     }
@@ -121,7 +143,12 @@ impl Console {
         Flow::Interrupted
     }
 
-    fn answer(&mut self, session: &mut Session, input: Input, driver: &mut dyn Driver) -> CommandResult {
+    fn answer(
+        &mut self,
+        session: &mut Session,
+        input: Input,
+        driver: &mut dyn Driver,
+    ) -> CommandResult {
         if let Some(Command::Session(command)) = input.command() {
             match command {
                 SessionCommand::Exit => return Ok(Response::Exit),
@@ -131,14 +158,24 @@ impl Console {
                     return Ok(Response::Timing { on: *on });
                 }
                 SessionCommand::History { limit } => {
-                    return Ok(Response::History(driver.editor().map_or(Vec::new(), |editor| editor.history(*limit))));
+                    return Ok(Response::History(
+                        driver.editor().map_or(Vec::new(), |editor| editor.history(*limit)),
+                    ));
                 }
                 SessionCommand::Save { path, confirmed } if session.can_save() => {
                     return self.save(session, path.clone(), *confirmed, driver);
                 }
-                SessionCommand::Benchmark { ops } if let Some(simulation) = session.simulation() => {
+                SessionCommand::Benchmark { ops }
+                    if let Some(simulation) = session.simulation() =>
+                {
                     let is_prompt = driver.editor().is_some();
-                    return benchmark::run(*ops, simulation.cluster(), &mut self.output, &self.interrupt, is_prompt);
+                    return benchmark::run(
+                        *ops,
+                        simulation.cluster(),
+                        &mut self.output,
+                        &self.interrupt,
+                        is_prompt,
+                    );
                 }
                 _ => {}
             }
@@ -167,13 +204,16 @@ impl Console {
         session.save(&target, &mut PrintedProgress { output: &mut self.output, driver })
     }
 
-    /// Refuses a new file in the data directory, and `load -` or `dump -` if their stream is in use.
+    /// Refuses a new file in the data directory, and `load -` or `dump -` if their stream is in
+    /// use.
     fn check_files(&self, command: &Command) -> Result<(), CommandError> {
         if let Some(path) = command.written_file().filter(|path| !paths::is_stream(path)) {
             return save::check_outside(path, self.data_dir.as_deref());
         }
         let (command, place, instead) = match command {
-            Command::Bulk(BulkCommand::Load { path, .. }) if paths::is_stream(path) && !self.has_data_input => {
+            Command::Bulk(BulkCommand::Load { path, .. })
+                if paths::is_stream(path) && !self.has_data_input =>
+            {
                 ("load -", "this session", "name a file, or pipe the data into: kvsim -c 'load -'")
             }
             Command::Bulk(BulkCommand::Dump { .. }) if self.output.format == OutputFormat::Json => {
@@ -184,7 +224,8 @@ impl Console {
         Err(UsageError::NotHere { command, place, instead: instead.to_owned() }.into())
     }
 
-    /// Remembers the keys of a command. A `ring` without a key gets the last one that was read or written.
+    /// Remembers the keys of a command. A `ring` without a key gets the last one that was read or
+    /// written.
     fn track_keys(&mut self, ParsedCommand { command, effect, .. }: &mut ParsedCommand) {
         if let Command::Inspect(InspectCommand::Ring { key: key @ None, .. }) = command {
             key.clone_from(&self.last_key);
@@ -203,13 +244,15 @@ impl Console {
 }
 
 impl Ran {
-    /// Returns true after an error that may have spoiled a transaction, and that does not say so itself.
+    /// Returns true after an error that may have spoiled a transaction, and that does not say so
+    /// itself.
     pub fn may_have_spoiled(&self) -> bool {
         self.error.as_ref().is_some_and(|error| error.code() != Some(ErrorCode::StepFailed))
     }
 }
 
-/// Asks before a destructive command, if there is a person to ask. Returns false if the answer is no.
+/// Asks before a destructive command, if there is a person to ask. Returns false if the answer is
+/// no.
 fn confirm(session: &mut Session, input: &mut Input, driver: &mut dyn Driver) -> bool {
     let Some(editor) = driver.editor() else { return true };
     let mut question = None;
@@ -252,7 +295,9 @@ impl Progress for PrintedProgress<'_> {
         self.output.end_progress();
         match report {
             Report::Note(text) => self.driver.note(self.output, &text),
-            Report::Ended(name, result) => self.driver.show_unrelated(self.output, Some(name), &result)?,
+            Report::Ended(name, result) => {
+                self.driver.show_unrelated(self.output, Some(name), &result)?
+            }
         }
         Ok(())
     }

@@ -6,7 +6,8 @@ use super::Printer;
 use super::editor::LineEditor;
 use crate::command::{CommandError, CommandResult, ParsedCommand, UsageError};
 
-/// A source of commands: the prompt, a script, a lesson or the page. The defaults allow everything, and never prompt.
+/// A source of commands: the prompt, a script, a lesson or the page. The defaults allow everything,
+/// and never prompt.
 pub trait Driver {
     /// Refuses a command that may not come from this source.
     fn allow(&self, _: &ParsedCommand) -> Result<(), CommandError> {
@@ -19,13 +20,23 @@ pub trait Driver {
     }
 
     /// Shows the result of the command `name`, and decides whether it counts as a failure.
-    fn show(&mut self, output: &mut Printer, name: Option<&str>, result: &CommandResult) -> io::Result<()> {
+    fn show(
+        &mut self,
+        output: &mut Printer,
+        name: Option<&str>,
+        result: &CommandResult,
+    ) -> io::Result<()> {
         self.judge(result);
         output.result(name, result, self.line())
     }
 
     /// Like [`Driver::show`], for the result of background work.
-    fn show_unrelated(&mut self, output: &mut Printer, name: Option<&str>, result: &CommandResult) -> io::Result<()> {
+    fn show_unrelated(
+        &mut self,
+        output: &mut Printer,
+        name: Option<&str>,
+        result: &CommandResult,
+    ) -> io::Result<()> {
         self.show(output, name, result)
     }
 

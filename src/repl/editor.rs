@@ -1,4 +1,5 @@
-//! The line editor, with history, completion and hints. It reads the prompt's lines, and the answers to questions.
+//! The line editor, with history, completion and hints. It reads the prompt's lines, and the
+//! answers to questions.
 
 use std::borrow::Cow;
 use std::io::{IsTerminal, Read, Seek, Write};
@@ -50,7 +51,8 @@ impl LineEditor {
         let mut editor = Editor::with_config(config.clone())?;
         let history_file = history_file();
         if let Some(path) = &history_file {
-            // The prompt works without its history too. The first line that cannot be saved reports the problem.
+            // The prompt works without its history too. The first line that cannot be saved reports
+            // the problem.
             let _ = create_private(path).and_then(|()| make_utf8(path));
             let _ = editor.load_history(path);
         }
@@ -80,25 +82,34 @@ impl LineEditor {
         self.editor.readline(prompt)
     }
 
-    /// Adds a line to the history and to its file. Returns a warning the first time that the file cannot be written.
+    /// Adds a line to the history and to its file. Returns a warning the first time that the file
+    /// cannot be written.
     pub fn add_to_history(&mut self, line: &str) -> rustyline::Result<Option<String>> {
         if self.editor.add_history_entry(line)?
             && let Some(path) = &self.history_file
-            && let Err(error) = create_private(path).map_err(Into::into).and_then(|()| self.editor.append_history(path))
+            && let Err(error) = create_private(path)
+                .map_err(Into::into)
+                .and_then(|()| self.editor.append_history(path))
             && !mem::replace(&mut self.has_warned, true)
         {
-            return Ok(Some(format!("the history is not saved in {}: {error}", escape::path(path))));
+            return Ok(Some(format!(
+                "the history is not saved in {}: {error}",
+                escape::path(path)
+            )));
         }
         Ok(None)
     }
 
-    /// Discards typed-ahead input. rustyline has no API for this, so the history moves to a new editor.
+    /// Discards typed-ahead input. rustyline has no API for this, so the history moves to a new
+    /// editor.
     pub fn discard_input(&mut self) -> rustyline::Result<()> {
-        self.editor = Editor::with_history(self.config.clone(), mem::take(self.editor.history_mut()))?;
+        self.editor =
+            Editor::with_history(self.config.clone(), mem::take(self.editor.history_mut()))?;
         Ok(())
     }
 
-    /// Returns the answer in lower case, or `None` after Ctrl-D or Ctrl-C. Ctrl-C also stops the running command.
+    /// Returns the answer in lower case, or `None` after Ctrl-D or Ctrl-C. Ctrl-C also stops the
+    /// running command.
     fn ask(&mut self, question: &str) -> Option<String> {
         // Disable command completion and hints for the reply.
         self.editor.set_helper(None);
@@ -153,7 +164,8 @@ pub fn next_chapter(editor: Option<&mut LineEditor>) -> NextChapter {
     }
 }
 
-/// Extracts the commands from pasted text. In a transcript, these are the lines that start with a prompt.
+/// Extracts the commands from pasted text. In a transcript, these are the lines that start with a
+/// prompt.
 pub fn typed_in(text: &str) -> Cow<'_, str> {
     let mut typed: Vec<String> = Vec::new();
     let mut offset = 0;
@@ -180,12 +192,18 @@ fn after_prompt(line: &str) -> Option<&str> {
     line.strip_prefix(PROMPT).or_else(in_transaction)
 }
 
-/// Returns `kvsim/history` in `$XDG_STATE_HOME` or `~/.local/state`, or on Windows in `%LOCALAPPDATA%`.
+/// Returns `kvsim/history` in `$XDG_STATE_HOME` or `~/.local/state`, or on Windows in
+/// `%LOCALAPPDATA%`.
 fn history_file() -> Option<PathBuf> {
     let directories = etcetera::choose_base_strategy().ok()?;
-    let path = directories.state_dir().unwrap_or_else(|| directories.cache_dir()).join("kvsim").join("history");
+    let path = directories
+        .state_dir()
+        .unwrap_or_else(|| directories.cache_dir())
+        .join("kvsim")
+        .join("history");
     // A symlink to /dev/null disables history. Saving would try to chmod the device.
-    let is_special = path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
+    let is_special =
+        path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
     (path.is_absolute() && !is_special).then_some(path)
 }
 
@@ -202,7 +220,8 @@ fn create_private(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces invalid UTF-8 in the history file, which would stop rustyline from loading or saving it.
+/// Replaces invalid UTF-8 in the history file, which would stop rustyline from loading or saving
+/// it.
 fn make_utf8(path: &Path) -> io::Result<()> {
     let mut file = fs::OpenOptions::new().read(true).write(true).open(path)?;
     // Other sessions take the same lock to add a line.
@@ -224,10 +243,12 @@ struct Helper {
     has_color: bool,
 }
 
-/// Continues an open quote on the next line. Terminals only: in a pipe, it would swallow the remaining input.
+/// Continues an open quote on the next line. Terminals only: in a pipe, it would swallow the
+/// remaining input.
 impl Validator for Helper {
     fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
-        let open = io::stdin().is_terminal() && split::is_open(typed_in(context.input()).as_bytes());
+        let open =
+            io::stdin().is_terminal() && split::is_open(typed_in(context.input()).as_bytes());
         Ok(if open { ValidationResult::Incomplete } else { ValidationResult::Valid(None) })
     }
 }
@@ -235,7 +256,12 @@ impl Validator for Helper {
 impl Completer for Helper {
     type Candidate = Pair;
 
-    fn complete(&self, line: &str, cursor: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
+    fn complete(
+        &self,
+        line: &str,
+        cursor: usize,
+        _: &Context<'_>,
+    ) -> rustyline::Result<(usize, Vec<Pair>)> {
         let word = complete::word_at_end(line.get(..cursor).unwrap_or_default());
         if word.is_file() {
             let pair = |(display, replacement)| Pair { display, replacement };

@@ -1,6 +1,7 @@
 //! The part of a session that only a real engine needs. [`command::execute()`] runs its commands.
 //!
-//! This module also reports background events, reserves a guest's quota, and runs `check` and `benchmark`.
+//! This module also reports background events, reserves a guest's quota, and runs `check` and
+//! `benchmark`.
 
 mod demand;
 mod reports;
@@ -37,9 +38,8 @@ pub(super) fn run(
     let answer = match command {
         // As the operator, kvsim records no history and starts no clients.
         command if cluster.is_operator() => run_plain(cluster, command, progress),
-        Command::Time(TimeCommand::Check { .. }) | Command::Session(SessionCommand::CheckHistory) => {
-            check(cluster, progress)
-        }
+        Command::Time(TimeCommand::Check { .. })
+        | Command::Session(SessionCommand::CheckHistory) => check(cluster, progress),
         Command::Session(SessionCommand::Benchmark { ops }) => benchmark(cluster, ops),
         command => run_plain(cluster, command, progress),
     };
@@ -54,8 +54,13 @@ pub(super) fn run(
         Err(error @ CommandError::Cluster(Error::Unsupported { .. })) => Err(error),
         Err(error) if cluster.is_operator() && cluster.must_stop() => Err(stopped(spec, error)),
         // Keep timeout errors, which are more informative than "stopped".
-        Err(CommandError::Cluster(error)) if cluster.must_stop() && error.code() != ErrorCode::Timeout => {
-            Err(CommandError::Stopped { command: spec.name, holds: format!(": {}", error.diagnostic().message) })
+        Err(CommandError::Cluster(error))
+            if cluster.must_stop() && error.code() != ErrorCode::Timeout =>
+        {
+            Err(CommandError::Stopped {
+                command: spec.name,
+                holds: format!(": {}", error.diagnostic().message),
+            })
         }
         Err(error) => Err(error),
     }
@@ -64,7 +69,9 @@ pub(super) fn run(
 /// Converts an interrupted command's error into one that reports its progress.
 fn stopped(spec: &Spec, error: CommandError) -> CommandError {
     let holds = match error {
-        CommandError::Load { line, .. } => format!(": {} acknowledged", lines_are(line.saturating_sub(1))),
+        CommandError::Load { line, .. } => {
+            format!(": {} acknowledged", lines_are(line.saturating_sub(1)))
+        }
         CommandError::Fill { number, .. } => format!(" after {}", counted(number - 1, "key")),
         CommandError::Cluster(error) if error.is_indeterminate() => {
             // The outcome is indeterminate, as after a timeout, so keep the retry advice.
@@ -90,7 +97,8 @@ fn run_plain(
     match &command {
         Command::Time(TimeCommand::Clients(_)) => report_clients(cluster.take_clients(), progress)?,
         Command::Bulk(BulkCommand::Dump { .. }) if cluster.is_guest() => {
-            let note = "dump is not a backup: it writes only plain values with keys of 1 to 1,024 bytes";
+            let note =
+                "dump is not a backup: it writes only plain values with keys of 1 to 1,024 bytes";
             progress.report(Report::Note(note.to_owned()))?;
         }
         Command::Bulk(BulkCommand::Fill { .. }) => cluster.put_mode = PutMode::Scratch,
@@ -104,9 +112,12 @@ fn run_plain(
     cluster.put_mode = PutMode::Plain;
     cluster.permit = None;
     match response? {
-        Response::Filled { keys, took, .. } => Ok(Response::Filled { keys, took, prefix: cluster.prefix.clone() }),
+        Response::Filled { keys, took, .. } => {
+            Ok(Response::Filled { keys, took, prefix: cluster.prefix.clone() })
+        }
         Response::Loaded(load) if load.ttls > 0 && cluster.kind == EngineKind::Etcd => {
-            let note = "etcd keeps a TTL as a lease: it is rounded up to whole seconds, and an election extends it";
+            let note = "etcd keeps a TTL as a lease: it is rounded up to whole seconds, and an \
+                        election extends it";
             progress.report(Report::Note(note.to_owned()))?;
             Ok(Response::Loaded(load))
         }
@@ -115,15 +126,24 @@ fn run_plain(
 }
 
 pub(super) fn clients_ended(report: ClientsReport) -> Report {
-    Report::Ended("clients", Box::new(Ok(Response::Live(Box::new(Response::ClientsEnded(Box::new(report)))))))
+    Report::Ended(
+        "clients",
+        Box::new(Ok(Response::Live(Box::new(Response::ClientsEnded(Box::new(report)))))),
+    )
 }
 
-fn report_clients(report: Option<ClientsReport>, progress: &mut dyn Progress) -> std::io::Result<()> {
+fn report_clients(
+    report: Option<ClientsReport>,
+    progress: &mut dyn Progress,
+) -> std::io::Result<()> {
     report.map_or(Ok(()), |report| progress.report(clients_ended(report)))
 }
 
 /// Waits for the clients, reads every key of the history once more, and judges the history.
-fn check(cluster: &mut EngineCluster, progress: &mut dyn Progress) -> Result<Response, CommandError> {
+fn check(
+    cluster: &mut EngineCluster,
+    progress: &mut dyn Progress,
+) -> Result<Response, CommandError> {
     report_clients(cluster.finish_clients(), progress)?;
     // Just after a heal, the old primary may still serve a value that it is about to lose.
     let mut show = |waited, limit| progress.show(Milestone::Advanced(waited, limit));
@@ -135,14 +155,21 @@ fn check(cluster: &mut EngineCluster, progress: &mut dyn Progress) -> Result<Res
 
     let unread = cluster.read_back(&mut |done, all| progress.show(Milestone::Checked(done, all)));
     if cluster.must_stop() {
-        return Err(CommandError::Stopped { command: "check", holds: ": nothing was judged".to_owned() });
+        return Err(CommandError::Stopped {
+            command: "check",
+            holds: ": nothing was judged".to_owned(),
+        });
     }
     Ok(verdict::judge(&cluster.history(), unread))
 }
 
 fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, CommandError> {
     if let Some(ops) = ops {
-        check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_BENCHMARK_OPS)?;
+        check_range(
+            "the number of operations",
+            usize::try_from(ops).unwrap_or(usize::MAX),
+            MAX_BENCHMARK_OPS,
+        )?;
     }
     let duration = if ops.is_some() { Duration::MAX } else { Duration::SECOND };
     let workloads = WORKLOADS.map(|(_, reads)| ClientsOptions {
@@ -162,7 +189,8 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, 
     Ok(reports::benchmark(cluster, BENCHMARK_CLIENTS, &WORKLOADS.map(|(name, _)| name), &reports))
 }
 
-/// The workloads of a benchmark, each with its share of reads. The writes come first, so that the reads find values.
+/// The workloads of a benchmark, each with its share of reads. The writes come first, so that the
+/// reads find values.
 const WORKLOADS: [(&str, f64); 3] = [("write", 0.0), ("read", 1.0), ("mixed", 0.5)];
 const BENCHMARK_CLIENTS: usize = 8;
 const MAX_BENCHMARK_OPS: usize = 10_000_000;
@@ -176,15 +204,20 @@ mod tests {
     fn stopped_write_may_take_effect() {
         let error = Error::WriteUnanswered { asked: "node a does not answer".to_owned() };
         let text = stopped(find("put").unwrap(), error.into()).to_string();
-        assert!(text.starts_with("put stopped: the command may or may not take effect; "), "{text}");
+        assert!(
+            text.starts_with("put stopped: the command may or may not take effect; "),
+            "{text}"
+        );
         assert!(text.ends_with("write it again"), "{text}");
     }
 
     #[test]
     fn stopped_fill_counts_its_keys() {
         let source = Error::WriteUnanswered { asked: "node a does not answer".to_owned() };
-        let error =
-            stopped(find("fill").unwrap(), CommandError::Fill { number: 8, last_sent: 8, source: source.into() });
+        let error = stopped(
+            find("fill").unwrap(),
+            CommandError::Fill { number: 8, last_sent: 8, source: source.into() },
+        );
         assert_eq!(error.to_string(), "fill stopped after 7 keys");
     }
 }

@@ -1,13 +1,15 @@
 //! One statement on its way from a driver to the session.
 //!
-//! A statement that cannot be parsed, or that a driver refuses, still reaches the session. It may be a step of a
-//! transaction, and the other steps must not commit without it.
+//! A statement that cannot be parsed, or that a driver refuses, still reaches the session. It may
+//! be a step of a transaction, and the other steps must not commit without it.
 
 use kvsim_core::types::ErrorCode;
 use kvsim_sim::api::{FailedStep, OpenTransactions, Spoils};
 
 use crate::command::grammar::{self, SessionCommand, TransactionCommand};
-use crate::command::{Command, CommandError, ParsedCommand, UsageError, escape, parse, split, step_text, suggest};
+use crate::command::{
+    Command, CommandError, ParsedCommand, UsageError, escape, parse, split, step_text, suggest,
+};
 
 /// A statement, with its command or the reason why it must not run.
 pub struct Input {
@@ -32,12 +34,17 @@ pub struct Refusal {
     pub step: Option<LostStep>,
 }
 
-/// Splits a line into statements, and parses them one at a time. A line that cannot be split is refused as a whole.
+/// Splits a line into statements, and parses them one at a time. A line that cannot be split is
+/// refused as a whole.
 pub fn parse_line(line: &[u8]) -> Box<dyn Iterator<Item = Input> + '_> {
     match split::statements(line) {
         // The whole line has been checked, so `flatten` drops no error.
-        Ok(all) => Box::new(all.flatten().map(|one| Input::new(split::joined(&one.words), parse(one)))),
-        Err(error) => Box::new([Input::new(String::from_utf8_lossy(line).into_owned(), Err(error))].into_iter()),
+        Ok(all) => {
+            Box::new(all.flatten().map(|one| Input::new(split::joined(&one.words), parse(one))))
+        }
+        Err(error) => Box::new(
+            [Input::new(String::from_utf8_lossy(line).into_owned(), Err(error))].into_iter(),
+        ),
     }
 }
 
@@ -49,11 +56,17 @@ impl Input {
         };
         let step = LostStep::of_line(&text, Some(ErrorCode::Usage));
         let name = error.command().map(str::to_owned);
-        Input { typed: text.into(), parsed: Err(Refusal { name, error: error.into(), step: Some(step) }) }
+        Input {
+            typed: text.into(),
+            parsed: Err(Refusal { name, error: error.into(), step: Some(step) }),
+        }
     }
 
     /// Rejects the statement if it breaks `rule`. An earlier rejection takes precedence.
-    pub fn check(&mut self, rule: impl FnOnce(&mut ParsedCommand, &str) -> Result<(), CommandError>) {
+    pub fn check(
+        &mut self,
+        rule: impl FnOnce(&mut ParsedCommand, &str) -> Result<(), CommandError>,
+    ) {
         if let Ok(parsed) = &mut self.parsed
             && let Err(error) = rule(parsed, &self.typed.text)
         {
@@ -93,16 +106,26 @@ pub struct LostStep {
 impl LostStep {
     /// Describes a line whose commands are not known.
     pub fn of_line(line: &str, code: Option<ErrorCode>) -> LostStep {
-        LostStep { step: FailedStep { text: escape::abbreviated(line.as_bytes()), code }, enters: entered_by(line) }
+        LostStep {
+            step: FailedStep { text: escape::abbreviated(line.as_bytes()), code },
+            enters: entered_by(line),
+        }
     }
 
     /// Returns the lost step for a failed command, or `None` if it cannot affect a transaction.
     pub fn of_command(command: &Command, text: &str, error: &CommandError) -> Option<LostStep> {
         let code = error.code();
         match command {
-            Command::Transaction(TransactionCommand::Begin { .. } | TransactionCommand::Switch { .. })
-            | Command::Session(SessionCommand::Source { .. }) => Some(LostStep::of_line(text, code)),
-            command => Some(LostStep { step: FailedStep { text: step_text(command)?, code }, enters: None }),
+            Command::Transaction(
+                TransactionCommand::Begin { .. } | TransactionCommand::Switch { .. },
+            )
+            | Command::Session(SessionCommand::Source { .. }) => {
+                Some(LostStep::of_line(text, code))
+            }
+            command => Some(LostStep {
+                step: FailedStep { text: step_text(command)?, code },
+                enters: None,
+            }),
         }
     }
 
@@ -112,8 +135,8 @@ impl LostStep {
 
     /// Spoils the transactions that lost this step, so that they cannot commit, and returns them.
     ///
-    /// A failed `begin` or `switch` enters a spoiled transaction. Otherwise later steps would run outside any
-    /// transaction.
+    /// A failed `begin` or `switch` enters a spoiled transaction. Otherwise later steps would run
+    /// outside any transaction.
     pub fn spoil(&self, open: &mut OpenTransactions) -> Option<Spoils> {
         let which = match (open.current(), self.enters) {
             (Some(_), _) => Spoils::Current,
@@ -127,14 +150,18 @@ impl LostStep {
     }
 }
 
-/// Guesses whether a line that may be invalid ends inside a transaction, after a `begin` or a `switch NAME`.
+/// Guesses whether a line that may be invalid ends inside a transaction, after a `begin` or a
+/// `switch NAME`.
 pub fn entered_by(line: &str) -> Option<Spoils> {
-    // The line may be huge. A search for one character uses `memrchr`, but a search for two decodes every character.
+    // The line may be huge. A search for one character uses `memrchr`, but a search for two decodes
+    // every character.
     for statement in line.rsplit('\n').flat_map(|part| part.rsplit(';')) {
         let mut words = statement.split_whitespace();
         let Some(typed) = words.next() else { continue };
         let known = grammar::find(typed);
-        let meant = known.or_else(|| grammar::find(suggest::synonym(typed).or_else(|| grammar::nearest(typed))?));
+        let meant = known.or_else(|| {
+            grammar::find(suggest::synonym(typed).or_else(|| grammar::nearest(typed))?)
+        });
         match meant.map(|spec| spec.name) {
             Some("begin") => return Some(Spoils::New),
             Some("switch") => return words.next().map(|_| Spoils::All),

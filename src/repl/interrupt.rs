@@ -1,10 +1,12 @@
 //! Ctrl-C while a command runs, or while a script waits for its next line.
 //!
-//! The signal sets a flag. The [`Cluster`](kvsim_sim::cluster::Cluster) checks it between events, and the client of
-//! live nodes while it waits. The prompt itself gets no signal: the line editor reads Ctrl-C as a key.
+//! The signal sets a flag. The [`Cluster`](kvsim_sim::cluster::Cluster) checks it between events,
+//! and the client of live nodes while it waits. The prompt itself gets no signal: the line editor
+//! reads Ctrl-C as a key.
 //!
-//! Other long-running work also polls the flag: listings between shards, replays between records, and `check` between
-//! WALs. A third Ctrl-C during one command exits immediately, which the WALs survive like any other crash.
+//! Other long-running work also polls the flag: listings between shards, replays between records,
+//! and `check` between WALs. A third Ctrl-C during one command exits immediately, which the WALs
+//! survive like any other crash.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,7 +29,8 @@ impl CtrlC {
         interrupt
     }
 
-    /// Installs the signal handler. It also sends to `waker`, to end a script's wait for its next line.
+    /// Installs the signal handler. It also sends to `waker`, to end a script's wait for its next
+    /// line.
     pub fn install(&self, waker: Option<SyncSender<NextLines>>) {
         let flag = self.flag();
         let mut repeats = 0;
@@ -40,7 +43,8 @@ impl CtrlC {
                 process::exit(SessionStatus::Interrupted as i32);
             }
             if let Some(waker) = &waker {
-                // A full channel needs no message: the script checks the flag before it runs the waiting line.
+                // A full channel needs no message: the script checks the flag before it runs the
+                // waiting line.
                 let _ = waker.try_send(vec![Err(io::ErrorKind::Interrupted.into())]);
             }
         });

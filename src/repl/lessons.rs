@@ -1,8 +1,9 @@
-//! The demo and the lessons: chapters that run real commands on a cluster, with short explanations in between.
+//! The demo and the lessons: chapters that run real commands on a cluster, with short explanations
+//! in between.
 //!
-//! Each line after `kvsim> ` runs as it would at the prompt, on an in-memory cluster, and its actual response is shown.
-//! The same seed gives the same output on every machine. The demo's narration must hold for every seed, so it leaves
-//! the numbers to the responses.
+//! Each line after `kvsim> ` runs as it would at the prompt, on an in-memory cluster, and its
+//! actual response is shown. The same seed gives the same output on every machine. The demo's
+//! narration must hold for every seed, so it leaves the numbers to the responses.
 //!
 //! Tests: `tests/integration/cli/demo.rs` and `tests/integration/cli/lessons.rs`.
 
@@ -24,8 +25,12 @@ use super::check_range;
 use super::lines::{file_name, unreadable};
 use crate::command::{CommandError, FileAccess, Response, files};
 
-/// Loads the chapters for `lesson N` or `lesson FILE`. For `N`, returns all built-in lessons and the selected index.
-pub(crate) fn find_lesson(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
+/// Loads the chapters for `lesson N` or `lesson FILE`. For `N`, returns all built-in lessons and
+/// the selected index.
+pub(crate) fn find_lesson(
+    name: &str,
+    is_trusted: bool,
+) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok((read_chapters(Path::new(name), is_trusted)?, None));
     }
@@ -43,7 +48,8 @@ pub(crate) fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter
     let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;
     let remedy = "kvsim guide demo and kvsim guide lessons describe the format";
     let access = FileAccess::of_script(Some(path), is_trusted);
-    read(&text, &name, &access).map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))
+    read(&text, &name, &access)
+        .map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))
 }
 
 /// Returns the list of the built-in lessons.
@@ -65,5 +71,6 @@ pub(crate) fn titles(chapters: &[Chapter]) -> impl Iterator<Item = String> {
 
 /// The maximum width of a chapter's output, in columns.
 pub(crate) const MAX_WIDTH: usize = 80;
-/// The default lesson seed. It is independent of the session's seed, so that every student gets the same exercise.
+/// The default lesson seed. It is independent of the session's seed, so that every student gets the
+/// same exercise.
 pub(crate) const LESSON_SEED: u64 = 1;

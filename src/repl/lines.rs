@@ -1,4 +1,5 @@
-//! Reads the lines of a script from a file, a pipe or `-c`. Each is available as soon as it arrives.
+//! Reads the lines of a script from a file, a pipe or `-c`. Each is available as soon as it
+//! arrives.
 
 use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read};
 use std::path::{Path, PathBuf};
@@ -25,7 +26,8 @@ pub enum LineSource {
     Text(String),
 }
 
-/// A batch of lines without line endings; empty at the end of input. An `Interrupted` error means Ctrl-C.
+/// A batch of lines without line endings; empty at the end of input. An `Interrupted` error means
+/// Ctrl-C.
 pub type NextLines = Vec<io::Result<Vec<u8>>>;
 
 /// A line of a script.
@@ -55,16 +57,21 @@ impl Script {
     pub fn of(source: &LineSource, is_trusted: bool) -> Result<Script, CommandError> {
         let (name, input, waker): (_, Box<dyn Iterator<Item = _>>, _) = match source {
             LineSource::File(path) => return Script::open(path, is_trusted),
-            LineSource::Text(text) => {
-                ("-c", Box::new(lines(Cursor::new(text.clone())).map(|line| script_line(line, true))), None)
-            }
+            LineSource::Text(text) => (
+                "-c",
+                Box::new(lines(Cursor::new(text.clone())).map(|line| script_line(line, true))),
+                None,
+            ),
             LineSource::Standard | LineSource::Prompt | LineSource::Piped => {
                 // Another thread reads, since a blocked read would not notice Ctrl-C.
                 let (sender, receiver) = sync_channel(BATCHES_AHEAD);
                 let waker = sender.clone();
                 let input = batches(BufReader::with_capacity(BATCH_BYTES, io::stdin()));
-                // The waker keeps the channel open, so the end of the input needs a message of its own.
-                thread::spawn(move || input.chain([Vec::new()]).try_for_each(|lines| sender.send(lines)));
+                // The waker keeps the channel open, so the end of the input needs a message of its
+                // own.
+                thread::spawn(move || {
+                    input.chain([Vec::new()]).try_for_each(|lines| sender.send(lines))
+                });
                 let batches = receiver.into_iter().take_while(|batch| !batch.is_empty());
                 ("standard input", Box::new(batches.flat_map(script_lines)), Some(waker))
             }
@@ -80,7 +87,10 @@ impl Script {
         let name = file_name(path);
         let file = files::open(path).map_err(|error| unreadable(&name, &error, 0))?;
         let access = FileAccess::of_script(Some(path), is_trusted);
-        let input: Box<dyn Iterator<Item = _>> = if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
+        let input: Box<dyn Iterator<Item = _>> = if file
+            .metadata()
+            .is_ok_and(|metadata| metadata.is_file())
+        {
             Box::new(lines(BufReader::new(file)).map(|line| script_line(line, true)))
         } else {
             // Reads from a pipe or device may block.
@@ -101,7 +111,8 @@ pub fn unreadable(name: &str, error: &io::Error, done: u64) -> CommandError {
     CommandError::file(name, &error.to_string(), changed, files::read_hint(error))
 }
 
-/// Returns the lines of `reader`. A line that is too long is cut one byte after the limit, so the parser refuses it.
+/// Returns the lines of `reader`. A line that is too long is cut one byte after the limit, so the
+/// parser refuses it.
 fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> {
     let mut read_line = move || {
         let mut line = Vec::new();
@@ -125,7 +136,8 @@ fn batches(mut reader: BufReader<impl Read>) -> impl Iterator<Item = NextLines> 
     iter::from_fn(move || {
         let mut batch = vec![lines(&mut reader).next()?];
         // Only whole lines: the batch must not wait for the rest of one.
-        let whole = reader.buffer().iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        let whole =
+            reader.buffer().iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
         batch.extend(lines(&reader.buffer()[..whole]));
         reader.consume(whole);
         Some(batch)

@@ -16,30 +16,46 @@ use super::{Printer, Repl, ReplError, SessionOptions};
 use crate::command::escape;
 use crate::command::numbers::{counted, plural};
 
-/// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its own.
+/// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its
+/// own.
 ///
 /// Recording is slow, so it runs only for `--save`, or if the session `has_page`.
-pub fn simulated(options: &SessionOptions, mut output: Printer, has_page: bool) -> Result<Repl, ReplError> {
+pub fn simulated(
+    options: &SessionOptions,
+    mut output: Printer,
+    has_page: bool,
+) -> Result<Repl, ReplError> {
     let directory = options.directory.as_deref();
     // Validate `--save` up front, because failing at exit would lose the recording.
-    let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, directory)).transpose()?;
+    let target =
+        options.save.as_ref().map(|path| SaveTarget::of_flag(path, directory)).transpose()?;
 
     let records = has_page || target.is_some();
 
     let spinner = Spinner::start("opening");
-    let data_dir = directory.map(|path| DataDir::new(path, LockedDir::lock(path)?)).transpose().map_err(Error::from)?;
-    let (simulation, opened) = Simulation::open(options, data_dir, records, output.interrupt.clone())?;
+    let data_dir = directory
+        .map(|path| DataDir::new(path, LockedDir::lock(path)?))
+        .transpose()
+        .map_err(Error::from)?;
+    let (simulation, opened) =
+        Simulation::open(options, data_dir, records, output.interrupt.clone())?;
     drop(spinner);
 
     let cluster = simulation.cluster();
     let ids = cluster.members();
-    // A recovered cluster keeps its own nodes, so a different `--nodes` would silently have no effect.
+    // A recovered cluster keeps its own nodes, so a different `--nodes` would silently have no
+    // effect.
     if let Some(asked) = options.nodes
         && asked != ids.len()
         && let Some(path) = directory
     {
         simulation.close()?;
-        let found = format!("{}, which has {} ({})", escape::path(path), plural(ids.len(), "node"), ids.join(", "));
+        let found = format!(
+            "{}, which has {} ({})",
+            escape::path(path),
+            plural(ids.len(), "node"),
+            ids.join(", ")
+        );
         return Err(ReplError::Members(format!("--nodes {asked} contradicts {found}")));
     }
 
@@ -53,9 +69,11 @@ pub fn simulated(options: &SessionOptions, mut output: Printer, has_page: bool) 
     Ok(Repl::new(Session::Simulated(Box::new(simulation)), output, target, options))
 }
 
-/// Returns the first line of a script: `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory`.
+/// Returns the first line of a script:
+/// `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory`.
 fn opening(cluster: &Cluster, place: &str) -> String {
-    let ClusterConfig { replicas: copies, seed, levels: Levels { read, write }, .. } = *cluster.config();
+    let ClusterConfig { replicas: copies, seed, levels: Levels { read, write }, .. } =
+        *cluster.config();
     let need = |level: Level| level.need(replicas(cluster));
     let needs = match (read, write) {
         (Level::Quorum, Level::Quorum) => format!("quorum {}", need(read)),
@@ -63,8 +81,12 @@ fn opening(cluster: &Cluster, place: &str) -> String {
     };
     let nodes = plural(cluster.members().len(), "node");
     let copies = plural(copies.into(), "replica");
-    let capacity = cluster.config().capacity.map_or(String::new(), |capacity| format!(", capacity {}", capacity.rate));
-    let settings: String = stored_settings::unusual(cluster.config()).iter().map(|it| format!(", {it}")).collect();
+    let capacity = cluster
+        .config()
+        .capacity
+        .map_or(String::new(), |capacity| format!(", capacity {}", capacity.rate));
+    let settings: String =
+        stored_settings::unusual(cluster.config()).iter().map(|it| format!(", {it}")).collect();
     format!("{nodes}, {copies}, {needs}{capacity}{settings}, virtual time, seed {seed}, {place}")
 }
 
@@ -72,7 +94,11 @@ fn opening(cluster: &Cluster, place: &str) -> String {
 fn banner(cluster: &Cluster, nodes: &[String], place: &str) -> Vec<String> {
     let ClusterConfig { seed, levels: Levels { read, write }, .. } = cluster.config();
     let replicas = replicas(cluster);
-    let names = if nodes.is_empty() { String::new() } else { format!(": {}", first_names(nodes, MAX_NAMED_NODES)) };
+    let names = if nodes.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", first_names(nodes, MAX_NAMED_NODES))
+    };
 
     let read = read.need(replicas);
     let write = write.need(replicas);

@@ -39,7 +39,8 @@ pub struct SessionOptions {
 impl SessionOptions {
     /// Returns true if a person types the lines at a prompt.
     pub(super) fn is_interactive(&self) -> bool {
-        matches!(self.input, LineSource::Prompt) || matches!(self.input, LineSource::Standard) && is_on_terminal()
+        matches!(self.input, LineSource::Prompt)
+            || matches!(self.input, LineSource::Standard) && is_on_terminal()
     }
 
     pub(super) fn printer(&self) -> Printer {

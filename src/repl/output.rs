@@ -82,7 +82,8 @@ impl Printer {
 
     /// Buffers subsequent responses to save system calls, unless they go to a terminal.
     ///
-    /// A note or a full buffer flushes them. The caller must [flush](Printer::flush) before it waits for anything.
+    /// A note or a full buffer flushes them. The caller must [flush](Printer::flush) before it
+    /// waits for anything.
     pub(super) fn start_buffering(&mut self) {
         if !self.answer_style.terminal {
             self.buffer.get_or_insert_default();
@@ -124,7 +125,12 @@ impl Printer {
     }
 
     /// Prints a command's response, or its error with the line number.
-    pub(super) fn result(&mut self, name: Option<&str>, result: &CommandResult, line: Option<u64>) -> io::Result<()> {
+    pub(super) fn result(
+        &mut self,
+        name: Option<&str>,
+        result: &CommandResult,
+        line: Option<u64>,
+    ) -> io::Result<()> {
         match result {
             Ok(response) => self.answer(name.unwrap_or_default(), response)?,
             Err(error) => self.failure(name, error, line),
@@ -132,7 +138,8 @@ impl Printer {
         Ok(())
     }
 
-    /// Writes or buffers a response. On a terminal, Ctrl-C truncates long output at a line boundary.
+    /// Writes or buffers a response. On a terminal, Ctrl-C truncates long output at a line
+    /// boundary.
     fn write_answer(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         if let Some(buffer) = &mut self.buffer
             && buffer.len() + bytes.len() <= PART_BYTES
@@ -176,37 +183,55 @@ impl Printer {
     }
 
     /// Prints an error to the notes stream.
-    pub(super) fn failure(&mut self, command: Option<&str>, error: &CommandError, line: Option<u64>) {
+    pub(super) fn failure(
+        &mut self,
+        command: Option<&str>,
+        error: &CommandError,
+        line: Option<u64>,
+    ) {
         self.end_progress();
         self.write_note(&self.render_error(command, error, line, self.note_style));
     }
 
     /// Prints an error that a lesson expects to the response stream.
-    pub(super) fn expected_failure(&mut self, command: Option<&str>, error: &CommandError) -> io::Result<()> {
+    pub(super) fn expected_failure(
+        &mut self,
+        command: Option<&str>,
+        error: &CommandError,
+    ) -> io::Result<()> {
         self.flush()?;
         self.answers.write_all(&self.render_error(command, error, None, self.answer_style))
     }
 
-    fn render_error(&self, name: Option<&str>, error: &CommandError, line: Option<u64>, style: TextStyle) -> Vec<u8> {
+    fn render_error(
+        &self,
+        name: Option<&str>,
+        error: &CommandError,
+        line: Option<u64>,
+        style: TextStyle,
+    ) -> Vec<u8> {
         match self.format {
             OutputFormat::Text => text::error(error, line, fitted(style)),
             OutputFormat::Json => json::error(name, error, line),
         }
     }
 
-    /// Draws a progress bar on standard error, if that is a terminal. In JSON, a `load` writes an object there.
+    /// Draws a progress bar on standard error, if that is a terminal. In JSON, a `load` writes an
+    /// object there.
     pub(super) fn bar(&mut self, milestone: Milestone) {
         let of = |done: String, all: String| format!("{done} of {all}");
         let (done, total, text) = match milestone {
             Milestone::Loaded { records, .. } if self.format == OutputFormat::Json => {
-                let progress =
-                    format!("{}\n", serde_json::json!({ "command": "load", "done": false, "lines": records }));
+                let progress = format!(
+                    "{}\n",
+                    serde_json::json!({ "command": "load", "done": false, "lines": records })
+                );
                 return drop(self.notes.write_all(progress.as_bytes()));
             }
             Milestone::Loaded { read, size: all, .. } => (read, all, of(bytes(read), bytes(all))),
-            Milestone::Filled(done, all) | Milestone::Dumped(done, all) | Milestone::Checked(done, all) => {
-                (done, all, of(grouped(done), grouped(all)))
-            }
+            Milestone::Filled(done, all)
+            | Milestone::Dumped(done, all)
+            | Milestone::Checked(done, all) => (done, all, of(grouped(done), grouped(all))),
             Milestone::Advanced(played, all) => {
                 (played.as_micros(), all.as_micros(), of(seconds(played), seconds(all)))
             }
@@ -234,7 +259,12 @@ impl Printer {
     }
 
     /// Prints the session banner: the cluster, any notes, and suggestions for interactive users.
-    pub(super) fn greet(&mut self, opening: &[String], notes: &[String], suggestions: Option<String>) {
+    pub(super) fn greet(
+        &mut self,
+        opening: &[String],
+        notes: &[String],
+        suggestions: Option<String>,
+    ) {
         for line in opening {
             self.notice(line);
         }
@@ -281,9 +311,11 @@ impl Printer {
     }
 }
 
-/// Prepares a stream for styled text. A Windows console prints escape codes literally until they are enabled.
+/// Prepares a stream for styled text. A Windows console prints escape codes literally until they
+/// are enabled.
 pub fn with_escape_codes(stream: impl RawStream + AsLockedWrite + 'static) -> Box<dyn Write> {
-    // The style decides on colour. Letting anstream strip codes would also change the raw values in a pipe.
+    // The style decides on colour. Letting anstream strip codes would also change the raw values in
+    // a pipe.
     Box::new(AutoStream::always(stream))
 }
 
@@ -314,7 +346,9 @@ fn fitted(style: TextStyle) -> TextStyle {
 
 /// Escapes the lines of a dump for a terminal, apart from their tabs and line ends.
 fn escape_fields(lines: &[u8]) -> String {
-    let escape_line = |line: &[u8]| Vec::from_iter(line.split(|byte| *byte == b'\t').map(escape::escaped)).join("\t");
+    let escape_line = |line: &[u8]| {
+        Vec::from_iter(line.split(|byte| *byte == b'\t').map(escape::escaped)).join("\t")
+    };
     Vec::from_iter(lines.split(|byte| *byte == b'\n').map(escape_line)).join("\n")
 }
 
@@ -329,7 +363,11 @@ mod tests {
     fn terminal_output_is_never_buffered() {
         for terminal in [true, false] {
             let file = tempfile::NamedTempFile::new().unwrap();
-            let mut printer = Printer::to(OutputFormat::Text, Box::new(file.reopen().unwrap()), Box::new(io::sink()));
+            let mut printer = Printer::to(
+                OutputFormat::Text,
+                Box::new(file.reopen().unwrap()),
+                Box::new(io::sink()),
+            );
             printer.answer_style.terminal = terminal;
             printer.start_buffering();
             printer.write_answer(b"red").unwrap();
@@ -342,7 +380,11 @@ mod tests {
         let keys = Response::Keys { keys: vec![b"apple".to_vec(); 50_000], notes: Vec::new() };
         let print = |terminal, is_interrupted| {
             let file = tempfile::NamedTempFile::new().unwrap();
-            let mut printer = Printer::to(OutputFormat::Text, Box::new(file.reopen().unwrap()), Box::new(io::sink()));
+            let mut printer = Printer::to(
+                OutputFormat::Text,
+                Box::new(file.reopen().unwrap()),
+                Box::new(io::sink()),
+            );
             printer.answer_style.terminal = terminal;
             printer.interrupt.set(is_interrupted);
             printer.answer("keys", &keys).unwrap();

@@ -17,7 +17,8 @@ pub trait Progress {
 pub enum Report {
     /// A sentence for the user.
     Note(String),
-    /// The result of background work started by the named command: clients, a ring change or a request.
+    /// The result of background work started by the named command: clients, a ring change or a
+    /// request.
     Ended(&'static str, Box<CommandResult>),
 }
 

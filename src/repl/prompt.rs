@@ -1,11 +1,12 @@
-//! The driver of the prompt: it reads lines from the [editor](super::editor), allows every command, and asks the user.
+//! The driver of the prompt: it reads lines from the [editor](super::editor), allows every command,
+//! and asks the user.
 //!
-//! Enter inside quotes continues on another line. A paste of several lines arrives as one text and runs line by line.
-//! In a pasted transcript, only the commands run. Typed-ahead lines run in order. Ctrl-C clears the line, and Ctrl-D
-//! exits.
+//! Enter inside quotes continues on another line. A paste of several lines arrives as one text and
+//! runs line by line. In a pasted transcript, only the commands run. Typed-ahead lines run in
+//! order. Ctrl-C clears the line, and Ctrl-D exits.
 //!
-//! Ctrl-C during a command also discards typed-ahead input: the rest of a paste, and the editor's and terminal's
-//! buffers.
+//! Ctrl-C during a command also discards typed-ahead input: the rest of a paste, and the editor's
+//! and terminal's buffers.
 
 use std::io::{self, IsTerminal};
 
@@ -20,12 +21,14 @@ use super::{Flow, Printer, Repl, ReplError, SessionStatus};
 use crate::command::CommandResult;
 
 /// The note on a line that the editor cannot decode.
-const NOT_UTF8: &str = r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;
+const NOT_UTF8: &str =
+    r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;
 
 /// Runs lines until `exit`, Ctrl-D or a hangup. Failed commands do not affect the exit status.
 pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
     repl.console.interrupt.install(None);
-    let editor = LineEditor::for_prompt(repl.console.output.style().color, repl.console.interrupt.clone())?;
+    let editor =
+        LineEditor::for_prompt(repl.console.output.style().color, repl.console.interrupt.clone())?;
     let mut prompt = Prompt { editor, paste: Paste::default(), shows_tips: true };
 
     while let Some(line) = prompt.read(repl)? {
@@ -53,7 +56,12 @@ impl Driver for Prompt {
         Some(&mut self.editor)
     }
 
-    fn show(&mut self, output: &mut Printer, name: Option<&str>, result: &CommandResult) -> io::Result<()> {
+    fn show(
+        &mut self,
+        output: &mut Printer,
+        name: Option<&str>,
+        result: &CommandResult,
+    ) -> io::Result<()> {
         output.result(name, result, None)?;
         if let (Ok(response), true) = (result, self.shows_tips) {
             output.tip(response);
@@ -68,9 +76,12 @@ impl Prompt {
         loop {
             let waiting = MonotonicClock::start();
             match self.editor.read_command(&prompt(repl), repl.names()) {
-                Ok(line) if io::stdin().is_terminal() && self.paste.is_output(&line, waiting.elapsed()) => {}
+                Ok(line)
+                    if io::stdin().is_terminal()
+                        && self.paste.is_output(&line, waiting.elapsed()) => {}
                 Ok(line) => {
-                    // Each line is saved before it runs, because the program may be killed during the command.
+                    // Each line is saved before it runs, because the program may be killed during
+                    // the command.
                     if let Some(note) = self.editor.add_to_history(&line)? {
                         repl.console.output.note(&note);
                     }
@@ -80,7 +91,10 @@ impl Prompt {
                 Err(ReadlineError::Eof) => return Ok(None),
                 Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
                     repl.console.output.note(NOT_UTF8);
-                    repl.lose_input(LostStep::of_line("a line that is not UTF-8", Some(ErrorCode::Usage)));
+                    repl.lose_input(LostStep::of_line(
+                        "a line that is not UTF-8",
+                        Some(ErrorCode::Usage),
+                    ));
                     // The rest of the line must not run as a command of its own.
                     self.editor.discard_input()?;
                 }
@@ -90,7 +104,8 @@ impl Prompt {
     }
 }
 
-/// Returns the prompt, with the name of the current transaction: `kvsim t1> `. As in psql, `!` marks a spoiled one.
+/// Returns the prompt, with the name of the current transaction: `kvsim t1> `. As in psql, `!`
+/// marks a spoiled one.
 fn prompt(repl: &mut Repl) -> String {
     let prompt = if repl.lesson.is_some() { "lesson> " } else { PROMPT };
     let Some(open) = repl.current().transactions() else { return prompt.to_owned() };
@@ -101,7 +116,8 @@ fn prompt(repl: &mut Repl) -> String {
     }
 }
 
-/// Detects output lines in a pasted transcript on terminals without bracketed paste, where lines arrive one by one.
+/// Detects output lines in a pasted transcript on terminals without bracketed paste, where lines
+/// arrive one by one.
 #[derive(Default)]
 struct Paste {
     /// True from a line with a prompt until the next pause.

@@ -1,4 +1,5 @@
-//! Sessions on real engines: `kvsim client`, `--connect`, and `--engine` with one engine or several.
+//! Sessions on real engines: `kvsim client`, `--connect`, and `--engine` with one engine or
+//! several.
 
 use std::env;
 
@@ -41,8 +42,8 @@ fn connect(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, 
 
 /// Runs a session on a new cluster of an engine; `None` stands for the simulated one.
 ///
-/// With several engines, the script runs on each in turn, and a table of their verdicts follows. An engine that cannot
-/// be started is left out.
+/// With several engines, the script runs on each in turn, and a table of their verdicts follows. An
+/// engine that cannot be started is left out.
 pub(crate) fn run_engines(
     engines: &[Option<EngineKind>],
     settings: &EngineSettings,
@@ -104,7 +105,11 @@ pub(crate) fn run_engines(
 }
 
 /// Runs the script, and then checks its history.
-fn run_and_check(repl: &mut Repl, options: &SessionOptions, batch: &mut Batch) -> Result<Flow, CommandError> {
+fn run_and_check(
+    repl: &mut Repl,
+    options: &SessionOptions,
+    batch: &mut Batch,
+) -> Result<Flow, CommandError> {
     let flow = script::run(repl, Script::of(&options.input, options.trusts_scripts)?, batch)?;
     // A second check would read all keys again, and count these reads too.
     if flow == Flow::Interrupted || batch.last_verdict.is_some() {
@@ -142,7 +147,11 @@ fn session(
     let is_operator = cluster.is_operator();
     let (opening, notes, suggestions) = match cluster.own_nodes() {
         Some(own) if is_operator => (vec![own.opening()?], own.take_notes(), own.suggestions()),
-        _ => (engine::opening(&mut cluster), Vec::from_iter(cluster.take_detour()), suggestions(&cluster)),
+        _ => (
+            engine::opening(&mut cluster),
+            Vec::from_iter(cluster.take_detour()),
+            suggestions(&cluster),
+        ),
     };
     output.greet(&opening, &notes, options.is_interactive().then_some(suggestions));
     let session = Session::Real { cluster: Box::new(cluster), last_faulted: None };
@@ -151,7 +160,10 @@ fn session(
 
 fn suggestions(cluster: &EngineCluster) -> String {
     let commands = match cluster.directory() {
-        Some(_) => "put apple red; partition @primary:apple; put apple green --via @last; wait failover; heal; check",
+        Some(_) => {
+            "put apple red; partition @primary:apple; put apple green --via @last; wait failover; \
+             heal; check"
+        }
         None => "nodes; clients 4 --for 2s; check",
     };
     format!("Try: {commands}. More: kvsim guide engines")

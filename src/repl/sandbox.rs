@@ -1,5 +1,5 @@
-//! Subcommands that run on clusters of their own, and never touch the user's data: `kvsim demo`, `kvsim lesson`, and
-//! `--save` of a campaign's seed.
+//! Subcommands that run on clusters of their own, and never touch the user's data: `kvsim demo`,
+//! `kvsim lesson`, and `--save` of a campaign's seed.
 
 use std::io;
 use std::path::Path;
@@ -18,7 +18,11 @@ use crate::page::svg;
 /// Runs `kvsim demo`: shows or saves the tour, or the script of `options`.
 ///
 /// `only` selects one chapter, counted from 1. With `pauses`, a terminal prompts between chapters.
-pub(crate) fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
+pub(crate) fn demo(
+    only: Option<usize>,
+    pauses: bool,
+    options: &SessionOptions,
+) -> Result<SessionStatus, ReplError> {
     let chapters = if let LineSource::File(path) = &options.input {
         read_chapters(path, options.trusts_scripts)?
     } else {
@@ -29,19 +33,23 @@ pub(crate) fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) 
         return save_chapters(select(chapters, only.map(|number| number - 1)), path, options);
     }
 
-    let mut console = Console::new(Printer::standard(OutputFormat::Text, true), &SessionOptions::default());
+    let mut console =
+        Console::new(Printer::standard(OutputFormat::Text, true), &SessionOptions::default());
     console.interrupt.install(None);
     // One editor serves all questions, since it may have read the next answer already.
     let mut editor = if pauses { LineEditor::for_questions() } else { None };
     match lessons::play_demo(chapters, only, options.config.seed, editor.as_mut(), &mut console) {
         Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
-        Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Done),
+        Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+            Ok(SessionStatus::Done)
+        }
         Err(CommandError::Output(error)) => Err(ReplError::Demo(error)),
         played => Ok(played.map(|()| SessionStatus::Done)?),
     }
 }
 
-/// Runs `kvsim lesson`: lists the lessons, or runs or saves the one called `name`, or grades an `answer` to it.
+/// Runs `kvsim lesson`: lists the lessons, or runs or saves the one called `name`, or grades an
+/// `answer` to it.
 pub(crate) fn lesson(
     name: Option<&str>,
     answer: Option<&Path>,
@@ -54,7 +62,8 @@ pub(crate) fn lesson(
     }
 
     let Some(answer) = answer else {
-        let in_memory = SessionOptions { trusts_scripts: options.trusts_scripts, ..SessionOptions::default() };
+        let in_memory =
+            SessionOptions { trusts_scripts: options.trusts_scripts, ..SessionOptions::default() };
         let mut repl = open::simulated(&in_memory, Printer::silent(), false)?;
         repl.console.set_output(options.printer());
         repl.open_lesson(chapters, index.unwrap_or(0))?;
@@ -66,12 +75,19 @@ pub(crate) fn lesson(
     if !lessons::skip_to_exercise(&mut lesson, &mut console)? {
         let problem = "it has no exercise with an unmet goal";
         let remedy = "kvsim guide lessons describes the format";
-        return Err(CommandError::file(&file_name(Path::new(name)), problem, "nothing was graded", remedy).into());
+        return Err(CommandError::file(
+            &file_name(Path::new(name)),
+            problem,
+            "nothing was graded",
+            remedy,
+        )
+        .into());
     }
 
     let script = Script::open(answer, options.trusts_scripts)?;
     console.interrupt.install(None);
-    // Standard output has only the verdict. The errors of the answer's commands still go to standard error.
+    // Standard output has only the verdict. The errors of the answer's commands still go to
+    // standard error.
     console.set_output(Printer::standard(options.format, false));
     console.output.answers = Box::new(io::sink());
     match lessons::grade(lesson, script, &mut console) {
@@ -80,14 +96,18 @@ pub(crate) fn lesson(
     }
 }
 
-/// Saves the seed that `record` runs, for `cargo simulate --save`. The confirmation goes to standard error.
+/// Saves the seed that `record` runs, for `cargo simulate --save`. The confirmation goes to
+/// standard error.
 pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Result<(), ReplError> {
     let target = SaveTarget::of_flag(path, None)?;
-    let cluster =
-        record().ok_or_else(|| not_written(path, "the seed's cluster does not start", "run it without --save"))?;
-    let recordings = vec![cluster.inspect().recording(&format!("Seed {} of a campaign", cluster.config().seed))];
+    let cluster = record().ok_or_else(|| {
+        not_written(path, "the seed's cluster does not start", "run it without --save")
+    })?;
+    let recordings =
+        vec![cluster.inspect().recording(&format!("Seed {} of a campaign", cluster.config().seed))];
     let script = Err("a script cannot express the concurrent clients of a seed");
-    let saved = target.write(SessionExport { recordings, script, svg: svg::ring(&cluster, None) })?;
+    let saved =
+        target.write(SessionExport { recordings, script, svg: svg::ring(&cluster, None) })?;
     Printer::standard(OutputFormat::Text, false).answer_as_note(&saved);
     Ok(())
 }
@@ -99,7 +119,11 @@ fn select(mut chapters: Vec<Chapter>, index: Option<usize>) -> Vec<Chapter> {
     chapters.drain(first..=index).collect()
 }
 
-fn save_chapters(chapters: Vec<Chapter>, path: &Path, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
+fn save_chapters(
+    chapters: Vec<Chapter>,
+    path: &Path,
+    options: &SessionOptions,
+) -> Result<SessionStatus, ReplError> {
     let target = SaveTarget::of_flag(path, None)?;
     let mut console = Console::new(Printer::silent(), &SessionOptions::default());
     let (export, warnings) = lessons::export(chapters, options.config.seed, &mut console)?;
@@ -109,7 +133,11 @@ fn save_chapters(chapters: Vec<Chapter>, path: &Path, options: &SessionOptions) 
     print("save", &target.write(export)?, options)
 }
 
-fn print(command: &str, response: &Response, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
+fn print(
+    command: &str,
+    response: &Response,
+    options: &SessionOptions,
+) -> Result<SessionStatus, ReplError> {
     Printer::standard(options.format, false).answer(command, response)?;
     Ok(SessionStatus::of(response.ok()))
 }

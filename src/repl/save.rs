@@ -37,11 +37,16 @@ pub struct SaveTarget {
 }
 
 impl SaveTarget {
-    /// Validates a path. If the file exists, asks `confirm`, and fails with the hint `remedy` if the user declines.
-    pub fn new(path: &Path, remedy: &'static str, confirm: impl FnOnce(&str) -> bool) -> Result<Self, CommandError> {
+    /// Validates a path. If the file exists, asks `confirm`, and fails with the hint `remedy` if
+    /// the user declines.
+    pub fn new(
+        path: &Path,
+        remedy: &'static str,
+        confirm: impl FnOnce(&str) -> bool,
+    ) -> Result<Self, CommandError> {
         if !["html", "kvsim", "jsonl", "svg", "edn"].contains(&&*extension(path)) {
-            let endings = "use the extension .html (a page), .kvsim (the commands), .svg (a picture), \
-                           or .edn or .jsonl (the history)";
+            let endings = "use the extension .html (a page), .kvsim (the commands), .svg (a \
+                           picture), or .edn or .jsonl (the history)";
             return Err(not_written(path, "unknown file extension", endings));
         }
 
@@ -71,7 +76,11 @@ impl SaveTarget {
             return Ok(());
         }
         let endings = "use the extension .edn or .jsonl (the history), or .html (its verdict)";
-        Err(not_written(&self.path, "a session on a real engine cannot be saved in this format", endings))
+        Err(not_written(
+            &self.path,
+            "a session on a real engine cannot be saved in this format",
+            endings,
+        ))
     }
 
     /// Returns true if the name asks for the history.
@@ -83,22 +92,39 @@ impl SaveTarget {
         extension(&self.path) == "kvsim"
     }
 
-    pub fn write_script(&self, SavedScript { text, caveats }: SavedScript) -> Result<Response, CommandError> {
+    pub fn write_script(
+        &self,
+        SavedScript { text, caveats }: SavedScript,
+    ) -> Result<Response, CommandError> {
         let name = escape::word(self.path.as_os_str().as_encoded_bytes());
         self.write_text(&text, &format!("kvsim run {name} replays it"), caveats)
     }
 
     /// Saves the history recorded on `store`, or its verdict if the target is HTML.
-    pub fn write_history(&self, recorded: &RecordedHistory, store: &str) -> Result<Response, CommandError> {
+    pub fn write_history(
+        &self,
+        recorded: &RecordedHistory,
+        store: &str,
+    ) -> Result<Response, CommandError> {
         self.check_for_engine()?;
         let notes = verdict::caveats(recorded);
         if recorded.operations.is_empty() {
-            let problem = notes.iter().fold("the history is empty".to_owned(), |text, note| format!("{text}; {note}"));
-            return Err(not_written(&self.path, &problem, "put and get some new keys, or run clients"));
+            let problem = notes
+                .iter()
+                .fold("the history is empty".to_owned(), |text, note| format!("{text}; {note}"));
+            return Err(not_written(
+                &self.path,
+                &problem,
+                "put and get some new keys, or run clients",
+            ));
         }
         let format = match &*extension(&self.path) {
             "html" => {
-                let page = FindingsPage::of_verdict(&format!("kvsim> check  # on {store}"), recorded, &notes);
+                let page = FindingsPage::of_verdict(
+                    &format!("kvsim> check  # on {store}"),
+                    recorded,
+                    &notes,
+                );
                 return self.write_text(&page::html(&PageData::Findings(&page)), OPEN_IT, vec![]);
             }
             "edn" => HistoryFormat::Edn,
@@ -118,22 +144,39 @@ impl SaveTarget {
     }
 
     /// Saves a session atomically. If only the final directory fsync fails, the new file remains.
-    pub fn write(&self, SessionExport { recordings, script, svg }: SessionExport) -> Result<Response, CommandError> {
+    pub fn write(
+        &self,
+        SessionExport { recordings, script, svg }: SessionExport,
+    ) -> Result<Response, CommandError> {
         match &*extension(&self.path) {
-            _ if self.is_history() => Err(not_written(&self.path, "this run has no history", "save it as .html")),
+            _ if self.is_history() => {
+                Err(not_written(&self.path, "this run has no history", "save it as .html"))
+            }
             "svg" => self.write_text(
                 &svg,
                 "it shows the last addnode, removenode, where, ring, explain or clients plot",
                 vec![],
             ),
-            "kvsim" => self.write_script(script.map_err(|why| not_written(&self.path, why, "save it as .html"))?),
+            "kvsim" => self.write_script(
+                script.map_err(|why| not_written(&self.path, why, "save it as .html"))?,
+            ),
             _ => {
-                let mut events = recordings.iter().flat_map(|recording| &recording.events).map(|timed| &timed.event);
-                let has_solutions = events
-                    .any(|event| matches!(event, RecordedEvent::Exercise { solution, .. } if !solution.is_empty()));
+                let mut events = recordings
+                    .iter()
+                    .flat_map(|recording| &recording.events)
+                    .map(|timed| &timed.event);
+                let has_solutions = events.any(|event| {
+                    matches!(
+                        event,
+                        RecordedEvent::Exercise { solution, .. } if !solution.is_empty()
+                    )
+                });
                 let mut notes = Vec::new();
                 if has_solutions {
-                    notes.push("the page has the solutions; for homework, remove the `# solution:` lines".to_owned());
+                    notes.push(
+                        "the page has the solutions; for homework, remove the `# solution:` lines"
+                            .to_owned(),
+                    );
                 }
                 let html = page::html(&PageData::saved(&recordings));
                 self.write_text(&html, OPEN_IT, notes)
@@ -142,7 +185,11 @@ impl SaveTarget {
     }
 
     /// Saves the result of `command`, as [`SaveTarget::write`] saves a session.
-    pub fn write_findings(&self, command: &str, findings: &Findings) -> Result<Response, CommandError> {
+    pub fn write_findings(
+        &self,
+        command: &str,
+        findings: &Findings,
+    ) -> Result<Response, CommandError> {
         let (text, hint) = match &*extension(&self.path) {
             "svg" => (
                 svg::plots(&findings.headline, findings.plot.as_slice()),
@@ -153,11 +200,22 @@ impl SaveTarget {
         self.write_text(&text, hint, vec![])
     }
 
-    fn write_text(&self, text: &str, hint: &str, notes: Vec<String>) -> Result<Response, CommandError> {
+    fn write_text(
+        &self,
+        text: &str,
+        hint: &str,
+        notes: Vec<String>,
+    ) -> Result<Response, CommandError> {
         let remedy = "check the name, the permissions and the free space";
-        self.write_atomically(text.as_bytes()).map_err(|error| not_written(&self.path, &error.to_string(), remedy))?;
+        self.write_atomically(text.as_bytes())
+            .map_err(|error| not_written(&self.path, &error.to_string(), remedy))?;
         sync_name(&resolved(&self.path))?;
-        Ok(Response::Saved { path: escape::path(&self.path), bytes: text.len() as u64, what: hint.to_owned(), notes })
+        Ok(Response::Saved {
+            path: escape::path(&self.path),
+            bytes: text.len() as u64,
+            what: hint.to_owned(),
+            notes,
+        })
     }
 
     fn write_atomically(&self, bytes: &[u8]) -> io::Result<()> {
@@ -171,20 +229,27 @@ impl SaveTarget {
         }
 
         file.as_file_mut().write_all(bytes)?;
-        // Sync before the rename, or a power loss could leave an incomplete file in place of the old one.
+        // Sync before the rename, or a power loss could leave an incomplete file in place of the
+        // old one.
         file.as_file().sync_all()?;
         // The user has not agreed to overwrite a file that has appeared since the check.
-        let persisted = if self.may_replace { file.persist(&path) } else { file.persist_noclobber(&path) };
+        let persisted =
+            if self.may_replace { file.persist(&path) } else { file.persist_noclobber(&path) };
         persisted.map(drop).map_err(|error| error.error)
     }
 }
 
-/// Rejects a new file inside a data directory, because kvsim refuses to open a directory with unknown files.
+/// Rejects a new file inside a data directory, because kvsim refuses to open a directory with
+/// unknown files.
 pub fn check_outside(path: &Path, data_dir: Option<&Path>) -> Result<(), CommandError> {
     let own = data_dir.and_then(|own| own.canonicalize().ok());
     let is_taken = |dir: &Path| Some(dir) == own.as_deref() || is_data_dir(dir);
     if parent(&resolved(path)).canonicalize().is_ok_and(|parent| parent.ancestors().any(is_taken)) {
-        return Err(not_written(path, "this is inside the data directory", "choose a path outside it"));
+        return Err(not_written(
+            path,
+            "this is inside the data directory",
+            "choose a path outside it",
+        ));
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The driver of scripts: a file, a pipe, the text of `-c`, or the file of `source`.
 //!
-//! Scripts are untrusted, so their file access is sandboxed. Errors carry line numbers and determine the exit code.
+//! Scripts are untrusted, so their file access is sandboxed. Errors carry line numbers and
+//! determine the exit code.
 
 use std::path::Path;
 use std::{io, mem};
@@ -14,7 +15,9 @@ use super::session::Session;
 use super::{Flow, Printer, Repl, SessionStatus, engine, lessons, save};
 use crate::command::grammar::SessionCommand;
 use crate::command::script_header::{self, ScriptHeader};
-use crate::command::{Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files};
+use crate::command::{
+    Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files,
+};
 
 /// The top-level script, with the failures that determine the exit code.
 #[derive(Default)]
@@ -34,21 +37,27 @@ impl Batch {
     }
 
     /// Waits for the clients of a real cluster, and returns the exit status for the outcome `ran`.
-    pub fn finish(mut self, repl: &mut Repl, ran: Result<Flow, CommandError>) -> Result<SessionStatus, CommandError> {
+    pub fn finish(
+        mut self,
+        repl: &mut Repl,
+        ran: Result<Flow, CommandError>,
+    ) -> Result<SessionStatus, CommandError> {
         match ran {
             // A broken pipe is not an error, but warn that later writes did not run.
             Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                 if repl.session.keeps_data() {
-                    repl.console
-                        .output
-                        .notice("stopped because standard output was closed: no further command has run");
+                    repl.console.output.notice(
+                        "stopped because standard output was closed: no further command has run",
+                    );
                 }
             }
             Err(error) => return Err(error),
             Ok(Flow::Interrupted) => return Ok(SessionStatus::Interrupted),
             Ok(_) => {
                 if let Session::Real { cluster, .. } = &mut repl.session {
-                    let _ = repl.console.report(cluster.finish_clients().map(engine::clients_ended), &mut self);
+                    let _ = repl
+                        .console
+                        .report(cluster.finish_clients().map(engine::clients_ended), &mut self);
                 }
             }
         }
@@ -85,11 +94,22 @@ pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Fl
     let path = save::resolved(path);
     let name = &script.name;
     if repl.sourcing.contains(&path) || repl.sourcing.len() >= MAX_SOURCE_DEPTH {
-        let problem = format!("scripts source each other in a cycle, or are nested more than {MAX_SOURCE_DEPTH} deep");
-        return Err(CommandError::file(name, &problem, "it was not run", "remove this source command"));
+        let problem = format!(
+            "scripts source each other in a cycle, or are nested more than {MAX_SOURCE_DEPTH} deep"
+        );
+        return Err(CommandError::file(
+            name,
+            &problem,
+            "it was not run",
+            "remove this source command",
+        ));
     }
-    if script_header::from_file(&path, &script.access).is_ok_and(|header| header != ScriptHeader::default()) {
-        repl.console.output.note(&format!("source runs on this cluster; kvsim run {name} applies the `# with:` line"));
+    if script_header::from_file(&path, &script.access)
+        .is_ok_and(|header| header != ScriptHeader::default())
+    {
+        repl.console.output.note(&format!(
+            "source runs on this cluster; kvsim run {name} applies the `# with:` line"
+        ));
     }
 
     repl.sourcing.push(path);
@@ -106,9 +126,14 @@ pub fn run(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<Fl
     flow
 }
 
-fn run_lines(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<Flow, CommandError> {
+fn run_lines(
+    repl: &mut Repl,
+    script: Script,
+    outer: &mut dyn Driver,
+) -> Result<Flow, CommandError> {
     let Script { name, access, input, .. } = script;
-    let has_data_dir = repl.session.simulation().is_some_and(|simulation| simulation.data_dir().is_some());
+    let has_data_dir =
+        repl.session.simulation().is_some_and(|simulation| simulation.data_dir().is_some());
     let may_reset = !has_data_dir || matches!(access, FileAccess::Any);
     let mut comments = String::new();
     let mut chapters: u64 = 0;
@@ -116,7 +141,9 @@ fn run_lines(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<
     for (number, line) in (1..).zip(input) {
         let line = match line {
             Ok(line) => line,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(repl.console.stop_at(Some(number))),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {
+                return Ok(repl.console.stop_at(Some(number)));
+            }
             Err(error) => return Err(unreadable(&name, &error, number - 1)),
         };
         let ScriptLine { has_next, .. } = line;
@@ -125,7 +152,8 @@ fn run_lines(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<
             repl.console.output.flush()?;
         }
 
-        // Comments are collected up to the next command, because a paragraph or a question takes several lines.
+        // Comments are collected up to the next command, because a paragraph or a question takes
+        // several lines.
         let is_comment = text.trim_ascii_start().first().is_none_or(|first| *first == b'#');
         if is_comment && comments.len() + text.len() < MAX_COMMENT_BYTES {
             comments.extend([&String::from_utf8_lossy(text), "\n"]);
@@ -135,13 +163,17 @@ fn run_lines(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<
         if text.starts_with(b"# chapter:") {
             chapters += 1;
             if chapters == 2 {
-                repl.console
-                    .output
-                    .note("a script runs all chapters on one cluster; kvsim run --demo gives each its own");
+                repl.console.output.note(
+                    "a script runs all chapters on one cluster; \
+                     kvsim run --demo gives each its own",
+                );
             }
         }
 
-        let flow = repl.run_line(text, &mut LineDriver { outer, access: &access, may_reset, number, has_next })?;
+        let flow = repl.run_line(
+            text,
+            &mut LineDriver { outer, access: &access, may_reset, number, has_next },
+        )?;
         if flow != Flow::Continue || outer.bails() {
             return Ok(flow);
         }
@@ -174,9 +206,16 @@ struct LineDriver<'a> {
 
 impl Driver for LineDriver<'_> {
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
-        if matches!(parsed.command, Command::Session(SessionCommand::Reset { .. })) && !self.may_reset {
+        if matches!(parsed.command, Command::Session(SessionCommand::Reset { .. }))
+            && !self.may_reset
+        {
             let instead = files::TRUST_HINT.to_owned();
-            return Err(UsageError::NotHere { command: "reset", place: "a script on a data directory", instead }.into());
+            return Err(UsageError::NotHere {
+                command: "reset",
+                place: "a script on a data directory",
+                instead,
+            }
+            .into());
         }
         self.access.check(parsed)
     }
@@ -185,7 +224,12 @@ impl Driver for LineDriver<'_> {
         self.outer.editor()
     }
 
-    fn show_unrelated(&mut self, output: &mut Printer, name: Option<&str>, result: &CommandResult) -> io::Result<()> {
+    fn show_unrelated(
+        &mut self,
+        output: &mut Printer,
+        name: Option<&str>,
+        result: &CommandResult,
+    ) -> io::Result<()> {
         self.outer.show_unrelated(output, name, result)
     }
 

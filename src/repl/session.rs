@@ -10,8 +10,12 @@ use super::input::{Input, LostStep, Refusal, Typed};
 use super::progress::{Progress, Report};
 use super::save::SaveTarget;
 use super::simulation::Simulation;
-use crate::command::grammar::{DataCommand, HelpSubject, OperatorCommand, SessionCommand, TimeCommand};
-use crate::command::{Command, CommandError, CommandResult, RealCluster, Response, UsageError, escape};
+use crate::command::grammar::{
+    DataCommand, HelpSubject, OperatorCommand, SessionCommand, TimeCommand,
+};
+use crate::command::{
+    Command, CommandError, CommandResult, RealCluster, Response, UsageError, escape,
+};
 use crate::engine::EngineCluster;
 
 /// The cluster that commands run on.
@@ -49,15 +53,22 @@ impl Session {
             Session::Real { cluster, .. } => {
                 let result = engine::run(cluster, parsed.spec, parsed.command.clone(), progress);
                 let result = result.map_err(|error| kind_of(cluster).refusal(&parsed, error));
-                let step =
-                    result.as_ref().err().and_then(|error| LostStep::of_command(&parsed.command, &typed.text, error));
+                let step = result
+                    .as_ref()
+                    .err()
+                    .and_then(|error| LostStep::of_command(&parsed.command, &typed.text, error));
                 self.answer(typed, step, result)
             }
         }
     }
 
     /// Records a statement whose `result` is already known, and returns the result.
-    pub fn answer(&mut self, typed: Typed, step: Option<LostStep>, result: CommandResult) -> CommandResult {
+    pub fn answer(
+        &mut self,
+        typed: Typed,
+        step: Option<LostStep>,
+        result: CommandResult,
+    ) -> CommandResult {
         match (self.simulation(), step) {
             (Some(simulation), step) => simulation.add_answered(typed, step, Some(&result)),
             (None, Some(step)) => self.lose_input(step),
@@ -81,7 +92,11 @@ impl Session {
             Session::Simulated(simulation) => simulation.take_reports(),
             Session::Real { cluster, .. } => {
                 let notes = cluster.own_nodes().map(|own| own.take_notes()).unwrap_or_default();
-                notes.into_iter().map(Report::Note).chain(cluster.take_clients().map(engine::clients_ended)).collect()
+                notes
+                    .into_iter()
+                    .map(Report::Note)
+                    .chain(cluster.take_clients().map(engine::clients_ended))
+                    .collect()
             }
         }
     }
@@ -91,7 +106,9 @@ impl Session {
         let is_in_transaction = self.is_in_transaction();
         Ok(match (command, self) {
             // In a transaction the command is refused anyway.
-            (Command::Operator(OperatorCommand::ClearData { confirmed: false }), session) if !is_in_transaction => {
+            (Command::Operator(OperatorCommand::ClearData { confirmed: false }), session)
+                if !is_in_transaction =>
+            {
                 let keys = match session {
                     Session::Simulated(simulation) => simulation.cluster().inspect().count(),
                     Session::Real { cluster, .. } => {
@@ -101,7 +118,10 @@ impl Session {
                 };
                 Some(format!("Delete every key ({keys}) on every node?"))
             }
-            (Command::Session(SessionCommand::Reset { confirmed: false }), Session::Simulated(simulation)) => {
+            (
+                Command::Session(SessionCommand::Reset { confirmed: false }),
+                Session::Simulated(simulation),
+            ) => {
                 let place = simulation.data_dir().map_or("memory".to_owned(), escape::path);
                 Some(format!("Delete the cluster in {place}? This cannot be undone."))
             }
@@ -120,8 +140,12 @@ impl Session {
     pub fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {
         match self {
             Session::Simulated(simulation) => simulation.save(target, progress),
-            Session::Real { cluster, .. } if cluster.is_operator() => Err(unsupported("a recording").into()),
-            Session::Real { cluster, .. } => target.write_history(&cluster.history(), &cluster.title()),
+            Session::Real { cluster, .. } if cluster.is_operator() => {
+                Err(unsupported("a recording").into())
+            }
+            Session::Real { cluster, .. } => {
+                target.write_history(&cluster.history(), &cluster.title())
+            }
         }
     }
 
@@ -149,7 +173,9 @@ impl Session {
     pub fn nodes(&self) -> Vec<String> {
         match self {
             Session::Simulated(simulation) => simulation.cluster().members(),
-            Session::Real { cluster, .. } => cluster.addresses().into_iter().map(|(name, _)| name).collect(),
+            Session::Real { cluster, .. } => {
+                cluster.addresses().into_iter().map(|(name, _)| name).collect()
+            }
         }
     }
 
@@ -168,13 +194,15 @@ impl Session {
     pub fn unfinished_transactions(&mut self) -> Vec<String> {
         let keeps_data = self.keeps_data();
         let Some(open) = self.transactions() else { return Vec::new() };
-        let dropped =
-            open.names().into_iter().map(|name| format!("{name} was not committed, so its writes are dropped"));
+        let dropped = open
+            .names()
+            .into_iter()
+            .map(|name| format!("{name} was not committed, so its writes are dropped"));
         let unknown = open.indeterminate_names().into_iter().filter(|_| keeps_data).map(|name| {
             format!(
-                "{name} may or may not have committed, and another session cannot repeat it: advance past its \
-                 timeout there, read its keys in a transaction, and redo it only if they lack its writes and no other client \
-                 writes them"
+                "{name} may or may not have committed, and another session cannot repeat it: \
+                 advance past its timeout there, read its keys in a transaction, and redo it only \
+                 if they lack its writes and no other client writes them"
             )
         });
         dropped.chain(unknown).collect()
@@ -189,9 +217,11 @@ impl Session {
         }
     }
 
-    /// Refuses `remove node2`. It would delete the key of that name, but the user may mean the node.
+    /// Refuses `remove node2`. It would delete the key of that name, but the user may mean the
+    /// node.
     fn check_not_ambiguous(&self, command: &Command, text: &str) -> Result<(), UsageError> {
-        if let Command::Data(DataCommand::Delete { key, .. } | DataCommand::Change { key, .. }) = command
+        if let Command::Data(DataCommand::Delete { key, .. } | DataCommand::Change { key, .. }) =
+            command
             && text.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case("remove"))
             && let Some(name) = self.nodes().into_iter().find(|node| node.as_bytes() == key)
         {
@@ -203,5 +233,9 @@ impl Session {
 }
 
 fn kind_of(cluster: &EngineCluster) -> RealCluster {
-    if cluster.is_operator() { RealCluster::Nodes } else { RealCluster::Engine(cluster.kind.name()) }
+    if cluster.is_operator() {
+        RealCluster::Nodes
+    } else {
+        RealCluster::Engine(cluster.kind.name())
+    }
 }

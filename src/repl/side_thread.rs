@@ -20,7 +20,8 @@ impl Drop for SideThread {
     fn drop(&mut self) {
         if let Some((sender, thread)) = self.0.take() {
             drop(sender);
-            // The thread must have finished with the terminal or the files before its owner goes on.
+            // The thread must have finished with the terminal or the files before its owner goes
+            // on.
             let _ = thread.join();
         }
     }
@@ -30,7 +31,8 @@ impl Drop for SideThread {
 pub struct ThreadOwner(Receiver<()>);
 
 impl ThreadOwner {
-    /// Waits for `time`, or until the owner drops the thread. Returns true if the thread should continue.
+    /// Waits for `time`, or until the owner drops the thread. Returns true if the thread should
+    /// continue.
     pub fn outlasts(&self, time: Duration) -> bool {
         self.0.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
     }

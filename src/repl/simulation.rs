@@ -1,10 +1,11 @@
 //! A simulated cluster with the [`journal`] of its session.
 //!
-//! The journal is the only record of the past. `back`, `goto`, `redo`, `config vnodes` and the page's timeline
-//! replay a part of it on a new cluster, which then replaces the old one. `save` writes it as a [`script`], or
-//! replays it on a scratch cluster that records.
+//! The journal is the only record of the past. `back`, `goto`, `redo`, `config vnodes` and the
+//! page's timeline replay a part of it on a new cluster, which then replaces the old one. `save`
+//! writes it as a [`script`], or replays it on a scratch cluster that records.
 //!
-//! Tests: `simulation/tests.rs`, the golden scripts `undo` and `redo`, and `tests/integration/fuzzing/sessions.rs`.
+//! Tests: `simulation/tests.rs`, the golden scripts `undo` and `redo`, and
+//! `tests/integration/fuzzing/sessions.rs`.
 
 mod data_dir;
 mod journal;
@@ -38,7 +39,9 @@ use super::{CtrlC, SessionOptions};
 use crate::command::cluster_flags::DEFAULT_NODES;
 use crate::command::grammar::{BulkCommand, SessionCommand, TimeCommand};
 use crate::command::numbers::{duration_literal, plural};
-use crate::command::{Command, CommandError, CommandResult, Effect, ParsedCommand, Response, UsageError};
+use crate::command::{
+    Command, CommandError, CommandResult, Effect, ParsedCommand, Response, UsageError,
+};
 use crate::page::svg;
 
 /// A simulated cluster that can go back in time.
@@ -58,14 +61,18 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// Opens a cluster in a directory or in memory. If `records` is set, the recording is kept up to date.
+    /// Opens a cluster in a directory or in memory. If `records` is set, the recording is kept up
+    /// to date.
     pub fn open(
         options: &SessionOptions,
         directory: Option<DataDir>,
         records: bool,
         interrupt: CtrlC,
     ) -> Result<(Simulation, OpenReport), Error> {
-        let fresh = ClusterConfig { nodes: options.nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
+        let fresh = ClusterConfig {
+            nodes: options.nodes.unwrap_or(DEFAULT_NODES),
+            ..options.config.clone()
+        };
         let mut config = fresh.clone();
         let mut backing = Backing::Memory;
         let mut warning = None;
@@ -74,12 +81,28 @@ impl Simulation {
             backing = directory.backing(options.copies, options.vnodes);
         }
 
-        let (player, mut opened) = Player::open(config, options.test_options.clone(), backing, records, &interrupt)?;
+        let (player, mut opened) =
+            Player::open(config, options.test_options.clone(), backing, records, &interrupt)?;
         opened.notes.extend(warning);
-        let start = ClusterConfig { nodes: player.cluster.members().len(), ..player.cluster.config().clone() };
+        let start = ClusterConfig {
+            nodes: player.cluster.members().len(),
+            ..player.cluster.config().clone()
+        };
         let journal = Journal::default();
         let title = String::new();
-        Ok((Simulation { player, journal, start, fresh, directory, interrupt, running: None, title }, opened))
+        Ok((
+            Simulation {
+                player,
+                journal,
+                start,
+                fresh,
+                directory,
+                interrupt,
+                running: None,
+                title,
+            },
+            opened,
+        ))
     }
 
     pub fn cluster(&self) -> &Cluster {
@@ -104,7 +127,12 @@ impl Simulation {
     }
 
     /// Runs a command, and adds it to the journal.
-    pub fn run(&mut self, typed: Typed, parsed: ParsedCommand, progress: &mut dyn Progress) -> CommandResult {
+    pub fn run(
+        &mut self,
+        typed: Typed,
+        parsed: ParsedCommand,
+        progress: &mut dyn Progress,
+    ) -> CommandResult {
         self.stop_time();
         self.directory.as_ref().map_or(Ok(()), DataDir::check_usable)?;
         let now = self.cluster().now();
@@ -112,14 +140,24 @@ impl Simulation {
         let mut result = match parsed.command {
             Command::Session(SessionCommand::Back { count }) => self.back(count, progress),
             Command::Session(SessionCommand::Redo { count }) => self.redo(count, progress),
-            Command::Time(TimeCommand::GoTo { time }) if time < now => self.go_back_to(time, progress),
+            Command::Time(TimeCommand::GoTo { time }) if time < now => {
+                self.go_back_to(time, progress)
+            }
             // Repeating a `goto` must not discard what it has undone.
             Command::Time(TimeCommand::GoTo { time }) if time == now => {
                 let in_flight = self.cluster().inspect().requests_in_flight();
-                Ok(Response::Advanced { now, in_flight, change: self.cluster().inspect().change_under_way() })
+                Ok(Response::Advanced {
+                    now,
+                    in_flight,
+                    change: self.cluster().inspect().change_under_way(),
+                })
             }
-            Command::Session(SessionCommand::Replay { vnodes }) => self.set_vnodes(vnodes, progress),
-            Command::Session(SessionCommand::Reset { confirmed }) => self.reset(confirmed, progress),
+            Command::Session(SessionCommand::Replay { vnodes }) => {
+                self.set_vnodes(vnodes, progress)
+            }
+            Command::Session(SessionCommand::Reset { confirmed }) => {
+                self.reset(confirmed, progress)
+            }
             _ => return self.apply(typed, parsed, progress),
         };
         if let (Ok(Response::Travelled { notes, .. }), Some(name)) = (&mut result, transaction)
@@ -128,13 +166,22 @@ impl Simulation {
             notes.push(format!("you are no longer in {name}"));
         }
         let has_new_ring = matches!(result, Ok(Response::Replayed { .. }));
-        let action = if has_new_ring { Action::SetVnodes(self.player.ring().vnodes) } else { Action::Nothing };
+        let action = if has_new_ring {
+            Action::SetVnodes(self.player.ring().vnodes)
+        } else {
+            Action::Nothing
+        };
         self.add(Entry { answer: self.kept(&result), ..Entry::new(typed, action) });
         result
     }
 
     /// Executes a command on the cluster.
-    fn apply(&mut self, typed: Typed, parsed: ParsedCommand, progress: &mut dyn Progress) -> CommandResult {
+    fn apply(
+        &mut self,
+        typed: Typed,
+        parsed: ParsedCommand,
+        progress: &mut dyn Progress,
+    ) -> CommandResult {
         let opens_file = parsed.opens_file();
         let ParsedCommand { command, effect, mut files, .. } = parsed;
         files.retain(|path| command.written_file() != Some(path));
@@ -144,19 +191,25 @@ impl Simulation {
         let hash = self.cluster().inspect().event_hash();
         let mut on_progress = |milestone| progress.show(milestone);
         let result = self.player.play_command(&mut entry, &command, effect, &mut on_progress);
-        let has_played = self.cluster().inspect().event_hash() != hash || entry.outcome.ended != entry.outcome.began;
+        let has_played = self.cluster().inspect().event_hash() != hash
+            || entry.outcome.ended != entry.outcome.began;
 
-        // Do not replay a command that never started, because its file error or Ctrl-C may not recur.
+        // Do not replay a command that never started, because its file error or Ctrl-C may not
+        // recur.
         let never_started = |error: &CommandError| match error {
             CommandError::Stopped { .. } => entry.stop.is_none() || effect == Effect::Looks,
             error => {
-                opens_file && matches!(error.code(), Some(ErrorCode::Usage | ErrorCode::File | ErrorCode::StepFailed))
+                opens_file
+                    && matches!(
+                        error.code(),
+                        Some(ErrorCode::Usage | ErrorCode::File | ErrorCode::StepFailed)
+                    )
             }
         };
         match (&result, command) {
             (Err(error), command) if !has_played && never_started(error) => {
-                entry.action =
-                    LostStep::of_command(&command, entry.text(), error).map_or(Action::Nothing, Action::Spoil);
+                entry.action = LostStep::of_command(&command, entry.text(), error)
+                    .map_or(Action::Nothing, Action::Spoil);
                 entry.answer = self.kept(&result);
             }
             (_, Command::Bulk(BulkCommand::Dump { options, .. })) => {
@@ -174,14 +227,25 @@ impl Simulation {
     }
 
     /// Journals a statement that was handled or rejected without reaching the cluster.
-    pub fn add_answered(&mut self, typed: Typed, step: Option<LostStep>, result: Option<&CommandResult>) {
+    pub fn add_answered(
+        &mut self,
+        typed: Typed,
+        step: Option<LostStep>,
+        result: Option<&CommandResult>,
+    ) {
         let answer = result.and_then(|result| self.kept(result));
-        self.add(Entry { answer, ..Entry::new(typed, step.map_or(Action::Nothing, Action::Spoil)) });
+        self.add(Entry {
+            answer,
+            ..Entry::new(typed, step.map_or(Action::Nothing, Action::Spoil))
+        });
     }
 
     /// Adds narration, such as a paragraph or a question, to the recording.
     pub fn narrate(&mut self, event: RecordedEvent) {
-        self.add(Entry { answer: Some(Rc::new(Narration { events: vec![event], picture: None })), ..Entry::default() });
+        self.add(Entry {
+            answer: Some(Rc::new(Narration { events: vec![event], picture: None })),
+            ..Entry::default()
+        });
     }
 
     pub fn take_reports(&mut self) -> Vec<Report> {
@@ -192,7 +256,10 @@ impl Simulation {
     pub fn run_time(&mut self, duration: Duration) {
         let mut entry = self.running.take().unwrap_or_else(|| {
             self.discard_undone();
-            let mut entry = Entry { answer: Some(Rc::default()), ..Entry::new(Typed::default(), Action::Nothing) };
+            let mut entry = Entry {
+                answer: Some(Rc::default()),
+                ..Entry::new(Typed::default(), Action::Nothing)
+            };
             entry.outcome.impact = Impact::Change;
             self.player.begin(&mut entry, false);
             entry
@@ -202,7 +269,8 @@ impl Simulation {
 
         let duration = cluster.now().since(entry.outcome.began);
         entry.typed = Some(format!("advance {}", duration_literal(duration)).into());
-        entry.action = Action::Execute(Command::Time(TimeCommand::Advance { duration }), Effect::Waits);
+        entry.action =
+            Action::Execute(Command::Time(TimeCommand::Advance { duration }), Effect::Waits);
         cluster.records().amend_narration(narration::command(entry.text()));
         self.running = Some(entry);
 
@@ -230,7 +298,8 @@ impl Simulation {
     pub fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {
         self.stop_time();
         if target.is_history() {
-            target.write_history(&self.cluster().inspect().history().history(), "a simulated cluster")
+            target
+                .write_history(&self.cluster().inspect().history().history(), "a simulated cluster")
         } else if target.is_script() {
             target.write_script(script::write(self))
         } else {
@@ -238,24 +307,29 @@ impl Simulation {
         }
     }
 
-    /// Returns the session in every form. Without a live recording, this replays it on a scratch cluster.
+    /// Returns the session in every form. Without a live recording, this replays it on a scratch
+    /// cluster.
     pub fn export(&mut self, progress: &mut dyn Progress) -> Result<SessionExport, CommandError> {
         let is_recording = self.cluster().inspect().is_recording();
-        let scratch = (!is_recording).then(|| self.record(progress)).transpose().map_err(|error| {
-            let error = match error {
-                ReplayError::Impossible { why, .. } => {
-                    ReplayError::impossible(why, "start kvsim with --save FILE, which records as the session runs")
-                }
-                other => other,
-            };
-            error.trying_to("save the session")
-        })?;
+        let scratch =
+            (!is_recording).then(|| self.record(progress)).transpose().map_err(|error| {
+                let error = match error {
+                    ReplayError::Impossible { why, .. } => ReplayError::impossible(
+                        why,
+                        "start kvsim with --save FILE, which records as the session runs",
+                    ),
+                    other => other,
+                };
+                error.trying_to("save the session")
+            })?;
 
         let Player { cluster, picture, .. } = scratch.as_ref().unwrap_or(&self.player);
         let recording = cluster.inspect().recording(&self.title);
         let svg = match picture {
             Picture::Ring(key) => svg::ring(cluster, key.as_deref()),
-            Picture::Movement => svg::last_movement(&recording).unwrap_or_else(|| svg::ring(cluster, None)),
+            Picture::Movement => {
+                svg::last_movement(&recording).unwrap_or_else(|| svg::ring(cluster, None))
+            }
             Picture::Svg(svg) => svg.clone(),
         };
         Ok(SessionExport { recordings: vec![recording], script: Ok(script::write(self)), svg })
@@ -263,11 +337,13 @@ impl Simulation {
 
     /// Fsyncs the data directory, if there is one.
     pub fn sync(&mut self) -> Result<(), Error> {
-        let is_usable = self.directory.as_ref().is_some_and(|directory| directory.check_usable().is_ok());
+        let is_usable =
+            self.directory.as_ref().is_some_and(|directory| directory.check_usable().is_ok());
         if is_usable { self.player.cluster.session().sync_host() } else { Ok(()) }
     }
 
-    /// Applies the sync policy to the directory's timer, and returns the error of a background sync.
+    /// Applies the sync policy to the directory's timer, and returns the error of a background
+    /// sync.
     pub fn poll_sync_timer(&mut self) -> Result<(), Error> {
         let Some(DataDir { disk, .. }) = &self.directory else { return Ok(()) };
         disk.turn_timer(self.cluster().config().sync != SyncPolicy::Never);
@@ -284,7 +360,11 @@ impl Simulation {
         self.player.report(ended);
 
         if let Some(change) = self.cluster().inspect().change_under_way() {
-            let rest = if change.stage.is_some() { "; the next start continues or rolls it back" } else { "" };
+            let rest = if change.stage.is_some() {
+                "; the next start continues or rolls it back"
+            } else {
+                ""
+            };
             self.note(format!("unfinished at {} %: {}{rest}", change.percent, change.what));
         }
         Ok(result?)
@@ -296,8 +376,11 @@ impl Simulation {
         directory.check_usable()?;
         let nodes = self.player.cluster.members().len();
         let logs = self.player.cluster.close()?;
-        let rest =
-            if logs < nodes { format!(" ({} down or stopped)", plural(nodes - logs, "node")) } else { String::new() };
+        let rest = if logs < nodes {
+            format!(" ({} down or stopped)", plural(nodes - logs, "node"))
+        } else {
+            String::new()
+        };
         Ok(Some(format!("{} synced in {}{rest}", plural(logs, "log"), directory.name())))
     }
 
@@ -305,10 +388,21 @@ impl Simulation {
     fn reset(&mut self, confirmed: bool, progress: &mut dyn Progress) -> CommandResult {
         let records = self.cluster().inspect().is_recording();
         let options = self.player.cluster.world_view().test_options;
-        let mut build =
-            |backing| replay(self.fresh.clone(), options, backing, records, &mut [], &self.interrupt, progress);
+        let mut build = |backing| {
+            replay(
+                self.fresh.clone(),
+                options,
+                backing,
+                records,
+                &mut [],
+                &self.interrupt,
+                progress,
+            )
+        };
         let built = match &mut self.directory {
-            Some(_) if !confirmed => return Err(UsageError::NotConfirmed { command: "reset" }.into()),
+            Some(_) if !confirmed => {
+                return Err(UsageError::NotConfirmed { command: "reset" }.into());
+            }
             Some(directory) => directory.reset(&self.player.cluster.members(), build),
             None => build(Backing::Memory),
         };
@@ -318,7 +412,8 @@ impl Simulation {
         Ok(Response::Reset { nodes: self.cluster().members() })
     }
 
-    /// Replays `past` on a new cluster and moves the cursor. On error, the old cluster and journal remain.
+    /// Replays `past` on a new cluster and moves the cursor. On error, the old cluster and journal
+    /// remain.
     fn rebuild(
         &mut self,
         config: ClusterConfig,
@@ -329,14 +424,33 @@ impl Simulation {
         let records = self.cluster().inspect().is_recording();
         let options = self.player.cluster.world_view().test_options;
         self.player = match &mut self.directory {
-            None => replay(config, options, Backing::Memory, records, &mut past, &self.interrupt, progress)?,
+            None => replay(
+                config,
+                options,
+                Backing::Memory,
+                records,
+                &mut past,
+                &self.interrupt,
+                progress,
+            )?,
             Some(directory) => {
                 let disk = Arc::clone(&directory.disk);
                 directory.rebuild(&self.player.cluster.members(), &self.interrupt, |backing| {
-                    let player = replay(config, options, backing, records, &mut past, &self.interrupt, progress)?;
+                    let player = replay(
+                        config,
+                        options,
+                        backing,
+                        records,
+                        &mut past,
+                        &self.interrupt,
+                        progress,
+                    )?;
                     for entry in &past {
-                        if let Action::Execute(Command::Time(TimeCommand::Configure(setting)), _) = entry.action {
-                            stored_settings::store(&*disk, setting).map_err(data_dir::disk_failed)?;
+                        if let Action::Execute(Command::Time(TimeCommand::Configure(setting)), _) =
+                            entry.action
+                        {
+                            stored_settings::store(&*disk, setting)
+                                .map_err(data_dir::disk_failed)?;
                         }
                     }
                     Ok(player)
@@ -362,14 +476,18 @@ impl Simulation {
     fn store_setting(&mut self, result: &CommandResult) {
         let Some(directory) = &self.directory else { return };
         let stored = match result {
-            Ok(Response::Configured(change)) => stored_settings::store(&*directory.disk, change.new),
+            Ok(Response::Configured(change)) => {
+                stored_settings::store(&*directory.disk, change.new)
+            }
             Ok(Response::Consistency { set: true, .. }) => Ok(false),
             _ => return,
         };
         self.note(match stored {
             Ok(true) => format!("{} keeps this setting for later sessions", directory.name()),
             Ok(false) => "this setting lasts for this session only".to_owned(),
-            Err(error) => format!("this setting lasts for this session only, because it could not be stored: {error}"),
+            Err(error) => format!(
+                "this setting lasts for this session only, because it could not be stored: {error}"
+            ),
         });
     }
 
@@ -392,7 +510,10 @@ impl Simulation {
         let was_full = self.journal.is_full();
         self.journal.push(entry);
         if self.journal.is_full() && !was_full {
-            self.note("the journal is full: this session can no longer go back, or be replayed by save".to_owned());
+            self.note(
+                "the journal is full: this session can no longer go back, or be replayed by save"
+                    .to_owned(),
+            );
         }
     }
 

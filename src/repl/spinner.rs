@@ -20,7 +20,10 @@ impl Spinner {
             }
             let spinner = progress_bar::new(0, "{spinner} {msg}");
             loop {
-                spinner.set_message(format!("{work}: {} s", (SPINNER_DELAY + spinner.elapsed()).as_secs()));
+                spinner.set_message(format!(
+                    "{work}: {} s",
+                    (SPINNER_DELAY + spinner.elapsed()).as_secs()
+                ));
                 spinner.tick();
                 if !command.outlasts(TICK) {
                     return spinner.finish_and_clear();

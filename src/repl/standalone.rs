@@ -1,4 +1,5 @@
-//! Runs the subcommands that print one result without opening a session: `balance` and `benchmark --curve`.
+//! Runs the subcommands that print one result without opening a session: `balance` and
+//! `benchmark --curve`.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -12,7 +13,10 @@ use crate::command::capacity_flags::CapacityFlags;
 use crate::command::{CommandError, Response};
 
 /// Runs `kvsim balance`.
-pub(crate) fn run_balance(options: &BalanceOptions, format: OutputFormat) -> Result<SessionStatus, ReplError> {
+pub(crate) fn run_balance(
+    options: &BalanceOptions,
+    format: OutputFormat,
+) -> Result<SessionStatus, ReplError> {
     let report = BalanceReport::without_cluster(options).map_err(CommandError::from)?;
     status_after(Printer::standard(format, false).answer("balance", &Response::Balance(report)))
 }
@@ -24,7 +28,8 @@ pub(crate) fn run_curve(
     save: Option<&Path>,
     format: OutputFormat,
 ) -> Result<SessionStatus, ReplError> {
-    let command = format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(&settings.cluster));
+    let command =
+        format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(&settings.cluster));
     let target = save.map(SaveTarget::of_findings).transpose()?;
     let interrupt = CtrlC::listen();
     let mut output = Printer::standard(format, false);
@@ -40,7 +45,8 @@ pub(crate) fn run_curve(
         }
     };
 
-    // Both are tried before either error is returned, so that one failure does not lose the findings.
+    // Both are tried before either error is returned, so that one failure does not lose the
+    // findings.
     let saved = target.map(|target| target.write_findings(&command, &findings));
     let response = Response::Findings(Box::new(findings));
     let printed = output.answer("benchmark", &response);
@@ -50,7 +56,8 @@ pub(crate) fn run_curve(
     status_after(printed)
 }
 
-/// Returns the status after printing a result. A reader that goes away, such as `head`, is not an error.
+/// Returns the status after printing a result. A reader that goes away, such as `head`, is not an
+/// error.
 fn status_after(printed: io::Result<()>) -> Result<SessionStatus, ReplError> {
     match printed {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),

@@ -68,7 +68,12 @@ pub enum ReplError {
     Terminal(rustyline::error::ReadlineError),
 }
 
-error_with_diagnostic!(ReplError, Cluster(Error), Output(io::Error), Terminal(rustyline::error::ReadlineError));
+error_with_diagnostic!(
+    ReplError,
+    Cluster(Error),
+    Output(io::Error),
+    Terminal(rustyline::error::ReadlineError)
+);
 
 impl From<CommandError> for ReplError {
     fn from(error: CommandError) -> ReplError {
@@ -84,18 +89,25 @@ impl ReplError {
     pub(crate) fn diagnostic(&self) -> Diagnostic {
         match self {
             Self::Cluster(inner) => inner.diagnostic(),
-            Self::Members(conflict) => Diagnostic::new(ErrorCode::SettingConflict, conflict.to_string()).hint(
-                "omit the flag and use addnode or removenode, or start a new cluster with --ephemeral or \
-                 another --data-dir",
-            ),
-            Self::Port(port, why) => {
-                Diagnostic::new(ErrorCode::CannotListen, format!("cannot listen on port {port}: {why}"))
-                    .hint("choose another --port, or omit the flag")
+            Self::Members(conflict) => {
+                Diagnostic::new(ErrorCode::SettingConflict, conflict.to_string()).hint(
+                    "omit the flag and use addnode or removenode, or start a new cluster with \
+                     --ephemeral or another --data-dir",
+                )
             }
+            Self::Port(port, why) => Diagnostic::new(
+                ErrorCode::CannotListen,
+                format!("cannot listen on port {port}: {why}"),
+            )
+            .hint("choose another --port, or omit the flag"),
             Self::Script(inner) => inner.diagnostic(),
-            Self::Output(why) => Diagnostic::new(None, format!("cannot write to standard output: {why}")),
+            Self::Output(why) => {
+                Diagnostic::new(None, format!("cannot write to standard output: {why}"))
+            }
             Self::Demo(why) => Diagnostic::new(None, why.to_string()),
-            Self::Terminal(why) => Diagnostic::new(None, format!("cannot read from the terminal: {why}")),
+            Self::Terminal(why) => {
+                Diagnostic::new(None, format!("cannot read from the terminal: {why}"))
+            }
         }
     }
 }

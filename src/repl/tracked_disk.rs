@@ -1,11 +1,12 @@
-//! A session's real disk. It fsyncs files on a wall-clock timer, and closes them while a replay replaces them.
+//! A session's real disk. It fsyncs files on a wall-clock timer, and closes them while a replay
+//! replaces them.
 //!
-//! Simulated nodes fsync their WALs every 100 ms of virtual time. However, virtual time stands still while the session
-//! blocks on input or output, or only inspects the cluster. A background thread therefore fsyncs dirty files regardless
-//! of what the session is doing.
+//! Simulated nodes fsync their WALs every 100 ms of virtual time. However, virtual time stands
+//! still while the session blocks on input or output, or only inspects the cluster. A background
+//! thread therefore fsyncs dirty files regardless of what the session is doing.
 //!
-//! These fsyncs are invisible to the nodes, so they cannot change the run. If one fails, the file's next fsync reports
-//! the error, just as an operating system reports writeback errors.
+//! These fsyncs are invisible to the nodes, so they cannot change the run. If one fails, the file's
+//! next fsync reports the error, just as an operating system reports writeback errors.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +22,8 @@ use super::side_thread::SideThread;
 #[derive(Debug)]
 pub struct TrackedDisk {
     inner: Arc<dyn Disk>,
-    /// The files that have been opened. The lock is held while they are synced, so that none is renamed or removed.
+    /// The files that have been opened. The lock is held while they are synced, so that none is
+    /// renamed or removed.
     files: Mutex<BTreeMap<String, Arc<FileState>>>,
     is_on: AtomicBool,
     has_failed: AtomicBool,
@@ -43,8 +45,8 @@ pub struct ClosedFiles(Vec<(String, Arc<TrackedFile>)>);
 #[derive(Debug, Default)]
 struct FileState {
     is_unsynced: AtomicBool,
-    /// A background fsync error, kept until the next fsync reports it. The lock is held during every fsync, because the
-    /// OS may report an error to only one of two concurrent calls.
+    /// A background fsync error, kept until the next fsync reports it. The lock is held during
+    /// every fsync, because the OS may report an error to only one of two concurrent calls.
     failure: Mutex<Option<io::Error>>,
     handles: Mutex<Vec<Weak<TrackedFile>>>,
 }
@@ -122,7 +124,9 @@ impl TrackedDisk {
         if !self.is_on.load(Ordering::Acquire) || self.shared.skips_syncs() {
             return;
         }
-        for (name, state) in lock(&self.files).iter().filter(|(_, state)| state.is_unsynced.load(Ordering::Acquire)) {
+        for (name, state) in
+            lock(&self.files).iter().filter(|(_, state)| state.is_unsynced.load(Ordering::Acquire))
+        {
             let mut failure = lock(&state.failure);
             // Clear the flag first, because the fsync may miss concurrent writes.
             state.is_unsynced.store(false, Ordering::Release);
@@ -183,7 +187,8 @@ impl Disk for TrackedDisk {
         let mut files = lock(&self.files);
         self.shared.watch(self.inner.rename(from, to))?;
         files.remove(to);
-        let moved = Vec::from_iter(files.extract_if(.., |name, _| name == from || is_inside(name, from)));
+        let moved =
+            Vec::from_iter(files.extract_if(.., |name, _| name == from || is_inside(name, from)));
         files.extend(moved.into_iter().map(|(name, state)| (name.replacen(from, to, 1), state)));
         Ok(())
     }
@@ -220,7 +225,8 @@ impl TrackedFile {
         lock(&self.inner).clone().ok_or_else(|| io::Error::other("the file is closed"))
     }
 
-    /// Marks the file dirty after a write. Marking it before could race with an fsync that misses the write.
+    /// Marks the file dirty after a write. Marking it before could race with an fsync that misses
+    /// the write.
     fn mark_after(&self, written: io::Result<()>) -> io::Result<()> {
         self.state.is_unsynced.store(true, Ordering::Release);
         self.disk.watch(written)

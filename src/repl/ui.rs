@@ -13,18 +13,25 @@ use super::input::LostStep;
 use super::lessons::{self, read_chapters};
 use super::progress::NoProgress;
 use super::script::{self, Batch};
-use super::{LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus};
+use super::{
+    LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
+};
 use crate::command::grammar::SessionCommand;
 use crate::command::{Command, CommandError, ParsedCommand, files};
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
 
-/// Serves the page on `port` of 127.0.0.1 (0 for any free port), and runs its commands until Ctrl-C.
+/// Serves the page on `port` of 127.0.0.1 (0 for any free port), and runs its commands until
+/// Ctrl-C.
 ///
-/// If `options` names an input file, that file runs first. Without a file or a data directory, the session starts with
-/// a few keys and, by default, a small number of virtual nodes.
-pub(crate) fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -> Result<SessionStatus, ReplError> {
+/// If `options` names an input file, that file runs first. Without a file or a data directory, the
+/// session starts with a few keys and, by default, a small number of virtual nodes.
+pub(crate) fn run_ui(
+    options: &SessionOptions,
+    port: u16,
+    opens_browser: bool,
+) -> Result<SessionStatus, ReplError> {
     let mut options = options.clone();
     if options.directory.is_none() && !matches!(options.input, LineSource::File(_)) {
         options.config.vnodes = options.vnodes.unwrap_or(OPENING_VNODES);
@@ -36,9 +43,15 @@ pub(crate) fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -
     repl.end(served.map(|()| SessionStatus::Done))
 }
 
-fn serve(repl: &mut Repl, input: &LineSource, port: u16, opens_browser: bool) -> Result<(), ReplError> {
+fn serve(
+    repl: &mut Repl,
+    input: &LineSource,
+    port: u16,
+    opens_browser: bool,
+) -> Result<(), ReplError> {
     // The script's answers go to standard error: standard output has only the address.
-    let script_output = Printer::to(OutputFormat::Text, Box::new(io::stderr()), Box::new(io::stderr()));
+    let script_output =
+        Printer::to(OutputFormat::Text, Box::new(io::stderr()), Box::new(io::stderr()));
     let mut terminal = repl.console.set_output(script_output);
 
     let names = Arc::new(Mutex::new(KnownNames::default()));
@@ -54,8 +67,10 @@ fn serve(repl: &mut Repl, input: &LineSource, port: u16, opens_browser: bool) ->
     let server = server.map_err(|error| ReplError::Port(port, error))?;
 
     if let LineSource::File(path) = input {
-        // A script with questions, exercises or several chapters becomes a lesson. A pipe can be read only once.
-        if path.is_file() && files::read_text(path).is_ok_and(|script| lessons::is_lesson(&script)) {
+        // A script with questions, exercises or several chapters becomes a lesson. A pipe can be
+        // read only once.
+        if path.is_file() && files::read_text(path).is_ok_and(|script| lessons::is_lesson(&script))
+        {
             repl.open_lesson(read_chapters(path, repl.trusts_scripts)?, 0)?;
         } else {
             let script = Script::open(path, repl.trusts_scripts)?;
@@ -76,7 +91,11 @@ fn serve(repl: &mut Repl, input: &LineSource, port: u16, opens_browser: bool) ->
     publish(repl, &panel);
     writeln!(terminal.answers, "{}", server.url())?;
     let is_open = opens_browser && open::that_detached(server.url()).is_ok();
-    let hint = if is_open { "this address opens in your browser" } else { "open this address in a browser" };
+    let hint = if is_open {
+        "this address opens in your browser"
+    } else {
+        "open this address in a browser"
+    };
     terminal.notice(&format!("{hint}; Ctrl-C ends"));
 
     let clock = MonotonicClock::start();
@@ -87,8 +106,9 @@ fn serve(repl: &mut Repl, input: &LineSource, port: u16, opens_browser: bool) ->
             Ok(PageInput::Preview(ring, reply)) => {
                 let cluster = repl.current().simulation().map(|simulation| simulation.cluster());
                 // Sending fails if the page has gone.
-                let _ =
-                    reply.send(cluster.map(|it| layers::preview(it, ring.vnodes, ring.replicas, ring.key.as_deref())));
+                let _ = reply.send(cluster.map(|it| {
+                    layers::preview(it, ring.vnodes, ring.replicas, ring.key.as_deref())
+                }));
                 continue;
             }
             Ok(input) => {
@@ -102,7 +122,8 @@ fn serve(repl: &mut Repl, input: &LineSource, port: u16, opens_browser: bool) ->
                     continue;
                 }
                 // Rounded up, or time would stand still at a very low speed.
-                let duration = Duration::from_micros((TICK.as_micros() as f64 * panel.speed).ceil() as u64);
+                let duration =
+                    Duration::from_micros((TICK.as_micros() as f64 * panel.speed).ceil() as u64);
                 run_time(repl, duration, &mut panel, || clock.now() < next_tick)?;
             }
         }
@@ -123,10 +144,13 @@ impl Driver for Panel {
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         let command = parsed.spec.name;
         match parsed.command {
-            Command::Session(SessionCommand::Save { .. }) => {
-                Err(CommandError::OpensFile { command, instead: "press Save, or start with kvsim ui --save FILE" })
+            Command::Session(SessionCommand::Save { .. }) => Err(CommandError::OpensFile {
+                command,
+                instead: "press Save, or start with kvsim ui --save FILE",
+            }),
+            _ if parsed.opens_file() => {
+                Err(CommandError::OpensFile { command, instead: USE_TERMINAL })
             }
-            _ if parsed.opens_file() => Err(CommandError::OpensFile { command, instead: USE_TERMINAL }),
             _ if parsed.command.needs_terminal() => Err(not_here(command, "the browser")),
             _ => Ok(()),
         }
@@ -179,18 +203,26 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
             return run_line(repl, &line, panel);
         }
         // Discarding persisted writes requires the explicit "Continue from here" button.
-        PageInput::Continue(PastMoment { line: Some(_), .. }) if simulation.data_dir().is_some() => {
+        PageInput::Continue(PastMoment { line: Some(_), .. })
+            if simulation.data_dir().is_some() =>
+        {
             (Ok(Some(KEEPS_DATA.to_owned())), None)
         }
         PageInput::Continue(PastMoment { commands, virtual_us, line }) => {
             panel.speed = 0.0;
             (simulation.continue_from(commands, virtual_us), line)
         }
-        PageInput::Undo => (simulation.redo(None, &mut NoProgress).map(|_| Some(RESTORED.to_owned())), None),
+        PageInput::Undo => {
+            (simulation.redo(None, &mut NoProgress).map(|_| Some(RESTORED.to_owned())), None)
+        }
         PageInput::Replay(OtherRing { vnodes, replicas, .. }) if can_replay => {
-            let start = format!("Replayed on a new cluster: kvsim ui --vnodes {vnodes} --replicas {replicas}");
+            let start = format!(
+                "Replayed on a new cluster: kvsim ui --vnodes {vnodes} --replicas {replicas}"
+            );
             (
-                simulation.restart_with(vnodes, replicas).map(|notes| Some([vec![start], notes].concat().join("; "))),
+                simulation
+                    .restart_with(vnodes, replicas)
+                    .map(|notes| Some([vec![start], notes].concat().join("; "))),
                 None,
             )
         }
@@ -201,14 +233,22 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
     let line = line.filter(|_| notice.is_ok());
     panel.notice = notice.unwrap_or_else(|error| {
         let diagnostic = error.diagnostic();
-        Some(format!("{}{}", diagnostic.summary(), diagnostic.hint.map_or(String::new(), |hint| format!("; {hint}"))))
+        Some(format!(
+            "{}{}",
+            diagnostic.summary(),
+            diagnostic.hint.map_or(String::new(), |hint| format!("; {hint}"))
+        ))
     });
     line.map_or(Ok(()), |line| run_line(repl, line.as_bytes(), panel))
 }
 
 fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
-    let state =
-        |repl: &mut Repl| repl.current().simulation().map(|it| (it.cluster().now(), it.can_redo())).unwrap_or_default();
+    let state = |repl: &mut Repl| {
+        repl.current()
+            .simulation()
+            .map(|it| (it.cluster().now(), it.can_redo()))
+            .unwrap_or_default()
+    };
     let (before, could_redo) = state(repl);
     let notice = panel.notice.take();
     repl.run_typed(line, panel)?;
@@ -246,12 +286,14 @@ fn run_time(
     Ok(())
 }
 
-/// The first command of a new session. The page labels up to twelve keys, so a scenario can add more.
+/// The first command of a new session. The page labels up to twelve keys, so a scenario can add
+/// more.
 const OPENING: &str = "fill 10";
 /// Few enough for the page to draw every token with up to six nodes.
 const OPENING_VNODES: u16 = 4;
-const KEEPS_DATA: &str = "The command was not run: in the past it would drop later writes from the data directory. \
-    Press Continue from here, or go to the end of the time line.";
+const KEEPS_DATA: &str = "The command was not run: in the past it would drop later writes from the \
+                          data directory. Press Continue from here, or go to the end of the \
+                          time line.";
 const RESTORED: &str = "The dropped commands are back.";
 /// The real time between two updates while time runs.
 const TICK: Duration = Duration::from_millis(100);

@@ -6,15 +6,16 @@ use kvsim_sim::history::{Omissions, RecordedHistory};
 use crate::command::numbers::counted;
 use crate::command::{Response, escape};
 
-/// Checks a history that ends with a read of every key. `unread` is the number of those reads that failed.
+/// Checks a history that ends with a read of every key. `unread` is the number of those reads that
+/// failed.
 pub fn judge(history: &RecordedHistory, unread: usize) -> Response {
     let verdict = history.judge();
     let mut notes = caveats(history);
     if unread > 0 {
         let keys = counted(unread as u64, "key");
         notes.push(format!(
-            "{keys} could not be read at the end; that may hide lost writes, and counts as an outage of reads: end all \
-             faults, then check again"
+            "{keys} could not be read at the end; that may hide lost writes, and counts as an \
+             outage of reads: end all faults, then check again"
         ));
     }
     if !verdict.violations.is_empty() {
@@ -36,7 +37,10 @@ pub fn caveats(history: &RecordedHistory) -> Vec<String> {
     ] {
         if !keys.is_empty() {
             let names: Vec<String> = keys.iter().map(|key| escape::abbreviated(key)).collect();
-            notes.push(format!("left out, because they had {why}: {}", first_names(&names, MAX_NAMED_KEYS)));
+            notes.push(format!(
+                "left out, because they had {why}: {}",
+                first_names(&names, MAX_NAMED_KEYS)
+            ));
         }
     }
     if *is_full {

@@ -1,48 +1,52 @@
 //! The HTTP server of a node, for programs and people on this machine.
 //!
-//! | request | answer |
-//! |---|---|
-//! | `GET`, `HEAD /kv/KEY?consistency=quorum&timeout=1s&cache=peek` | 200 with the bytes of the value and its version as `ETag`; 304; 404 |
-//! | `PUT`, `POST /kv/KEY?ttl=5s&consistency=all&timeout=1s` | 200 `{"version":..}`: the body is stored as it is |
-//! | `DELETE /kv/KEY?consistency=one&timeout=1s` | 200 `{"existed":true,"version":..}` |
-//! | `GET /status`, `/ring`, `/members` | 200 with JSON |
-//! | `GET /`, `/updates` | the page for a browser; the present state, as one server-sent event |
-//! | `POST /layer` | a drawing for that page; the body is its name |
-//! | `GET /healthz` | 200 `ok`, or 503 |
-//! | `GET /metrics` | 200, for Prometheus |
-//! | `DELETE /members/NODE?force=true`, `POST /members/NODE/remove?force=true` | 200 with JSON |
-//! | `GET /keys?after=KEY&limit=N` | 200 with JSON: a page of the node's own table |
-//! | `POST /repair` | 200 with JSON; 503 with the same and an error, if it has left nodes out |
-//! | `POST /clear` | 200 with JSON |
-//! | `POST /peer/frames`, `POST /peer/join` | 204, 200: from nodes alone |
+//! Requests and their responses:
 //!
-//! The key is everything after `/kv/`, including slashes, with `%XX` for any byte. Errors have the same JSON as at the
-//! prompt, and HTTP protocol errors have the code `KV-E401`. If a request head is malformed or too long, hyper responds
-//! with a bare 400 or 431. It also sends 431, not 413, if `Content-Length` is one of the two largest 64-bit numbers,
-//! which it reserves.
+//! - `GET`, `HEAD /kv/KEY?consistency=quorum&timeout=1s&cache=peek`: 200 with the bytes of the
+//!   value and its version as `ETag`; 304; 404.
+//! - `PUT`, `POST /kv/KEY?ttl=5s&consistency=all&timeout=1s`: 200 `{"version":..}`: the body is
+//!   stored as it is.
+//! - `DELETE /kv/KEY?consistency=one&timeout=1s`: 200 `{"existed":true,"version":..}`.
+//! - `GET /status`, `/ring`, `/members`: 200 with JSON.
+//! - `GET /`, `/updates`: the page for a browser; the present state, as one server-sent event.
+//! - `POST /layer`: a drawing for that page; the body is its name.
+//! - `GET /healthz`: 200 `ok`, or 503.
+//! - `GET /metrics`: 200, for Prometheus.
+//! - `DELETE /members/NODE?force=true`, `POST /members/NODE/remove?force=true`: 200 with JSON.
+//! - `GET /keys?after=KEY&limit=N`: 200 with JSON: a page of the node's own table.
+//! - `POST /repair`: 200 with JSON; 503 with the same and an error, if it has left nodes out.
+//! - `POST /clear`: 200 with JSON.
+//! - `POST /peer/frames`, `POST /peer/join`: 204, 200: from nodes alone.
 //!
-//! A node identifies itself in the `kvsim-cluster` and `kvsim-node` response headers. A request addressed to another
-//! node gets 421.
+//! The key is everything after `/kv/`, including slashes, with `%XX` for any byte. Errors have the
+//! same JSON as at the prompt, and HTTP protocol errors have the code `KV-E401`. If a request head
+//! is malformed or too long, hyper responds with a bare 400 or 431. It also sends 431, not 413, if
+//! `Content-Length` is one of the two largest 64-bit numbers, which it reserves.
+//!
+//! A node identifies itself in the `kvsim-cluster` and `kvsim-node` response headers. A request
+//! addressed to another node gets 421.
 //!
 //! # Limits
 //!
-//! Each connection serves one request at a time. hyper limits the request head to [`MAX_HEAD_BYTES`], and a socket
-//! wrapper enforces the timeouts in [`HttpLimits`]. A connection that breaks a rule is closed after the response.
+//! Each connection serves one request at a time. hyper limits the request head to
+//! [`MAX_HEAD_BYTES`], and a socket wrapper enforces the timeouts in [`HttpLimits`]. A connection
+//! that breaks a rule is closed after the response.
 //!
-//! A write or an admin command does not start if its client has closed or half-closed the connection.
+//! A write or an admin command does not start if its client has closed or half-closed the
+//! connection.
 //!
-//! Large request and response bodies share [`HttpLimits::memory`]. If a body does not fit, the request gets 503 and has
-//! no effect.
+//! Large request and response bodies share [`HttpLimits::memory`]. If a body does not fit, the
+//! request gets 503 and has no effect.
 //!
-//! A web page can make a browser send requests here, but cannot forge `Host`, `Origin` or `Sec-Fetch-Site`. `Host` must
-//! name this machine, and the other two must be same-origin, except for a link to `/`. For browsers that send neither,
-//! responses forbid cross-origin embedding.
+//! A web page can make a browser send requests here, but cannot forge `Host`, `Origin` or
+//! `Sec-Fetch-Site`. `Host` must name this machine, and the other two must be same-origin, except
+//! for a link to `/`. For browsers that send neither, responses forbid cross-origin embedding.
 //!
 //! # Caveats
 //!
-//! There is no encryption or authentication, so listen on loopback only. Request bodies are buffered in memory, up to
-//! [`HttpLimits::max_value`] bytes for a value and [`MAX_PEER_BODY`] from a peer. The connection is closed after a
-//! chunked body.
+//! There is no encryption or authentication, so listen on loopback only. Request bodies are
+//! buffered in memory, up to [`HttpLimits::max_value`] bytes for a value and [`MAX_PEER_BODY`] from
+//! a peer. The connection is closed after a chunked body.
 //!
 //! Tests: `http/tests.rs`, `http/tests/hostile.rs`, `tests/integration/processes/http.rs` and
 //! `tests/integration/cli/ui.rs`.
@@ -82,15 +86,19 @@ use crate::engine::live::Identity;
 pub struct HttpLimits {
     /// The largest value, in bytes.
     pub max_value: usize,
-    /// The memory budget for large request and response bodies, in bytes. Peers have a separate one of this size.
+    /// The memory budget for large request and response bodies, in bytes. Peers have a separate one
+    /// of this size.
     pub memory: usize,
     /// The maximum number of concurrent connections. Further ones get 503.
     pub connections: usize,
-    /// Extra connections reserved for peers, so that clients cannot cut the nodes off from each other.
+    /// Extra connections reserved for peers, so that clients cannot cut the nodes off from each
+    /// other.
     pub peer_connections: usize,
-    /// The maximum number of connections being sent a 503. Further ones are closed without a response.
+    /// The maximum number of connections being sent a 503. Further ones are closed without a
+    /// response.
     pub turned_away: usize,
-    /// The timeout for reading a request head, from its first byte. A pipelined request also gets the `idle` time.
+    /// The timeout for reading a request head, from its first byte. A pipelined request also gets
+    /// the `idle` time.
     pub head: Duration,
     /// The timeout for reading a request body.
     pub body: Duration,
@@ -170,12 +178,18 @@ impl HttpServer {
         HttpServer { identity: Some(identity), identity_headers: identity.headers(), ..server }
     }
 
-    /// Serves until `stop` resolves. Then it waits for running requests, for at most [`HttpLimits::finish`].
+    /// Serves until `stop` resolves. Then it waits for running requests, for at most
+    /// [`HttpLimits::finish`].
     ///
     /// # Errors
     ///
-    /// None so far: a connection's failure ends only that connection, and a failed `accept` is retried.
-    pub async fn serve(&self, listener: TcpListener, stop: impl Future<Output = ()> + Send) -> io::Result<()> {
+    /// None so far: a connection's failure ends only that connection, and a failed `accept` is
+    /// retried.
+    pub async fn serve(
+        &self,
+        listener: TcpListener,
+        stop: impl Future<Output = ()> + Send,
+    ) -> io::Result<()> {
         let mut reserve = PeerReserve::default();
         let mut stop = pin!(stop);
         let (stopping, watching) = watch::channel(false);
@@ -198,9 +212,12 @@ impl HttpServer {
                 }
                 Ok((stream, _)) => {
                     // The client limit is reached, but this connection may be from a peer.
-                    if self.identity.is_some() && reserve.make_room(self.limits.peer_connections).await {
-                        reserve
-                            .spawn(|is_peer| connection::serve(self.clone(), stream, Some(is_peer), watching.clone()));
+                    if self.identity.is_some()
+                        && reserve.make_room(self.limits.peer_connections).await
+                    {
+                        reserve.spawn(|is_peer| {
+                            connection::serve(self.clone(), stream, Some(is_peer), watching.clone())
+                        });
                         continue;
                     }
                     self.counters.lock().refused += 1;
@@ -208,23 +225,27 @@ impl HttpServer {
                         turned_away.spawn(connection::turn_away(stream, self.limits));
                     }
                 }
-                // Out of file descriptors, or the client is gone already. An immediate retry would fail again.
+                // Out of file descriptors, or the client is gone already. An immediate retry would
+                // fail again.
                 Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
             }
         }
 
         drop(listener);
         _ = stopping.send(true);
-        let all_ended =
-            async { while clients.join_next().await.is_some() || reserve.tasks.join_next().await.is_some() {} };
+        let all_ended = async {
+            while clients.join_next().await.is_some() || reserve.tasks.join_next().await.is_some() {
+            }
+        };
         // Dropping the set cuts off the requests that are still running.
         _ = tokio::time::timeout(self.limits.finish, all_ended).await;
         Ok(())
     }
 }
 
-/// The connections reserved for peers. A peer is only recognized by its first request, so unidentified connections are
-/// evicted for newer ones. Otherwise idle clients could lock the peers out.
+/// The connections reserved for peers. A peer is only recognized by its first request, so
+/// unidentified connections are evicted for newer ones. Otherwise idle clients could lock the peers
+/// out.
 #[derive(Default)]
 struct PeerReserve {
     tasks: JoinSet<()>,
@@ -250,7 +271,10 @@ impl PeerReserve {
         true
     }
 
-    fn spawn<F: Future<Output = ()> + Send + 'static>(&mut self, serve: impl FnOnce(Arc<AtomicBool>) -> F) {
+    fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        serve: impl FnOnce(Arc<AtomicBool>) -> F,
+    ) {
         let is_peer = Arc::<AtomicBool>::default();
         let task = self.tasks.spawn(serve(Arc::clone(&is_peer)));
         self.by_age.push_back((task, is_peer));
@@ -272,7 +296,8 @@ const DEFAULT_MEMORY: usize = 256 << 20;
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
-/// The headers of every response. Without them, a page could tell from a script tag or a frame whether a key exists.
+/// The headers of every response. Without them, a page could tell from a script tag or a frame
+/// whether a key exists.
 const ISOLATION_HEADERS: [(&str, &str); 4] = [
     ("cross-origin-resource-policy", "same-origin"),
     ("cross-origin-opener-policy", "same-origin"),

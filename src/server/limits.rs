@@ -23,10 +23,11 @@ impl ByteBudget {
     }
 }
 
-/// Raises the open file limit, often 256 or 1,024. Returns how many of the `wanted` descriptors connections may use.
+/// Raises the open file limit, often 256 or 1,024. Returns how many of the `wanted` descriptors
+/// connections may use.
 ///
-/// Connections get at most half. The rest is kept for peer connections and for the WAL, which stops if it cannot open
-/// its next segment.
+/// Connections get at most half. The rest is kept for peer connections and for the WAL, which stops
+/// if it cannot open its next segment.
 pub fn descriptors_for_connections(wanted: usize) -> usize {
     let needed = wanted + wanted.max(SPARE_DESCRIPTORS);
     let limit = raise_file_limit(needed as u64).and_then(|limit| usize::try_from(limit).ok());
@@ -45,7 +46,9 @@ fn raise_file_limit(needed: u64) -> Option<u64> {
     let allowed = needed.min(maximum.unwrap_or(needed));
 
     for limit in [allowed, allowed.min(OPEN_MAX)] {
-        if limit > current && setrlimit(Resource::Nofile, Rlimit { current: Some(limit), maximum }).is_ok() {
+        if limit > current
+            && setrlimit(Resource::Nofile, Rlimit { current: Some(limit), maximum }).is_ok()
+        {
             return Some(limit);
         }
     }

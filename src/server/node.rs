@@ -1,18 +1,19 @@
 //! `kvsim node`: runs one node of a cluster as a separate process.
 //!
-//! This is the same [`Node`](kvsim_core::node::Node) as in the simulator, with the system clock and real files. An
-//! acknowledged write survives `kill -9` under every sync policy. On graceful shutdown the node notifies its peers,
-//! finishes its operations and fsyncs its WAL.
+//! This is the same [`Node`](kvsim_core::node::Node) as in the simulator, with the system clock and
+//! real files. An acknowledged write survives `kill -9` under every sync policy. On graceful
+//! shutdown the node notifies its peers, finishes its operations and fsyncs its WAL.
 //!
-//! A single-threaded event loop does all the work, with one group commit per batch of inputs. Clients and peers reach
-//! it over HTTP. Outgoing messages are [`wire`](kvsim_core::protocol::wire) frames, sent best-effort over one
-//! persistent connection per peer.
+//! A single-threaded event loop does all the work, with one group commit per batch of inputs.
+//! Clients and peers reach it over HTTP. Outgoing messages are [`wire`](kvsim_core::protocol::wire)
+//! frames, sent best-effort over one persistent connection per peer.
 //!
 //! # Caveats
 //! - Loopback only, without encryption or users: every program on this machine can use the cluster.
 //! - All clocks are this machine's.
 //!
-//! Tests: `tests/integration/processes.rs` and `tests/integration/processes/`, which start real processes.
+//! Tests: `tests/integration/processes.rs` and `tests/integration/processes/`, which start real
+//! processes.
 
 mod address_book;
 mod data_dir;
@@ -57,13 +58,18 @@ pub struct NodeFlags {
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub join: Option<String>,
 
-    /// The address at which the others reach this node, if a proxy is in front of it [default: 127.0.0.1:PORT]
+    /// The address at which the others reach this node, if a proxy is in front of it [default:
+    /// 127.0.0.1:PORT]
     #[arg(long, value_name = "127.0.0.1:PORT", value_parser = advertised)]
     pub advertise: Option<String>,
 }
 
 fn advertised(text: &str) -> Result<String, &'static str> {
-    if is_node_address(text) { Ok(text.to_owned()) } else { Err("expected 127.0.0.1:PORT: nodes use no other address") }
+    if is_node_address(text) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected 127.0.0.1:PORT: nodes use no other address")
+    }
 }
 
 fn label(text: &str) -> Result<String, String> {
@@ -126,7 +132,8 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     let failed = |error| NodeError::Port(port, error);
     print(&format!("Starting Node on Port {port}..."));
 
-    let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(failed)?;
+    let runtime =
+        Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(failed)?;
     let termination = runtime.block_on(async { catch_termination() }).map_err(failed)?;
     let state = Arc::new(ProcessState::default());
     let shared = Arc::clone(&state);
@@ -147,7 +154,9 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
 
     let left = "the node has left its cluster and is exiting";
     print(&match (exit, &settings.data_dir) {
-        (NodeExit::Left, Some(path)) => format!("{left}; remove {} to use it for a new node", path.display()),
+        (NodeExit::Left, Some(path)) => {
+            format!("{left}; remove {} to use it for a new node", path.display())
+        }
         (NodeExit::Left, None) => left.to_owned(),
         (_, Some(path)) => format!("the log is synced in {}", path.display()),
         (_, None) => "the node has stopped; its data was in memory, and is gone".to_owned(),
@@ -165,13 +174,17 @@ fn serve(
     let port = settings.flags.port;
     let failed = |error: io::Error| NodeError::Port(port, error);
     // A node that joins through itself would wait for its own answer.
-    let is_own = |join: &String| join.ends_with(&format!(":{port}")) || Some(join) == settings.flags.advertise.as_ref();
+    let is_own = |join: &String| {
+        join.ends_with(&format!(":{port}")) || Some(join) == settings.flags.advertise.as_ref()
+    };
     if let Some(address) = settings.flags.join.clone().filter(is_own) {
         return Err(NodeError::OwnAddress { address });
     }
 
-    let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() }.within_system();
-    // The port is bound before the join, because the other nodes connect to it as soon as the join begins.
+    let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() }
+        .within_system();
+    // The port is bound before the join, because the other nodes connect to it as soon as the join
+    // begins.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(failed)?;
     let listening = listener.local_addr().map_err(failed)?.to_string();
     let address = settings.flags.advertise.clone().unwrap_or_else(|| listening.clone());
@@ -185,10 +198,15 @@ fn serve(
     let handle = NodeHandle::new(event_loop.identity(), inputs);
     state.is_serving.store(true, Ordering::SeqCst);
     (settings.print)(&format!("listening on http://{listening}"));
-    let thread = thread::Builder::new().name("node".to_owned()).spawn(|| event_loop.run()).map_err(failed)?;
+    let thread = thread::Builder::new()
+        .name("node".to_owned())
+        .spawn(|| event_loop.run())
+        .map_err(failed)?;
     if let Some(contact) = settings.flags.join.clone() {
         let node = handle.clone();
-        thread::Builder::new().spawn(move || joining::keep_asking(&contact, &node)).map_err(failed)?;
+        thread::Builder::new()
+            .spawn(move || joining::keep_asking(&contact, &node))
+            .map_err(failed)?;
     }
 
     // The server outlives the event loop, whose last operations still need messages from the peers.
@@ -205,7 +223,9 @@ fn serve(
     };
     let served = runtime.block_on(async {
         listener.set_nonblocking(true)?;
-        HttpServer::for_node(handle.clone(), limits).serve(tokio::net::TcpListener::from_std(listener)?, ended).await
+        HttpServer::for_node(handle.clone(), limits)
+            .serve(tokio::net::TcpListener::from_std(listener)?, ended)
+            .await
     });
 
     // If the server has failed, the event loop still runs.
@@ -225,7 +245,15 @@ mod tests {
     fn join_address_must_be_local() {
         assert_eq!(address("127.0.0.1:8081").unwrap(), "127.0.0.1:8081");
         assert_eq!(address("localhost:1").unwrap(), "localhost:1");
-        for wrong in ["", "8081", "127.0.0.1", "127.0.0.1:0", "127.0.0.1:70000", "10.0.0.1:8081", "example.org:80"] {
+        for wrong in [
+            "",
+            "8081",
+            "127.0.0.1",
+            "127.0.0.1:0",
+            "127.0.0.1:70000",
+            "10.0.0.1:8081",
+            "example.org:80",
+        ] {
             assert!(address(wrong).is_err(), "{wrong}");
         }
     }

@@ -12,8 +12,8 @@ use crate::engine::live::messages::{MembersPage, RingPage, RpcResponse, StatusPa
 pub use kvsim_core::storage::store::KeyListing;
 use kvsim_core::types::{Duration, Key};
 
-/// Handles client, admin and peer requests. A service is cheap to clone and can be called from any task. It starts no
-/// write or ring change once it sees that the `client` has disconnected.
+/// Handles client, admin and peer requests. A service is cheap to clone and can be called from any
+/// task. It starts no write or ring change once it sees that the `client` has disconnected.
 pub(crate) trait Service: Clone + Send + Sync + 'static {
     /// Executes a key request or a transaction. Without a `timeout`, the server's default applies.
     fn request(
@@ -42,7 +42,11 @@ pub(crate) trait Service: Clone + Send + Sync + 'static {
     fn health(&self) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Lists up to `limit` of this node's keys that follow `after`.
-    fn keys(&self, after: Option<Key>, limit: usize) -> impl Future<Output = Result<ListedKeys, Error>> + Send;
+    fn keys(
+        &self,
+        after: Option<Key>,
+        limit: usize,
+    ) -> impl Future<Output = Result<ListedKeys, Error>> + Send;
 
     /// Runs an admin command on the leader, and returns its report.
     fn change(
@@ -58,7 +62,11 @@ pub(crate) trait Service: Clone + Send + Sync + 'static {
     fn receive_frames(&self, frames: Vec<u8>) -> impl Future<Output = bool> + Send;
 
     /// Handles a peer RPC, such as a join. The request and the response are JSON.
-    fn admit(&self, joiner: Vec<u8>, client: ClientConnection) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
+    fn admit(
+        &self,
+        joiner: Vec<u8>,
+        client: ClientConnection,
+    ) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
 }
 
 /// A request's connection, which lets any thread detect that the client has disconnected.
@@ -71,9 +79,11 @@ impl ClientConnection {
         ClientConnection(Arc::new(socket))
     }
 
-    /// Returns E203 if the client has closed or half-closed the connection. TCP does not distinguish the two.
+    /// Returns E203 if the client has closed or half-closed the connection. TCP does not
+    /// distinguish the two.
     ///
-    /// This queries the socket each time, because after a process pause no task may have noticed the close yet.
+    /// This queries the socket each time, because after a process pause no task may have noticed
+    /// the close yet.
     pub fn check_open(&self) -> Result<(), Error> {
         let is_open = match self.0.peek(&mut [0]) {
             Ok(unread) => unread > 0,
@@ -82,7 +92,10 @@ impl ClientConnection {
         if is_open {
             return Ok(());
         }
-        let error = Diagnostic::new(ErrorCode::Unavailable, "the client has closed its side of the connection");
+        let error = Diagnostic::new(
+            ErrorCode::Unavailable,
+            "the client has closed its side of the connection",
+        );
         Err(Error::Relayed(error.unchanged().hint("keep it open until the response has arrived")))
     }
 }

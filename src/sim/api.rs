@@ -1,8 +1,9 @@
 //! The interface of a cluster, whether it is simulated or a set of processes.
 //!
-//! A `KeyRequest` has the same shape from the prompt or from HTTP down to the `Backend`. It ends in one of three ways:
-//! with a reply, with an error that rules out an effect, or with one that [is indeterminate](Error::is_indeterminate).
-//! Reports and errors are plain data. The backends make them, and the prompt and the servers render them.
+//! A `KeyRequest` has the same shape from the prompt or from HTTP down to the `Backend`. It ends in
+//! one of three ways: with a reply, with an error that rules out an effect, or with one that
+//! [is indeterminate](Error::is_indeterminate). Reports and errors are plain data. The backends
+//! make them, and the prompt and the servers render them.
 //!
 //! Tests: `tests/integration/conformance.rs` runs one suite on every backend.
 
@@ -25,4 +26,6 @@ pub use kvsim_core::protocol::membership::MemberState;
 pub use kvsim_core::storage::StorageError;
 pub use kvsim_core::types::{Condition, Diagnostic, ErrorCode, KeyChange, KeyWrite, Transaction};
 
-pub use {backend::*, open_transactions::*, report::*, request::*, settings::*, summary::StoredKeys};
+pub use {
+    backend::*, open_transactions::*, report::*, request::*, settings::*, summary::StoredKeys,
+};

@@ -1,31 +1,35 @@
 //! The simulated cluster: the nodes, their network and their disks, in virtual time from one seed.
 //!
-//! A [`Cluster`] is a discrete-event simulator. Each host has a disk and, while it is up, a node: the same code that
-//! `kvsim node` runs on sockets. Events are message arrivals, finished commits and timers. One thread runs them in time
-//! order, breaking ties by scheduling order. The simulator makes no protocol decisions.
+//! A [`Cluster`] is a discrete-event simulator. Each host has a disk and, while it is up, a node:
+//! the same code that `kvsim node` runs on sockets. Events are message arrivals, finished commits
+//! and timers. One thread runs them in time order, breaking ties by scheduling order. The simulator
+//! makes no protocol decisions.
 //!
-//! Every blocking call starts something, then calls [`Cluster::step`] until it is done. [`Cluster::put`] hands a
-//! request to a coordinator (`requests.rs`), and [`Cluster::add_node`] hands a command to the leader (`admin/job.rs`).
+//! Every blocking call starts something, then calls [`Cluster::step`] until it is done.
+//! [`Cluster::put`] hands a request to a coordinator (`requests.rs`), and [`Cluster::add_node`]
+//! hands a command to the leader (`admin/job.rs`).
 //!
-//! | part | owns |
-//! |---|---|
-//! | `World` | the hosts, network, disks, faults, clock and event queue. It reports what happens as observations |
-//! | `Observers` | the consumers of observations: checkers (`check/`), trace and metrics (`record/`), client history |
-//! | `Replies` | the replies that have not been collected yet |
-//! | `WorkloadState` | the simulated background clients |
-//! | `ChangeLog` | the ring change in progress, and the results of earlier ones |
-//! | `InterruptState` | the point at which the running command stops |
+//! - `World` owns the hosts, network, disks, faults, clock and event queue. It reports what happens
+//!   as observations.
+//! - `Observers` owns the consumers of observations: checkers (`check/`), trace and metrics
+//!   (`record/`), client history.
+//! - `Replies` owns the replies that have not been collected yet.
+//! - `WorkloadState` owns the simulated background clients.
+//! - `ChangeLog` owns the ring change in progress, and the results of earlier ones.
+//! - `InterruptState` owns the point at which the running command stops.
 //!
-//! No part calls back into [`Cluster`]. `dispatch.rs` routes each event, and each output of a node, to the right part.
-//! Only the cluster runs events. Other work belongs to types that borrow its parts: [`Clients`] tracks requests,
-//! [`Inspector`] builds reports, [`Records`] controls recording, [`SessionControl`] serves the prompt, and [`Rig`]
-//! injects the faults that only tests use.
+//! No part calls back into [`Cluster`]. `dispatch.rs` routes each event, and each output of a node,
+//! to the right part. Only the cluster runs events. Other work belongs to types that borrow its
+//! parts: [`Clients`] tracks requests, [`Inspector`] builds reports, [`Records`] controls
+//! recording, [`SessionControl`] serves the prompt, and [`Rig`] injects the faults that only tests
+//! use.
 //!
-//! Caveats: a client is co-located with its coordinator, so its request and the reply take no network time. A killed
-//! node is silent. All nodes share one real machine, so simulated replicas do not protect against losing its disk.
+//! Caveats: a client is co-located with its coordinator, so its request and the reply take no
+//! network time. A killed node is silent. All nodes share one real machine, so simulated replicas
+//! do not protect against losing its disk.
 //!
-//! Tests: `tests/integration/cluster/` has one file per topic. Campaigns (`tests/campaign`) inject random faults while
-//! a watcher checks every event through `view.rs`.
+//! Tests: `tests/integration/cluster/` has one file per topic. Campaigns (`tests/campaign`) inject
+//! random faults while a watcher checks every event through `view.rs`.
 
 mod admin;
 mod backend;
@@ -68,8 +72,8 @@ use self::world::World;
 use self::world::event::SimEvent;
 use self::world::observation::{LossCause, Observation, Sink};
 use crate::api::{
-    AdminCommand, AdminResult, Backend, CheckReport, Error, OpReport, OpenReport, OpenTransactions, Placement,
-    ReadReport, RequestOptions, RingChangeReport, WriteReport,
+    AdminCommand, AdminResult, Backend, CheckReport, Error, OpReport, OpenReport, OpenTransactions,
+    Placement, ReadReport, RequestOptions, RingChangeReport, WriteReport,
 };
 
 pub use crate::api::workload::MAX_CLIENTS;
@@ -88,7 +92,8 @@ pub use world::clients::MAX_IN_FLIGHT;
 pub use world::config::{Backing, ClusterConfig, TestOptions};
 pub use world::trap::{Trap, TrapEffect, TrapEvent};
 
-/// A simulated cluster that you can break. It runs on the caller's thread, and the same seed gives the same run.
+/// A simulated cluster that you can break. It runs on the caller's thread, and the same seed gives
+/// the same run.
 ///
 /// ```
 /// use std::time::Duration;
@@ -101,7 +106,8 @@ pub use world::trap::{Trap, TrapEffect, TrapEvent};
 ///
 /// // The side with one node has no quorum. The other side keeps serving.
 /// cluster.partition(&[vec!["node1"], vec!["node2", "node3"]], false)?;
-/// let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..RequestOptions::default() };
+/// let via =
+///     |node: &str| RequestOptions { via: Some(node.to_owned()), ..RequestOptions::default() };
 /// assert_eq!(cluster.get(b"apple", &via("node1")).unwrap_err().code(), ErrorCode::Timeout);
 /// cluster.put(b"apple", b"green", &via("node2"))?;
 ///
@@ -112,19 +118,22 @@ pub use world::trap::{Trap, TrapEffect, TrapEvent};
 /// # Ok::<(), kvsim_sim::Error>(())
 /// ```
 ///
-/// | to | call |
-/// |---|---|
-/// | read and write | [`get`](Self::get), [`put`](Self::put), [`delete`](Self::delete) |
-/// | have several requests in flight | [`start_get`](Self::start_get), [`start_put`](Self::start_put), [`take_answer`](Self::take_answer) |
-/// | move virtual time | [`advance`](Self::advance), [`step`](Self::step), [`now`](Self::now) |
-/// | break a node | [`kill`](Self::kill), [`power_loss`](Self::power_loss), [`pause`](Self::pause), [`slow`](Self::slow), [`skew`](Self::skew), [`set_disk`](Self::set_disk) |
-/// | break the network | [`partition`](Self::partition), [`drop_messages`](Self::drop_messages) |
-/// | recover | [`restart`](Self::restart), [`resume`](Self::resume), [`heal`](Self::heal), [`repair`](Self::repair) |
-/// | change the ring | [`add_node`](Self::add_node), [`remove_node`](Self::remove_node) |
-/// | look inside | [`members`](Self::members), [`locate`](Self::locate), [`peek`](Self::peek), [`check`](Self::check) |
+/// - To read and write: [`get`](Self::get), [`put`](Self::put), [`delete`](Self::delete).
+/// - To have several requests in flight: [`start_get`](Self::start_get),
+///   [`start_put`](Self::start_put), [`take_answer`](Self::take_answer).
+/// - To move virtual time: [`advance`](Self::advance), [`step`](Self::step), [`now`](Self::now).
+/// - To break a node: [`kill`](Self::kill), [`power_loss`](Self::power_loss),
+///   [`pause`](Self::pause), [`slow`](Self::slow), [`skew`](Self::skew),
+///   [`set_disk`](Self::set_disk).
+/// - To break the network: [`partition`](Self::partition), [`drop_messages`](Self::drop_messages).
+/// - To recover: [`restart`](Self::restart), [`resume`](Self::resume), [`heal`](Self::heal),
+///   [`repair`](Self::repair).
+/// - To change the ring: [`add_node`](Self::add_node), [`remove_node`](Self::remove_node).
+/// - To look inside: [`members`](Self::members), [`locate`](Self::locate), [`peek`](Self::peek),
+///   [`check`](Self::check).
 ///
-/// Virtual time passes in `advance` and `step`, and while a call waits for its result. A request times out after one
-/// virtual second.
+/// Virtual time passes in `advance` and `step`, and while a call waits for its result. A request
+/// times out after one virtual second.
 #[derive(Debug)]
 pub struct Cluster {
     world: World,
@@ -144,16 +153,19 @@ impl Cluster {
         ClusterBuilder(ClusterConfig { nodes: 3, ..ClusterConfig::default() })
     }
 
-    /// Recovers the cluster that `backing` holds, or creates one with `config.nodes` nodes if it holds none.
+    /// Recovers the cluster that `backing` holds, or creates one with `config.nodes` nodes if it
+    /// holds none.
     ///
     /// # Errors
-    /// E401 if a setting is out of range, E140 if it contradicts the directory, or a storage error for a corrupt WAL.
+    /// E401 if a setting is out of range, E140 if it contradicts the directory, or a storage error
+    /// for a corrupt WAL.
     #[doc(hidden)]
     pub fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
         Cluster::open_with(config, TestOptions::default(), backing, Arc::default())
     }
 
-    /// Like [`Cluster::open`], with test options and an [interrupt flag](SessionControl::set_interrupt).
+    /// Like [`Cluster::open`], with test options and an
+    /// [interrupt flag](SessionControl::set_interrupt).
     #[doc(hidden)]
     pub fn open_with(
         mut config: ClusterConfig,
@@ -180,7 +192,8 @@ impl Cluster {
             data_dir::create(&mut cluster)?;
         } else {
             data_dir::recover(&mut cluster, &labels, &mut report)?;
-            // Save the markers now, so that an older copy is recognised as stale even if this session is killed.
+            // Save the markers now, so that an older copy is recognised as stale even if this
+            // session is killed.
             cluster.world.save_marks();
         }
         report.notes.extend(cluster.world.dir.directory.finish_recovery());
@@ -188,7 +201,12 @@ impl Cluster {
     }
 
     /// Writes a value and waits for the reply.
-    pub fn put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
+    pub fn put(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        options: &RequestOptions,
+    ) -> Result<WriteReport, Error> {
         let id = self.start_put(key, value, options)?;
         self.wait(id).map(OpReport::into_written)
     }
@@ -199,7 +217,8 @@ impl Cluster {
         self.wait(id).map(OpReport::into_read)
     }
 
-    /// Deletes a key and waits for the reply. Reads the key first, at the same level, to set [`WriteReport::existed`].
+    /// Deletes a key and waits for the reply. Reads the key first, at the same level, to set
+    /// [`WriteReport::existed`].
     pub fn delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
         let id = self.start_delete(key, options)?;
         self.wait(id).map(OpReport::into_written)
@@ -207,8 +226,13 @@ impl Cluster {
 
     /// Adds a node with `weight` times `vnodes` tokens, and waits until the ring has changed.
     pub fn add_node(&mut self, label: &str, weight: f64) -> Result<RingChangeReport, Error> {
-        let result = self.run_admin(AdminCommand::AddNode { label: label.to_owned(), weight, via: None })?;
-        if let AdminResult::Added(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+        let result =
+            self.run_admin(AdminCommand::AddNode { label: label.to_owned(), weight, via: None })?;
+        if let AdminResult::Added(report) = result {
+            Ok(report)
+        } else {
+            unreachable!("{result:?}")
+        }
     }
 
     /// Removes a node and waits until the ring has changed. A node that is down needs `force`.
@@ -222,7 +246,8 @@ impl Cluster {
         let Some((at, event)) = self.world.queue.pop() else { return false };
         self.world.now = self.world.now.max(at);
 
-        // The link is checked on arrival, so a partition also loses the messages that were already under way.
+        // The link is checked on arrival, so a partition also loses the messages that were already
+        // under way.
         if let SimEvent::Arrive { envelope, number, .. } = &event
             && self.world.network.is_cut(envelope.from, envelope.to)
         {
@@ -241,22 +266,42 @@ impl Cluster {
         self.advance_with_progress(Duration::from(duration.into()), |_| {});
     }
 
-    /// Starts a put without waiting. It proceeds as virtual time passes; [`Cluster::take_answer`] returns its result.
-    pub fn start_put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
+    /// Starts a put without waiting. It proceeds as virtual time passes; [`Cluster::take_answer`]
+    /// returns its result.
+    pub fn start_put(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        options: &RequestOptions,
+    ) -> Result<OperationId, Error> {
         if value.len() > self.world.config.max_value {
-            return Err(LimitError::Value { len: value.len(), max: self.world.config.max_value }.into());
+            return Err(
+                LimitError::Value { len: value.len(), max: self.world.config.max_value }.into()
+            );
         }
-        self.start_op(Key::new(key)?, ClientOp::Put { value: Some(value.into()), expires: None }, options)
+        self.start_op(
+            Key::new(key)?,
+            ClientOp::Put { value: Some(value.into()), expires: None },
+            options,
+        )
     }
 
     /// Starts a get without waiting, like [`Cluster::start_put`].
-    pub fn start_get(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
+    pub fn start_get(
+        &mut self,
+        key: &[u8],
+        options: &RequestOptions,
+    ) -> Result<OperationId, Error> {
         self.start_op(Key::new(key)?, ClientOp::Get, options)
     }
 
     /// Starts a delete without waiting.
     #[doc(hidden)]
-    pub fn start_delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
+    pub fn start_delete(
+        &mut self,
+        key: &[u8],
+        options: &RequestOptions,
+    ) -> Result<OperationId, Error> {
         self.start_op(Key::new(key)?, ClientOp::Delete, options)
     }
 
@@ -280,15 +325,16 @@ impl Cluster {
         self.world.locate(key)
     }
 
-    /// Returns the value of `key` on one node, without side effects. Returns `Some(None)` if the node has no value, and
-    /// `None` if the node is not running or is still writing the value.
+    /// Returns the value of `key` on one node, without side effects. Returns `Some(None)` if the
+    /// node has no value, and `None` if the node is not running or is still writing the value.
     pub fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
         self.world.peek(node, key)
     }
 
     /// Checks every invariant against the current state. `kvsim guide testing` lists them.
     pub fn check(&mut self) -> CheckReport {
-        let report = session::check_state(&self.world, &self.changes, &mut self.observers, &mut |_| true);
+        let report =
+            session::check_state(&self.world, &self.changes, &mut self.observers, &mut |_| true);
         let Some(report) = report else { unreachable!("nothing stops it") };
         report
     }
@@ -311,7 +357,8 @@ impl Cluster {
         (backend as &mut dyn Any).downcast_mut()
     }
 
-    /// Returns the configuration. In a recovered cluster, `replicas` and `vnodes` come from the directory.
+    /// Returns the configuration. In a recovered cluster, `replicas` and `vnodes` come from the
+    /// directory.
     pub fn config(&self) -> &ClusterConfig {
         &self.world.config
     }

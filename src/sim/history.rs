@@ -1,8 +1,9 @@
 //! Records the operations that clients observed, on any store, and checks them for linearizability.
 //!
-//! A history is a list of [`RecordedOp`]s. Each key is an initially empty register. A key is *linearizable* if its
-//! operations can be put in a total order in which each takes effect between its start and its end, and each read
-//! returns the value of the preceding write (Herlihy and Wing, 1990).
+//! A history is a list of [`RecordedOp`]s. Each key is an initially empty register. A key is
+//! *linearizable* if its operations can be put in a total order in which each takes effect between
+//! its start and its end, and each read returns the value of the preceding write (Herlihy and Wing,
+//! 1990).
 //!
 //! | module | purpose |
 //! |---|---|
@@ -16,10 +17,12 @@
 //! | `zones` | the fast path for keys whose written values are unique |
 //! | `register` | the per-key representation that these checks use |
 //!
-//! Caveat: a verdict covers only this history. A store that passes may still violate linearizability in another run.
+//! Caveat: a verdict covers only this history. A store that passes may still violate
+//! linearizability in another run.
 //!
-//! Tests: the `tests.rs` beside the files compare with a brute-force search. `tests/integration/histories.rs` checks
-//! histories that Jepsen recorded, and reads saved histories back.
+//! Tests: the `tests.rs` beside the files compare with a brute-force search.
+//! `tests/integration/histories.rs` checks histories that Jepsen recorded, and reads saved
+//! histories back.
 
 mod anomalies;
 mod outage;
@@ -60,16 +63,23 @@ pub struct RecordedOp {
     pub outcome: OpStatus,
     /// The invocation.
     pub start: Moment,
-    /// The response, or the moment that the client gave up. If neither occurred, the end of the history.
+    /// The response, or the moment that the client gave up. If neither occurred, the end of the
+    /// history.
     pub end: Moment,
     /// The line of the request in the history's file, from 1.
     pub line: usize,
 }
 
 impl RecordedOp {
-    /// Creates an operation from just its start and end ticks, which may come from any single zero-based clock.
-    /// A tick counts as a microsecond.
-    pub fn between(start: u64, end: u64, key: &[u8], action: Action, outcome: OpStatus) -> RecordedOp {
+    /// Creates an operation from just its start and end ticks, which may come from any single
+    /// zero-based clock. A tick counts as a microsecond.
+    pub fn between(
+        start: u64,
+        end: u64,
+        key: &[u8],
+        action: Action,
+        outcome: OpStatus,
+    ) -> RecordedOp {
         let [start, end] = [start, end].map(|tick| Moment { tick: tick + 1, time: Time(tick) });
         RecordedOp { client: 0, node: None, key: key.into(), action, outcome, start, end, line: 0 }
     }
@@ -84,9 +94,11 @@ pub enum Action {
     Write(Option<Value>),
     /// Writes `new` if the key has the value `expected`.
     CompareAndSet { expected: Option<Value>, new: Option<Value> },
-    /// Adds `by` to the key's number, with the returned `sum` if it succeeded. A missing value counts as 0.
+    /// Adds `by` to the key's number, with the returned `sum` if it succeeded. A missing value
+    /// counts as 0.
     Increment { by: i64, sum: Option<i64> },
-    /// A value that the key may have had when the history began. It is not a request, but is checked as a write.
+    /// A value that the key may have had when the history began. It is not a request, but is
+    /// checked as a write.
     Initial(Option<Value>),
 }
 
@@ -99,7 +111,9 @@ impl Action {
     /// Returns the value observed on success, if any. For an increment, 0 may also mean no value.
     fn found(&self) -> Option<Option<Value>> {
         match self {
-            Action::Read(value) | Action::CompareAndSet { expected: value, .. } => Some(value.clone()),
+            Action::Read(value) | Action::CompareAndSet { expected: value, .. } => {
+                Some(value.clone())
+            }
             Action::Increment { by, sum } => Some(number_value(sum.as_ref()?.checked_sub(*by)?)),
             Action::Write(_) | Action::Initial(_) => None,
         }
@@ -109,9 +123,9 @@ impl Action {
     fn written(&self) -> Option<Option<Value>> {
         match self {
             Action::Read(_) => None,
-            Action::Write(value) | Action::Initial(value) | Action::CompareAndSet { new: value, .. } => {
-                Some(value.clone())
-            }
+            Action::Write(value)
+            | Action::Initial(value)
+            | Action::CompareAndSet { new: value, .. } => Some(value.clone()),
             Action::Increment { sum, .. } => sum.map(number_value),
         }
     }
@@ -141,7 +155,8 @@ impl NodeNames {
 /// A point in a history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Moment {
-    /// The position in the order of all moments, from 1. Operations that share a tick are concurrent.
+    /// The position in the order of all moments, from 1. Operations that share a tick are
+    /// concurrent.
     pub tick: u64,
     /// The time on the session's clock.
     pub time: Time,

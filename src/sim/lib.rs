@@ -1,8 +1,9 @@
 //! A deterministic simulator of a Dynamo-style key-value cluster.
 //!
-//! A [`Cluster`] runs the nodes of [`kvsim_core`], with their network and disks, on the caller's thread. You can read
-//! and write keys, kill nodes, partition the network and change the ring. Time is virtual, so a timeout needs no real
-//! wait. All randomness comes from one seed, so the same calls always give the same run.
+//! A [`Cluster`] runs the nodes of [`kvsim_core`], with their network and disks, on the caller's
+//! thread. You can read and write keys, kill nodes, partition the network and change the ring. Time
+//! is virtual, so a timeout needs no real wait. All randomness comes from one seed, so the same
+//! calls always give the same run.
 //!
 //! ```
 //! use kvsim_sim::{Cluster, Level, RequestOptions};
@@ -33,8 +34,8 @@
 //!
 //! # Stability
 //!
-//! The types at the root of this crate are its public API. The modules are the implementation, and may change in any
-//! release. To learn how the simulator works, start with [`cluster`].
+//! The types at the root of this crate are its public API. The modules are the implementation, and
+//! may change in any release. To learn how the simulator works, start with [`cluster`].
 //!
 //! The crate `kvsim` adds an interactive prompt, lessons and a guide.
 
@@ -48,9 +49,9 @@ pub mod history;
 
 #[doc(inline)]
 pub use api::{
-    Absence, CheckReport, DiskFault, Error, HealScope, LostWrite, MissedWrite, NewPrimaries, OpReport, PairReport,
-    Placement, ReadReport, RepairReport, RequestOptions, RestartReport, RingChangeReport, TransactionReport,
-    WriteReport, WriteSummary,
+    Absence, CheckReport, DiskFault, Error, HealScope, LostWrite, MissedWrite, NewPrimaries,
+    OpReport, PairReport, Placement, ReadReport, RepairReport, RequestOptions, RestartReport,
+    RingChangeReport, TransactionReport, WriteReport, WriteSummary,
 };
 #[doc(inline)]
 pub use cluster::{Cluster, ClusterBuilder};
@@ -60,5 +61,7 @@ pub use kvsim_core::{
     node::{NodeOutage, RestoreWait},
     protocol::{envelope::OperationId, ring_change::RepairStats},
     storage::StorageError,
-    types::{Diagnostic, Epoch, ErrorCode, Found, Invariant, LimitError, NodeId, Version, Violation},
+    types::{
+        Diagnostic, Epoch, ErrorCode, Found, Invariant, LimitError, NodeId, Version, Violation,
+    },
 };

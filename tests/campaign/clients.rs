@@ -1,10 +1,13 @@
-//! The clients of a run: their requests, the answers, and whether a single copy of the data could have given them.
+//! The clients of a run: their requests, the answers, and whether a single copy of the data could
+//! have given them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Duration, Invariant, Key, Time, Violation};
-use kvsim_sim::api::{KeyAction, OpReport, ReadReport, RequestOptions, TracedMessage, TransactionReport, WriteReport};
+use kvsim_sim::api::{
+    KeyAction, OpReport, ReadReport, RequestOptions, TracedMessage, TransactionReport, WriteReport,
+};
 use kvsim_sim::cluster::Cluster;
 
 use super::history::PeriodHistory;
@@ -35,14 +38,20 @@ impl PlanClients {
     /// Starts a request, and does not wait for its answer.
     pub fn start(&mut self, cluster: &mut Cluster, request: &PlanRequest) {
         let ttl = if let PlanOp::Put(_, ttl) = request.op { ttl.map(Into::into) } else { None };
-        let options =
-            RequestOptions { level: Some(request.level), via: request.via.clone(), ttl, ..RequestOptions::default() };
+        let options = RequestOptions {
+            level: Some(request.level),
+            via: request.via.clone(),
+            ttl,
+            ..RequestOptions::default()
+        };
         if !self.keys.contains(&request.key) {
             self.keys.insert(request.key.clone());
         }
 
         let started = match request.op {
-            PlanOp::Put(number, _) => cluster.start_put(request.key.as_bytes(), value_of(number).as_bytes(), &options),
+            PlanOp::Put(number, _) => {
+                cluster.start_put(request.key.as_bytes(), value_of(number).as_bytes(), &options)
+            }
             PlanOp::Get => cluster.start_get(request.key.as_bytes(), &options),
             PlanOp::Delete => cluster.start_delete(request.key.as_bytes(), &options),
             PlanOp::Hot(kind, number) => {
@@ -62,7 +71,9 @@ impl PlanClients {
                     && let Ok(key) = Key::new(&request.key)
                 {
                     let action = match request.op {
-                        PlanOp::Put(number, _) => KeyAction::Put(value_of(number).as_bytes().into()),
+                        PlanOp::Put(number, _) => {
+                            KeyAction::Put(value_of(number).as_bytes().into())
+                        }
                         _ => KeyAction::Get,
                     };
                     self.history.begin(id, &key, &action, cluster.now());
@@ -88,11 +99,21 @@ impl PlanClients {
                         Some(_) => ("an expired value", "none"),
                         None => ("no value", "one that has not expired yet"),
                     };
-                    return Some(Violation::new(Invariant::Kv4, format!("a read of {}", request.key), found, expected));
+                    return Some(Violation::new(
+                        Invariant::Kv4,
+                        format!("a read of {}", request.key),
+                        found,
+                        expected,
+                    ));
                 }
                 Ok(OpReport::Read(read)) if has_wrong_ttl(cluster, &request, read) => {
                     let subject = format!("a read of {}", request.key);
-                    return Some(Violation::new(Invariant::Kv4, subject, "another TTL", "the one that was written"));
+                    return Some(Violation::new(
+                        Invariant::Kv4,
+                        subject,
+                        "another TTL",
+                        "the one that was written",
+                    ));
                 }
                 Ok(
                     OpReport::Read(ReadReport { took, .. })
@@ -112,14 +133,24 @@ impl PlanClients {
         let timeouts = if matches!(oldest.op, PlanOp::Transaction(..)) { 2 } else { 1 };
         let is_overdue = start.plus(cluster.config().timeout.times(timeouts)).plus(GRACE) < now;
         is_overdue.then(|| {
-            Violation::new(Invariant::Kv11, format!("a client of {}", oldest.key), "no answer", "one by its deadline")
+            Violation::new(
+                Invariant::Kv11,
+                format!("a client of {}", oldest.key),
+                "no answer",
+                "one by its deadline",
+            )
         })
     }
 
-    /// Returns the key of the last message that was sent `until` a time, with its messages until then.
+    /// Returns the key of the last message that was sent `until` a time, with its messages until
+    /// then.
     ///
     /// Shrinking leaves only the keys that a violation needs, and that is mostly one.
-    pub fn last_used_key(&self, cluster: &Cluster, until: Time) -> Option<(String, Vec<TracedMessage>)> {
+    pub fn last_used_key(
+        &self,
+        cluster: &Cluster,
+        until: Time,
+    ) -> Option<(String, Vec<TracedMessage>)> {
         let used = self.keys.iter().filter_map(|key| {
             let mut messages = cluster.inspect().messages_about(key.as_bytes());
             messages.retain(|message| message.sent <= until);
@@ -128,7 +159,8 @@ impl PlanClients {
         used.max_by_key(|(sent, ..)| *sent).map(|(_, key, messages)| (key.clone(), messages))
     }
 
-    /// KV-5, KV-14 and KV-15: checks that the history is linearizable. Returns the number of keys that stay undecided.
+    /// KV-5, KV-14 and KV-15: checks that the history is linearizable. Returns the number of keys
+    /// that stay undecided.
     ///
     /// # Errors
     /// A violation, with the time of the first read that is not linearizable.
@@ -148,12 +180,15 @@ fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
     })
 }
 
-/// Returns true if the value of a register has lost its TTL, has gained one, or lives too long. The cluster's own checks
-/// take the expiry of a transaction from its coordinator, but here the value tells which TTL the client gave.
+/// Returns true if the value of a register has lost its TTL, has gained one, or lives too long. The
+/// cluster's own checks take the expiry of a transaction from its coordinator, but here the value
+/// tells which TTL the client gave.
 fn has_wrong_ttl(cluster: &Cluster, request: &PlanRequest, read: &ReadReport) -> bool {
     let (PlanOp::Transaction(..), Some(value)) = (&request.op, &read.value) else { return false };
     match ttl_of(&request.key, number_of(value)) {
-        Some(ttl) => read.expires.is_none_or(|expires| expires > cluster.world_view().latest_clock().plus(ttl)),
+        Some(ttl) => read
+            .expires
+            .is_none_or(|expires| expires > cluster.world_view().latest_clock().plus(ttl)),
         None => read.expires.is_some(),
     }
 }
@@ -174,7 +209,8 @@ mod tests {
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         let mut clients = PlanClients::default();
         let starts = ["c", "a", "b", "a"].map(|key| {
-            let request = PlanRequest { key: key.to_owned(), level: Level::All, via: None, op: PlanOp::Get };
+            let request =
+                PlanRequest { key: key.to_owned(), level: Level::All, via: None, op: PlanOp::Get };
             cluster.advance(Duration::from_millis(100));
             clients.start(&mut cluster, &request);
             cluster.now()
@@ -184,6 +220,9 @@ mod tests {
         let until = starts[1].plus(Duration::from_millis(50));
         let (key, messages) = clients.last_used_key(&cluster, until).unwrap();
         assert_eq!(key, "a");
-        assert!(messages.iter().all(|message| (starts[1]..until).contains(&message.sent)), "{messages:?}");
+        assert!(
+            messages.iter().all(|message| (starts[1]..until).contains(&message.sent)),
+            "{messages:?}"
+        );
     }
 }

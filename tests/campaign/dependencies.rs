@@ -1,16 +1,20 @@
-//! Judges a history of transactions by the cycles among their dependencies, as Elle does (Kingsbury and Alvaro, "Elle:
-//! Inferring Isolation Anomalies from Experimental Observations", 2020; the dependencies are those of Adya, 1999).
+//! Judges a history of transactions by the cycles among their dependencies, as Elle does (Kingsbury
+//! and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations", 2020; the
+//! dependencies are those of Adya, 1999).
 //!
-//! Each write has a value of its own, so a read names the transaction that it depends on. The order of a key's values is
-//! inferred: a write follows what its transaction has read of the key, and what had been seen of the key before it began.
-//! If the dependencies and real time form a cycle, no serial order explains the history: it is not strictly serializable.
+//! Each write has a value of its own, so a read names the transaction that it depends on. The order
+//! of a key's values is inferred: a write follows what its transaction has read of the key, and
+//! what had been seen of the key before it began. If the dependencies and real time form a cycle,
+//! no serial order explains the history: it is not strictly serializable.
 //!
-//! Caveat: a cycle is a proof, but its absence is none. Two writes that overlap, and that nobody has read, have no known order.
+//! Caveat: a cycle is a proof, but its absence is none. Two writes that overlap, and that nobody
+//! has read, have no known order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A transaction that has committed, or may have. A plain get or put is one too. Leave out those that have failed.
+/// A transaction that has committed, or may have. A plain get or put is one too. Leave out those
+/// that have failed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ObservedTransaction {
     /// The value that it has found in each key, before its own writes. `None` is the initial state.
@@ -61,7 +65,9 @@ impl IsolationAnomaly {
     pub fn transactions(&self) -> Vec<usize> {
         match self {
             IsolationAnomaly::UnwrittenRead(reader) => vec![*reader],
-            IsolationAnomaly::Cycle(cycle) => cycle.iter().map(|(transaction, _)| *transaction).collect(),
+            IsolationAnomaly::Cycle(cycle) => {
+                cycle.iter().map(|(transaction, _)| *transaction).collect()
+            }
         }
     }
 }
@@ -69,9 +75,12 @@ impl IsolationAnomaly {
 impl fmt::Display for IsolationAnomaly {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            IsolationAnomaly::UnwrittenRead(_) => f.write_str("a read of a value that was not committed"),
+            IsolationAnomaly::UnwrittenRead(_) => {
+                f.write_str("a read of a value that was not committed")
+            }
             IsolationAnomaly::Cycle(cycle) => {
-                let kinds: Vec<&str> = cycle.iter().map(|(_, dependency)| dependency.name()).collect();
+                let kinds: Vec<&str> =
+                    cycle.iter().map(|(_, dependency)| dependency.name()).collect();
                 write!(f, "a cycle of dependencies ({})", kinds.join(", "))
             }
         }
@@ -81,7 +90,8 @@ impl fmt::Display for IsolationAnomaly {
 /// A key, and one of its values.
 type KeyValue = (u64, Option<u64>);
 
-/// Returns an anomaly of the history, if it finds one. It takes O(transactions × concurrent transactions).
+/// Returns an anomaly of the history, if it finds one. It takes O(transactions × concurrent
+/// transactions).
 pub fn find_isolation_anomaly(history: &[ObservedTransaction]) -> Option<IsolationAnomaly> {
     let mut writers: BTreeMap<KeyValue, usize> = BTreeMap::new();
     for (index, transaction) in history.iter().enumerate() {
@@ -89,7 +99,8 @@ pub fn find_isolation_anomaly(history: &[ObservedTransaction]) -> Option<Isolati
     }
 
     // An indeterminate transaction has committed if one that has committed has read its write.
-    let mut committed: BTreeSet<usize> = (0..history.len()).filter(|index| history[*index].end.is_some()).collect();
+    let mut committed: BTreeSet<usize> =
+        (0..history.len()).filter(|index| history[*index].end.is_some()).collect();
     let mut unvisited = Vec::from_iter(committed.iter().copied());
     let mut readers: BTreeMap<KeyValue, Vec<usize>> = BTreeMap::new();
     let mut graph = Graph::default();
@@ -152,11 +163,16 @@ fn value_order(
     order
 }
 
-/// Returns the pairs of `transactions` of which the first ends before the second starts, with no third between them.
-fn in_sequence(history: &[ObservedTransaction], transactions: impl Iterator<Item = usize>) -> Vec<(usize, usize)> {
+/// Returns the pairs of `transactions` of which the first ends before the second starts, with no
+/// third between them.
+fn in_sequence(
+    history: &[ObservedTransaction],
+    transactions: impl Iterator<Item = usize>,
+) -> Vec<(usize, usize)> {
     // At equal times starts come first: transactions that touch are concurrent.
-    let events =
-        transactions.flat_map(|index| [(Some(history[index].start), false, index), (history[index].end, true, index)]);
+    let events = transactions.flat_map(|index| {
+        [(Some(history[index].start), false, index), (history[index].end, true, index)]
+    });
     let events: BTreeSet<(u64, bool, usize)> =
         events.filter_map(|(at, is_end, index)| Some((at?, is_end, index))).collect();
 
@@ -184,9 +200,11 @@ impl Graph {
         }
     }
 
-    /// Searches depth first, without recursion: a history may have many thousands of transactions in sequence.
+    /// Searches depth first, without recursion: a history may have many thousands of transactions
+    /// in sequence.
     fn cycle(&self) -> Option<Vec<(usize, Dependency)>> {
-        let successors = |index: usize| self.0.get(&index).into_iter().flat_map(BTreeMap::keys).copied();
+        let successors =
+            |index: usize| self.0.get(&index).into_iter().flat_map(BTreeMap::keys).copied();
         let mut finished = BTreeSet::new();
         for &root in self.0.keys() {
             let mut path = vec![(root, successors(root))];
@@ -199,10 +217,17 @@ impl Graph {
                     continue;
                 };
                 if !on_path.insert(next) {
-                    let members =
-                        Vec::from_iter(path.iter().map(|(index, _)| *index).skip_while(|index| *index != next));
+                    let members = Vec::from_iter(
+                        path.iter().map(|(index, _)| *index).skip_while(|index| *index != next),
+                    );
                     let following = members.iter().skip(1).chain([&next]);
-                    return Some(members.iter().zip(following).map(|(one, next)| (*one, self.0[one][next])).collect());
+                    return Some(
+                        members
+                            .iter()
+                            .zip(following)
+                            .map(|(one, next)| (*one, self.0[one][next]))
+                            .collect(),
+                    );
                 }
                 path.push((next, successors(next)));
             }

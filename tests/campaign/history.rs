@@ -1,14 +1,17 @@
 //! Judges the history of a run's plain reads and writes (KV-5).
 //!
-//! Wrong clocks, a clear and lost data suspend that promise. So the history is checked in periods, each from the end of
-//! one such fault to the next. Within a period, all that was acknowledged before counts as the initial value.
+//! Wrong clocks, a clear and lost data suspend that promise. So the history is checked in periods,
+//! each from the end of one such fault to the next. Within a period, all that was acknowledged
+//! before counts as the initial value.
 
 use std::collections::BTreeMap;
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Invariant, Key, Time, Violation};
 use kvsim_sim::api::{Error, KeyAction, OpReport};
-use kvsim_sim::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, Verdict, judge};
+use kvsim_sim::history::{
+    Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, Verdict, judge,
+};
 
 use crate::counted;
 
@@ -36,8 +39,14 @@ impl PeriodHistory {
         self.requests += 1;
     }
 
-    /// Notes the answer to a request, if it has begun here. `period` is the start of the present one.
-    pub fn end(&mut self, id: OperationId, answer: &Result<OpReport, Error>, (now, period): (Time, Time)) {
+    /// Notes the answer to a request, if it has begun here. `period` is the start of the present
+    /// one.
+    pub fn end(
+        &mut self,
+        id: OperationId,
+        answer: &Result<OpReport, Error>,
+        (now, period): (Time, Time),
+    ) {
         let Some((ticket, index, start)) = self.open.remove(&id) else { return };
         self.recorder.end(ticket, answer.as_ref(), now);
         if matches!(answer, Ok(OpReport::Read(_))) && period <= start {
@@ -48,14 +57,20 @@ impl PeriodHistory {
     /// Judges every period, as [`judge_keys`] does.
     pub fn check(&self) -> Result<usize, Violation> {
         let all = self.recorder.history().operations;
-        let periods =
-            self.reads.iter().map(|(start, reads)| period_from(*start, &all, reads.iter().map(|it| &all[*it])));
+        let periods = self
+            .reads
+            .iter()
+            .map(|(start, reads)| period_from(*start, &all, reads.iter().map(|it| &all[*it])));
         periods.map(|period| judge_keys(Invariant::Kv5, &period)).sum()
     }
 }
 
 /// Returns the history of the period that begins at `start`, given its reads.
-fn period_from<'a>(start: Time, all: &[RecordedOp], reads: impl Iterator<Item = &'a RecordedOp>) -> Vec<RecordedOp> {
+fn period_from<'a>(
+    start: Time,
+    all: &[RecordedOp],
+    reads: impl Iterator<Item = &'a RecordedOp>,
+) -> Vec<RecordedOp> {
     let mut history = Vec::new();
     // True for each earlier value that was acknowledged before the period.
     let mut earlier = BTreeMap::new();
@@ -80,8 +95,9 @@ fn period_from<'a>(start: Time, all: &[RecordedOp], reads: impl Iterator<Item = 
     history
 }
 
-/// Returns the number of keys on which the search for an order gave up. They are unchecked, but no violation: the
-/// problem is NP-complete, and about one seed in a hundred of the profile `updates` exhausts its budget.
+/// Returns the number of keys on which the search for an order gave up. They are unchecked, but no
+/// violation: the problem is NP-complete, and about one seed in a hundred of the profile `updates`
+/// exhausts its budget.
 ///
 /// # Errors
 /// A violation of `invariant`, with the time by which the history is known not to be linearizable.
@@ -91,14 +107,21 @@ pub(super) fn judge_keys(invariant: Invariant, history: &[RecordedOp]) -> Result
 
 fn undecided_keys(invariant: Invariant, verdict: &Verdict) -> Result<usize, Violation> {
     let known_by = |operations: &[RecordedOp]| {
-        operations.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end.time).max().unwrap_or_default()
+        operations
+            .iter()
+            .filter(|it| it.outcome == OpStatus::Ok)
+            .map(|it| it.end.time)
+            .max()
+            .unwrap_or_default()
     };
-    let Some(proof) = verdict.violations.iter().min_by_key(|proof| known_by(&proof.operations)) else {
+    let Some(proof) = verdict.violations.iter().min_by_key(|proof| known_by(&proof.operations))
+    else {
         return Ok(verdict.undecided.len());
     };
     let subject = format!("the history of {}", String::from_utf8_lossy(&proof.key));
     let found = format!("no order for {}", counted(proof.operations.len() as u64, "operation"));
-    Err(Violation::new(invariant, subject, found, "a linearizable one").happened_at(known_by(&proof.operations)))
+    Err(Violation::new(invariant, subject, found, "a linearizable one")
+        .happened_at(known_by(&proof.operations)))
 }
 
 #[cfg(test)]
@@ -107,7 +130,8 @@ mod tests {
 
     use super::*;
 
-    /// Checks the period from time 100. Value 1 was written before it, 2 across its start, and 3 within it.
+    /// Checks the period from time 100. Value 1 was written before it, 2 across its start, and 3
+    /// within it.
     fn is_linearizable(read_values: &[Option<u8>]) -> bool {
         let key = &Key::new("a").unwrap();
         let written = Ok(OpReport::Written(WriteReport::default()));
@@ -120,7 +144,8 @@ mod tests {
         }
         for (start, value) in (200..).zip(read_values) {
             history.begin(OperationId(start), key, &KeyAction::Get, Time(start));
-            let read = ReadReport { value: value.map(|value| [value].into()), ..ReadReport::default() };
+            let read =
+                ReadReport { value: value.map(|value| [value].into()), ..ReadReport::default() };
             history.end(OperationId(start), &Ok(OpReport::Read(read)), (Time(start), Time(100)));
         }
         history.check() == Ok(0)

@@ -1,17 +1,21 @@
 //! Fault campaigns: whole clusters under random faults, seed by seed, with every invariant checked.
 //!
-//! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin commands between them. The plan
-//! is [played](seed_run) on a simulated cluster whose [watcher] checks every event. Then the faults end, and the
-//! cluster has to recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without
-//! deletes are also checked for [linearizability](kvsim_sim::history::judge).
+//! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin
+//! commands between them. The plan is [played](seed_run) on a simulated cluster whose [watcher]
+//! checks every event. Then the faults end, and the cluster has to recover: all nodes answer, the
+//! replicas are equal, a node can join. The requests at quorum on keys without deletes are also
+//! checked for [linearizability](kvsim_sim::history::judge).
 //!
-//! A seed that fails is reported with the command that replays it on any machine, and then [shrunk](shrink).
+//! A seed that fails is reported with the command that replays it on any machine, and then
+//! [shrunk](shrink).
 //!
-//! Caveats: a run is only as good as its checkers, which see one process. Disks are in memory. After a clear, a wrong clock,
-//! or a power loss under another policy than `always`, linearizability is no longer checked; acknowledged writes still are.
+//! Caveats: a run is only as good as its checkers, which see one process. Disks are in memory.
+//! After a clear, a wrong clock, or a power loss under another policy than `always`,
+//! linearizability is no longer checked; acknowledged writes still are.
 //!
-//! This library plays one seed. It is a crate of its own so that it is compiled once, and optimised. Two programs use it:
-//! `simulate/` is `cargo simulate`, which plays many seeds, and `planted/` shows that the checkers catch known bugs.
+//! This library plays one seed. It is a crate of its own so that it is compiled once, and
+//! optimised. Two programs use it: `simulate/` is `cargo simulate`, which plays many seeds, and
+//! `planted/` shows that the checkers catch known bugs.
 
 // Tests may be long.
 #![cfg_attr(not(test), warn(clippy::too_many_lines))]

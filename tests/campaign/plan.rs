@@ -1,15 +1,19 @@
-//! The plan of one seed: a list of steps that is drawn before anything runs, so that a failing plan can be played again
-//! without some of them.
+//! The plan of one seed: a list of steps that is drawn before anything runs, so that a failing plan
+//! can be played again without some of them.
 //!
-//! Each seed turns on a random part of the faults that its [profile](super::profile::Profile) allows, at a random intensity
-//! (Groce et al., "Swarm Testing", 2012): a fault that is always on hides the bugs that need its absence.
+//! Each seed turns on a random part of the faults that its [profile](super::profile::Profile)
+//! allows, at a random intensity (Groce et al., "Swarm Testing", 2012): a fault that is always on
+//! hides the bugs that need its absence.
 //!
-//! Caveat: a step may be refused when its time comes, such as the removal of a node that never joined. That is intended.
+//! Caveat: a step may be refused when its time comes, such as the removal of a node that never
+//! joined. That is intended.
 
 use std::fmt;
 
 use kvsim_core::types::{Duration, Level, named_enum};
-use kvsim_sim::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, FaultInjection, HealScope};
+use kvsim_sim::api::{
+    AdminCommand, DiskCorruption, DiskFault, Error, Fault, FaultInjection, HealScope,
+};
 use kvsim_sim::cluster::world::disk_faults::DiskFailure;
 use kvsim_sim::cluster::{AdminJob, Cluster, ClusterConfig, TestOptions, Trap, TrapEffect};
 
@@ -30,7 +34,8 @@ pub struct SeedPlan {
     pub only: Option<Mechanism>,
 }
 
-/// A way in which a replica gets the writes that it has missed. Where all three work, each hides the bugs of the others.
+/// A way in which a replica gets the writes that it has missed. Where all three work, each hides
+/// the bugs of the others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mechanism {
     /// Hinted handoff.
@@ -86,7 +91,8 @@ pub struct PlanRequest {
 }
 
 impl PlanRequest {
-    /// Returns true if its key is checked for linearizability: it is used at quorum, without deletes and expiry.
+    /// Returns true if its key is checked for linearizability: it is used at quorum, without
+    /// deletes and expiry.
     pub(super) fn is_in_history(&self) -> bool {
         self.level == Level::Quorum
             && !self.key.starts_with('d')
@@ -97,7 +103,8 @@ impl PlanRequest {
 /// An operation on a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlanOp {
-    /// Writes the [value](value_of) of this number, which no other put writes, perhaps with a time to live.
+    /// Writes the [value](value_of) of this number, which no other put writes, perhaps with a time
+    /// to live.
     Put(u64, Option<Duration>),
     /// Reads the key.
     Get,
@@ -171,15 +178,20 @@ impl TransactionOp {
 
 /// The inverse of [`value_of`]. Any other value gives a number that no put writes.
 pub(super) fn number_of(value: &[u8]) -> u64 {
-    str::from_utf8(value).ok().and_then(|text| text.trim_end_matches('.').parse().ok()).unwrap_or(u64::MAX)
+    str::from_utf8(value)
+        .ok()
+        .and_then(|text| text.trim_end_matches('.').parse().ok())
+        .unwrap_or(u64::MAX)
 }
 
-/// Returns the value that stands for a number: its digits and up to 22 dots, so that short values overwrite long ones.
+/// Returns the value that stands for a number: its digits and up to 22 dots, so that short values
+/// overwrite long ones.
 pub(crate) fn value_of(number: u64) -> String {
     format!("{number}{}", ".".repeat((number * 7 % 23) as usize))
 }
 
-/// A fault or an admin command: an operation of the "nemesis", as Jepsen calls the process that disturbs a test.
+/// A fault or an admin command: an operation of the "nemesis", as Jepsen calls the process that
+/// disturbs a test.
 #[derive(Clone, PartialEq, Debug)]
 pub enum NemesisOp {
     /// Turns a fault on.
@@ -216,7 +228,8 @@ pub enum NemesisOp {
     Leave { nodes: Vec<String>, force: bool },
     /// Runs anti-entropy.
     Repair,
-    /// Gives these admin commands at the same moment, as several operators do. Each waits for its own result.
+    /// Gives these admin commands at the same moment, as several operators do. Each waits for its
+    /// own result.
     Together(Vec<NemesisOp>),
 }
 
@@ -270,11 +283,16 @@ impl NemesisOp {
         )
     }
 
-    /// Returns the admin command that it stands for, if it may be one of [several](NemesisOp::Together).
+    /// Returns the admin command that it stands for, if it may be one of
+    /// [several](NemesisOp::Together).
     pub(super) fn command(&self) -> Option<AdminCommand> {
         Some(match self {
-            NemesisOp::Join(node, weight) => AdminCommand::AddNode { label: node.clone(), weight: *weight, via: None },
-            NemesisOp::Leave { nodes, force } => AdminCommand::RemoveNodes { labels: nodes.clone(), force: *force },
+            NemesisOp::Join(node, weight) => {
+                AdminCommand::AddNode { label: node.clone(), weight: *weight, via: None }
+            }
+            NemesisOp::Leave { nodes, force } => {
+                AdminCommand::RemoveNodes { labels: nodes.clone(), force: *force }
+            }
             NemesisOp::Repair => AdminCommand::Repair,
             NemesisOp::Clear => AdminCommand::ClearData,
             _ => return None,
@@ -289,7 +307,8 @@ impl NemesisOp {
             NemesisOp::Corrupt(percent) => cluster.rig().corrupt_gossip(*percent),
             NemesisOp::Kill { node, power_loss: false } => cluster.kill(node)?,
             NemesisOp::Kill { node, power_loss: true } => cluster.power_loss(node)?,
-            // With an older topology the node would act on that until it meets a witness, which no contract covers.
+            // With an older topology the node would act on that until it meets a witness, which no
+            // contract covers.
             NemesisOp::Damage { node, damage: DiskCorruption::Backup }
                 if !cluster.world_view().has_current_backup(node) =>
             {
@@ -306,11 +325,14 @@ impl NemesisOp {
             NemesisOp::Join(node, weight) => cluster.start_add_node(node, *weight)?,
             NemesisOp::Trap(trap) => cluster.rig().set_trap(trap.clone())?,
             NemesisOp::Clear => AdminJob::launch(cluster, AdminCommand::ClearData)?,
-            NemesisOp::Leave { nodes, force } => {
-                AdminJob::launch(cluster, AdminCommand::RemoveNodes { labels: nodes.clone(), force: *force })?
-            }
+            NemesisOp::Leave { nodes, force } => AdminJob::launch(
+                cluster,
+                AdminCommand::RemoveNodes { labels: nodes.clone(), force: *force },
+            )?,
             NemesisOp::Repair => _ = cluster.repair()?,
-            NemesisOp::Together(_) => unreachable!("the run starts these, because it has to poll them"),
+            NemesisOp::Together(_) => {
+                unreachable!("the run starts these, because it has to poll them")
+            }
         }
         Ok(())
     }
@@ -325,13 +347,23 @@ impl fmt::Display for NemesisOp {
             NemesisOp::Kill { node, power_loss: true } => write!(f, "kill {node} --power-loss"),
             NemesisOp::Kill { node, .. } => write!(f, "kill {node}"),
             NemesisOp::Damage { node, damage } => match damage {
-                DiskCorruption::Rot => write!(f, "kill {node} --power-loss, and flip a bit in its log"),
-                DiskCorruption::Wiped => write!(f, "kill {node} --power-loss, and remove its files"),
-                DiskCorruption::Backup => write!(f, "kill {node}, and restore its backup unless its ring has changed"),
+                DiskCorruption::Rot => {
+                    write!(f, "kill {node} --power-loss, and flip a bit in its log")
+                }
+                DiskCorruption::Wiped => {
+                    write!(f, "kill {node} --power-loss, and remove its files")
+                }
+                DiskCorruption::Backup => {
+                    write!(f, "kill {node}, and restore its backup unless its ring has changed")
+                }
             },
             NemesisOp::FailDisk(node, failure) => write!(f, "on the disk of {node}, {failure}"),
-            NemesisOp::RotRecord(node) => write!(f, "flip a bit in a live record of {node}, which goes on running"),
-            NemesisOp::VolatileNames => write!(f, "from now on, a power loss may take unsynced directory entries"),
+            NemesisOp::RotRecord(node) => {
+                write!(f, "flip a bit in a live record of {node}, which goes on running")
+            }
+            NemesisOp::VolatileNames => {
+                write!(f, "from now on, a power loss may take unsynced directory entries")
+            }
             NemesisOp::BackUp(node) => write!(f, "back up the files of {node}"),
             NemesisOp::Restart(node) => write!(f, "restart {node}"),
             NemesisOp::Resume(node) => write!(f, "resume {node}"),
@@ -339,11 +371,17 @@ impl fmt::Display for NemesisOp {
             NemesisOp::Join(node, weight) => write!(f, "addnode {node} --weight {weight}"),
             NemesisOp::Trap(trap) => write!(f, "{trap}"),
             NemesisOp::Clear => write!(f, "clear --data"),
-            NemesisOp::Leave { nodes, force: true } => write!(f, "removenode {} --force", nodes.join(" ")),
+            NemesisOp::Leave { nodes, force: true } => {
+                write!(f, "removenode {} --force", nodes.join(" "))
+            }
             NemesisOp::Leave { nodes, .. } => write!(f, "removenode {}", nodes.join(" ")),
             NemesisOp::Repair => write!(f, "repair"),
             NemesisOp::Together(ops) => {
-                write!(f, "at once: {}", ops.iter().map(NemesisOp::to_string).collect::<Vec<_>>().join(", "))
+                write!(
+                    f,
+                    "at once: {}",
+                    ops.iter().map(NemesisOp::to_string).collect::<Vec<_>>().join(", ")
+                )
             }
         }
     }
@@ -356,14 +394,21 @@ impl fmt::Display for PlanStep {
                 match *op {
                     PlanOp::Put(value, None) => write!(f, "put {key} {}", value_of(value)),
                     PlanOp::Put(value, Some(ttl)) => {
-                        write!(f, "put {key} {} --ttl {}ms", value_of(value), ttl.as_micros() / 1_000)
+                        write!(
+                            f,
+                            "put {key} {} --ttl {}ms",
+                            value_of(value),
+                            ttl.as_micros() / 1_000
+                        )
                     }
                     PlanOp::Get => write!(f, "get {key}"),
                     PlanOp::Delete => write!(f, "del {key}"),
-                    PlanOp::Transaction(kind, number) => write!(f, "{} of the keys {key}* (#{number})", kind.name()),
-                    PlanOp::Hot(kind, number) => {
-                        f.write_str(&kind.name().replace("KEY", key).replace("NEW", &value_of(number)))
+                    PlanOp::Transaction(kind, number) => {
+                        write!(f, "{} of the keys {key}* (#{number})", kind.name())
                     }
+                    PlanOp::Hot(kind, number) => f.write_str(
+                        &kind.name().replace("KEY", key).replace("NEW", &value_of(number)),
+                    ),
                 }?;
                 write!(f, " --consistency {}", level.name())?;
                 if let Some(node) = via {

@@ -13,7 +13,8 @@ named_enum! {
         Default = "default",
         /// Lost, duplicated and delayed messages, partitions, slow and paused nodes
         Network = "network",
-        /// Crashes, power losses, and disks that are full, slow, failing, corrupted, wiped or restored from a backup
+        /// Crashes, power losses, and disks that are full, slow, failing, corrupted, wiped or
+        /// restored from a backup
         Disk = "disk",
         /// Joins, removals, and crashes at every stage of them
         Membership = "membership",
@@ -21,9 +22,11 @@ named_enum! {
         Skew = "skew",
         /// More power losses at once than there are replicas: data may be lost, but never silently
         BeyondBudget = "beyond-budget",
-        /// The default faults, while clients mix conditional writes, increments and plain requests on a few keys
+        /// The default faults, while clients mix conditional writes, increments and plain requests
+        /// on a few keys
         Updates = "updates",
-        /// The default faults, while clients mix transactions, conditional writes and plain requests on a few keys
+        /// The default faults, while clients mix transactions, conditional writes and plain
+        /// requests on a few keys
         Transactions = "transactions",
     }
 }
@@ -81,7 +84,8 @@ impl Profile {
         }
     }
 
-    /// Draws the kinds that one seed turns on, each with its weight. Those that end a fault are always among them.
+    /// Draws the kinds that one seed turns on, each with its weight. Those that end a fault are
+    /// always among them.
     pub(super) fn swarm(self, rng: &mut Rng) -> Vec<(NemesisKind, u64)> {
         let kinds: &[_] = match self {
             Profile::Default | Profile::Updates | Profile::Transactions => &DEFAULT,
@@ -91,8 +95,10 @@ impl Profile {
             Profile::Skew => &SKEW,
             Profile::BeyondBudget => &BEYOND_BUDGET,
         };
-        let ends_fault = |kind| matches!(kind, NemesisKind::Heal | NemesisKind::Restart | NemesisKind::Resume);
-        // A kind that ends a fault takes no draw. Swapping the two conditions would change every plan.
+        let ends_fault =
+            |kind| matches!(kind, NemesisKind::Heal | NemesisKind::Restart | NemesisKind::Resume);
+        // A kind that ends a fault takes no draw. Swapping the two conditions would change every
+        // plan.
         kinds.iter().copied().filter(|(kind, _)| ends_fault(*kind) || rng.below(2) == 0).collect()
     }
 }

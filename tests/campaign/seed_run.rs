@@ -1,4 +1,5 @@
-//! The run of one seed: its plan is played on a cluster, then the faults end, and the cluster has to recover.
+//! The run of one seed: its plan is played on a cluster, then the faults end, and the cluster has
+//! to recover.
 
 mod damage;
 mod healing;
@@ -44,7 +45,8 @@ pub struct SeedOutcome {
     pub terms: u64,
     /// The virtual time at the end.
     pub took: Time,
-    /// True if no member with an intact log knew the ring, so that no forced removal could go on from it.
+    /// True if no member with an intact log knew the ring, so that no forced removal could go on
+    /// from it.
     pub is_stranded: bool,
     /// True if the history of some key is unchecked, because the search for its order gave up.
     pub is_undecided: bool,
@@ -58,8 +60,8 @@ pub struct SeedOutcome {
     pub steps: usize,
     /// The violation that ended the run. If it has no time, it was found at the end.
     pub violation: Option<Violation>,
-    /// The key that was used last before the violation, and its messages until then that are still in the
-    /// [trace](play_with_trace).
+    /// The key that was used last before the violation, and its messages until then that are still
+    /// in the [trace](play_with_trace).
     pub messages_about: Option<(String, Vec<TracedMessage>)>,
 }
 
@@ -68,7 +70,8 @@ pub fn play(plan: &SeedPlan) -> SeedOutcome {
     play_prepared(plan, |cluster| cluster.records().keep_only_counts())
 }
 
-/// Plays a plan like [`play`], but keeps a trace for [`SeedOutcome::messages_about`]. That is slower.
+/// Plays a plan like [`play`], but keeps a trace for [`SeedOutcome::messages_about`]. That is
+/// slower.
 pub fn play_with_trace(plan: &SeedPlan) -> SeedOutcome {
     play_prepared(plan, |_| {})
 }
@@ -84,7 +87,9 @@ fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
 
     let (violation, steps) = match played {
         Ok(Ok(outcome)) => return outcome,
-        Ok(Err(error)) => (Violation::new(Invariant::Move4, "the start", an_error(error), "a cluster"), 0),
+        Ok(Err(error)) => {
+            (Violation::new(Invariant::Move4, "the start", an_error(error), "a cluster"), 0)
+        }
         Err(panic) => (violation_of(&*panic), plan.steps.len()),
     };
     SeedOutcome { violation: Some(violation), steps, ..SeedOutcome::default() }
@@ -96,7 +101,9 @@ pub fn record(plan: &SeedPlan) -> Option<Cluster> {
     run.cluster.records().start_recording();
     let (text, ok) = match run.play() {
         Some(violation) => (violation.to_string(), false),
-        None if run.outcome.is_undecided => ("undecided: the history of a key is unchecked".to_owned(), false),
+        None if run.outcome.is_undecided => {
+            ("undecided: the history of a key is unchecked".to_owned(), false)
+        }
         None => ("every invariant holds".to_owned(), true),
     };
     run.cluster.records().narrate(|| RecordedEvent::Answer { text, ok, plots: Vec::new() });
@@ -105,7 +112,10 @@ pub fn record(plan: &SeedPlan) -> Option<Cluster> {
 
 fn violation_of(panic: &dyn Any) -> Violation {
     // A formatted message is a `String`, and a literal one is a `&str`.
-    let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+    let text = panic
+        .downcast_ref::<String>()
+        .map(String::as_str)
+        .or(panic.downcast_ref::<&str>().copied());
     Violation::described(Invariant::Panic, text.unwrap_or("(no message)"))
 }
 
@@ -138,8 +148,12 @@ impl<'a> SeedRun<'a> {
     fn new(plan: &'a SeedPlan) -> Result<SeedRun<'a>, Error> {
         let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
         let backing = Backing::Disk(Arc::clone(&disk));
-        let (mut cluster, _) =
-            Cluster::open_with(plan.config.clone(), plan.test_options.clone(), backing, Arc::default())?;
+        let (mut cluster, _) = Cluster::open_with(
+            plan.config.clone(),
+            plan.test_options.clone(),
+            backing,
+            Arc::default(),
+        )?;
         cluster.watch(true);
         Ok(SeedRun {
             plan,
@@ -153,7 +167,8 @@ impl<'a> SeedRun<'a> {
 
     /// Plays the steps and the healing. Returns the first violation.
     fn play(&mut self) -> Option<Violation> {
-        let played = panic::catch_unwind(AssertUnwindSafe(|| self.take_steps().and_then(|()| self.heal())));
+        let played =
+            panic::catch_unwind(AssertUnwindSafe(|| self.take_steps().and_then(|()| self.heal())));
         played.unwrap_or_else(|panic| Err(violation_of(&*panic))).err()
     }
 
@@ -161,7 +176,9 @@ impl<'a> SeedRun<'a> {
         for step in &self.plan.steps {
             self.outcome.step_times.push(self.cluster.now());
             if !matches!(step, PlanStep::Advance(_)) {
-                self.cluster.records().narrate(|| RecordedEvent::Command { text: step.to_string() });
+                self.cluster
+                    .records()
+                    .narrate(|| RecordedEvent::Command { text: step.to_string() });
             }
             match step {
                 PlanStep::Request(request) => self.clients.start(&mut self.cluster, request),
@@ -208,7 +225,8 @@ impl<'a> SeedRun<'a> {
             return self.start_jobs(std::slice::from_ref(op));
         }
 
-        // A command that waited for its end would keep the next requests and faults from overlapping with it.
+        // A command that waited for its end would keep the next requests and faults from
+        // overlapping with it.
         self.cluster.without_waiting(|cluster| op.apply(cluster))
     }
 
@@ -231,11 +249,14 @@ impl<'a> SeedRun<'a> {
 
     fn into_outcome(self) -> SeedOutcome {
         let SeedRun { cluster, clients, mut outcome, .. } = self;
-        let happened = outcome.violation.as_ref().map(|violation| violation.at.unwrap_or(cluster.now()));
+        let happened =
+            outcome.violation.as_ref().map(|violation| violation.at.unwrap_or(cluster.now()));
         let messages_about = happened.and_then(|at| clients.last_used_key(&cluster, at));
 
         let hits = cluster.world_view().message_faults();
-        outcome.faults.extend(["message lost", "message repeated", "message damaged"].into_iter().zip(hits));
+        outcome
+            .faults
+            .extend(["message lost", "message repeated", "message damaged"].into_iter().zip(hits));
         outcome.probes.extend(cluster.probes());
         let commits = clients.transactions.judged_commits;
         outcome.probes.extend((commits > 0).then_some((Probe::JudgedCommit, commits)));

@@ -1,7 +1,9 @@
-//! Makes a failing run smaller: it leaves out steps, nodes and keys as long as the same invariant is violated.
+//! Makes a failing run smaller: it leaves out steps, nodes and keys as long as the same invariant
+//! is violated.
 //!
-//! Steps go in runs that are halved until nothing more can be left out (Zeller and Hildebrandt, "Simplifying and
-//! Isolating Failure-Inducing Input", 2002). The result is a [`Story`], which is the same on every machine.
+//! Steps go in runs that are halved until nothing more can be left out (Zeller and Hildebrandt,
+//! "Simplifying and Isolating Failure-Inducing Input", 2002). The result is a [`Story`], which is
+//! the same on every machine.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +13,13 @@ use super::plan::{PlanStep, SeedPlan};
 use super::seed_run::SeedOutcome;
 use super::story::Story;
 
-/// The work after which the search ends: that of about a hundred seeds. A limit by the clock would give each machine
-/// another report.
+/// The work after which the search ends: that of about a hundred seeds. A limit by the clock would
+/// give each machine another report.
 pub(crate) const MAX_MESSAGES: u64 = 1_000_000;
 
-/// Returns a part of the first `steps` of `plan` in which `play` finds a violation of `invariant` too. No single action
-/// of it can be left out, unless `stop` or the limit of [`MAX_MESSAGES`] has ended the search early.
+/// Returns a part of the first `steps` of `plan` in which `play` finds a violation of `invariant`
+/// too. No single action of it can be left out, unless `stop` or the limit of [`MAX_MESSAGES`] has
+/// ended the search early.
 pub fn shrink(
     plan: &SeedPlan,
     invariant: Invariant,
@@ -57,7 +60,8 @@ impl Shrinker<'_> {
         self.messages >= MAX_MESSAGES || (self.stop)()
     }
 
-    /// Applies `change` to the best story if it still fails in the same way. Returns true if it does.
+    /// Applies `change` to the best story if it still fails in the same way. Returns true if it
+    /// does.
     fn try_change(&mut self, change: impl FnOnce(&mut Story)) -> bool {
         let mut story = self.best.clone();
         change(&mut story);
@@ -79,10 +83,13 @@ impl Shrinker<'_> {
         true
     }
 
-    /// Tries to leave out all requests at once, then all faults of one kind, and all requests for one key.
+    /// Tries to leave out all requests at once, then all faults of one kind, and all requests for
+    /// one key.
     fn leave_out_kinds(&mut self) {
         let steps = &self.plan.steps;
-        self.try_change(|story| story.actions.retain(|number| matches!(steps[*number], PlanStep::Nemesis(_))));
+        self.try_change(|story| {
+            story.actions.retain(|number| matches!(steps[*number], PlanStep::Nemesis(_)))
+        });
 
         let name = |number: &usize| match &steps[*number] {
             PlanStep::Request(request) => Some(request.key.as_str()),
@@ -110,7 +117,8 @@ impl Shrinker<'_> {
                 }
             }
 
-            // Single steps are tried again until none can go: leaving one out may have made an earlier one needless.
+            // Single steps are tried again until none can go: leaving one out may have made an
+            // earlier one needless.
             if !is_smaller || length > 1 {
                 length /= 2;
             }

@@ -1,4 +1,5 @@
-//! A story: the part of a seed's plan that is left after [shrinking](super::shrink). Its text is the value of `--story`.
+//! A story: the part of a seed's plan that is left after [shrinking](super::shrink). Its text is
+//! the value of `--story`.
 //!
 //! Time passes as in the whole plan, so each step that is left happens at its old time.
 
@@ -15,7 +16,8 @@ use super::plan::{PlanStep, SeedPlan};
 pub struct Story {
     /// The number of nodes at the start.
     pub nodes: usize,
-    /// The checksum of the plan whose steps it names. A story that was written by hand may have none.
+    /// The checksum of the plan whose steps it names. A story that was written by hand may have
+    /// none.
     pub plan: Option<u32>,
     /// The first step that is not played.
     pub end: usize,
@@ -36,29 +38,39 @@ impl Story {
             end: plan.steps.len(),
             has_rare_branches: plan.test_options.rare_branches,
             has_outage: plan.outage.is_some(),
-            actions: (0..plan.steps.len()).filter(|number| is_action(&plan.steps[*number])).collect(),
+            actions: (0..plan.steps.len())
+                .filter(|number| is_action(&plan.steps[*number]))
+                .collect(),
         }
     }
 
     /// Checks that it is a part of `plan`.
     ///
     /// # Errors
-    /// It was made for another plan, or names a step that is no request, fault or admin command before its end.
+    /// It was made for another plan, or names a step that is no request, fault or admin command
+    /// before its end.
     pub fn check(&self, plan: &SeedPlan) -> Result<(), String> {
         if self.plan.is_some_and(|own| own != checksum(plan)) {
-            let remedy = "use the whole command that was printed with it, and the same version of kvsim";
+            let remedy =
+                "use the whole command that was printed with it, and the same version of kvsim";
             return Err(format!("--story belongs to another run: {remedy}"));
         }
-        let is_known = |number: &&usize| **number < self.end && plan.steps.get(**number).is_some_and(is_action);
+        let is_known = |number: &&usize| {
+            **number < self.end && plan.steps.get(**number).is_some_and(is_action)
+        };
         match self.actions.iter().find(|number| !is_known(number)) {
-            Some(number) => Err(format!("--story names step {number}, which is no request or fault before its end")),
+            Some(number) => Err(format!(
+                "--story names step {number}, which is no request or fault before its end"
+            )),
             None => Ok(()),
         }
     }
 
     /// Returns the numbers of the steps of `plan` that are played.
     pub(crate) fn steps(&self, plan: &SeedPlan) -> impl Iterator<Item = usize> {
-        let is_played = |number: &usize| !is_action(&plan.steps[*number]) || self.actions.binary_search(number).is_ok();
+        let is_played = |number: &usize| {
+            !is_action(&plan.steps[*number]) || self.actions.binary_search(number).is_ok()
+        };
         (0..self.end.min(plan.steps.len())).filter(is_played)
     }
 
@@ -75,13 +87,20 @@ impl Story {
         let mut test_options = plan.test_options.clone();
         test_options.rare_branches &= self.has_rare_branches;
         let steps = self.steps(plan).map(|number| plan.steps[number].clone()).collect();
-        SeedPlan { config, test_options, steps, outage: plan.outage.filter(|_| self.has_outage), ..*plan }
+        SeedPlan {
+            config,
+            test_options,
+            steps,
+            outage: plan.outage.filter(|_| self.has_outage),
+            ..*plan
+        }
     }
 }
 
 /// Hashes the steps of a plan. They depend on the seed, the flags and the version of kvsim.
 fn checksum(plan: &SeedPlan) -> u32 {
-    plan.steps.iter().fold(0, |hash, step| xxh3_64_with_seed(step.to_string().as_bytes(), hash)) as u32
+    plan.steps.iter().fold(0, |hash, step| xxh3_64_with_seed(step.to_string().as_bytes(), hash))
+        as u32
 }
 
 fn is_action(step: &PlanStep) -> bool {
@@ -95,7 +114,10 @@ impl fmt::Display for Story {
         if let Some(checksum) = self.plan {
             write!(f, ",plan={checksum:08x}")?;
         }
-        for (word, _) in [(RARE_BRANCHES, self.has_rare_branches), (OUTAGE, self.has_outage)].iter().filter(|it| it.1) {
+        for (word, _) in [(RARE_BRANCHES, self.has_rare_branches), (OUTAGE, self.has_outage)]
+            .iter()
+            .filter(|it| it.1)
+        {
             write!(f, ",{word}")?;
         }
         self.actions.iter().try_for_each(|number| write!(f, ",{number}"))
@@ -106,7 +128,9 @@ impl FromStr for Story {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Story, &'static str> {
-        parse(text).ok_or("expected the story that a failing seed has printed, such as nodes=3,end=240,17,230")
+        parse(text).ok_or(
+            "expected the story that a failing seed has printed, such as nodes=3,end=240,17,230",
+        )
     }
 }
 
@@ -116,7 +140,14 @@ fn parse(text: &str) -> Option<Story> {
     let nodes = setting("nodes=").filter(|nodes| (1..=MAX_NODES).contains(nodes))?;
     let end = setting("end=")?;
 
-    let mut story = Story { nodes, plan: None, end, has_rare_branches: false, has_outage: false, actions: Vec::new() };
+    let mut story = Story {
+        nodes,
+        plan: None,
+        end,
+        has_rare_branches: false,
+        has_outage: false,
+        actions: Vec::new(),
+    };
     for word in words {
         match word {
             RARE_BRANCHES => story.has_rare_branches = true,

@@ -1,19 +1,24 @@
-//! The clients of the profile `transactions`: transactions, conditional writes and plain requests on a few keys (KV-15).
+//! The clients of the profile `transactions`: transactions, conditional writes and plain requests
+//! on a few keys (KV-15).
 //!
-//! There are two sets of keys. Each write of a *register* has a value of its own, and the history must have no
-//! [cycle of dependencies](super::dependencies). *Accounts* begin empty, may be overdrawn, and are deleted
-//! when they are empty; every transaction that reads them all must find the sum 0.
+//! There are two sets of keys. Each write of a *register* has a value of its own, and the history
+//! must have no [cycle of dependencies](super::dependencies). *Accounts* begin empty, may be
+//! overdrawn, and are deleted when they are empty; every transaction that reads them all must find
+//! the sum 0.
 //!
-//! As for [hot keys](super::updates), a condition is the last value that any client has seen, and each period in which the
-//! promise holds has keys of its own.
+//! As for [hot keys](super::updates), a condition is the last value that any client has seen, and
+//! each period in which the promise holds has keys of its own.
 
 use std::collections::BTreeMap;
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{Duration, Invariant, Key, Level, Limits, Time, Value, Violation, parse_integer};
+use kvsim_core::types::{
+    Duration, Invariant, Key, Level, Limits, Time, Value, Violation, parse_integer,
+};
 use kvsim_sim::api::{
-    Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, KeyWrite, OpReport, RequestOptions, Transaction,
+    Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, KeyWrite, OpReport,
+    RequestOptions, Transaction,
 };
 use kvsim_sim::cluster::Cluster;
 
@@ -26,12 +31,16 @@ use crate::watcher::Watch;
 pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
     // An entry with an intent has two values, and a record has a long key and lists others.
     let limits = &mut plan.test_options.limits;
-    limits.frame_bytes = limits.frame_bytes.max(MAX_ENTRY_BYTES).max(limits.page_keys * MAX_KEY_BYTES);
+    limits.frame_bytes =
+        limits.frame_bytes.max(MAX_ENTRY_BYTES).max(limits.page_keys * MAX_KEY_BYTES);
     let routed = [0, 30, 100][rng.below(3) as usize];
     // With a high share most transactions end in conflicts; with a low one, few meet.
     let share = [15, 40, 75][rng.below(3) as usize];
-    let is_kept = |kind: &TransactionOp| matches!(kind, TransactionOp::ReadWrite | TransactionOp::Audit);
-    let kinds = Vec::from_iter(TransactionOp::ALL.into_iter().filter(|kind| is_kept(kind) || rng.below(3) > 0));
+    let is_kept =
+        |kind: &TransactionOp| matches!(kind, TransactionOp::ReadWrite | TransactionOp::Audit);
+    let kinds = Vec::from_iter(
+        TransactionOp::ALL.into_iter().filter(|kind| is_kept(kind) || rng.below(3) > 0),
+    );
 
     let has_ttls = rng.below(2) == 0;
     let nodes = plan.config.nodes as u64;
@@ -54,7 +63,8 @@ pub(super) fn has_room_for_intents(limits: &Limits) -> bool {
     limits.frame_bytes >= MAX_ENTRY_BYTES.max(limits.page_keys * MAX_KEY_BYTES)
 }
 
-/// Returns the step of a plan for a request. `number` chooses its keys, and the value that it writes.
+/// Returns the step of a plan for a request. `number` chooses its keys, and the value that it
+/// writes.
 pub(super) fn plan_request(kind: TransactionOp, number: u64) -> PlanRequest {
     let key = if kind.is_on_accounts() { ACCOUNTS } else { REGISTERS }.to_owned();
     PlanRequest { key, op: PlanOp::Transaction(kind, number), level: Level::Quorum, via: None }
@@ -76,7 +86,8 @@ pub(super) struct TransactionClients {
     periods: Periods,
     /// The first audit that has found a wrong sum.
     wrong_sum: Option<(Time, i64)>,
-    /// The number of acknowledged transactions that have written one key, used another, and are judged.
+    /// The number of acknowledged transactions that have written one key, used another, and are
+    /// judged.
     pub judged_commits: u64,
 }
 
@@ -110,33 +121,49 @@ impl TransactionClients {
         let ttl = keys.first().and_then(|key| ttl_of(key, number));
         let keys = keys.iter().map(Key::new).collect::<Result<Vec<_>, _>>()?;
         let transaction = self.draw(&keys, (kind, number), ttl);
-        let mut request = KeyRequest::transaction(transaction.clone(), options).ok_or(Error::NoNodes)?;
+        let mut request =
+            KeyRequest::transaction(transaction.clone(), options).ok_or(Error::NoNodes)?;
         // A plain request has its time to live among its options.
-        request.options.ttl = ttl.filter(|_| matches!(kind, TransactionOp::Put | TransactionOp::PutIf)).map(Into::into);
+        request.options.ttl = ttl
+            .filter(|_| matches!(kind, TransactionOp::Put | TransactionOp::PutIf))
+            .map(Into::into);
         let value = || transaction.writes.values().find_map(|write| write.value.clone());
         match (kind, transaction.conditions.values().next()) {
             (TransactionOp::Get, _) => request.action = KeyAction::Get,
             (TransactionOp::Put, _) => request.action = KeyAction::Put(value().unwrap_or_default()),
             (TransactionOp::PutIf, Some(condition)) => {
-                request.action = KeyAction::Change(KeyChange::Write { value: value(), condition: condition.clone() });
+                request.action = KeyAction::Change(KeyChange::Write {
+                    value: value(),
+                    condition: condition.clone(),
+                });
             }
             _ => {}
         }
 
         let period = cluster.linearizable_since();
         let id = cluster.start(request)?;
-        self.open.insert(id, SentRequest { kind, transaction, keys, start: cluster.now(), period, is_judged });
+        self.open.insert(
+            id,
+            SentRequest { kind, transaction, keys, start: cluster.now(), period, is_judged },
+        );
         Ok(id)
     }
 
-    fn draw(&self, keys: &[Key], (kind, number): (TransactionOp, u64), ttl: Option<Duration>) -> Transaction {
+    fn draw(
+        &self,
+        keys: &[Key],
+        (kind, number): (TransactionOp, u64),
+        ttl: Option<Duration>,
+    ) -> Transaction {
         let mut rng = Rng::from_seed(number);
         let first = rng.below(KEYS);
         let one = &keys[first as usize];
         let other = &keys[((first + 1 + rng.below(KEYS - 1)) % KEYS) as usize];
-        let some_more = Vec::from_iter(keys.iter().filter(|key| *key == other || rng.below(3) == 0).cloned());
-        let as_seen =
-            |key: &Key| (key.clone(), self.seen.get(key).cloned().map_or(Condition::Absent, Condition::Value));
+        let some_more =
+            Vec::from_iter(keys.iter().filter(|key| *key == other || rng.below(3) == 0).cloned());
+        let as_seen = |key: &Key| {
+            (key.clone(), self.seen.get(key).cloned().map_or(Condition::Absent, Condition::Value))
+        };
         let put = |key: &Key| (key.clone(), KeyWrite::put(value_of(number).as_bytes().into(), ttl));
         let add = |key: &Key, amount: i64| match balance(self.seen.get(key)) + amount {
             0 => (key.clone(), KeyWrite::DELETE),
@@ -149,27 +176,47 @@ impl TransactionClients {
             TransactionOp::Swap => (vec![], vec![one.clone()], vec![put(one)]),
             TransactionOp::PutIf => (vec![as_seen(one)], vec![], vec![put(one)]),
             TransactionOp::ReadAll | TransactionOp::Audit => (vec![], keys.to_vec(), vec![]),
-            TransactionOp::ReadWrite => (vec![], vec![one.clone()], some_more.iter().map(put).collect()),
+            TransactionOp::ReadWrite => {
+                (vec![], vec![one.clone()], some_more.iter().map(put).collect())
+            }
             TransactionOp::WriteAll => (vec![], vec![], vec![put(one), put(other)]),
-            TransactionOp::WriteIf => (vec![as_seen(one)], vec![], some_more.iter().map(put).collect()),
-            TransactionOp::Transfer => (vec![as_seen(one), as_seen(other)], vec![], vec![add(one, -1), add(other, 1)]),
+            TransactionOp::WriteIf => {
+                (vec![as_seen(one)], vec![], some_more.iter().map(put).collect())
+            }
+            TransactionOp::Transfer => {
+                (vec![as_seen(one), as_seen(other)], vec![], vec![add(one, -1), add(other, 1)])
+            }
         };
-        Transaction { conditions: conditions.into_iter().collect(), reads, writes: writes.into_iter().collect() }
+        Transaction {
+            conditions: conditions.into_iter().collect(),
+            reads,
+            writes: writes.into_iter().collect(),
+        }
     }
 
     /// Notes the answer to a request, if it is for registers or accounts.
     pub fn end(&mut self, cluster: &Cluster, id: OperationId, answer: &Result<OpReport, Error>) {
         let Some(mut request) = self.open.remove(&id) else { return };
         let (found, end) = match answer {
-            Ok(OpReport::Read(read)) => (vec![read.value.clone()], Some(request.start.plus(read.took.into()))),
-            Ok(OpReport::Written(write)) => (Vec::new(), Some(request.start.plus(write.took.into()))),
+            Ok(OpReport::Read(read)) => {
+                (vec![read.value.clone()], Some(request.start.plus(read.took.into())))
+            }
+            Ok(OpReport::Written(write)) => {
+                (Vec::new(), Some(request.start.plus(write.took.into())))
+            }
             Ok(OpReport::Committed(report)) => {
-                let values = report.values.iter().map(|found| found.clone().map(|(value, _)| value));
+                let values =
+                    report.values.iter().map(|found| found.clone().map(|(value, _)| value));
                 (values.collect(), Some(request.start.plus(report.took.into())))
             }
             // It has read that key, and no more.
             Err(Error::ConditionFailed { key, found }) => {
-                let reads = request.keys.iter().filter(|known| known.bytes() == key.as_bytes()).cloned().collect();
+                let reads = request
+                    .keys
+                    .iter()
+                    .filter(|known| known.bytes() == key.as_bytes())
+                    .cloned()
+                    .collect();
                 request.transaction = Transaction { reads, ..Transaction::default() };
                 (vec![found.clone().map(|(value, _)| value)], Some(cluster.now()))
             }
@@ -198,15 +245,20 @@ impl TransactionClients {
         }
 
         let transaction = &request.transaction;
-        self.judged_commits +=
-            u64::from(end.is_some() && !transaction.writes.is_empty() && transaction.keys().len() > 1);
+        self.judged_commits += u64::from(
+            end.is_some() && !transaction.writes.is_empty() && transaction.keys().len() > 1,
+        );
         match (request.kind, end) {
             (TransactionOp::Audit, Some(end)) => {
                 let sum: i64 = found.iter().map(|value| balance(value.as_ref())).sum();
                 self.wrong_sum = self.wrong_sum.or((sum != 0).then_some((end, sum)));
             }
             (kind, _) if kind.is_on_accounts() => {}
-            _ => self.histories.entry(request.period).or_default().push(observed(request, found, end)),
+            _ => self
+                .histories
+                .entry(request.period)
+                .or_default()
+                .push(observed(request, found, end)),
         }
     }
 
@@ -214,34 +266,61 @@ impl TransactionClients {
     pub fn check(&self) -> Option<Violation> {
         if let Some((at, sum)) = self.wrong_sum {
             return Some(
-                Violation::new(Invariant::Kv15, "a read of all accounts", format!("the sum {sum}"), 0).happened_at(at),
+                Violation::new(
+                    Invariant::Kv15,
+                    "a read of all accounts",
+                    format!("the sum {sum}"),
+                    0,
+                )
+                .happened_at(at),
             );
         }
         self.histories.iter().find_map(|(period, ended)| {
-            let open = self.open.values().filter(|request| request.is_judged && request.period == *period);
+            let open =
+                self.open.values().filter(|request| request.is_judged && request.period == *period);
             let open = open.filter(|request| !request.kind.is_on_accounts());
-            let history = Vec::from_iter(ended.iter().cloned().chain(open.map(|request| observed(request, &[], None))));
+            let history = Vec::from_iter(
+                ended.iter().cloned().chain(open.map(|request| observed(request, &[], None))),
+            );
             let anomaly = find_isolation_anomaly(&history)?;
-            let times =
-                anomaly.transactions().into_iter().map(|index| history[index].end.unwrap_or(history[index].start));
-            let violation = Violation::new(Invariant::Kv15, "the history of the registers", anomaly, "a serial order");
+            let times = anomaly
+                .transactions()
+                .into_iter()
+                .map(|index| history[index].end.unwrap_or(history[index].start));
+            let violation = Violation::new(
+                Invariant::Kv15,
+                "the history of the registers",
+                anomaly,
+                "a serial order",
+            );
             Some(violation.happened_at(Time(times.max()?)))
         })
     }
 }
 
 /// Returns what a request for registers has read and written. A condition that holds is a read too.
-fn observed(request: &SentRequest, found: &[Option<Value>], end: Option<Time>) -> ObservedTransaction {
+fn observed(
+    request: &SentRequest,
+    found: &[Option<Value>],
+    end: Option<Time>,
+) -> ObservedTransaction {
     let Transaction { conditions, reads, writes } = &request.transaction;
-    let index = |key: &Key| request.keys.iter().position(|known| known == key).unwrap_or_default() as u64;
+    let index =
+        |key: &Key| request.keys.iter().position(|known| known == key).unwrap_or_default() as u64;
     let expected = conditions.iter().map(|(key, condition)| match condition {
         Condition::Value(value) => (key, Some(value)),
         _ => (key, None),
     });
     let found = reads.iter().zip(found.iter().map(Option::as_ref));
     ObservedTransaction {
-        reads: expected.chain(found).map(|(key, value)| (index(key), value.map(|value| number_of(value)))).collect(),
-        writes: writes.iter().filter_map(|(key, write)| Some((index(key), number_of(write.value.as_ref()?)))).collect(),
+        reads: expected
+            .chain(found)
+            .map(|(key, value)| (index(key), value.map(|value| number_of(value))))
+            .collect(),
+        writes: writes
+            .iter()
+            .filter_map(|(key, write)| Some((index(key), number_of(write.value.as_ref()?))))
+            .collect(),
         start: request.start.0,
         end: end.map(|end| end.0),
     }

@@ -1,17 +1,20 @@
-//! The clients of the profile `updates`: conditional writes, increments and plain requests on a few hot keys (KV-14).
+//! The clients of the profile `updates`: conditional writes, increments and plain requests on a few
+//! hot keys (KV-14).
 //!
-//! A plan names only the kind of each request. Its condition is the last value or version that any client has seen, so
-//! that it often holds, and is often a little too old.
+//! A plan names only the kind of each request. Its condition is the last value or version that any
+//! client has seen, so that it often holds, and is often a little too old.
 //!
-//! Wrong clocks, a clear and lost data suspend the promise. So each period without them has keys of its own, and an
-//! answer that comes after the end of its period counts as indeterminate.
+//! Wrong clocks, a clear and lost data suspend the promise. So each period without them has keys of
+//! its own, and an answer that comes after the end of its period counts as indeterminate.
 
 use std::collections::BTreeMap;
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{Duration, Invariant, Key, Level, Time, Value, Version, Violation};
-use kvsim_sim::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, OpReport, RequestOptions};
+use kvsim_sim::api::{
+    Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, OpReport, RequestOptions,
+};
 use kvsim_sim::cluster::Cluster;
 use kvsim_sim::history::{HistoryRecorder, Ownership, Ticket};
 
@@ -27,8 +30,10 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
 
     let keys = 1 + rng.below(3);
     let routed = [0, 30, 100][rng.below(3) as usize];
-    // Each seed leaves out some kinds. Without plain writes, for example, fewer outcomes are indeterminate.
-    let kinds: Vec<HotOp> = HotOp::ALL.into_iter().filter(|kind| *kind == HotOp::IfValue || rng.below(3) > 0).collect();
+    // Each seed leaves out some kinds. Without plain writes, for example, fewer outcomes are
+    // indeterminate.
+    let kinds: Vec<HotOp> =
+        HotOp::ALL.into_iter().filter(|kind| *kind == HotOp::IfValue || rng.below(3) > 0).collect();
 
     let has_ttls = rng.below(2) == 0;
     let nodes = plan.config.nodes as u64;
@@ -50,13 +55,15 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
     }
 }
 
-/// Returns true for a key that may have a ballot: one of this profile, or of the profile `transactions`.
+/// Returns true for a key that may have a ballot: one of this profile, or of the profile
+/// `transactions`.
 pub(super) fn is_hot(key: &str) -> bool {
     key.starts_with("hot") || key.starts_with("counter")
 }
 
-/// Returns the time to live of the write with this number. Only the values of some keys expire, and no model judges the
-/// histories of those. The watcher still checks each of their messages, and the client their expiry.
+/// Returns the time to live of the write with this number. Only the values of some keys expire, and
+/// no model judges the histories of those. The watcher still checks each of their messages, and the
+/// client their expiry.
 pub(super) fn ttl_of(key: &str, number: u64) -> Option<Duration> {
     let ms = [1, 20, 300, 0][number as usize % 4];
     (expires(key) && ms > 0).then(|| Duration::from_millis(ms))
@@ -73,7 +80,8 @@ pub(super) struct HotClients {
     /// The requests without an answer.
     open: BTreeMap<OperationId, HotRequest>,
     history: HistoryRecorder,
-    /// The time at which a condition that holds was first refused, and its key. As a read, that would pass.
+    /// The time at which a condition that holds was first refused, and its key. As a read, that
+    /// would pass.
     wrong_refusal: Option<(Time, String)>,
     /// The last value that a client has seen of each key, with its version.
     seen: BTreeMap<String, (Value, Version)>,
@@ -144,11 +152,13 @@ impl HotClients {
             (HotOp::IfAbsent, _) | (_, None) => write(Some(new), Condition::Absent),
         };
 
-        // The answer that has named a version may be outside the period. The key would then be left out.
+        // The answer that has named a version may be outside the period. The key would then be left
+        // out.
         let recorded = match (&action, seen) {
-            (KeyAction::Change(KeyChange::Write { value, condition: Condition::Version(_) }), Some((seen, _))) => {
-                write(value.clone(), Condition::Value(seen))
-            }
+            (
+                KeyAction::Change(KeyChange::Write { value, condition: Condition::Version(_) }),
+                Some((seen, _)),
+            ) => write(value.clone(), Condition::Value(seen)),
             _ => action.clone(),
         };
         let period = cluster.linearizable_since();
@@ -167,18 +177,27 @@ impl HotClients {
         (now, period): (Time, Time),
     ) -> Result<(), Error> {
         let expected = match action {
-            KeyAction::Change(KeyChange::Write { condition: Condition::Value(value), .. }) => Some(Some(value.clone())),
+            KeyAction::Change(KeyChange::Write { condition: Condition::Value(value), .. }) => {
+                Some(Some(value.clone()))
+            }
             KeyAction::Change(KeyChange::Write { .. }) => Some(None),
             _ => None,
         };
         let is_judged = period <= now && !expires(&key);
-        let ticket = if is_judged { self.history.begin(&Key::new(&key)?, action, None, now) } else { None };
+        let ticket =
+            if is_judged { self.history.begin(&Key::new(&key)?, action, None, now) } else { None };
         self.open.insert(id, HotRequest { key, expected, ticket, period });
         Ok(())
     }
 
-    /// Notes the answer to a request, if it is for a hot key. `period` is the start of the present one.
-    pub fn end(&mut self, id: OperationId, answer: &Result<OpReport, Error>, (now, period): (Time, Time)) {
+    /// Notes the answer to a request, if it is for a hot key. `period` is the start of the present
+    /// one.
+    pub fn end(
+        &mut self,
+        id: OperationId,
+        answer: &Result<OpReport, Error>,
+        (now, period): (Time, Time),
+    ) {
         let Some(request) = self.open.remove(&id) else { return };
         let seen = match answer {
             Ok(OpReport::Read(read)) => read.value.clone().zip(read.version),
@@ -189,10 +208,14 @@ impl HotClients {
         self.seen.extend(seen.clone().map(|seen| (request.key.clone(), seen)));
 
         let is_refused = matches!(answer, Err(Error::ConditionFailed { .. }));
-        let has_failed = !is_refused && answer.as_ref().is_err_and(|error| !error.is_indeterminate());
+        let has_failed =
+            !is_refused && answer.as_ref().is_err_and(|error| !error.is_indeterminate());
         if period == request.period || has_failed {
             self.history.end(request.ticket, answer.as_ref(), now);
-            if is_refused && request.ticket.is_some() && request.expected == Some(seen.map(|(value, _)| value)) {
+            if is_refused
+                && request.ticket.is_some()
+                && request.expected == Some(seen.map(|(value, _)| value))
+            {
                 self.wrong_refusal.get_or_insert((now, request.key));
             }
         }
@@ -202,7 +225,12 @@ impl HotClients {
     pub fn check(&self) -> Result<usize, Violation> {
         if let Some((at, key)) = &self.wrong_refusal {
             let subject = format!("the history of {key}");
-            let refusal = Violation::new(Invariant::Kv14, subject, "a refused condition that holds", "a write");
+            let refusal = Violation::new(
+                Invariant::Kv14,
+                subject,
+                "a refused condition that holds",
+                "a write",
+            );
             return Err(refusal.happened_at(*at));
         }
         judge_keys(Invariant::Kv14, &self.history.history().operations)

@@ -1,7 +1,7 @@
 //! Changes to a drawn plan that lead it into situations which random faults rarely give.
 //!
-//! They have a stream of their own, so a seed's plain plan stays the same when one is added. Tests keep seeds that once
-//! found a bug, and play their plain plans.
+//! They have a stream of their own, so a seed's plain plan stays the same when one is added. Tests
+//! keep seeds that once found a bug, and play their plain plans.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +47,10 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
         RequestMix::Plain => {}
     }
 
-    if matches!(profile, Profile::Default | Profile::Membership | Profile::Updates | Profile::Transactions) {
+    if matches!(
+        profile,
+        Profile::Default | Profile::Membership | Profile::Updates | Profile::Transactions
+    ) {
         if rng.below(2) == 0 {
             remove_pair(plan, rng);
         }
@@ -62,7 +65,8 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
         }
     }
 
-    // A hint can reach an old owner after its range was copied. So hints alone are enough only while the ring stays.
+    // A hint can reach an old owner after its range was copied. So hints alone are enough only
+    // while the ring stays.
     let has_fixed_ring = plan.config.nodes > 1 && !plan.steps.iter().any(is_ring_change);
     let suits_hints = has_fixed_ring && matches!(profile, Profile::Default | Profile::Network);
     // Only repair brings a ballot to a replica that has missed it.
@@ -81,8 +85,10 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
 
 /// Sends most requests to the key of the first one.
 fn heat_one_key(plan: &mut SeedPlan, rng: &mut Rng) {
-    let mut requests =
-        plan.steps.iter_mut().filter_map(|step| if let PlanStep::Request(it) = step { Some(it) } else { None });
+    let mut requests = plan
+        .steps
+        .iter_mut()
+        .filter_map(|step| if let PlanStep::Request(it) = step { Some(it) } else { None });
     let Some(hot) = requests.next() else { return };
     // Only some keys may be deleted or expire.
     let suits = |request: &PlanRequest| matches!(request.op, PlanOp::Get | PlanOp::Put(_, None));
@@ -97,14 +103,16 @@ fn slow_down_network(plan: &mut SeedPlan, rng: &mut Rng) {
     let slow = PlanStep::Nemesis(NemesisOp::Fault(Fault::Latency(latency)));
     let mut steps = vec![slow.clone()];
     for step in plan.steps.drain(..) {
-        let heals = matches!(step, PlanStep::Nemesis(NemesisOp::Heal(HealScope::All | HealScope::Network)));
+        let heals =
+            matches!(step, PlanStep::Nemesis(NemesisOp::Heal(HealScope::All | HealScope::Network)));
         steps.push(step);
         steps.extend(heals.then(|| slow.clone()));
     }
     plan.steps = steps;
 }
 
-/// Stretches or shortens the gaps between the requests, so that a node that gets them all is 80 % busy.
+/// Stretches or shortens the gaps between the requests, so that a node that gets them all is 80 %
+/// busy.
 fn load_near_capacity(plan: &mut SeedPlan, rate: u64) {
     let wanted_us = plan.ops() as u64 * Duration::SECOND.as_micros() * 100 / (80 * rate);
     let gaps = plan.steps.iter_mut().filter_map(|step| match step {
@@ -118,7 +126,8 @@ fn load_near_capacity(plan: &mut SeedPlan, rate: u64) {
     }
 }
 
-/// Makes the nodes busy. A plan sends 50 to 5,000 requests per second, so some seeds are overloaded and others are not.
+/// Makes the nodes busy. A plan sends 50 to 5,000 requests per second, so some seeds are overloaded
+/// and others are not.
 fn limit_capacity(plan: &mut SeedPlan, rng: &mut Rng) {
     let ms = |ms: u64| Duration::from_millis(ms);
     let usual = Capacity::new(pick(rng, &[200, 1_000, 5_000, 20_000]));
@@ -143,7 +152,8 @@ fn limit_capacity(plan: &mut SeedPlan, rng: &mut Rng) {
     }
 }
 
-/// Kills two nodes in the middle of the run, and removes both in one ring change. Live nodes can only leave one by one.
+/// Kills two nodes in the middle of the run, and removes both in one ring change. Live nodes can
+/// only leave one by one.
 fn remove_pair(plan: &mut SeedPlan, rng: &mut Rng) {
     let middle = plan.steps.len() / 2;
     // A join may be refused, so only the first nodes are sure to be members.
@@ -151,19 +161,22 @@ fn remove_pair(plan: &mut SeedPlan, rng: &mut Rng) {
         let mut ops = plan.steps[..middle].iter().flat_map(operations);
         ops.any(|op| matches!(op, NemesisOp::Leave { nodes, .. } if nodes.contains(node)))
     };
-    let mut staying: Vec<String> = first_nodes(plan).into_iter().filter(|node| !leaves(node)).collect();
+    let mut staying: Vec<String> =
+        first_nodes(plan).into_iter().filter(|node| !leaves(node)).collect();
     // A plan without ring changes may damage a log in a way that would block one.
     if staying.len() < 4 || !plan.steps.iter().any(is_ring_change) {
         return;
     }
 
-    let nodes = Vec::from([(); 2].map(|()| staying.remove(rng.below(staying.len() as u64) as usize)));
+    let nodes =
+        Vec::from([(); 2].map(|()| staying.remove(rng.below(staying.len() as u64) as usize)));
     let kills = nodes.iter().map(|node| NemesisOp::Kill { node: node.clone(), power_loss: false });
     let start: Vec<PlanStep> =
         [NemesisOp::Heal(HealScope::All)].into_iter().chain(kills).map(PlanStep::Nemesis).collect();
     let removal = PlanStep::Nemesis(NemesisOp::Leave { nodes, force: true });
 
-    // It is refused while there is no leader or another change runs, so it is tried again. The later steps go in first.
+    // It is refused while there is no leader or another change runs, so it is tried again. The
+    // later steps go in first.
     for later in [80, 40] {
         let at = (middle + later).min(plan.steps.len());
         plan.steps.splice(at..at, [PlanStep::Advance(ELECTION_TIME), removal.clone()]);
@@ -171,7 +184,8 @@ fn remove_pair(plan: &mut SeedPlan, rng: &mut Rng) {
     plan.steps.splice(middle..middle, start.into_iter().chain([removal]));
 }
 
-/// Cuts a node off for some requests before each ring change, so that the change begins with unequal replicas.
+/// Cuts a node off for some requests before each ring change, so that the change begins with
+/// unequal replicas.
 fn cut_off_before_changes(plan: &mut SeedPlan, rng: &mut Rng) {
     let mut members = first_nodes(plan);
     let mut from = 0;
@@ -197,16 +211,20 @@ fn cut_off_before_changes(plan: &mut SeedPlan, rng: &mut Rng) {
     }
 }
 
-/// Gives each ring change the time to begin, and kills a node at one of its later messages for so long that it falls
-/// silent. Most random changes are refused, since another one runs or a node is down.
+/// Gives each ring change the time to begin, and kills a node at one of its later messages for so
+/// long that it falls silent. Most random changes are refused, since another one runs or a node is
+/// down.
 fn stall_changes(plan: &mut SeedPlan, rng: &mut Rng) {
     let mut from = 0;
     for _ in 0..MAX_STALLED_CHANGES {
         let Some(change) = next_ring_change(&plan.steps, from) else { return };
         let earlier = || plan.steps[..change].iter().flat_map(operations);
-        let killed = earlier().filter_map(|op| if let NemesisOp::Kill { node, .. } = op { Some(node) } else { None });
-        let restarts = BTreeSet::from_iter(killed).into_iter().map(|node| NemesisOp::Restart(node.clone()));
-        let calm = [NemesisOp::Heal(HealScope::All)].into_iter().chain(restarts).map(PlanStep::Nemesis);
+        let killed = earlier()
+            .filter_map(|op| if let NemesisOp::Kill { node, .. } = op { Some(node) } else { None });
+        let restarts =
+            BTreeSet::from_iter(killed).into_iter().map(|node| NemesisOp::Restart(node.clone()));
+        let calm =
+            [NemesisOp::Heal(HealScope::All)].into_iter().chain(restarts).map(PlanStep::Nemesis);
         let calm: Vec<PlanStep> = calm.chain([PlanStep::Advance(STALL_TIME)]).collect();
 
         let node = match operations(&plan.steps[change]) {
@@ -214,7 +232,10 @@ fn stall_changes(plan: &mut SeedPlan, rng: &mut Rng) {
             _ => first_nodes(plan).swap_remove(rng.below(plan.config.nodes as u64) as usize),
         };
         let effect = TrapEffect::Kill { power_loss: false, down_for: STALL_TIME };
-        let kind = pick(rng, &[MessageKind::Absorb, MessageKind::Sync, MessageKind::Confirm, MessageKind::Discard]);
+        let kind = pick(
+            rng,
+            &[MessageKind::Absorb, MessageKind::Sync, MessageKind::Confirm, MessageKind::Discard],
+        );
         let trap = Trap { node, event: TrapEvent::Message(kind), nth: 1, effect };
 
         // A joiner can get a trap only once it exists.
@@ -224,13 +245,15 @@ fn stall_changes(plan: &mut SeedPlan, rng: &mut Rng) {
     }
 }
 
-/// Removes the only node while it is empty. The first requests race with that, and keep it if they store a value.
+/// Removes the only node while it is empty. The first requests race with that, and keep it if they
+/// store a value.
 fn remove_last_node(plan: &mut SeedPlan) {
     let removal = NemesisOp::Leave { nodes: first_nodes(plan), force: false };
     plan.steps.splice(..0, [PlanStep::Advance(ELECTION_TIME), PlanStep::Nemesis(removal)]);
 }
 
-/// Turns off all mechanisms but one. Read repair cannot be turned off, so the other two go without gets.
+/// Turns off all mechanisms but one. Read repair cannot be turned off, so the other two go without
+/// gets.
 fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
     plan.only = Some(only);
     // These endings need repairs that start by themselves.
@@ -240,7 +263,8 @@ fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
 
     let hints = &mut plan.config.hints;
     hints.capacity = if only == Mechanism::Hints { usize::MAX } else { 0 };
-    (hints.max_bytes, hints.max_bytes_per_target, hints.ttl) = (usize::MAX, usize::MAX, LONGER_THAN_A_RUN);
+    (hints.max_bytes, hints.max_bytes_per_target, hints.ttl) =
+        (usize::MAX, usize::MAX, LONGER_THAN_A_RUN);
 
     plan.steps.retain(|step| {
         operations(step).iter().all(|op| match only {
@@ -251,8 +275,10 @@ fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
     });
 
     // The gets become puts, so that the seed keeps its number of operations.
-    let requests =
-        plan.steps.iter_mut().filter_map(|step| if let PlanStep::Request(it) = step { Some(it) } else { None });
+    let requests = plan
+        .steps
+        .iter_mut()
+        .filter_map(|step| if let PlanStep::Request(it) = step { Some(it) } else { None });
     for (value, PlanRequest { op, .. }) in (FIRST_UNUSED_VALUE..).zip(requests) {
         if *op == PlanOp::Get && only != Mechanism::ReadRepair {
             *op = PlanOp::Put(value, None);
@@ -260,7 +286,8 @@ fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
     }
 }
 
-/// Returns true if `op` can take a write from a replica that has confirmed it, or make a replica refuse a hint.
+/// Returns true if `op` can take a write from a replica that has confirmed it, or make a replica
+/// refuse a hint.
 fn defeats_hints(op: &NemesisOp) -> bool {
     let moves_clock = matches!(op, NemesisOp::Fault(Fault::Skew { .. }) | NemesisOp::SkewAll(_));
     moves_clock || op.cuts_power() || matches!(op, NemesisOp::Damage { .. } | NemesisOp::Clear)

@@ -1,20 +1,24 @@
-//! The watcher: it sees every node and every message of a simulated cluster, and applies the [`rules`] event by event.
-//! Tests and campaigns turn it on with [`Watch::watch`]. It is too slow for the prompt, so it is no part of kvsim.
+//! The watcher: it sees every node and every message of a simulated cluster, and applies the
+//! [`rules`] event by event. Tests and campaigns turn it on with [`Watch::watch`]. It is too slow
+//! for the prompt, so it is no part of kvsim.
 //!
-//! It is the cluster's outside [`Observer`]: it gets each observation, and reads the world through a [`WorldView`]. It
-//! changes nothing in the run. The cluster keeps its findings, and [`Cluster::check`] reports them.
+//! It is the cluster's outside [`Observer`]: it gets each observation, and reads the world through
+//! a [`WorldView`]. It changes nothing in the run. The cluster keeps its findings, and
+//! [`Cluster::check`] reports them.
 //!
-//! | module | checks |
-//! |---|---|
-//! | [`observe`], [`messages`] | that the messages of a change are valid frames; they give each observation to the others |
-//! | [`control_plane`] | elections, gossip and topologies |
-//! | [`values`], [`durability`], [`moves`] | the versions on replicas |
-//! | [`restarts`] | the rest of the state that a node recovers |
-//! | [`availability`] | that operations succeed when they can |
-//! | [`votes`], [`peers`], [`changes`] | the precondition of each step of an agent |
-//! | [`requests`], [`replies`], [`transfers`], [`hints`] | the precondition of each message to or from a replica |
-//! | [`operations`] | each answer to a client, against the messages before it |
-//! | [`convergence`] | that the cluster has recovered by itself, at the end of a campaign's seed |
+//! The modules check the following:
+//!
+//! - [`observe`], [`messages`]: that the messages of a change are valid frames; they give each
+//!   observation to the others.
+//! - [`control_plane`]: elections, gossip and topologies.
+//! - [`values`], [`durability`], [`moves`]: the versions on replicas.
+//! - [`restarts`]: the rest of the state that a node recovers.
+//! - [`availability`]: that operations succeed when they can.
+//! - [`votes`], [`peers`], [`changes`]: the precondition of each step of an agent.
+//! - [`requests`], [`replies`], [`transfers`], [`hints`]: the precondition of each message to or
+//!   from a replica.
+//! - [`operations`]: each answer to a client, against the messages before it.
+//! - [`convergence`]: that the cluster has recovered by itself, at the end of a campaign's seed.
 //!
 //! [`losses`] notes what faults excuse, and the [`probes`] count rare situations.
 //!
@@ -75,24 +79,29 @@ use self::votes::ElectionHistory;
 
 /// The commands of the watcher, as methods of a cluster.
 pub trait Watch {
-    /// Turns the watcher on or off. It is slow: use it on small clusters. [`Cluster::check`] reports its findings, also
-    /// after it was turned off.
+    /// Turns the watcher on or off. It is slow: use it on small clusters. [`Cluster::check`]
+    /// reports its findings, also after it was turned off.
     fn watch(&mut self, on: bool);
 
-    /// Returns the first violation that the watcher or the cluster has found as it happened, with its time.
+    /// Returns the first violation that the watcher or the cluster has found as it happened, with
+    /// its time.
     fn first_violation(&self) -> Option<&Violation>;
 
-    /// Returns the number of hits of each probe. Probes without a hit are left out, and all are without the watcher.
+    /// Returns the number of hits of each probe. Probes without a hit are left out, and all are
+    /// without the watcher.
     fn probes(&self) -> BTreeMap<Probe, u64>;
 
-    /// Returns the number of requests that replicas were sent, by type, without those of ring changes and repairs.
+    /// Returns the number of requests that replicas were sent, by type, without those of ring
+    /// changes and repairs.
     fn replica_requests(&self) -> BTreeMap<MessageKind, u64>;
 
-    /// KV-5: returns the time since which quorum operations must be linearizable, if they leave older writes aside.
-    /// Returns [`Time::NEVER`] while a fault suspends that promise, and without the watcher.
+    /// KV-5: returns the time since which quorum operations must be linearizable, if they leave
+    /// older writes aside. Returns [`Time::NEVER`] while a fault suspends that promise, and without
+    /// the watcher.
     fn linearizable_since(&self) -> Time;
 
-    /// Returns true if a fault has damaged the log of `node` while the watcher was on, and the node is not restored yet.
+    /// Returns true if a fault has damaged the log of `node` while the watcher was on, and the node
+    /// is not restored yet.
     fn is_damaged(&self, node: NodeId) -> bool;
 }
 
@@ -115,7 +124,8 @@ impl Watch for Cluster {
     }
 
     fn linearizable_since(&self) -> Time {
-        watcher_of(self).map_or(Time::NEVER, |watcher| watcher.linearizable_since(&self.world_view()))
+        watcher_of(self)
+            .map_or(Time::NEVER, |watcher| watcher.linearizable_since(&self.world_view()))
     }
 
     fn is_damaged(&self, node: NodeId) -> bool {
@@ -149,11 +159,13 @@ struct Watcher {
     serving: Option<Serving>,
     /// The requests of leaders that each running process has yet to answer.
     transfers: BTreeMap<NodeId, Vec<Transfer>>,
-    /// The timers of each node that came a microsecond after each other: the time of the last, and their number.
+    /// The timers of each node that came a microsecond after each other: the time of the last, and
+    /// their number.
     timer_bursts: BTreeMap<NodeId, (Time, u32)>,
     /// The last time at which a fault or a command may have taken acknowledged writes.
     last_loss: Time,
-    /// The nodes that `--force` has removed. Their hosts stay until their clients have their answers.
+    /// The nodes that `--force` has removed. Their hosts stay until their clients have their
+    /// answers.
     written_off: BTreeSet<NodeId>,
     /// The messages of each operation whose client is waiting.
     exchanges: BTreeMap<OperationId, Exchange>,
@@ -172,7 +184,8 @@ struct Watcher {
     issued: BTreeSet<(Version, Key)>,
     /// The highest version up to which a clear or a repair has made replicas refuse writes.
     floor: Option<Version>,
-    /// The versions of each operation that were refused for that reason, each with the time of its last refusal.
+    /// The versions of each operation that were refused for that reason, each with the time of its
+    /// last refusal.
     overtaken: BTreeMap<OperationId, BTreeMap<Version, Time>>,
     /// The time at which each coordinator has last got a late answer from each replica.
     late_answers: BTreeMap<(NodeId, NodeId), Time>,
@@ -193,7 +206,8 @@ struct Watcher {
 impl Watcher {
     /// Returns a watcher that takes the present state of the world for right.
     fn new(world: &WorldView) -> Watcher {
-        let (election_history, floor_history) = (ElectionHistory::of(world), FloorHistory::of(world));
+        let (election_history, floor_history) =
+            (ElectionHistory::of(world), FloorHistory::of(world));
         let mut watcher = Watcher { election_history, floor_history, ..Watcher::default() };
         watcher.floor_history.on_cleared(world.topology.record().cleared_before);
         watcher.moves.insert(world.topology.record());
@@ -206,9 +220,11 @@ impl Watcher {
             for (key, version) in &held {
                 confirmations.on_held(key, Some(*version));
             }
-            // Nor has it seen the node start, so these versions stand for those that its clock has found in the log.
+            // Nor has it seen the node start, so these versions stand for those that its clock has
+            // found in the log.
             if let Some(process) = world.process(node) {
-                let followed = held.into_values().filter(|version| !is_from_future(*version, process.started));
+                let followed =
+                    held.into_values().filter(|version| !is_from_future(*version, process.started));
                 watcher.versions.on_started(node, followed.max().unwrap_or(Version::ZERO));
             }
         }
@@ -226,7 +242,9 @@ impl Observer for Watcher {
     fn check(&self, world: &WorldView, report: &mut CheckReport) {
         let losses = world.nodes().flat_map(|node| self.losses_of(world, *node));
         let totals = world.nodes().filter_map(|node| hints::check_bytes(world, *node));
-        report.violations.extend(losses.chain(totals).map(|finding| finding.with_labels(|node| world.label(node))));
+        report.violations.extend(
+            losses.chain(totals).map(|finding| finding.with_labels(|node| world.label(node))),
+        );
         report.checked.extend([
             ("watched", self.memberships.beliefs),
             ("watched ELECT-1", self.elections.promises),

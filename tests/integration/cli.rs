@@ -71,7 +71,8 @@ pub(crate) fn text(stream: &[u8]) -> String {
 
 /// The names of an object's fields, sorted.
 pub(crate) fn fields(object: &Value) -> Vec<&str> {
-    let mut names: Vec<&str> = object.as_object().expect("an object").keys().map(String::as_str).collect();
+    let mut names: Vec<&str> =
+        object.as_object().expect("an object").keys().map(String::as_str).collect();
     names.sort_unstable();
     names
 }

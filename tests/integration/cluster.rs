@@ -1,5 +1,5 @@
-//! Tests of the simulated cluster: ring changes under load, node failures, crashes, reopening and determinism. All run
-//! in virtual time. A failing seed can be replayed alone.
+//! Tests of the simulated cluster: ring changes under load, node failures, crashes, reopening and
+//! determinism. All run in virtual time. A failing seed can be replayed alone.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -55,10 +55,17 @@ fn cluster_on(nodes: u32, config: ClusterConfig, backing: Backing) -> Cluster {
 }
 
 fn cluster_with(nodes: u32, test_options: TestOptions) -> Cluster {
-    add_nodes(nodes, Cluster::open_with(small(1), test_options, Backing::Memory, Default::default()).unwrap())
+    add_nodes(
+        nodes,
+        Cluster::open_with(small(1), test_options, Backing::Memory, Default::default()).unwrap(),
+    )
 }
 
-fn open_segmented(segment_bytes: u32, config: ClusterConfig, backing: Backing) -> (Cluster, OpenReport) {
+fn open_segmented(
+    segment_bytes: u32,
+    config: ClusterConfig,
+    backing: Backing,
+) -> (Cluster, OpenReport) {
     let test_options = TestOptions { segment_bytes, ..TestOptions::default() };
     Cluster::open_with(config, test_options, backing, Default::default()).unwrap()
 }
@@ -87,18 +94,22 @@ fn kill_at(node: &str, at: KillStage, power_loss: bool) -> Fault {
 
 fn fill(cluster: &mut Cluster, keys: u64) {
     for key in 0..keys {
-        cluster.put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &at(Level::All)).unwrap();
+        cluster
+            .put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &at(Level::All))
+            .unwrap();
     }
 }
 
-/// Clears the data, and kills `node` after it has told its newest version. It never confirms the clear, and stays down.
+/// Clears the data, and kills `node` after it has told its newest version. It never confirms the
+/// clear, and stays down.
 #[track_caller]
 fn clear_unknown_to(cluster: &mut Cluster, node: &str) {
     cluster.advance(Duration::SECOND);
     let proposal = TrapEvent::Message(MessageKind::Propose);
     let is_leader = cluster.inspect().leader().leader.as_deref() == Some(node);
     if !is_leader {
-        let trap = Trap { node: node.to_owned(), event: proposal, nth: 1, effect: TrapEffect::Lose };
+        let trap =
+            Trap { node: node.to_owned(), event: proposal, nth: 1, effect: TrapEffect::Lose };
         cluster.rig().set_trap(trap).unwrap();
     }
 
@@ -110,7 +121,9 @@ fn clear_unknown_to(cluster: &mut Cluster, node: &str) {
     }
     cluster.kill(node).unwrap();
     cluster.advance(Duration::from_secs(3));
-    let std::task::Poll::Ready(Err(error)) = job.poll(cluster) else { panic!("the job has not failed") };
+    let std::task::Poll::Ready(Err(error)) = job.poll(cluster) else {
+        panic!("the job has not failed")
+    };
     assert!(matches!(&error, Error::ClearUnconfirmed { label } if label == node), "{error}");
     assert!(error.is_indeterminate());
 }

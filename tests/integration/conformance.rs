@@ -24,7 +24,8 @@ fn map_conforms() {
 
 #[test]
 fn simulated_cluster_conforms() {
-    let (mut cluster, _) = Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
+    let (mut cluster, _) =
+        Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
     assert_serves_keys(&mut cluster);
     let all = [
         "consistency",
@@ -54,11 +55,17 @@ fn live_nodes_conform() {
     let mut world = crate::processes::world::World::new();
     let address = world.cluster_of(&["node1", "node2", "node3"])[0].address();
     let url = EngineUrl::parse(&format!("kvsim://{address}")).unwrap();
-    let settings = EngineSettings { timeout: kvsim_core::types::Duration::from_secs(10), ..EngineSettings::default() };
+    let settings = EngineSettings {
+        timeout: kvsim_core::types::Duration::from_secs(10),
+        ..EngineSettings::default()
+    };
     let mut client = EngineCluster::connect(&url, (None, None), &settings).unwrap();
     assert_serves_keys(&mut client);
     assert_json_names(&mut client, &["nodes", "stats", "show", "where apple", "leader"]);
-    assert_offers(&mut client, &["consistency", "repair", "overview", "leader", "ring", "node views", "changes"]);
+    assert_offers(
+        &mut client,
+        &["consistency", "repair", "overview", "leader", "ring", "node views", "changes"],
+    );
     assert_knows_versions(&mut client);
     assert_changes_keys(&mut client);
     assert_runs_transactions(&mut client);
@@ -66,7 +73,8 @@ fn live_nodes_conform() {
     assert_dump_keeps_ttl(&mut client);
 }
 
-/// Runs the prompt's data commands, and compares the start of each answer. The rest names nodes and times.
+/// Runs the prompt's data commands, and compares the start of each answer. The rest names nodes and
+/// times.
 fn assert_serves_keys(backend: &mut impl Backend) {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys.tsv");
@@ -97,7 +105,10 @@ fn assert_serves_keys(backend: &mut impl Backend) {
     for (line, expected) in script {
         let answer = run(backend, line).unwrap_or_else(|error| panic!("{line}: {error}"));
         // A write names a replica first: `[node2] PUT apple = red`.
-        let answer = answer.strip_prefix('[').and_then(|rest| rest.split_once("] ")).map_or(&*answer, |(_, rest)| rest);
+        let answer = answer
+            .strip_prefix('[')
+            .and_then(|rest| rest.split_once("] "))
+            .map_or(&*answer, |(_, rest)| rest);
         assert!(answer.starts_with(expected), "{line}: {answer}");
     }
 
@@ -108,7 +119,8 @@ fn assert_serves_keys(backend: &mut impl Backend) {
 
 /// Runs conditional writes and increments, and looks for a part of each answer or error.
 fn assert_changes_keys(backend: &mut impl Backend) {
-    let answer = |backend: &mut _, line: &str| run(backend, line).unwrap_or_else(|error| error.to_string());
+    let answer =
+        |backend: &mut _, line: &str| run(backend, line).unwrap_or_else(|error| error.to_string());
     let script = [
         ("put lock ann --if nobody", "KV-E139 the condition does not hold: 'lock' has no value"),
         ("put lock ann --if-absent", "PUT lock = ann\n"),
@@ -126,12 +138,19 @@ fn assert_changes_keys(backend: &mut impl Backend) {
         let answer = answer(backend, line);
         assert!(answer.contains(expected), "{line}: {answer}");
     }
-    assert_eq!(answer(backend, "keys").lines().filter(|key| ["n", "lock"].contains(key)).collect::<Vec<_>>(), ["n"]);
+    assert_eq!(
+        answer(backend, "keys")
+            .lines()
+            .filter(|key| ["n", "lock"].contains(key))
+            .collect::<Vec<_>>(),
+        ["n"]
+    );
 }
 
 /// Writes on the condition of a version, which a refusal has named.
 fn assert_knows_versions(backend: &mut impl Backend) {
-    let answer = |backend: &mut _, line: &str| run(backend, line).unwrap_or_else(|error| error.to_string());
+    let answer =
+        |backend: &mut _, line: &str| run(backend, line).unwrap_or_else(|error| error.to_string());
     run(backend, "put n 1").unwrap();
     // A refused condition leaves the version as it was.
     let refusal = answer(backend, "put n 0 --if-absent");
@@ -159,7 +178,10 @@ fn assert_runs_transactions(backend: &mut impl Backend) {
     ];
     for (line, expected) in script {
         let answer = run(backend, line).unwrap_or_else(|error| error.to_string());
-        assert!(answer.contains(expected) && answer.contains("KV-E") == expected.contains("KV-E"), "{line}: {answer}");
+        assert!(
+            answer.contains(expected) && answer.contains("KV-E") == expected.contains("KV-E"),
+            "{line}: {answer}"
+        );
     }
 }
 
@@ -180,17 +202,25 @@ fn assert_dump_keeps_ttl(backend: &mut impl Backend) {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys.tsv");
     let (dump, load) = (format!("dump '{}'", file.display()), format!("load '{}'", file.display()));
-    for line in ["put lease 1 --ttl 1h", "put kept 1", &dump, "put lease 2", "put kept 2 --ttl 1h", &load] {
+    for line in
+        ["put lease 1 --ttl 1h", "put kept 1", &dump, "put lease 2", "put kept 2 --ttl 1h", &load]
+    {
         run(backend, line).unwrap();
     }
     let mut ttl = |key: &[u8]| {
-        backend.read_with_ttl(KeyRequest::new(key, KeyAction::Get, &RequestOptions::default()).unwrap()).unwrap().ttl
+        backend
+            .read_with_ttl(
+                KeyRequest::new(key, KeyAction::Get, &RequestOptions::default()).unwrap(),
+            )
+            .unwrap()
+            .ttl
     };
     assert!((1..=3_600_000_000).contains(&ttl(b"lease").unwrap().as_micros()));
     assert_eq!(ttl(b"kept"), None);
 }
 
-/// Checks that a command works if the backend offers what it needs, and is refused with E147 otherwise.
+/// Checks that a command works if the backend offers what it needs, and is refused with E147
+/// otherwise.
 fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
     let needs = [
         ("consistency", vec!["consistency --write quorum"]),
@@ -223,9 +253,14 @@ fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
             let expected = if offered.contains(&"simulator") { "yes" } else { "(nil)" };
             assert!(run(backend, "get explained").unwrap().starts_with(expected));
         }
-        let expected = if offered.contains(&needed) { Ok(()) } else { Err(Some(ErrorCode::Unsupported)) };
+        let expected =
+            if offered.contains(&needed) { Ok(()) } else { Err(Some(ErrorCode::Unsupported)) };
         for line in lines {
-            assert_eq!(run(backend, line).map(drop).map_err(|error| error.code()), expected, "{line}");
+            assert_eq!(
+                run(backend, line).map(drop).map_err(|error| error.code()),
+                expected,
+                "{line}"
+            );
         }
     }
 }
@@ -233,11 +268,13 @@ fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
 /// Checks that each answer has all the names of the simulated cluster's, also for each node.
 #[cfg(unix)]
 fn assert_json_names(backend: &mut impl Backend, lines: &[&str]) {
-    let (mut simulated, _) = Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
+    let (mut simulated, _) =
+        Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
     run(&mut simulated, "wait failover").unwrap();
     for line in lines {
         let (expected, found) = (json(&mut simulated, line), json(backend, line));
-        for (expected, found) in [(&expected, &found), (&expected["nodes"][0], &found["nodes"][0])] {
+        for (expected, found) in [(&expected, &found), (&expected["nodes"][0], &found["nodes"][0])]
+        {
             for name in expected.as_object().into_iter().flat_map(|object| object.keys()) {
                 assert!(found.get(name).is_some(), "{line} lacks {name}: {found}");
             }
@@ -250,7 +287,8 @@ fn assert_json_names(backend: &mut impl Backend, lines: &[&str]) {
 fn json(backend: &mut impl Backend, line: &str) -> serde_json::Value {
     let parsed = parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap();
     let response = execute(backend, parsed.command, &mut |_| {}).unwrap();
-    serde_json::from_slice(&kvsim::command::render::json::render(parsed.spec.name, &response)).unwrap()
+    serde_json::from_slice(&kvsim::command::render::json::render(parsed.spec.name, &response))
+        .unwrap()
 }
 
 /// Executes one command, and returns its text.

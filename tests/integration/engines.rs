@@ -1,7 +1,7 @@
 //! Tests `--engine` and `--connect` with the real programs.
 //!
-//! A test that needs another store than kvsim is ignored, and says why. `.ci/test-engines` installs the stores and runs
-//! these tests too. They assert counts, never times.
+//! A test that needs another store than kvsim is ignored, and says why. `.ci/test-engines` installs
+//! the stores and runs these tests too. They assert counts, never times.
 
 #![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -56,10 +56,15 @@ fn redis_serves_the_prompt() {
 fn serves_the_prompt(engine: &str) {
     let data = "fill 20; put apple red --consistency quorum; where apple";
     let faults = "kill @primary:apple; wait failover; get apple; restart @last; wait failover";
-    let run = Run::new(engine, &format!("{data}; {faults}; del key1; get key1; nodes; clients 2 --for 300ms; check"));
+    let run = Run::new(
+        engine,
+        &format!("{data}; {faults}; del key1; get key1; nodes; clients 2 --for 300ms; check"),
+    );
     assert!(run.errors.is_empty(), "{:?}", run.errors);
     assert_eq!(run.field("get", "value"), [json!("red"), Value::Null]);
-    assert!(run.last("nodes")["nodes"].as_array().unwrap().iter().all(|node| node["state"] == "up"));
+    assert!(
+        run.last("nodes")["nodes"].as_array().unwrap().iter().all(|node| node["state"] == "up")
+    );
     let verdict = run.last("check");
     assert_eq!(verdict["linearizable"], true);
     assert!(verdict["keys"].as_u64().unwrap() > 21, "the clients have added keys: {verdict}");
@@ -81,8 +86,15 @@ fn runs_an_open_loop(engine: &str) {
     };
     let offered = sum("intervals", "offered");
     assert!((450..750).contains(&offered), "{report}");
-    assert_eq!(["ok", "failed", "indeterminate"].map(|field| sum("operations", field)).iter().sum::<u64>(), offered);
-    assert_eq!([&report["operations"][0]["name"], &report["empty_reads"]], [&json!("get+put"), &json!(0)], "{report}");
+    assert_eq!(
+        ["ok", "failed", "indeterminate"].map(|field| sum("operations", field)).iter().sum::<u64>(),
+        offered
+    );
+    assert_eq!(
+        [&report["operations"][0]["name"], &report["empty_reads"]],
+        [&json!("get+put"), &json!(0)],
+        "{report}"
+    );
     assert_eq!(
         [&report["faults"][0]["fault"], &report["faults"][0]["to_us"]],
         [&json!("latency const:1"), &json!(2_000_000)]
@@ -90,17 +102,25 @@ fn runs_an_open_loop(engine: &str) {
 }
 
 fn runs_conditional_writes(engine: &str) {
-    let lock = "put lock ann --if-absent; put lock bob --if-absent; put lock bob --if ann; del lock --if ann";
-    let run = Run::new(engine, &format!("{lock}; incr lock; del lock --if bob; get lock; incr n 5; incr n -7; check"));
+    let lock = "put lock ann --if-absent; put lock bob --if-absent; put lock bob --if ann; \
+                del lock --if ann";
+    let run = Run::new(
+        engine,
+        &format!("{lock}; incr lock; del lock --if bob; get lock; incr n 5; incr n -7; check"),
+    );
     assert_eq!(run.codes(), ["KV-E139", "KV-E139", "KV-E137"], "{:?}", run.errors);
     run.assert_advises("'lock' is 'ann'");
     assert_eq!(run.field("incr", "value"), [json!("5"), json!("-2")]);
-    assert_eq!((&run.last("get")["value"], &run.last("check")["linearizable"]), (&Value::Null, &json!(true)));
+    assert_eq!(
+        (&run.last("get")["value"], &run.last("check")["linearizable"]),
+        (&Value::Null, &json!(true))
+    );
 }
 
 #[test]
 fn partition_cuts_kvsim_processes() {
-    let cut = "partition node3; put apple green --via node3; put plum blue --via node3 --consistency one; advance 5s";
+    let cut = "partition node3; put apple green --via node3; \
+               put plum blue --via node3 --consistency one; advance 5s";
     let run = Run::with(
         &["--engine", "kvsim", "--timeout", "3s"],
         &format!("{cut}; heal; wait failover; get plum --consistency all"),
@@ -113,8 +133,11 @@ fn partition_cuts_kvsim_processes() {
 fn recovering_kvsim_process_is_not_up() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-    command.args(["--engine", "kvsim", "--format", "json", "--timeout", PATIENT]).env("TMPDIR", folder.path());
-    let mut session = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    command
+        .args(["--engine", "kvsim", "--format", "json", "--timeout", PATIENT])
+        .env("TMPDIR", folder.path());
+    let mut session =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let mut answers = BufReader::new(session.stdout.take().unwrap()).lines();
     let mut ask = |command: &str| {
         writeln!(session.stdin.as_ref().unwrap(), "{command}").unwrap();
@@ -138,7 +161,10 @@ fn recovering_kvsim_process_is_not_up() {
 #[ignore = "slow"]
 fn kvsim_processes_move_as_the_ring_does() {
     let (added, removed) = grow_and_shrink("kvsim");
-    assert_eq!([&added["moved_keys"], &added["copied"], &removed["moved_keys"], &removed["copied"]], [161; 4]);
+    assert_eq!(
+        [&added["moved_keys"], &added["copied"], &removed["moved_keys"], &removed["copied"]],
+        [161; 4]
+    );
 }
 
 #[test]
@@ -150,7 +176,10 @@ fn own_engine_reports_only_known_figures() {
     assert!(run.errors.is_empty(), "{:?}", run.errors);
     let removed = run.last("removenode");
     assert_eq!([&removed["copies"], &removed["copied"]], [&json!(150), &removed["minimum"]]);
-    assert!(["lost_keys", "lost", "between_others"].iter().all(|name| removed[name].is_null()), "{removed}");
+    assert!(
+        ["lost_keys", "lost", "between_others"].iter().all(|name| removed[name].is_null()),
+        "{removed}"
+    );
 }
 
 #[test]
@@ -173,7 +202,8 @@ fn valkey_moves_a_quarter_to_a_fourth_primary() {
 #[test]
 #[ignore = "needs Valkey: .ci/test-engines runs it"]
 fn new_valkey_primary_has_a_replica() {
-    let commands = "fill 50; addnode n9; fill 50 --consistency all; stats; removenode node1; nodes; check";
+    let commands =
+        "fill 50; addnode n9; fill 50 --consistency all; stats; removenode node1; nodes; check";
     let run = Run::with(&["--engine", "valkey", "--nodes", "2", "--timeout", PATIENT], commands);
     assert!(run.errors.is_empty(), "{:?}", run.errors);
     let [primary, replica] = [2, 3].map(|node| &run.last("stats")["nodes"][node]);
@@ -189,7 +219,10 @@ fn new_valkey_primary_has_a_replica() {
 fn grow_and_shrink(engine: &str) -> (Value, Value) {
     let run = Run::new(engine, "fill 200; addnode n9; removenode n9; check");
     assert!(run.errors.is_empty(), "{:?}", run.errors);
-    assert_eq!([&run.last("check")["linearizable"], &run.last("check")["done"]], [&json!(true), &json!(400)]);
+    assert_eq!(
+        [&run.last("check")["linearizable"], &run.last("check")["done"]],
+        [&json!(true), &json!(400)]
+    );
     (run.last("addnode").clone(), run.last("removenode").clone())
 }
 
@@ -199,7 +232,8 @@ fn etcd_ignores_the_environment() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = kvsim(folder.path());
     command.args(["--engine", "etcd", "--nodes", "1", "--timeout", PATIENT, "-c", "put a 1"]);
-    let run = Run::of(command.env("ETCD_WAL_DIR", folder.path().join("wal")).env("ETCD_NAME", "other"));
+    let run =
+        Run::of(command.env("ETCD_WAL_DIR", folder.path().join("wal")).env("ETCD_NAME", "other"));
     assert_eq!(run.last("put")["ok"], true);
     assert!(!folder.path().join("wal").exists());
 }
@@ -213,8 +247,10 @@ fn impossible_commands_are_refused() {
 #[test]
 fn own_engine_has_the_commands_of_the_client() {
     let transaction = "begin; put a 1; put b 2; commit; get b";
-    let run =
-        Run::new("kvsim", &format!("{transaction}; ring; members; metrics; keys node1; repair; clear --data --yes"));
+    let run = Run::new(
+        "kvsim",
+        &format!("{transaction}; ring; members; metrics; keys node1; repair; clear --data --yes"),
+    );
     assert!(run.errors.is_empty(), "{:?}", run.errors);
     assert_eq!([&run.last("commit")["writes"], &run.last("clear")["cleared"]], [2, 2]);
     assert_eq!(run.last("get")["value"], "2");
@@ -230,27 +266,40 @@ fn own_engine_removes_a_lost_majority() {
     let run = Run::new("kvsim", &format!("{lose}\nremovenode node1 node2 --force; nodes; get a"));
     let [refused] = &run.errors[..] else { panic!("{:?}", run.errors) };
     assert!(refused.to_string().contains("removenode node1 node2 --force"), "{refused}");
-    assert_eq!((run.last("nodes")["nodes"].as_array().unwrap().len(), &run.last("get")["value"]), (1, &json!("1")));
+    assert_eq!(
+        (run.last("nodes")["nodes"].as_array().unwrap().len(), &run.last("get")["value"]),
+        (1, &json!("1"))
+    );
 }
 
 #[test]
 #[ignore = "needs etcd: .ci/test-engines runs it"]
 fn steps_of_a_refused_transaction_do_not_run() {
-    let run = Run::new("etcd", "put a 1; begin; del a; abort; begin; incr a; commit; commit; get a");
+    let run =
+        Run::new("etcd", "put a 1; begin; del a; abort; begin; incr a; commit; commit; get a");
     assert_eq!(run.codes(), ["KV-E147", "KV-E141", "KV-E147", "KV-E141", "KV-E141", "KV-E147"]);
-    let hint = |error: usize| run.errors[error]["message"].as_str().unwrap().rsplit_once("; ").unwrap().1;
-    assert!(hint(3).starts_with("abort, then use put --if") && hint(4).starts_with("use put --if"), "{:?}", run.errors);
+    let hint =
+        |error: usize| run.errors[error]["message"].as_str().unwrap().rsplit_once("; ").unwrap().1;
+    assert!(
+        hint(3).starts_with("abort, then use put --if") && hint(4).starts_with("use put --if"),
+        "{:?}",
+        run.errors
+    );
     assert_eq!(run.last("get")["value"], "1");
 }
 
 #[test]
 fn saved_history_gets_the_same_verdict() {
     let folder = tempfile::tempdir().unwrap();
-    let stale = "put a 1 --consistency all; partition node3; put a 2 --via node1; get a --via node3 --consistency one";
-    let commands = format!("{stale}; heal; wait failover; check --history; save h.edn; save h.jsonl; save h.html");
+    let stale = "put a 1 --consistency all; partition node3; put a 2 --via node1; \
+                 get a --via node3 --consistency one";
+    let commands = format!(
+        "{stale}; heal; wait failover; check --history; save h.edn; save h.jsonl; save h.html"
+    );
     for engine in ["sim", "kvsim"] {
         let folder = tempfile::tempdir_in(&folder).unwrap();
-        let run = Run::in_folder(folder.path(), &["--engine", engine, "--timeout", PATIENT], &commands);
+        let run =
+            Run::in_folder(folder.path(), &["--engine", engine, "--timeout", PATIENT], &commands);
         assert_eq!(run.last("check")["stale_reads"], 1, "{engine}");
         let read = |file| std::fs::read_to_string(folder.path().join(file)).unwrap();
         for events in [reader::edn(&read("h.edn")), reader::json_lines(&read("h.jsonl"))] {
@@ -263,8 +312,13 @@ fn saved_history_gets_the_same_verdict() {
 #[test]
 fn table_rules_out_no_loss_on_unread_keys() {
     let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("down.kvsim"), "put a 1\nkill node1\nkill node2\ncheck --history\n").unwrap();
-    let output = kvsim(folder.path()).args(["run", "down.kvsim", "--engine", "sim,kvsim"]).output().unwrap();
+    std::fs::write(
+        folder.path().join("down.kvsim"),
+        "put a 1\nkill node1\nkill node2\ncheck --history\n",
+    )
+    .unwrap();
+    let output =
+        kvsim(folder.path()).args(["run", "down.kvsim", "--engine", "sim,kvsim"]).output().unwrap();
     let printed = text(&output.stdout);
     assert!(printed.contains("On sim, 1 key could not be read"), "{printed}");
     assert!(!printed.contains("none found: lost"), "{printed}");
@@ -272,20 +326,35 @@ fn table_rules_out_no_loss_on_unread_keys() {
 
 #[test]
 fn e149_missing_program_names_its_package() {
-    let output = kvsim(&std::env::temp_dir()).args(["--engine", "etcd", "-c", "nodes"]).env("PATH", "").output();
+    let output = kvsim(&std::env::temp_dir())
+        .args(["--engine", "etcd", "-c", "nodes"])
+        .env("PATH", "")
+        .output();
     let stderr = text(&output.unwrap().stderr);
-    assert!(stderr.contains("KV-E149") && stderr.contains("sudo apt install etcd-server"), "{stderr}");
+    assert!(
+        stderr.contains("KV-E149") && stderr.contains("sudo apt install etcd-server"),
+        "{stderr}"
+    );
 }
 
 #[test]
 fn comparison_goes_on_without_a_missing_engine() {
-    for (engines, headline) in [("etcd,sim", "the verdicts of 1 engine"), ("etcd,redis", "the verdicts of 0 engines")] {
+    for (engines, headline) in
+        [("etcd,sim", "the verdicts of 1 engine"), ("etcd,redis", "the verdicts of 0 engines")]
+    {
         let mut command = kvsim(&std::env::temp_dir());
-        let output = command.args(["--engine", engines, "-c", "put a 1"]).env("PATH", "").output().unwrap();
+        let output =
+            command.args(["--engine", engines, "-c", "put a 1"]).env("PATH", "").output().unwrap();
         let printed = text(&output.stdout);
         let (_, table) = printed.split_once(headline).unwrap_or_else(|| panic!("{output:?}"));
-        assert!(table.contains("etcd is left out: the program etcd is not in the PATH"), "{printed}");
-        assert!(output.status.code() == Some(1) && text(&output.stderr).contains("apt install"), "{output:?}");
+        assert!(
+            table.contains("etcd is left out: the program etcd is not in the PATH"),
+            "{printed}"
+        );
+        assert!(
+            output.status.code() == Some(1) && text(&output.stderr).contains("apt install"),
+            "{output:?}"
+        );
     }
 }
 
@@ -294,7 +363,10 @@ fn e149_corrected_setting_is_passed_on() {
     let wrong = Run::with(&["--engine", "kvsim", "--set", "max-value=many"], "nodes");
     assert_eq!(wrong.codes(), ["KV-E149"]);
     wrong.assert_advises("correct or omit --set");
-    let right = Run::with(&["--engine", "kvsim", "--set", "max-value=2", "--timeout", PATIENT], "put a 12; put a 123");
+    let right = Run::with(
+        &["--engine", "kvsim", "--set", "max-value=2", "--timeout", PATIENT],
+        "put a 12; put a 123",
+    );
     assert_eq!(right.codes(), ["KV-E131"]);
 }
 
@@ -324,7 +396,11 @@ impl Run {
 
     /// Returns a field of each answer to a command.
     fn field(&self, command: &str, field: &str) -> Vec<Value> {
-        self.answers.iter().filter(|answer| answer["command"] == command).map(|answer| answer[field].clone()).collect()
+        self.answers
+            .iter()
+            .filter(|answer| answer["command"] == command)
+            .map(|answer| answer[field].clone())
+            .collect()
     }
 
     #[track_caller]

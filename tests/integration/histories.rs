@@ -1,4 +1,5 @@
-//! History files: those that Jepsen recorded validate the checker, and those that kvsim saves must read back.
+//! History files: those that Jepsen recorded validate the checker, and those that kvsim saves must
+//! read back.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot read a history must say so")]
 
@@ -12,7 +13,8 @@ use kvsim::command::{Response, render};
 use kvsim_core::types::{Key, Time};
 use kvsim_sim::api::{Error, KeyAction, OpReport, WriteReport};
 use kvsim_sim::history::{
-    Action, HistoryFormat, HistoryRecorder, OpStatus, Ownership, RecordedHistory, RecordedOp, judge, write,
+    Action, HistoryFormat, HistoryRecorder, OpStatus, Ownership, RecordedHistory, RecordedOp,
+    judge, write,
 };
 use proptest::prelude::*;
 use serde_json::Value as Json;
@@ -20,10 +22,15 @@ use serde_json::Value as Json;
 /// Returns the verdict on `events`, as `--format json` prints it.
 pub(crate) fn json_verdict(events: &[Json]) -> Json {
     let verdict = Box::new(judge(&reader::operations(events)));
-    serde_json::from_slice(&render::json::render("check", &Response::Judged { verdict, notes: Vec::new() })).unwrap()
+    serde_json::from_slice(&render::json::render(
+        "check",
+        &Response::Judged { verdict, notes: Vec::new() },
+    ))
+    .unwrap()
 }
 
-/// The histories of Knossos (<https://github.com/jepsen-io/knossos>), in the directories `good` and `bad`.
+/// The histories of Knossos (<https://github.com/jepsen-io/knossos>), in the directories `good` and
+/// `bad`.
 #[test]
 #[ignore = "slow"]
 fn recorded_histories_get_known_verdicts() {
@@ -39,7 +46,12 @@ fn recorded_histories_get_known_verdicts() {
             let verdict = judge(&reader::operations(&reader::edn(&text)));
             // Knossos passes a history in which nothing has succeeded. That proves nothing.
             let has_success = text.contains(":type :ok");
-            assert_eq!(verdict.is_linearizable(), has_success.then_some(is_linearizable), "{}", path.display());
+            assert_eq!(
+                verdict.is_linearizable(),
+                has_success.then_some(is_linearizable),
+                "{}",
+                path.display()
+            );
             undecided += u32::from(!has_success);
             judged += 1;
         }
@@ -72,7 +84,8 @@ fn every_action_reads_back() {
     }
 }
 
-/// Records a history. Each step changes the faults, begins a write, or ends one of the requests that are open.
+/// Records a history. Each step changes the faults, begins a write, or ends one of the requests
+/// that are open.
 fn record(steps: Vec<(usize, Vec<u8>)>) -> RecordedHistory {
     let key = |name| Key::new(name).unwrap();
     let answers = [
@@ -88,11 +101,13 @@ fn record(steps: Vec<(usize, Vec<u8>)>) -> RecordedHistory {
                 recorder.end(open.remove(bytes.len() % open.len()), answer.as_ref(), now)
             }
             _ if step >= 6 => {
-                let down = BTreeSet::from_iter(bytes.iter().map(|byte| format!("node{} down", byte % 3)));
+                let down =
+                    BTreeSet::from_iter(bytes.iter().map(|byte| format!("node{} down", byte % 3)));
                 recorder.note_faults(down.into_iter().collect(), now);
             }
             _ => {
-                let ticket = recorder.begin(&key("b"), &KeyAction::Put(bytes[..].into()), None, now);
+                let ticket =
+                    recorder.begin(&key("b"), &KeyAction::Put(bytes[..].into()), None, now);
                 recorder.note_node(ticket, &format!("node{step}"));
                 open.push(ticket);
             }
@@ -105,22 +120,39 @@ fn assert_reads_back(history: &RecordedHistory) {
     let events = saved_events(history);
     let recorded = &history.operations;
     let back = reader::operations(&events);
-    let facts =
-        |it: &RecordedOp| (it.client, it.node.clone(), it.key.clone(), it.outcome, it.line, it.start.time, it.end.time);
-    assert_eq!(back.iter().map(facts).collect::<Vec<_>>(), recorded.iter().map(facts).collect::<Vec<_>>());
+    let facts = |it: &RecordedOp| {
+        (
+            it.client,
+            it.node.clone(),
+            it.key.clone(),
+            it.outcome,
+            it.line,
+            it.start.time,
+            it.end.time,
+        )
+    };
+    assert_eq!(
+        back.iter().map(facts).collect::<Vec<_>>(),
+        recorded.iter().map(facts).collect::<Vec<_>>()
+    );
 
     // Bytes that are not text are escaped, but different values stay different.
     for one in 0..back.len() {
         for other in 0..one {
-            assert_eq!(back[one].action == back[other].action, recorded[one].action == recorded[other].action);
+            assert_eq!(
+                back[one].action == back[other].action,
+                recorded[one].action == recorded[other].action
+            );
         }
     }
 
     for fault in &history.faults {
         let is_saved = |function: &str, time| {
-            events
-                .iter()
-                .any(|event| event["f"] == function && event["value"] == fault.fault && reader::time(event) == time)
+            events.iter().any(|event| {
+                event["f"] == function
+                    && event["value"] == fault.fault
+                    && reader::time(event) == time
+            })
         };
         assert!(is_saved("start-fault", fault.from.time), "{fault:?}");
         assert!(fault.to.is_none_or(|to| is_saved("stop-fault", to.time)), "{fault:?}");
@@ -130,7 +162,10 @@ fn assert_reads_back(history: &RecordedHistory) {
 proptest! {
     #[test]
     fn saved_history_reads_back(
-        steps in prop::collection::vec((0..8_usize, prop::collection::vec(any::<u8>(), 0..3)), 1..30)
+        steps in prop::collection::vec(
+            (0..8_usize, prop::collection::vec(any::<u8>(), 0..3)),
+            1..30,
+        ),
     ) {
         assert_reads_back(&record(steps));
     }

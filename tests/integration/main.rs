@@ -1,7 +1,8 @@
-//! The tests that use kvsim from outside, as one program: each further program takes seconds to compile and link.
+//! The tests that use kvsim from outside, as one program: each further program takes seconds to
+//! compile and link.
 //!
-//! `cargo test --test integration cli::scripts` runs one module. `Cargo.toml` lists the few tests that need a program
-//! of their own.
+//! `cargo test --test integration cli::scripts` runs one module. `Cargo.toml` lists the few tests
+//! that need a program of their own.
 
 mod cities;
 mod cli;
@@ -13,7 +14,8 @@ mod fuzzing;
 mod histories;
 mod processes;
 
-// Cargo builds an example either as a program or as a test. `cli::simulate` needs the program, so its unit tests run here.
+// Cargo builds an example either as a program or as a test. `cli::simulate` needs the program, so
+// its unit tests run here.
 #[path = "../campaign/simulate"]
 mod simulate {
     #[expect(dead_code, reason = "the program uses the rest")]

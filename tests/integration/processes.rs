@@ -31,10 +31,15 @@ fn any_node_serves_any_key() {
         assert_eq!(get(*node, "nothing"), None);
     }
     let members = world.page(nodes[2], "members");
-    let up = members["members"].as_array().unwrap().iter().filter(|member| member["standing"] == "up");
+    let up =
+        members["members"].as_array().unwrap().iter().filter(|member| member["standing"] == "up");
     assert_eq!(up.count(), 3, "{members}");
-    let leaders: Vec<_> = nodes.iter().map(|node| world.page(*node, "status")["leader"].clone()).collect();
-    assert!(leaders.iter().all(|leader| leader.is_string() && *leader == leaders[0]), "{leaders:?}");
+    let leaders: Vec<_> =
+        nodes.iter().map(|node| world.page(*node, "status")["leader"].clone()).collect();
+    assert!(
+        leaders.iter().all(|leader| leader.is_string() && *leader == leaders[0]),
+        "{leaders:?}"
+    );
 }
 
 /// Each client asks another node, so their coordinators compete.
@@ -44,17 +49,23 @@ fn one_client_gets_each_lock() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let take = |node: Node, key: &str| {
-        let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).http_status_as_error(false).build().into();
-        let request = agent.put(format!("http://{}/kv/{key}?timeout=10s", node.address())).header("If-None-Match", "*");
+        let agent: ureq::Agent =
+            ureq::Agent::config_builder().proxy(None).http_status_as_error(false).build().into();
+        let request = agent
+            .put(format!("http://{}/kv/{key}?timeout=10s", node.address()))
+            .header("If-None-Match", "*");
         request.send(node.address()).unwrap().status().as_u16()
     };
     for key in (0..20).map(|number| format!("lock{number}")) {
         let statuses: Vec<u16> = std::thread::scope(|scope| {
-            let clients = Vec::from_iter(nodes.iter().map(|node| scope.spawn(|| take(*node, &key))));
+            let clients =
+                Vec::from_iter(nodes.iter().map(|node| scope.spawn(|| take(*node, &key))));
             clients.into_iter().map(|client| client.join().unwrap()).collect()
         });
         let holder = get(nodes[0], &key).unwrap();
-        let expected = Vec::from_iter(nodes.iter().map(|node| if node.address() == holder { 200 } else { 412 }));
+        let expected = Vec::from_iter(
+            nodes.iter().map(|node| if node.address() == holder { 200 } else { 412 }),
+        );
         assert_eq!(statuses, expected, "{key}");
     }
 }
@@ -200,7 +211,9 @@ fn copied_directory_cannot_start_duplicate_node() {
     let name = nodes[1].port.to_string();
     let copied = |world: &World, to: &World| {
         let (from, to) = (world.directory(nodes[1].port), to.directory(copy));
-        assert!(std::process::Command::new("cp").arg("-r").args([from, to]).status().unwrap().success());
+        assert!(
+            std::process::Command::new("cp").arg("-r").args([from, to]).status().unwrap().success()
+        );
     };
     copied(&world, &world);
     let refused = world.refused(copy, &["--id", &name]);
@@ -245,9 +258,15 @@ fn member_cannot_join_another_cluster() {
 fn join_with_foreign_address_is_refused() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
-    for address in ["127.9.9.9:7710", "example.org:80", "127.0.0.1:7710 1\n9 forged 127.0.0.1:7710"] {
-        let join = serde_json::json!({ "passed_on": 0, "wish": { "join": { "label": "x", "address": address } } });
-        let (status, body) = world::Client::new().ask(node, "POST", "/peer/join", join.to_string().as_bytes()).unwrap();
+    for address in ["127.9.9.9:7710", "example.org:80", "127.0.0.1:7710 1\n9 forged 127.0.0.1:7710"]
+    {
+        let join = serde_json::json!({
+            "passed_on": 0,
+            "wish": { "join": { "label": "x", "address": address } },
+        });
+        let (status, body) = world::Client::new()
+            .ask(node, "POST", "/peer/join", join.to_string().as_bytes())
+            .unwrap();
         assert!(status == 400 && body.contains("127.0.0.1:PORT"), "{status} {body}");
     }
     let saved = std::fs::read_to_string(world.directory(node.port).join("PEERS")).unwrap();
@@ -285,7 +304,8 @@ fn startup_errors_report_their_codes() {
     let nobody = world.refused(free, &["--join", &format!("127.0.0.1:{}", world::free_port())]);
     assert!(nobody.contains("KV-E145"), "{nobody}");
     assert!(!world.directory(free).exists());
-    let twin = world.refused(free, &["--join", &nodes[0].address(), "--id", &nodes[0].port.to_string()]);
+    let twin =
+        world.refused(free, &["--join", &nodes[0].address(), "--id", &nodes[0].port.to_string()]);
     assert!(twin.contains("KV-E134"), "{twin}");
     assert!(!world.directory(free).exists());
     world.terminate(nodes[0]);
@@ -353,9 +373,12 @@ fn aborted_join_is_retried() {
     let nodes = world.cluster(3);
     let keys = world.put_all(&nodes, "key", 200);
     for (members, delay) in (4..).zip([0, 10, 40]) {
-        // Somewhere between its number being given and its copies being counted on, it is silent for too long.
+        // Somewhere between its number being given and its copies being counted on, it is silent
+        // for too long.
         let joiner = world.begin_join(nodes[0]);
-        world.until("it has a number", || world.directory(joiner.port).join("FORMAT").exists().then_some(()));
+        world.until("it has a number", || {
+            world.directory(joiner.port).join("FORMAT").exists().then_some(())
+        });
         world::pause(delay);
         world.signal(joiner, "STOP");
         world.await_rest(nodes[0]);
@@ -365,7 +388,9 @@ fn aborted_join_is_retried() {
     }
     // The same where the process is gone and comes again.
     let joiner = world.begin_join(nodes[0]);
-    world.until("it has a number", || world.directory(joiner.port).join("FORMAT").exists().then_some(()));
+    world.until("it has a number", || {
+        world.directory(joiner.port).join("FORMAT").exists().then_some(())
+    });
     world.kill(joiner);
     world.await_rest(nodes[0]);
     world.restart(joiner);

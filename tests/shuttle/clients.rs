@@ -65,7 +65,9 @@ fn writes_succeed_during_clear() {
         let writers: Vec<_> = (0..2)
             .map(|writer| {
                 let run = Arc::clone(&run);
-                thread::spawn(move || run.store.set_many([(name(writer), "x"), (name(1), "y")]).unwrap())
+                thread::spawn(move || {
+                    run.store.set_many([(name(writer), "x"), (name(1), "y")]).unwrap()
+                })
             })
             .collect();
         run.store.clear_data().unwrap();
@@ -126,7 +128,8 @@ fn last_server_removal_loses_no_write() {
     });
 }
 
-/// A store and what its clients saw of it. Its own locks and counts are the system's: no part of the schedule.
+/// A store and what its clients saw of it. Its own locks and counts are the system's: no part of
+/// the schedule.
 struct Run {
     store: KeyValueStore,
     /// A clock that all threads agree on.
@@ -138,11 +141,21 @@ struct Run {
 impl Run {
     /// A store of node1, node2 and so on.
     fn new(servers: usize) -> Arc<Run> {
-        let store = KeyValueStore::builder().vnodes(2).replicas(COPIES as u8).cache_entries(1).build().unwrap();
+        let store = KeyValueStore::builder()
+            .vnodes(2)
+            .replicas(COPIES as u8)
+            .cache_entries(1)
+            .build()
+            .unwrap();
         for server in 1..=servers {
             assert!(store.add_server(&format!("node{server}")).unwrap());
         }
-        Arc::new(Run { store, ticks: AtomicU64::new(1), values: AtomicU64::new(0), calls: Mutex::default() })
+        Arc::new(Run {
+            store,
+            ticks: AtomicU64::new(1),
+            values: AtomicU64::new(0),
+            calls: Mutex::default(),
+        })
     }
 
     fn start(self: &Arc<Run>, clients: usize, steps: usize) -> Vec<thread::JoinHandle<()>> {
@@ -167,7 +180,9 @@ impl Run {
             4 => {
                 let values = [self.value(), self.value()];
                 self.observe(&[0, 1], || {
-                    self.store.set_many([0, 1].map(|key| (name(key), values[key].to_le_bytes()))).unwrap();
+                    self.store
+                        .set_many([0, 1].map(|key| (name(key), values[key].to_le_bytes())))
+                        .unwrap();
                     values.map(write).to_vec()
                 });
             }
@@ -190,8 +205,9 @@ impl Run {
         let start = self.ticks.fetch_add(1, Ordering::SeqCst);
         let actions = call();
         let finish = self.ticks.fetch_add(1, Ordering::SeqCst);
-        let operation =
-            |(key, action): (&usize, _)| RecordedOp::between(start, finish, name(*key).as_ref(), action, OpStatus::Ok);
+        let operation = |(key, action): (&usize, _)| {
+            RecordedOp::between(start, finish, name(*key).as_ref(), action, OpStatus::Ok)
+        };
         let calls = keys.iter().zip(actions).map(operation);
         self.calls.lock().unwrap().extend(calls);
     }
@@ -201,7 +217,8 @@ impl Run {
         self.values.fetch_add(1, Ordering::SeqCst)
     }
 
-    /// When all threads are done: what they saw, and what is there now, must be explained by one order of the calls.
+    /// When all threads are done: what they saw, and what is there now, must be explained by one
+    /// order of the calls.
     fn judge(&self) {
         (0..KEYS).for_each(|key| self.read(key));
         let verdict = judge(&self.calls.lock().unwrap());
@@ -220,7 +237,9 @@ fn assert_copies(store: &KeyValueStore) {
     for key in (0..KEYS).map(name) {
         let holders: Vec<&String> = servers
             .iter()
-            .filter(|server| store.keys_for_server(server).unwrap().contains(&key.clone().into_bytes()))
+            .filter(|server| {
+                store.keys_for_server(server).unwrap().contains(&key.clone().into_bytes())
+            })
             .collect();
         let mut owners = store.servers_for_key(&key).unwrap();
         owners.sort();

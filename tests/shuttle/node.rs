@@ -23,7 +23,9 @@ use crate::runner::play;
 
 #[test]
 fn committed_records_survive_power_loss() {
-    play(2_000, || log_keeps_what_it_acknowledged(SyncPolicy::Always, MemoryDisk::after_power_loss));
+    play(2_000, || {
+        log_keeps_what_it_acknowledged(SyncPolicy::Always, MemoryDisk::after_power_loss)
+    });
 }
 
 #[test]
@@ -76,7 +78,9 @@ fn store_matches_log_and_cache() {
         let writers = [writer(1), writer(2)];
         let upkeep = {
             let node = Arc::clone(&node);
-            thread::spawn(move || (1..12).for_each(|second| node.store.maintain(Time(second * 1_000_000)).unwrap()))
+            thread::spawn(move || {
+                (1..12).for_each(|second| node.store.maintain(Time(second * 1_000_000)).unwrap())
+            })
         };
         for epoch in [1, 2] {
             node.store.raise_epoch(Epoch(epoch), b"topology", &[], Version::ZERO).unwrap();
@@ -87,20 +91,22 @@ fn store_matches_log_and_cache() {
     });
 }
 
-/// Once a node acknowledges a request of a newer epoch, that epoch survives a power loss. After it confirms the fence,
-/// it accepts no request of an older epoch.
+/// Once a node acknowledges a request of a newer epoch, that epoch survives a power loss. After it
+/// confirms the fence, it accepts no request of an older epoch.
 #[test]
 fn ack_waits_for_durable_epoch() {
     play(5_000, || {
         let disk = MemoryDisk::new();
         let (old, new) = (topology(1), topology(2));
         // Its policy syncs nothing by itself.
-        let open =
-            |disk: &MemoryDisk, topology: &Arc<Topology>| open_replica(disk, NODES[0], SyncPolicy::Never, topology);
+        let open = |disk: &MemoryDisk, topology: &Arc<Topology>| {
+            open_replica(disk, NODES[0], SyncPolicy::Never, topology)
+        };
         let replica = Arc::new(open(&disk, &old));
         let fenced = Arc::new(AtomicBool::new(false));
         let fence = {
-            let (replica, new, disk, fenced) = (Arc::clone(&replica), Arc::clone(&new), disk.clone(), fenced.clone());
+            let (replica, new, disk, fenced) =
+                (Arc::clone(&replica), Arc::clone(&new), disk.clone(), fenced.clone());
             thread::spawn(move || {
                 let staged = replica.stage(Time(1), &Request::Fence { topology: new }).unwrap();
                 replica.commit(staged.durability).unwrap();
@@ -112,15 +118,24 @@ fn ack_waits_for_durable_epoch() {
             let (replica, disk, fenced) = (Arc::clone(&replica), disk.clone(), Arc::clone(&fenced));
             thread::spawn(move || {
                 for epoch in [1, 2] {
-                    let entry = entry(Version { time: Time(1), coordinator: NodeId(number), counter: epoch });
+                    let entry = entry(Version {
+                        time: Time(1),
+                        coordinator: NodeId(number),
+                        counter: epoch,
+                    });
                     let epoch = Epoch(epoch.into());
                     let was_fenced = fenced.load(Ordering::SeqCst);
                     let put = Request::Put { epoch, key: key(0), entry, origin: Origin::Client };
                     match replica.stage(Time(1), &put) {
-                        Ok(_) if epoch == Epoch(1) && was_fenced => panic!("taken behind the fence"),
+                        Ok(_) if epoch == Epoch(1) && was_fenced => {
+                            panic!("taken behind the fence")
+                        }
                         Ok(staged) => {
                             replica.commit(staged.durability).unwrap();
-                            assert!(open(&disk.after_power_loss(), &topology(0)).topology().epoch() >= epoch);
+                            assert!(
+                                open(&disk.after_power_loss(), &topology(0)).topology().epoch()
+                                    >= epoch
+                            );
                         }
                         Err(Refusal::Stale { .. } | Refusal::Behind { .. }) => {}
                         Err(refusal) => panic!("{refusal:?}"),
@@ -160,12 +175,17 @@ fn acknowledged_put_is_durable_on_quorum() {
         };
         let clients = [client(0), client(1)];
         driver.fence(&topology(2)).unwrap();
-        for (number, version, image) in clients.into_iter().flat_map(|client| client.join().unwrap()) {
+        for (number, version, image) in
+            clients.into_iter().flat_map(|client| client.join().unwrap())
+        {
             let held = NODES.map(|node| {
                 let replica = open_replica(&image, node, SyncPolicy::Always, &topology(0));
                 replica.store().peek(&key(number)).unwrap().map(|entry| entry.version)
             });
-            assert!(held.iter().filter(|held| **held >= Some(version)).count() >= 2, "{version} of {held:?}");
+            assert!(
+                held.iter().filter(|held| **held >= Some(version)).count() >= 2,
+                "{version} of {held:?}"
+            );
         }
     });
 }
@@ -216,9 +236,13 @@ impl Node {
         assert_eq!(self.store.verify().unwrap(), []);
         for (number, version, image) in self.acknowledged.lock().unwrap().iter() {
             let held = open_store(image).peek(&key(*number)).unwrap().map(|entry| entry.version);
-            assert!(held >= Some(*version), "{held:?} after a power loss, {version} was acknowledged");
+            assert!(
+                held >= Some(*version),
+                "{held:?} after a power loss, {version} was acknowledged"
+            );
         }
-        // What was taken before a raise lies before it in the log, also when merges have left out the older topologies.
+        // What was taken before a raise lies before it in the log, also when merges have left out
+        // the older topologies.
         let mut epoch = Epoch(0);
         for record in open_log(&self.disk.after_kill(), SyncPolicy::Always).1 {
             if matches!(record.body, RecordBody::Topology { .. } | RecordBody::Version { .. }) {
@@ -237,7 +261,9 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 fn open_log(disk: &MemoryDisk, sync: SyncPolicy) -> (Wal, Vec<Record>) {
     let mut records = Vec::new();
     let identity = WalIdentity { directory: "node1".to_owned(), uid: 1 };
-    let (wal, _) = Wal::open(on(disk), identity, log_options(sync), &mut |_, record| records.push(record)).unwrap();
+    let (wal, _) =
+        Wal::open(on(disk), identity, log_options(sync), &mut |_, record| records.push(record))
+            .unwrap();
     (wal, records)
 }
 
@@ -246,10 +272,17 @@ fn open_store(disk: &MemoryDisk) -> Store {
     Store::open(on(disk), identity, store_options(SyncPolicy::Always)).unwrap().0
 }
 
-fn open_replica(disk: &MemoryDisk, node: NodeId, sync: SyncPolicy, topology: &Arc<Topology>) -> Replica {
+fn open_replica(
+    disk: &MemoryDisk,
+    node: NodeId,
+    sync: SyncPolicy,
+    topology: &Arc<Topology>,
+) -> Replica {
     let label = format!("node{}", node.0);
     let cache = &mut TopologyCache::default();
-    Replica::open(on(disk), node, &label, 1, store_options(sync), Arc::clone(topology), cache).unwrap().0
+    Replica::open(on(disk), node, &label, 1, store_options(sync), Arc::clone(topology), cache)
+        .unwrap()
+        .0
 }
 
 fn store_options(sync: SyncPolicy) -> StoreOptions {
@@ -267,9 +300,15 @@ fn on(disk: &MemoryDisk) -> Arc<dyn Disk> {
 
 /// Three nodes, and as many copies.
 fn topology(epoch: u64) -> Arc<Topology> {
-    let members = NODES.map(|id| Member { id, label: format!("node{}", id.0).into(), vnodes: 1 }).to_vec();
+    let members =
+        NODES.map(|id| Member { id, label: format!("node{}", id.0).into(), vnodes: 1 }).to_vec();
     let record = Topology::empty(3, 1).record().clone();
-    Arc::new(Topology::new(TopologyRecord { epoch: Epoch(epoch), next_node: NodeId(4), members, ..record }))
+    Arc::new(Topology::new(TopologyRecord {
+        epoch: Epoch(epoch),
+        next_node: NodeId(4),
+        members,
+        ..record
+    }))
 }
 
 /// A version whose value tells its version.

@@ -1,8 +1,10 @@
-//! Flips bits in one node's log, or overwrites its header, while the cluster is down and while it runs.
+//! Flips bits in one node's log, or overwrites its header, while the cluster is down and while it
+//! runs.
 //!
-//! Down: the start is refused with the right code and changes nothing, and `--recover prefix` then has every key from the
-//! other replicas, on that node too; or what rotted is taken for the incomplete end it looks like, and no key is missed.
-//! Running: no read gives a wrong value, and `check` finds it.
+//! Down: the start is refused with the right code and changes nothing, and `--recover prefix` then
+//! has every key from the other replicas, on that node too; or what rotted is taken for the
+//! incomplete end it looks like, and no key is missed. Running: no read gives a wrong value, and
+//! `check` finds it.
 
 use std::sync::Arc;
 
@@ -33,7 +35,9 @@ fn bit_rot_is_detected() {
     // No multiple of eight: not always the same one of a byte.
     let stride = if is_hour() { 1 } else { 13 };
     let bits: Vec<(String, usize)> = logs
-        .flat_map(|(name, bytes)| (0..bytes.len() * 8).step_by(stride).map(move |bit| (name.clone(), bit)))
+        .flat_map(|(name, bytes)| {
+            (0..bytes.len() * 8).step_by(stride).map(move |bit| (name.clone(), bit))
+        })
         .collect();
     let tallies = on_all_cores(bits.len() as u64, |number| {
         let (name, bit) = &bits[number as usize];
@@ -76,7 +80,10 @@ fn rots_down(context: &str, disk: &MemoryDisk, name: &str, bytes: &[u8], tally: 
     let before = image.dump();
     let code = match open(&image, false) {
         Ok((cluster, opened)) => {
-            assert!(opened.notes.iter().any(|note| note.contains("node2: dropped an incomplete")), "{context}");
+            assert!(
+                opened.notes.iter().any(|note| note.contains("node2: dropped an incomplete")),
+                "{context}"
+            );
             tally.cut += 1;
             return is_whole(context, cluster);
         }
@@ -93,7 +100,10 @@ fn rots_down(context: &str, disk: &MemoryDisk, name: &str, bytes: &[u8], tally: 
             assert!(is_told("node2: moved the damaged file"), "{context}: {opened:?}");
             let rotten = &before[name];
             assert!(
-                image.dump().iter().any(|(name, bytes)| name.ends_with(".damaged-1") && bytes == rotten),
+                image
+                    .dump()
+                    .iter()
+                    .any(|(name, bytes)| name.ends_with(".damaged-1") && bytes == rotten),
                 "{context}"
             );
             tally.mended += 1;
@@ -112,17 +122,29 @@ fn rots_running(context: &str, disk: &MemoryDisk, name: &str, rot: impl Fn(&mut 
     file.read_at(0, &mut bytes).unwrap();
     rot(&mut bytes);
     file.truncate(0).and_then(|()| file.append(&bytes)).unwrap();
-    for (key, level) in (0..KEYS).flat_map(|key| [(key, Level::Quorum), (key, Level::One), (key, Level::All)]) {
-        let asked =
-            RequestOptions { level: Some(level), via: Some("node2".to_owned()), ttl: None, cache: CacheMode::Fill };
+    for (key, level) in
+        (0..KEYS).flat_map(|key| [(key, Level::Quorum), (key, Level::One), (key, Level::All)])
+    {
+        let asked = RequestOptions {
+            level: Some(level),
+            via: Some("node2".to_owned()),
+            ttl: None,
+            cache: CacheMode::Fill,
+        };
         if let Ok(read) = cluster.get(format!("key{key}").as_bytes(), &asked) {
             assert_eq!(read.value, Some(value(key).into()), "{context}: key{key}");
         }
     }
     // A node stops its log if it reads the damage. Otherwise `check` has to find it.
-    let has_stopped = cluster.inspect().nodes().iter().any(|node| node.id == "node2" && node.state.has_failed_log());
+    let has_stopped = cluster
+        .inspect()
+        .nodes()
+        .iter()
+        .any(|node| node.id == "node2" && node.state.has_failed_log());
     let found = cluster.check().violations;
-    let is_found = found.iter().any(|it| it.to_string().starts_with("WAL-3 node2: rereads its log: found an error"));
+    let is_found = found
+        .iter()
+        .any(|it| it.to_string().starts_with("WAL-3 node2: rereads its log: found an error"));
     assert!(has_stopped || is_found, "{context}: {found:?}");
 }
 
@@ -132,7 +154,11 @@ fn is_whole(context: &str, mut cluster: Cluster) {
         let read = cluster.get(format!("key{key}").as_bytes(), &RequestOptions::default()).unwrap();
         assert_eq!(read.value, Some(value(key).into()), "{context}: key{key}");
     }
-    assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len() as u64, KEYS, "{context}: it has everything again");
+    assert_eq!(
+        cluster.inspect().keys(Some("node2")).unwrap().len() as u64,
+        KEYS,
+        "{context}: it has everything again"
+    );
     assert_eq!(cluster.check().violations, [], "{context}");
 }
 
@@ -145,16 +171,27 @@ fn founded() -> MemoryDisk {
     let disk = MemoryDisk::new();
     let (mut cluster, _) = open(&disk, false).unwrap();
     for key in 0..KEYS {
-        cluster.put(format!("key{key}").as_bytes(), &value(key), &RequestOptions::default()).unwrap();
+        cluster
+            .put(format!("key{key}").as_bytes(), &value(key), &RequestOptions::default())
+            .unwrap();
     }
     cluster.advance(Duration::SECOND);
     cluster.close().unwrap();
     disk
 }
 
-fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(Cluster, OpenReport), kvsim::simulator::Error> {
+fn open(
+    disk: &MemoryDisk,
+    recover_prefix: bool,
+) -> Result<(Cluster, OpenReport), kvsim::simulator::Error> {
     let sync = SyncPolicy::Always;
-    let config =
-        ClusterConfig { nodes: 3, vnodes: 4, cache_entries: 1, sync, recover_prefix, ..ClusterConfig::default() };
+    let config = ClusterConfig {
+        nodes: 3,
+        vnodes: 4,
+        cache_entries: 1,
+        sync,
+        recover_prefix,
+        ..ClusterConfig::default()
+    };
     Cluster::open(config, Backing::Disk(Arc::new(disk.clone())))
 }

@@ -1,9 +1,11 @@
-//! Crash-point harness: crashes a scenario at every disk operation, and again at every disk operation of the recovery.
+//! Crash-point harness: crashes a scenario at every disk operation, and again at every disk
+//! operation of the recovery.
 //!
-//! A step is a call that changes something. The call has no effect, half of one, or all of it and nobody hears. Then the
-//! process is gone and the system has the rest; or the power is, and of what was not synced is left: nothing; a
-//! beginning; all; all with a scrambled end; the end without what came before it; and of the files made, renamed and
-//! removed since their directory was synced, any.
+//! A step is a call that changes something. The call has no effect, half of one, or all of it and
+//! nobody hears. Then the process is gone and the system has the rest; or the power is, and of what
+//! was not synced is left: nothing; a beginning; all; all with a scrambled end; the end without
+//! what came before it; and of the files made, renamed and removed since their directory was
+//! synced, any.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -32,7 +34,11 @@ impl Points {
     }
 
     pub(crate) fn told(&self) -> String {
-        format!("single, {} double; {} disks recovered as promised", grouped(self.double), grouped(self.disks))
+        format!(
+            "single, {} double; {} disks recovered as promised",
+            grouped(self.double),
+            grouped(self.disks)
+        )
     }
 }
 
@@ -46,8 +52,9 @@ pub(crate) struct Remains {
     pub(crate) power_lost: bool,
 }
 
-/// Has `scenario` die at each of its steps on a copy of `start`, and if `twice` then `again` at each of its steps on
-/// each disk that this leaves. `judge` sees every disk that is left, and what `scenario` had been promised.
+/// Has `scenario` die at each of its steps on a copy of `start`, and if `twice` then `again` at
+/// each of its steps on each disk that this leaves. `judge` sees every disk that is left, and what
+/// `scenario` had been promised.
 pub(crate) fn everywhere<P: Clone + Ord + Send + Sync>(
     start: &MemoryDisk,
     scenario: impl Fn(Arc<FaultyDisk>) -> P,
@@ -72,7 +79,9 @@ pub(crate) fn everywhere<P: Clone + Ord + Send + Sync>(
             return 0;
         }
         at_every_step(&before.disk, &again, |story, (), below| {
-            for remains in remains(&format!("{}; then {story}", before.story), below, before.power_lost) {
+            for remains in
+                remains(&format!("{}; then {story}", before.story), below, before.power_lost)
+            {
                 let is_new = known.lock().unwrap().insert((identity(&remains), promised.clone()));
                 if is_new {
                     judge(&remains, promised);
@@ -84,7 +93,8 @@ pub(crate) fn everywhere<P: Clone + Ord + Send + Sync>(
     Points { single, double: double.into_iter().sum(), disks }
 }
 
-/// Gives `each` what `scenario` returned and left below, for each step and effect. How many those were.
+/// Gives `each` what `scenario` returned and left below, for each step and effect. How many those
+/// were.
 fn at_every_step<T>(
     start: &MemoryDisk,
     scenario: impl Fn(Arc<FaultyDisk>) -> T,
@@ -113,8 +123,15 @@ fn remains(story: &str, disk: &MemoryDisk, power_was_lost: bool) -> Vec<Remains>
         changes += 1;
         false
     });
-    assert!(changes <= MAX_CHANGES, "{changes} changes of names without a sync have too many subsets");
-    let of = |how: String, disk, power_lost| Remains { story: format!("{story}, {how}"), disk, power_lost };
+    assert!(
+        changes <= MAX_CHANGES,
+        "{changes} changes of names without a sync have too many subsets"
+    );
+    let of = |how: String, disk, power_lost| Remains {
+        story: format!("{story}, {how}"),
+        disk,
+        power_lost,
+    };
     let mut all = vec![of("killed".to_owned(), disk.after_kill(), power_was_lost)];
     let seen = disk.dump();
     for names in 0..1_u32 << changes {
@@ -129,14 +146,21 @@ fn remains(story: &str, disk: &MemoryDisk, power_was_lost: bool) -> Vec<Remains>
             let mut has_tail = false;
             for (name, bytes) in synced.dump() {
                 // Under a name that was lost may lie another file.
-                let Some(unsynced) = seen.get(&name).and_then(|seen| seen.strip_prefix(&bytes[..])) else { continue };
+                let Some(unsynced) = seen.get(&name).and_then(|seen| seen.strip_prefix(&bytes[..]))
+                else {
+                    continue;
+                };
                 if !unsynced.is_empty() {
                     has_tail = true;
                     image.plant(&name, &[bytes, tail(unsynced)].concat());
                 }
             }
             if has_tail || what == TAILS[0].0 {
-                all.push(of(format!("power lost, names kept: {names:b}, tail {what}"), image, true));
+                all.push(of(
+                    format!("power lost, names kept: {names:b}, tail {what}"),
+                    image,
+                    true,
+                ));
             }
         }
     }
@@ -164,7 +188,9 @@ const TAILS: [(&str, Tail); 5] = [
 fn identity(remains: &Remains) -> (u128, bool) {
     let mut hash = Xxh3::new();
     let disk = &remains.disk;
-    for dump in [disk.dump(), disk.after_power_loss().dump(), disk.after_power_loss_keeping_names().dump()] {
+    for dump in
+        [disk.dump(), disk.after_power_loss().dump(), disk.after_power_loss_keeping_names().dump()]
+    {
         for (name, bytes) in dump {
             for part in [name.as_bytes(), &bytes] {
                 hash.update(&part.len().to_le_bytes());

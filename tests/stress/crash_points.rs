@@ -1,8 +1,9 @@
-//! Crashes a store at every disk operation of appends, segment rolls, merges, ring changes, opening and recovery.
+//! Crashes a store at every disk operation of appends, segment rolls, merges, ring changes, opening
+//! and recovery.
 //!
-//! What is found must be what the log's records 1 to j say, for a j between what was promised and what was asked for,
-//! merged or not (WAL-1 to WAL-4); and it must stay found, and the store go on. What they say is known from a run
-//! without a crash or a merge, cut at every record.
+//! What is found must be what the log's records 1 to j say, for a j between what was promised and
+//! what was asked for, merged or not (WAL-1 to WAL-4); and it must stay found, and the store go on.
+//! What they say is known from a run without a crash or a merge, cut at every record.
 
 use std::sync::Arc;
 
@@ -84,9 +85,18 @@ fn works() -> Vec<Work> {
     let puts: Vec<Deed> = (10..26).map(|time| Put(time % 6, time)).collect();
     let policies = [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never];
     let mut works = Vec::new();
-    for (sync, segment_bytes) in policies.into_iter().flat_map(|sync| [(sync, LARGE), (sync, SMALL)]) {
-        let deeds = [&puts[..5], &[Sync], &puts[5..9], &[Clock(30), Delete(3, 30)], &puts[9..]].concat();
-        works.push(Work { sync, segment_bytes, before: puts[..4].to_vec(), deeds, damage: Damage::None });
+    for (sync, segment_bytes) in
+        policies.into_iter().flat_map(|sync| [(sync, LARGE), (sync, SMALL)])
+    {
+        let deeds =
+            [&puts[..5], &[Sync], &puts[5..9], &[Clock(30), Delete(3, 30)], &puts[9..]].concat();
+        works.push(Work {
+            sync,
+            segment_bytes,
+            before: puts[..4].to_vec(),
+            deeds,
+            damage: Damage::None,
+        });
     }
     let small = |before: &[Deed], deeds: &[Deed], damage| Work {
         sync: SyncPolicy::Interval,
@@ -95,17 +105,35 @@ fn works() -> Vec<Work> {
         deeds: deeds.to_vec(),
         damage,
     };
-    let ends = [Raise(1, &[]), Delete(2, 40), Discard(UPPER), Floor(35), Delete(4, 41), Clock(45), Sync];
+    let ends =
+        [Raise(1, &[]), Delete(2, 40), Discard(UPPER), Floor(35), Delete(4, 41), Clock(45), Sync];
     let written = [&puts[..], &ends].concat();
     let merges = [&[Put(1, 50)][..], &[Merge; 12], &[Put(2, 51), Sync]].concat();
     works.push(small(&written, &merges, Damage::None));
-    let gives = [Ballot(1), Raise(1, &[]), Put(1, 60), Promise(20), Ballot(2), Raise(2, UPPER), Discard(LOWER), Sync];
+    let gives = [
+        Ballot(1),
+        Raise(1, &[]),
+        Put(1, 60),
+        Promise(20),
+        Ballot(2),
+        Raise(2, UPPER),
+        Discard(LOWER),
+        Sync,
+    ];
     let takes = [
         &[Incarnation(7), Ballot(1), Raise(1, &[]), Inherit(12)][..],
         &[Absorb(1, 13), Absorb(2, 14), Put(1, 61), Sync, Absorb(7, 15), Absorb(8, 16), Sync],
         &[Ballot(2), Raise(2, &[]), Clock(70), Floor(20), Sync],
     ];
-    let knows = [Recovering(true), Boot(Some(5)), Absorb(1, 12), Absorb(9, 13), Recovering(false), Boot(None), Sync];
+    let knows = [
+        Recovering(true),
+        Boot(Some(5)),
+        Absorb(1, 12),
+        Absorb(9, 13),
+        Recovering(false),
+        Boot(None),
+        Sync,
+    ];
     for (before, deeds) in [(&puts[..], &gives[..]), (&[], &takes.concat()), (&puts, &knows)] {
         works.push(small(before, deeds, Damage::None));
     }
@@ -150,7 +178,8 @@ impl Work {
     /// The disk that the deeds begin with.
     fn start(&self) -> MemoryDisk {
         let disk = MemoryDisk::new();
-        let (store, _) = open(Arc::new(disk.clone()), options(self.sync, self.segment_bytes, false)).unwrap();
+        let (store, _) =
+            open(Arc::new(disk.clone()), options(self.sync, self.segment_bytes, false)).unwrap();
         for deed in &self.before {
             do_to(&store, *deed).unwrap();
         }
@@ -180,7 +209,8 @@ impl Work {
     /// What a store holds after each record, of the same deeds in one long segment, unmerged.
     fn expected(&self) -> Expected {
         let disk = MemoryDisk::new();
-        let (store, _) = open(Arc::new(disk.clone()), options(SyncPolicy::Never, LARGE, false)).unwrap();
+        let (store, _) =
+            open(Arc::new(disk.clone()), options(SyncPolicy::Never, LARGE, false)).unwrap();
         for deed in &self.before {
             do_to(&store, *deed).unwrap();
         }
@@ -194,11 +224,13 @@ impl Work {
         let states = std::iter::once(first).chain(ends(&disk)).map(|end| {
             let cut = MemoryDisk::new();
             cut.plant(&name, &bytes[..end]);
-            let (store, restored) = open(Arc::new(cut), options(SyncPolicy::Never, LARGE, false)).unwrap();
+            let (store, restored) =
+                open(Arc::new(cut), options(SyncPolicy::Never, LARGE, false)).unwrap();
             State::of(&store, restored)
         });
         let mut states: Vec<State> = states.collect();
-        // The last step of a merge adds one record, which changes nothing. The other steps add none.
+        // The last step of a merge adds one record, which changes nothing. The other steps add
+        // none.
         for (number, is_last) in self.compaction_steps() {
             let count = counts[number];
             counts.insert(number + 1, count);
@@ -226,8 +258,8 @@ impl Work {
         steps
     }
 
-    /// Refused without the flag, or opened as one that has lost something; recovered with it, to the same records; and no
-    /// byte that was there is gone.
+    /// Refused without the flag, or opened as one that has lost something; recovered with it, to
+    /// the same records; and no byte that was there is gone.
     fn judge_recovered(&self, remains: &Remains, start: &MemoryDisk, good: &State) {
         let Remains { story, disk, .. } = remains;
         let kept = disk.dump();
@@ -237,7 +269,9 @@ impl Work {
         // What it promised is lost too.
         let expected = State { recovering: true, ballot: Some(Vec::new()), ..good.clone() };
         match open(Arc::new(disk.after_kill()), options(self.sync, self.segment_bytes, false)) {
-            Err(error) => assert!(matches!(error.code().name(), "KV-E101" | "KV-E102"), "{story}: {error}"),
+            Err(error) => {
+                assert!(matches!(error.code().name(), "KV-E101" | "KV-E102"), "{story}: {error}")
+            }
             Ok((store, restored)) => assert_eq!(State::of(&store, restored), expected, "{story}"),
         }
         let (store, restored) = open(Arc::new(disk.after_kill()), self.options()).unwrap();
@@ -259,16 +293,25 @@ impl Expected {
         let mut last = 0;
         let replay = &mut |_, record: Record| last = record.sequence;
         // Refused in the end, where something is rotten.
-        let _ =
-            Wal::open(Arc::new(start.after_kill()), identity(), options(SyncPolicy::Never, LARGE, false).wal, replay);
+        let _ = Wal::open(
+            Arc::new(start.after_kill()),
+            identity(),
+            options(SyncPolicy::Never, LARGE, false).wal,
+            replay,
+        );
         last
     }
 
-    fn judge(&self, remains: &Remains, range: std::ops::RangeInclusive<u64>, options: &StoreOptions) {
+    fn judge(
+        &self,
+        remains: &Remains,
+        range: std::ops::RangeInclusive<u64>,
+        options: &StoreOptions,
+    ) {
         let Remains { story, disk, .. } = remains;
         let disk = disk.after_kill();
-        let (store, restored) =
-            open(Arc::new(disk.clone()), options.clone()).unwrap_or_else(|error| panic!("{story}: {error}"));
+        let (store, restored) = open(Arc::new(disk.clone()), options.clone())
+            .unwrap_or_else(|error| panic!("{story}: {error}"));
         let last = restored.wal.last_sequence;
         assert!(range.contains(&last), "{story}: {last} records, should be {range:?}");
         let expected = &self.states[last as usize];
@@ -301,25 +344,35 @@ struct State {
 impl State {
     fn of(store: &Store, restored: RecoveredState) -> State {
         let RecoveredState { topology, ballot, incarnation, clock, recovering, .. } = restored;
-        let (entries, more) = store.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).unwrap();
+        let (entries, more) =
+            store.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).unwrap();
         assert!(!more);
         let (floors, epoch, boot) = (store.floors(&[TokenRange::ALL]), store.epoch(), store.boot());
         State { entries, floors, epoch, topology, ballot, incarnation, clock, recovering, boot }
     }
 }
 
-/// Whether the deed is synced, as it has to be before anyone is told of what concerns more than a version.
+/// Whether the deed is synced, as it has to be before anyone is told of what concerns more than a
+/// version.
 fn do_to(store: &Store, deed: Deed) -> Result<bool, StoreRefusal> {
     let epoch = store.epoch();
     let position = match deed {
-        Deed::Put(number, time) => return take(store, store.put(epoch, &key(number), &entry(time))),
+        Deed::Put(number, time) => {
+            return take(store, store.put(epoch, &key(number), &entry(time)));
+        }
         Deed::Delete(number, time) => {
             let tombstone = Entry { value: None, ..entry(time) };
             return take(store, store.put(epoch, &key(number), &tombstone));
         }
-        Deed::Absorb(number, time) => return take(store, store.absorb(epoch, &key(number), &entry(time))),
+        Deed::Absorb(number, time) => {
+            return take(store, store.absorb(epoch, &key(number), &entry(time)));
+        }
         Deed::Inherit(time) => {
-            let floor = RangeFloor { range: TokenRange::ALL, floor: version(time), promised: version(time) };
+            let floor = RangeFloor {
+                range: TokenRange::ALL,
+                floor: version(time),
+                promised: version(time),
+            };
             store.inherit(epoch, &[floor])
         }
         Deed::Floor(time) => store.raise_floor(epoch, &[TokenRange::ALL], version(time)),
@@ -348,7 +401,10 @@ fn take(store: &Store, applied: Result<PutResult, StoreRefusal>) -> Result<bool,
     Ok(false)
 }
 
-fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(Store, RecoveredState), StorageError> {
+fn open(
+    disk: Arc<dyn Disk>,
+    options: StoreOptions,
+) -> Result<(Store, RecoveredState), StorageError> {
     Store::open(disk, identity(), options)
 }
 
@@ -356,7 +412,13 @@ fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(Store, RecoveredS
 fn ends(disk: &MemoryDisk) -> Vec<usize> {
     let mut ends = Vec::new();
     let replay = &mut |at: Location, _| ends.push((at.offset + at.length) as usize);
-    Wal::open(Arc::new(disk.after_kill()), identity(), options(SyncPolicy::Never, LARGE, false).wal, replay).unwrap();
+    Wal::open(
+        Arc::new(disk.after_kill()),
+        identity(),
+        options(SyncPolicy::Never, LARGE, false).wal,
+        replay,
+    )
+    .unwrap();
     ends
 }
 

@@ -1,7 +1,9 @@
-//! Sends `kill -9` to the real program on real files: during its first start, puts, ring changes and recovery. After a
-//! restart every acknowledged put, or a later put of the same key, must be there, and `check` must pass.
+//! Sends `kill -9` to the real program on real files: during its first start, puts, ring changes
+//! and recovery. After a restart every acknowledged put, or a later put of the same key, must be
+//! there, and `check` must pass.
 //!
-//! When a kill comes is the machine's choice: so many answers read, and then so many turns of a loop.
+//! When a kill comes is the machine's choice: so many answers read, and then so many turns of a
+//! loop.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -38,7 +40,8 @@ fn acknowledged_puts_survive_sigkill() {
     let tallies = on_all_cores(directories, kill_and_recover);
     let sum = |of: fn(&Tally) -> u64| grouped(tallies.iter().map(of).sum());
     let told = format!(
-        "kills and recoveries: {} acknowledged puts, none lost; {} kills met an append under way, {} the first start",
+        "kills and recoveries: {} acknowledged puts, none lost; \
+         {} kills met an append under way, {} the first start",
         sum(|tally| tally.acknowledged),
         sum(|tally| tally.torn),
         sum(|tally| tally.anew)
@@ -51,9 +54,11 @@ fn kill_and_recover(seed: u64) -> Tally {
     let mut tally = Tally::default();
     let folder = tempfile::tempdir().unwrap();
     // What each key may be: nothing at first.
-    let mut possible = BTreeMap::<u64, Vec<Option<String>>>::from_iter((0..KEYS).map(|key| (key, vec![None])));
+    let mut possible =
+        BTreeMap::<u64, Vec<Option<String>>>::from_iter((0..KEYS).map(|key| (key, vec![None])));
     for kill in 0..KILLS {
-        let puts: Vec<(u64, String)> = (0..PUTS).map(|number| (rng.below(KEYS), value(kill, number))).collect();
+        let puts: Vec<(u64, String)> =
+            (0..PUTS).map(|number| (rng.below(KEYS), value(kill, number))).collect();
         fs::write(folder.path().join("load"), script(&puts, rng.below(3))).unwrap();
         let answers = if kill == 0 { 0 } else { rng.below(PUTS * 3 / 4) };
         let acknowledged = load_and_kill(folder.path(), answers, rng.below(MAX_TURNS));
@@ -95,7 +100,8 @@ fn program(folder: &Path, script: &str) -> Command {
     command
 }
 
-/// Kills the program when so many puts were answered and so many turns of a loop are over. How many were answered.
+/// Kills the program when so many puts were answered and so many turns of a loop are over. How many
+/// were answered.
 fn load_and_kill(folder: &Path, answers: u64, turns: u64) -> u64 {
     let mut command = program(folder, "load");
     let mut child: Child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
@@ -132,7 +138,8 @@ fn recover(folder: &Path, possible: &mut BTreeMap<u64, Vec<Option<String>>>, tal
     let reads: String = possible.keys().map(|key| format!("get key{key}\n")).collect();
     fs::write(folder.join("compare"), reads + "check\n").unwrap();
     let output = program(folder, "compare").output().unwrap();
-    let (told, said) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
+    let (told, said) =
+        (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
     assert!(output.status.success(), "{said}{told}");
     let mut answers = told.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     for (key, values) in possible {

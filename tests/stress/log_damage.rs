@@ -1,6 +1,6 @@
-//! Truncates random logs at every byte, flips every bit, and overwrites a run from every byte of each header. The log
-//! must be refused with the right code and left unchanged, or truncated before the damage. The expected result follows
-//! the specification (WAL-5).
+//! Truncates random logs at every byte, flips every bit, and overwrites a run from every byte of
+//! each header. The log must be refused with the right code and left unchanged, or truncated before
+//! the damage. The expected result follows the specification (WAL-5).
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ fn damaged_log_is_refused_or_truncated() {
     on_all_cores(wals, damage_everywhere).iter().for_each(|tally| all.add(tally));
     assert!(all.refused > 0 && all.cut > 0 && all.compacted_cuts > 0);
     let told = format!(
-        "truncations, bit flips and overwritten headers: {} refused, {} cut as they should be, {} that a short log cannot tell",
+        "truncations, bit flips and overwritten headers: {} refused, {} cut as they should be, {} \
+         that a short log cannot tell",
         grouped(all.refused),
         grouped(all.cut),
         grouped(all.untold)
@@ -80,7 +81,12 @@ fn damage_everywhere(seed: u64) -> Tally {
             let expected = segment.cut_at(cut, &all);
             judge(&disk, segment, &segment.bytes[..cut], &all, &expected, &mut tally);
             if segment.is_compacted {
-                is_set_aside(&disk, segment, &segment.bytes[..cut], &all[..segment.before + segment.good(cut)]);
+                is_set_aside(
+                    &disk,
+                    segment,
+                    &segment.bytes[..cut],
+                    &all[..segment.before + segment.good(cut)],
+                );
                 tally.compacted_cuts += 1;
             }
         }
@@ -98,14 +104,16 @@ fn damage_everywhere(seed: u64) -> Tally {
     tally
 }
 
-/// Returns copies of a segment in which zeros, ones or noise have replaced a run that begins in the header.
+/// Returns copies of a segment in which zeros, ones or noise have replaced a run that begins in the
+/// header.
 pub(crate) fn overwritten_headers(intact: &[u8], rng: &mut Rng) -> Vec<Vec<u8>> {
     let mut copies = Vec::new();
     for start in 0..HEADER_BYTES {
         for end in [start + 16, HEADER_BYTES, 512, 4_096] {
             for fill in [Some(0), Some(0xff), None] {
                 let mut bytes = intact.to_vec();
-                bytes[start..end.min(intact.len())].fill_with(|| fill.unwrap_or_else(|| rng.next_u64() as u8));
+                bytes[start..end.min(intact.len())]
+                    .fill_with(|| fill.unwrap_or_else(|| rng.next_u64() as u8));
                 if bytes[..HEADER_BYTES] != intact[..HEADER_BYTES] {
                     copies.push(bytes);
                 }
@@ -115,7 +123,8 @@ pub(crate) fn overwritten_headers(intact: &[u8], rng: &mut Rng) -> Vec<Vec<u8>> 
     copies
 }
 
-/// Checks that `--recover prefix` keeps the `intact` records and the damaged `bytes`, and records the loss.
+/// Checks that `--recover prefix` keeps the `intact` records and the damaged `bytes`, and records
+/// the loss.
 fn is_set_aside(disk: &MemoryDisk, segment: &Segment, bytes: &[u8], intact: &[Record]) {
     let image = disk.after_kill();
     image.plant(&segment.name, bytes);
@@ -153,7 +162,8 @@ impl Segment {
 
     fn cut_at(&self, at: usize, all: &[Record]) -> Expected {
         let good = self.good(at);
-        let is_between = at == good.checked_sub(1).map_or(HEADER_BYTES, |last| self.records[last].0);
+        let is_between =
+            at == good.checked_sub(1).map_or(HEADER_BYTES, |last| self.records[last].0);
         match (at < HEADER_BYTES, is_between) {
             (true, _) => Expected::Refused(&["KV-E101"]),
             (false, _) if self.is_compacted => Expected::Refused(&["KV-E107"]),
@@ -166,7 +176,14 @@ impl Segment {
     }
 }
 
-fn judge(disk: &MemoryDisk, segment: &Segment, bytes: &[u8], all: &[Record], expected: &Expected, tally: &mut Tally) {
+fn judge(
+    disk: &MemoryDisk,
+    segment: &Segment,
+    bytes: &[u8],
+    all: &[Record],
+    expected: &Expected,
+    tally: &mut Tally,
+) {
     let image = disk.after_kill();
     image.plant(&segment.name, bytes);
     let opened = open(&image);
@@ -180,11 +197,18 @@ fn judge(disk: &MemoryDisk, segment: &Segment, bytes: &[u8], all: &[Record], exp
             tally.refused += 1;
         }
         (Ok((records, is_torn)), Expected::Kept(kept, is_cut)) => {
-            assert!(replayed(&records).eq(&all[..*kept]), "{}: {} records", context(), records.len());
+            assert!(
+                replayed(&records).eq(&all[..*kept]),
+                "{}: {} records",
+                context(),
+                records.len()
+            );
             assert_eq!(is_torn, *is_cut, "{}", context());
             *(if is_torn { &mut tally.cut } else { &mut tally.untold }) += 1;
         }
-        (opened, _) => panic!("{}: {:?}", context(), opened.map(|(records, is_torn)| (records.len(), is_torn))),
+        (opened, _) => {
+            panic!("{}: {:?}", context(), opened.map(|(records, is_torn)| (records.len(), is_torn)))
+        }
     }
 }
 
@@ -222,8 +246,12 @@ fn segments(disk: &MemoryDisk) -> (Vec<Record>, Vec<Segment>) {
             bytes: bytes.clone(),
             is_compacted: header.compacted_upto.is_some(),
             is_last: next == u64::MAX,
-            before: replayed(&records).take_while(|record| record.sequence < header.first_sequence).count(),
-            records: here.map(|(at, record)| ((at.offset + at.length) as usize, record.synced)).collect(),
+            before: replayed(&records)
+                .take_while(|record| record.sequence < header.first_sequence)
+                .count(),
+            records: here
+                .map(|(at, record)| ((at.offset + at.length) as usize, record.synced))
+                .collect(),
         });
     }
     (records.into_iter().map(|(_, record)| record).collect(), segments)
@@ -233,7 +261,9 @@ fn segments(disk: &MemoryDisk) -> (Vec<Record>, Vec<Segment>) {
 fn written(rng: &mut Rng) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let segment_bytes = 250 + rng.below(900) as u32;
-    let (wal, _) = Wal::open(Arc::new(disk.clone()), identity(), options(segment_bytes), &mut |_, _| {}).unwrap();
+    let (wal, _) =
+        Wal::open(Arc::new(disk.clone()), identity(), options(segment_bytes), &mut |_, _| {})
+            .unwrap();
     for number in 1..=6 + rng.below(9) {
         let at = wal.append(Epoch(number / 5), &body(rng)).unwrap();
         wal.commit(at.into()).unwrap();
@@ -241,7 +271,8 @@ fn written(rng: &mut Rng) -> MemoryDisk {
             wal.sync().unwrap();
         }
     }
-    let closed: Vec<u32> = wal.segments().iter().filter(|segment| segment.closed).map(|one| one.segment).collect();
+    let closed: Vec<u32> =
+        wal.segments().iter().filter(|segment| segment.closed).map(|one| one.segment).collect();
     if closed.len() > 1 && rng.below(2) == 0 {
         let mut places = Vec::new();
         wal.scan(&mut |at, _| places.push(at)).unwrap();
@@ -255,7 +286,8 @@ fn written(rng: &mut Rng) -> MemoryDisk {
 
 fn body(rng: &mut Rng) -> RecordBody {
     let version = Version { time: Time(rng.next_u64()), coordinator: NodeId(1), counter: 0 };
-    let range = TokenRange { first: Token(rng.below(1 << 20)), last: Token(u64::MAX - rng.below(1 << 20)) };
+    let range =
+        TokenRange { first: Token(rng.below(1 << 20)), last: Token(u64::MAX - rng.below(1 << 20)) };
     match rng.below(10) {
         0 => RecordBody::Discard { ranges: vec![range], upto: version },
         1 => RecordBody::Floor { range, version },

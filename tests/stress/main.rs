@@ -1,9 +1,10 @@
-//! Stress tests, each with a minimum number of runs: crash points, log damage and real kills. A test that falls short
-//! of its minimum fails, even if every run passed.
+//! Stress tests, each with a minimum number of runs: crash points, log damage and real kills. A
+//! test that falls short of its minimum fails, even if every run passed.
 //!
-//! A plain run is the column for every change. `KVSIM_PROVE=hour` asks for the other one: in a release build, and one
-//! row after the other (`.ci/stress-test hour`). What is tried is the same each time: every part of a row draws from a
-//! seed of its own. Only when a kill comes is the machine's choice.
+//! A plain run is the column for every change. `KVSIM_PROVE=hour` asks for the other one: in a
+//! release build, and one row after the other (`.ci/stress-test hour`). What is tried is the same
+//! each time: every part of a row draws from a seed of its own. Only when a kill comes is the
+//! machine's choice.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its row")]
 
@@ -30,7 +31,10 @@ struct Row {
 }
 
 impl Row {
-    #[expect(clippy::disallowed_methods, reason = "how long a row takes is told, and decides nothing")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "how long a row takes is told, and decides nothing"
+    )]
     fn begin(name: &'static str) -> Row {
         Row { name, begun: Instant::now() }
     }
@@ -38,12 +42,18 @@ impl Row {
     /// Tells how it went, and fails it when it counted fewer than `least`.
     #[track_caller]
     fn end(self, count: u64, least: u64, told: &str) {
-        println!("{}: {} {told} ({:.1} s)", self.name, grouped(count), self.begun.elapsed().as_secs_f64());
+        println!(
+            "{}: {} {told} ({:.1} s)",
+            self.name,
+            grouped(count),
+            self.begun.elapsed().as_secs_f64()
+        );
         assert!(count >= least, "{}: {count} are fewer than {least}", self.name);
     }
 }
 
-/// Has all cores do the parts 0 to `parts` - 1, whichever is free the next one. What each came to, in their order.
+/// Has all cores do the parts 0 to `parts` - 1, whichever is free the next one. What each came to,
+/// in their order.
 fn on_all_cores<T: Send>(parts: u64, part: impl Fn(u64) -> T + Sync) -> Vec<T> {
     let next = AtomicU64::new(0);
     let work = || {
@@ -67,6 +77,7 @@ fn on_all_cores<T: Send>(parts: u64, part: impl Fn(u64) -> T + Sync) -> Vec<T> {
 /// `1234567` as `1,234,567`.
 fn grouped(number: u64) -> String {
     let digits = number.to_string();
-    let groups: Vec<&str> = digits.as_bytes().rchunks(3).rev().map(|group| str::from_utf8(group).unwrap()).collect();
+    let groups: Vec<&str> =
+        digits.as_bytes().rchunks(3).rev().map(|group| str::from_utf8(group).unwrap()).collect();
     groups.join(",")
 }

@@ -12,7 +12,8 @@ use crate::stores::{Fjall, Store};
 use crate::table::{Plan, median, print_head, print_row, rate};
 
 const THREADS: u64 = 2;
-/// One key in so many is hot. The processor's own caches hold much of what the gets of those keys need.
+/// One key in so many is hot. The processor's own caches hold much of what the gets of those keys
+/// need.
 const HOT_SHARE: u64 = 10;
 /// The pairs that are made at once.
 const BATCH: u64 = 50_000;
@@ -30,7 +31,12 @@ pub fn compare(plan: &Plan) -> Result<()> {
     let keys = plan.keys;
     let rounds = plan.repeat(|| Ok([measure::<KeyValueStore>(keys)?, measure::<Fjall>(keys)?]))?;
 
-    print_head(plan, &format!("The library, {keys} keys of {VALUE_BYTES} bytes, {THREADS} threads; keys per second"));
+    print_head(
+        plan,
+        &format!(
+            "The library, {keys} keys of {VALUE_BYTES} bytes, {THREADS} threads; keys per second"
+        ),
+    );
     let row = |work, rate: fn(&Rates) -> f64| {
         let of = |store: usize| median(rounds.iter().map(|round| rate(&round[store])));
         print_row(work, of(0), Fjall::NAME, of(1));
@@ -43,7 +49,8 @@ pub fn compare(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// Fills a new store in `directory`, and opens it again. Returns it with the keys per second of both steps.
+/// Fills a new store in `directory`, and opens it again. Returns it with the keys per second of
+/// both steps.
 pub fn load_and_open<S: Store>(directory: &std::path::Path, keys: u64) -> Result<(S, f64, f64)> {
     let store = S::open(directory)?;
     let load = in_threads(keys, |numbers| put_all(&store, numbers, 1))?;
@@ -61,7 +68,9 @@ fn measure<S: Store>(keys: u64) -> Result<Rates> {
 
     // This fills the cache.
     in_threads(keys, |numbers| get_all(&store, numbers))?;
-    let among = |count| in_threads(keys, |numbers| get_all(&store, numbers.map(|number| scatter(number) % count)));
+    let among = |count| {
+        in_threads(keys, |numbers| get_all(&store, numbers.map(|number| scatter(number) % count)))
+    };
     let hot_gets = among(keys / HOT_SHARE)?;
     let any_gets = among(keys)?;
 
@@ -80,7 +89,11 @@ fn put_all(store: &impl Store, numbers: Range<u64>, round: u64) -> Result<()> {
 
 fn get_all<S: Store>(store: &S, numbers: impl Iterator<Item = u64>) -> Result<()> {
     for number in numbers {
-        ensure!(store.has(&key(number), &value(number, 1))?, "{} has a wrong value for key {number}", S::NAME);
+        ensure!(
+            store.has(&key(number), &value(number, 1))?,
+            "{} has a wrong value for key {number}",
+            S::NAME
+        );
     }
     Ok(())
 }
@@ -90,7 +103,8 @@ fn in_threads(count: u64, work: impl Fn(Range<u64>) -> Result<()> + Sync) -> Res
     let work = &work;
     let started = Instant::now();
     thread::scope(|scope| {
-        let parts = (0..THREADS).map(|index| count * index / THREADS..count * (index + 1) / THREADS);
+        let parts =
+            (0..THREADS).map(|index| count * index / THREADS..count * (index + 1) / THREADS);
         let threads = Vec::from_iter(parts.map(|part| scope.spawn(move || work(part))));
         threads.into_iter().try_for_each(|thread| thread.join().expect("a store has panicked"))
     })?;

@@ -22,24 +22,34 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use table::Plan;
 
-/// The name of each table, and its default number of keys. The clients of `etcd` choose their own keys.
-const TABLES: [(&str, u64); 4] = [("prompt", 300_000), ("library", 500_000), ("parts", 1_000_000), ("etcd", 0)];
+/// The name of each table, and its default number of keys. The clients of `etcd` choose their own
+/// keys.
+const TABLES: [(&str, u64); 4] =
+    [("prompt", 300_000), ("library", 500_000), ("parts", 1_000_000), ("etcd", 0)];
 /// With fewer keys the start of a program or of a thread would take most of the time.
 const MIN_KEYS: u64 = 10_000;
 
 fn main() -> Result<()> {
     let wanted = env::args().nth(1).unwrap_or("all".to_owned());
     let names = TABLES.map(|(name, _)| name);
-    ensure!(wanted == "all" || names.contains(&&*wanted), "TABLE must be all, or one of {}", names.join(", "));
+    ensure!(
+        wanted == "all" || names.contains(&&*wanted),
+        "TABLE must be all, or one of {}",
+        names.join(", ")
+    );
     let number = |nth, name, least| -> Result<Option<u64>> {
         let Some(text) = env::args().nth(nth) else { return Ok(None) };
         let number = text.parse().ok().filter(|number| *number >= least);
-        number.map(Some).with_context(|| format!("{name} must be a whole number, and at least {least}"))
+        number
+            .map(Some)
+            .with_context(|| format!("{name} must be a whole number, and at least {least}"))
     };
     let keys = number(2, "KEYS", MIN_KEYS)?;
     let rounds = number(3, "ROUNDS", 1)?.unwrap_or(3);
 
-    for (table, default_keys) in TABLES.into_iter().filter(|(table, _)| wanted == "all" || wanted == *table) {
+    for (table, default_keys) in
+        TABLES.into_iter().filter(|(table, _)| wanted == "all" || wanted == *table)
+    {
         let plan = Plan { keys: keys.unwrap_or(default_keys), rounds };
         match table {
             "prompt" => prompt::compare(&plan, &program()?),

@@ -29,10 +29,17 @@ pub fn compare(plan: &Plan) -> Result<()> {
 fn rings(keys: &[Key]) -> [Row; 1] {
     let ours = Ring::new((1..=100).map(|id| format!("node{id}")));
     let mut theirs = hashring::HashRing::new();
-    theirs.batch_add((1..=100_u32).flat_map(|node| (0..128_u32).map(move |vnode| (node, vnode))).collect());
+    theirs.batch_add(
+        (1..=100_u32).flat_map(|node| (0..128_u32).map(move |vnode| (node, vnode))).collect(),
+    );
 
     let our_rate = each(keys, |key| ours.primary(key.bytes()));
-    [("ring: owner of a key", our_rate, "hashring", each(keys, |key| theirs.get(&key.bytes()).copied()))]
+    [(
+        "ring: owner of a key",
+        our_rate,
+        "hashring",
+        each(keys, |key| theirs.get(&key.bytes()).copied()),
+    )]
 }
 
 /// Returns the items per second at which `work` takes them.

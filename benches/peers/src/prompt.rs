@@ -34,10 +34,18 @@ pub fn compare(plan: &Plan, program: &Path) -> Result<()> {
     file.flush()?;
     let rounds = plan.repeat(|| measure(program, place.path(), plan.keys))?;
 
-    print_head(plan, &format!("The prompt, {} keys of {VALUE_BYTES} bytes, three nodes; seconds", plan.keys));
+    print_head(
+        plan,
+        &format!("The prompt, {} keys of {VALUE_BYTES} bytes, three nodes; seconds", plan.keys),
+    );
     let of = |time: fn(&Times) -> f64| median(rounds.iter().map(time));
     print_row("`load`", of(|times| times.load), "the library", of(|times| times.library_load));
-    print_row("opening again", of(|times| times.open), "the library", of(|times| times.library_open));
+    print_row(
+        "opening again",
+        of(|times| times.open),
+        "the library",
+        of(|times| times.library_open),
+    );
     println!("| `check` | {:.1} | | | |", of(|times| times.check));
     println!("| `addnode` | {:.1} | | | |", of(|times| times.join));
     if let Some(peak) = rounds.iter().filter_map(|times| times.peak).reduce(f64::max) {
@@ -59,7 +67,15 @@ fn measure(program: &Path, place: &Path, keys: u64) -> Result<Times> {
 
     let directory = tempfile::tempdir()?;
     let (_, puts, replayed) = load_and_open::<KeyValueStore>(directory.path(), keys)?;
-    Ok(Times { load, open, check, join, peak, library_load: keys as f64 / puts, library_open: keys as f64 / replayed })
+    Ok(Times {
+        load,
+        open,
+        check,
+        join,
+        peak,
+        library_load: keys as f64 / puts,
+        library_open: keys as f64 / replayed,
+    })
 }
 
 /// A running `kvsim` that takes its commands from a pipe.
@@ -95,10 +111,11 @@ impl Session {
 
     /// Ends the session, and returns its peak memory in MB.
     fn end(mut self) -> Result<Option<f64>> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
-        let peak = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmHWM:")?.trim_end_matches("kB").trim().parse::<f64>().ok());
+        let status =
+            fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
+        let peak = status.lines().find_map(|line| {
+            line.strip_prefix("VmHWM:")?.trim_end_matches("kB").trim().parse::<f64>().ok()
+        });
         // This closes the pipe first.
         ensure!(self.child.wait()?.success(), "the session has failed");
         Ok(peak.map(|kibibytes| kibibytes * 1_024.0 / 1e6))

@@ -1,4 +1,5 @@
-//! The stores, behind one trait. Each has its default settings, except where a comment says otherwise.
+//! The stores, behind one trait. Each has its default settings, except where a comment says
+//! otherwise.
 
 use std::path::Path;
 
@@ -27,7 +28,8 @@ impl Store for kvsim_core::KeyValueStore {
 
     fn open(directory: &Path) -> Result<Self> {
         let labels = ["node1", "node2", "node3"];
-        let store = Self::builder().directory(directory).cache_bytes(CACHE_BYTES / labels.len()).build()?;
+        let store =
+            Self::builder().directory(directory).cache_bytes(CACHE_BYTES / labels.len()).build()?;
         for label in labels {
             store.add_server(label)?;
         }

@@ -11,9 +11,11 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns the result of each round. In a round the stores take turns, so that a noisy machine slows all alike.
+    /// Returns the result of each round. In a round the stores take turns, so that a noisy machine
+    /// slows all alike.
     pub fn repeat<T>(&self, mut round: impl FnMut() -> Result<T>) -> Result<Vec<T>> {
-        let announced = (1..=self.rounds).inspect(|number| eprintln!("round {number} of {}", self.rounds));
+        let announced =
+            (1..=self.rounds).inspect(|number| eprintln!("round {number} of {}", self.rounds));
         announced.map(|_| round()).collect()
     }
 }

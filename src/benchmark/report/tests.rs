@@ -8,8 +8,12 @@ fn page(style: TextStyle) -> String {
     let settings = Settings { temporary: "/tmp".into(), ..settings() };
     let row = |&(target, workload)| {
         let hit_rate = (workload == BenchWorkload::Mixed).then_some(0.999);
-        let mut measured = Measurement { hit_rate, moved_share: Some(1.0 / 6.0), ..Measurement::default() };
-        [1_500; 98].into_iter().chain([250_000; 2]).for_each(|ns| measured.record(10, Duration::from_nanos(ns)));
+        let mut measured =
+            Measurement { hit_rate, moved_share: Some(1.0 / 6.0), ..Measurement::default() };
+        [1_500; 98]
+            .into_iter()
+            .chain([250_000; 2])
+            .for_each(|ns| measured.record(10, Duration::from_nanos(ns)));
         Row { settings: &settings, target, workload, measured }
     };
     let rows: Vec<_> = settings.workloads.iter().map(row).collect();
@@ -38,7 +42,11 @@ recovery (log records)  1,545,595       -       -
 wall-clock times on a separate cluster; your data is unchanged
 ";
     let page = page(TextStyle::default());
-    let note = if cfg!(debug_assertions) { "this is a debug build; cargo run --release is faster\n" } else { "" };
+    let note = if cfg!(debug_assertions) {
+        "this is a debug build; cargo run --release is faster\n"
+    } else {
+        ""
+    };
     let page = page.strip_prefix(note).unwrap();
     assert_eq!(page, expected);
 }

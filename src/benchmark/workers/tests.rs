@@ -14,7 +14,11 @@ struct Counter {
 impl Worker for Counter {
     fn call(&mut self) -> Result<(), String> {
         self.calls += 1;
-        if self.calls.is_multiple_of(self.fails_every) { Err(format!("call {}", self.calls)) } else { Ok(()) }
+        if self.calls.is_multiple_of(self.fails_every) {
+            Err(format!("call {}", self.calls))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -35,7 +39,10 @@ fn operations_are_split_across_workers() {
     assert_eq!((measured.ops, measured.failures.count), (1_000, 0));
     // 334, 333 and 333 operations; before that a twentieth.
     assert_eq!(measured.calls.len(), 1_000);
-    assert_eq!(counters.iter().map(|counter| counter.calls).collect::<Vec<_>>(), [334 + 17, 333 + 17, 333 + 16]);
+    assert_eq!(
+        counters.iter().map(|counter| counter.calls).collect::<Vec<_>>(),
+        [334 + 17, 333 + 17, 333 + 16]
+    );
     assert!(measured.elapsed > Duration::ZERO);
 }
 
@@ -43,7 +50,10 @@ fn operations_are_split_across_workers() {
 fn failed_calls_are_counted_separately() {
     let measured = measured(&mut counters(10), 300, false);
     assert_eq!((measured.ops, measured.calls.len()), (270, 270));
-    assert_eq!((measured.failures.count, measured.failures.first), (30, Some("call 10".to_owned())));
+    assert_eq!(
+        (measured.failures.count, measured.failures.first),
+        (30, Some("call 10".to_owned()))
+    );
 }
 
 #[test]

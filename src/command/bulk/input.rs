@@ -91,11 +91,13 @@ fn open(path: &Path) -> io::Result<(Box<dyn BufRead>, u64)> {
     Ok((Box::new(BufReader::new(file)), metadata.len()))
 }
 
-/// Returns true if a file's first line has the byte order mark of UTF-16, or a zero as every other byte.
+/// Returns true if a file's first line has the byte order mark of UTF-16, or a zero as every other
+/// byte.
 pub fn is_utf_16(line: &[u8]) -> bool {
     let has_zeros = |first: usize| line.iter().skip(first).step_by(2).all(|byte| *byte == 0);
     // A key, a tab and a line feed take at least five bytes.
-    UTF_16_MARKS.iter().any(|mark| line.starts_with(mark)) || line.len() >= 5 && (has_zeros(0) || has_zeros(1))
+    UTF_16_MARKS.iter().any(|mark| line.starts_with(mark))
+        || line.len() >= 5 && (has_zeros(0) || has_zeros(1))
 }
 
 pub const ZIP_MARK: &[u8] = b"PK\x03\x04";

@@ -33,16 +33,23 @@ impl JsonReader {
         };
         let object: BTreeMap<String, &RawValue> = serde_json::from_slice(line).map_err(invalid)?;
         let text_of = |name: &String| match object.get(name).map(|value| value.get()) {
-            Some(json) if json.starts_with('"') => serde_json::from_str(json).map(String::into_bytes).map_err(invalid),
+            Some(json) if json.starts_with('"') => {
+                serde_json::from_str(json).map(String::into_bytes).map_err(invalid)
+            }
             // All such records would share one key.
             Some("null") if *name == self.key => Err(bad_line(number, "has null as its key")),
             Some(json) => Ok(json.into()),
-            None => {
-                Err((format!("line {number} has no {}", field(name)), "name top-level fields with --key and --value"))
-            }
+            None => Err((
+                format!("line {number} has no {}", field(name)),
+                "name top-level fields with --key and --value",
+            )),
         };
         let key = text_of(&self.key)?;
-        Ok(Pair { key, value: self.value.as_ref().map_or_else(|| Ok(line.into()), text_of)?, ttl: None })
+        Ok(Pair {
+            key,
+            value: self.value.as_ref().map_or_else(|| Ok(line.into()), text_of)?,
+            ttl: None,
+        })
     }
 }
 

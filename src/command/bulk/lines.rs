@@ -2,16 +2,18 @@
 //!
 //! The value is everything after the first tab, byte for byte. A line ends with `\n`.
 //!
-//! A key with a tab or a line end, or a value with a line end, does not fit on such a line. It is written as
-//! `<TAB>"key"<TAB>"value"`, quoted as at the prompt. No plain line begins with a tab, because no key is empty.
+//! A key with a tab or a line end, or a value with a line end, does not fit on such a line. It is
+//! written as `<TAB>"key"<TAB>"value"`, quoted as at the prompt. No plain line begins with a tab,
+//! because no key is empty.
 //!
-//! A key with a TTL is quoted too, and followed by its remaining TTL: `<TAB>ttl=90s`. A plain line cannot carry a TTL,
-//! because any extra column belongs to the value.
+//! A key with a TTL is quoted too, and followed by its remaining TTL: `<TAB>ttl=90s`. A plain line
+//! cannot carry a TTL, because any extra column belongs to the value.
 //!
-//! Windows spreadsheets write a byte order mark and `\r\n` line endings. If the first line has these, `load` strips
-//! them and prints a note. UTF-16, archives and lone `\r` line endings are rejected. `dump` quotes any line that could
-//! be mistaken for one of these cases. A file that starts with the `EXACT` line is loaded verbatim; that line has no
-//! tab, so it cannot be mistaken for a record.
+//! Windows spreadsheets write a byte order mark and `\r\n` line endings. If the first line has
+//! these, `load` strips them and prints a note. UTF-16, archives and lone `\r` line endings are
+//! rejected. `dump` quotes any line that could be mistaken for one of these cases. A file that
+//! starts with the `EXACT` line is loaded verbatim; that line has no tab, so it cannot be mistaken
+//! for a record.
 
 use kvsim_core::types::{Duration, Key};
 
@@ -27,8 +29,9 @@ pub const EXACT: &[u8] = b"# kvsim: every byte counts\n";
 const TTL_FIELD: &str = "\tttl=";
 /// The length of the longest TTL that `dump` writes: 100 years in microseconds, with the unit.
 const MAX_TTL_LEN: usize = 18;
-pub const LONE_RETURN_REMEDY: &str = "save the file with LF line ends; or, if the CR is part of a value, begin the file with \
-                                  the line '# kvsim: every byte counts'";
+pub const LONE_RETURN_REMEDY: &str = "save the file with LF line ends; or, if the CR is part of a \
+                                      value, begin the file with the line '# kvsim: every \
+                                      byte counts'";
 
 pub struct LineReader {
     input: Input,
@@ -70,13 +73,15 @@ impl Records for LineReader {
                 return self.next();
             }
             found.has_header = text == b"key\tvalue\n";
-            // The first line decides for the whole file. In any other file, a final `\r` belongs to the value.
+            // The first line decides for the whole file. In any other file, a final `\r` belongs to
+            // the value.
             found.has_returns = text.ends_with(b"\r\n");
             found.is_cleaned = found.has_returns || text.starts_with(BYTE_ORDER_MARK);
             text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         }
         if !found.is_exact && has_lone_return(text) {
-            let problem = format!("line {number} ends in a carriage return (CR) without a line feed");
+            let problem =
+                format!("line {number} ends in a carriage return (CR) without a line feed");
             return Err((problem, LONE_RETURN_REMEDY));
         }
         if found.has_returns {
@@ -86,7 +91,8 @@ impl Records for LineReader {
         // A quoted line begins with a tab, and its value ends at its quote.
         if !found.is_exact && !text.starts_with(b"\t") {
             found.kept_returns += u64::from(text.ends_with(b"\r\n") || text.ends_with(b"\r"));
-            found.quoted_cells += u64::from(text.split(|byte| *byte == b'\t').any(|cell| cell.starts_with(b"\"")));
+            found.quoted_cells +=
+                u64::from(text.split(|byte| *byte == b'\t').any(|cell| cell.starts_with(b"\"")));
         }
         match parse_line(text, self.max_value).map_err(|what| bad_line(number, what)) {
             Ok(pair) => Ok(Some((number, pair))),
@@ -96,8 +102,12 @@ impl Records for LineReader {
             Err((problem, _)) if number == 1 && text.starts_with(b"[") => {
                 Err((problem, "convert a JSON array to JSON Lines first: jq -c '.[]'"))
             }
-            Err((problem, _)) if number == 1 && text.contains(&b',') => Err((problem, "for CSV, add --as csv")),
-            Err((problem, _)) if found.quoted_cells > 0 => Err((problem, "if a spreadsheet wrote it, add --as tsv")),
+            Err((problem, _)) if number == 1 && text.contains(&b',') => {
+                Err((problem, "for CSV, add --as csv"))
+            }
+            Err((problem, _)) if found.quoted_cells > 0 => {
+                Err((problem, "if a spreadsheet wrote it, add --as tsv"))
+            }
             Err(problem) => Err(problem),
         }
     }
@@ -110,18 +120,27 @@ impl Records for LineReader {
         report.is_cleaned = self.found.is_cleaned;
         report.kept_returns = self.found.kept_returns;
         if self.found.has_header {
-            report.notes.push("line 1 was stored as a key; if it is a header, load with --as tsv".to_owned());
+            report.notes.push(
+                "line 1 was stored as a key; if it is a header, load with --as tsv".to_owned(),
+            );
         }
         if self.found.quoted_cells > 0 {
             let lines = counted(self.found.quoted_cells, "line");
-            report.notes.push(format!("kept the quotes in {lines}; if a spreadsheet added them, load with --as tsv"));
+            report.notes.push(format!(
+                "kept the quotes in {lines}; if a spreadsheet added them, load with --as tsv"
+            ));
         }
     }
 }
 
-/// Returns the maximum line length: every byte escaped as `\xHH`, plus a TTL, a byte order mark and CRLF.
+/// Returns the maximum line length: every byte escaped as `\xHH`, plus a TTL, a byte order mark and
+/// CRLF.
 pub(super) const fn max_line(max_value: usize) -> usize {
-    BYTE_ORDER_MARK.len() + 4 * (Key::MAX_LEN + max_value) + "\t\"\"\t\"\"\r\n".len() + TTL_FIELD.len() + MAX_TTL_LEN
+    BYTE_ORDER_MARK.len()
+        + 4 * (Key::MAX_LEN + max_value)
+        + "\t\"\"\t\"\"\r\n".len()
+        + TTL_FIELD.len()
+        + MAX_TTL_LEN
 }
 
 /// Returns the key and the value of a line, or what is wrong with the line.
@@ -145,7 +164,8 @@ pub fn parse_line(line: &[u8], max_value: usize) -> Result<Pair, &'static str> {
     }
 }
 
-/// Returns the first field of a line in the quoted form, and the bytes after it. Returns `None` for any other line.
+/// Returns the first field of a line in the quoted form, and the bytes after it. Returns `None` for
+/// any other line.
 fn quoted_field(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     escape::unquote(b'"', line.strip_prefix(b"\t\"")?)
 }
@@ -161,22 +181,26 @@ fn parse_ttl(rest: &[u8]) -> Result<Option<Duration>, &'static str> {
     ttl.map(Some).ok_or("has text after its value that is not a TTL above zero, such as ttl=90s")
 }
 
-/// Returns the line for a key and its value. It is quoted only if `load` could misread the plain form.
+/// Returns the line for a key and its value. It is quoted only if `load` could misread the plain
+/// form.
 pub fn format_line(key: &[u8], value: &[u8], ttl: Option<Duration>) -> Vec<u8> {
     let plain = [key, b"\t", value, b"\n"].concat();
     let has_line_end = key.iter().chain(value).any(|byte| matches!(byte, b'\n' | b'\r'));
-    let has_mark = plain.starts_with(BYTE_ORDER_MARK) || plain.starts_with(ZIP_MARK) || is_utf_16(&plain);
+    let has_mark =
+        plain.starts_with(BYTE_ORDER_MARK) || plain.starts_with(ZIP_MARK) || is_utf_16(&plain);
     if ttl.is_none() && !key.contains(&b'\t') && !has_line_end && !has_mark {
         return plain;
     }
 
     // A real engine may have a longer TTL than `load` takes.
-    let field = |ttl: Duration| TTL_FIELD.to_owned() + &duration_literal(ttl.min(units::MAX_DURATION));
+    let field =
+        |ttl: Duration| TTL_FIELD.to_owned() + &duration_literal(ttl.min(units::MAX_DURATION));
     let ttl = ttl.map(field).unwrap_or_default();
     format!("\t{}\t{}{ttl}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
 }
 
 /// Detects CR-only line endings: a CR at the end of the file, or before a later tab.
 fn has_lone_return(line: &[u8]) -> bool {
-    line.ends_with(b"\r") || line.iter().skip_while(|byte| **byte != b'\r').any(|byte| *byte == b'\t')
+    line.ends_with(b"\r")
+        || line.iter().skip_while(|byte| **byte != b'\r').any(|byte| *byte == b'\t')
 }

@@ -28,8 +28,8 @@ struct Columns {
     value: Option<usize>,
 }
 
-/// Feeds the parser one line at a time. Otherwise an unclosed quote would swallow the rest of the file, and line
-/// numbers would be wrong after CRLF.
+/// Feeds the parser one line at a time. Otherwise an unclosed quote would swallow the rest of the
+/// file, and line numbers would be wrong after CRLF.
 struct LineFeed {
     input: Input,
     /// Bytes of the current line already passed to the parser.
@@ -42,7 +42,11 @@ struct LineFeed {
 impl TableReader {
     pub fn new(input: Input, delimiter: u8, layout: &FileLayout) -> TableReader {
         let feed = LineFeed { input, taken: 0, row: None, problem: None };
-        let rows = csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(feed);
+        let rows = csv::ReaderBuilder::new()
+            .delimiter(delimiter)
+            .has_headers(false)
+            .flexible(true)
+            .from_reader(feed);
         TableReader { rows, layout: layout.clone(), columns: None }
     }
 
@@ -55,8 +59,8 @@ impl TableReader {
             return feed.problem.take().map_or(Ok(None), Err);
         }
         let (line, written) = feed.row.take().unwrap_or_default();
-        let row =
-            StringRecord::from_byte_record(row).map_err(|_| (format!("line {line} is not UTF-8"), SAVE_AS_UTF_8))?;
+        let row = StringRecord::from_byte_record(row)
+            .map_err(|_| (format!("line {line} is not UTF-8"), SAVE_AS_UTF_8))?;
         check_quotes(&row, &String::from_utf8_lossy(&written), line)?;
         Ok(Some((line, row)))
     }
@@ -74,7 +78,10 @@ impl Records for TableReader {
             return self.next();
         }
         if row.len() != names.len() {
-            return Err(bad_line(line, &format!("has {}, not {}", plural(row.len(), "column"), names.len())));
+            return Err(bad_line(
+                line,
+                &format!("has {}, not {}", plural(row.len(), "column"), names.len()),
+            ));
         }
 
         let value = match value {
@@ -94,38 +101,61 @@ impl Records for TableReader {
         let value = value.map_or("the row as a JSON object".to_owned(), column);
         report.notes.push(format!("the key is {}, and the value is {value}", column(*key)));
         if let Some(line) = header_line {
-            report.notes.push(format!("line {line} is the header ({}); --no-header loads it", listed(names)));
+            report.notes.push(format!(
+                "line {line} is the header ({}); --no-header loads it",
+                listed(names)
+            ));
         }
     }
 }
 
 impl Columns {
-    fn choose(line: u64, first: &StringRecord, layout: &FileLayout) -> Result<Columns, FileProblem> {
+    fn choose(
+        line: u64,
+        first: &StringRecord,
+        layout: &FileLayout,
+    ) -> Result<Columns, FileProblem> {
         // This may be a native dump with a .csv extension.
         if layout.format.is_none() && first.as_slice().contains('\t') {
-            let remedy = "add --as tsv or --as csv; if kvsim wrote the file, rename it to end in .tsv";
+            let remedy =
+                "add --as tsv or --as csv; if kvsim wrote the file, rename it to end in .tsv";
             return Err((format!("line {line} has tabs"), remedy));
         }
         if first.len() < 2 && layout.value.is_none() {
-            let remedy = "CSV needs commas, not semicolons, and TSV tabs; for a list of keys, add --value 1";
+            let remedy =
+                "CSV needs commas, not semicolons, and TSV tabs; for a list of keys, add --value 1";
             return Err((format!("line {line} has only one column"), remedy));
         }
 
-        let name = |(number, cell): (usize, &str)| if layout.no_header { number.to_string() } else { cell.to_owned() };
+        let name = |(number, cell): (usize, &str)| {
+            if layout.no_header { number.to_string() } else { cell.to_owned() }
+        };
         let names = Vec::from_iter((1..).zip(first).map(name));
         let find = |wanted: &String| {
-            let by_number = || wanted.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < names.len());
+            let by_number =
+                || wanted.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < names.len());
             names.iter().position(|name| name == wanted).or_else(by_number).ok_or_else(|| {
-                let problem =
-                    format!("has no column '{}', only {}", escape::abbreviated(wanted.as_bytes()), listed(&names));
+                let problem = format!(
+                    "has no column '{}', only {}",
+                    escape::abbreviated(wanted.as_bytes()),
+                    listed(&names)
+                );
                 (problem, "give the name of a column, or its number from 1")
             })
         };
         let key = layout.key.as_ref().map_or(Ok(0), find)?;
-        let value = layout.value.as_ref().map(find).transpose()?.or_else(|| (names.len() == 2).then(|| 1 - key));
+        let value = layout
+            .value
+            .as_ref()
+            .map(find)
+            .transpose()?
+            .or_else(|| (names.len() == 2).then(|| 1 - key));
         if value.is_none() && BTreeSet::from_iter(&names).len() < names.len() {
             let remedy = "rename one, choose a --value, or add --no-header";
-            return Err((format!("the header on line {line} has two columns of the same name"), remedy));
+            return Err((
+                format!("the header on line {line} has two columns of the same name"),
+                remedy,
+            ));
         }
         Ok(Columns { names, header_line: (!layout.no_header).then_some(line), key, value })
     }
@@ -137,7 +167,9 @@ impl LineFeed {
         let has_line = self.input.advance()?;
         let Input { line, number, max_line, .. } = &mut self.input;
         match &mut self.row {
-            Some((_, bytes)) if has_line && bytes.len() <= *max_line => bytes.extend_from_slice(line),
+            Some((_, bytes)) if has_line && bytes.len() <= *max_line => {
+                bytes.extend_from_slice(line)
+            }
             Some((first, _)) => return Err(bad_line(*first, "has a quote that is not closed")),
             // The parser skips empty lines.
             None if line.iter().all(|byte| b"\r\n".contains(byte)) => {}
@@ -165,31 +197,45 @@ impl Read for LineFeed {
     }
 }
 
-/// Checks the parsed cells against the raw text, because a stray quote makes the parser silently merge rows.
+/// Checks the parsed cells against the raw text, because a stray quote makes the parser silently
+/// merge rows.
 fn check_quotes(row: &StringRecord, written: &str, line: u64) -> Result<(), FileProblem> {
-    let mut rest = if line == 1 { written.strip_prefix('\u{feff}').unwrap_or(written) } else { written };
+    let mut rest =
+        if line == 1 { written.strip_prefix('\u{feff}').unwrap_or(written) } else { written };
     for cell in row {
-        let cell = if rest.starts_with('"') { &format!("\"{}\"", cell.replace('"', "\"\"")) } else { cell };
-        let after =
-            rest.strip_prefix(cell).ok_or_else(|| bad_line(line, "has a quote that does not end with its cell"))?;
+        let cell = if rest.starts_with('"') {
+            &format!("\"{}\"", cell.replace('"', "\"\""))
+        } else {
+            cell
+        };
+        let after = rest
+            .strip_prefix(cell)
+            .ok_or_else(|| bad_line(line, "has a quote that does not end with its cell"))?;
         // A delimiter or the line end follows.
         rest = after.get(1..).unwrap_or_default();
     }
     if rest.trim_matches(['\r', '\n']).is_empty() {
         return Ok(());
     }
-    Err((format!("line {line} ends in a carriage return (CR) without a line feed"), "save it with LF or CRLF"))
+    Err((
+        format!("line {line} ends in a carriage return (CR) without a line feed"),
+        "save it with LF or CRLF",
+    ))
 }
 
 pub fn format_row(delimiter: u8, cells: [&str; 2]) -> Vec<u8> {
     let mut row = Vec::new();
     // Writing to memory cannot fail, and dropping the writer flushes it.
-    let _ = csv::WriterBuilder::new().delimiter(delimiter).from_writer(&mut row).write_record(cells);
+    let _ =
+        csv::WriterBuilder::new().delimiter(delimiter).from_writer(&mut row).write_record(cells);
     row
 }
 
 fn listed(names: &[String]) -> String {
-    first_names(&Vec::from_iter(names.iter().map(|name| escape::abbreviated(name.as_bytes()))), NAMED_COLUMNS)
+    first_names(
+        &Vec::from_iter(names.iter().map(|name| escape::abbreviated(name.as_bytes()))),
+        NAMED_COLUMNS,
+    )
 }
 
 /// The most columns that a message names.

@@ -19,7 +19,10 @@ fn loaded(content: &[u8]) -> (Cluster, Result<LoadReport, CommandError>) {
     loaded_as(None, content)
 }
 
-fn loaded_as(format: Option<FileFormat>, content: &[u8]) -> (Cluster, Result<LoadReport, CommandError>) {
+fn loaded_as(
+    format: Option<FileFormat>,
+    content: &[u8],
+) -> (Cluster, Result<LoadReport, CommandError>) {
     let layout = FileLayout { format, ..FileLayout::default() };
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, content).unwrap();
@@ -36,7 +39,11 @@ fn read(cluster: &mut Cluster, key: &[u8]) -> ReadReport {
 fn assert_refused(content: &[u8], problem: &str) {
     let (cluster, result) = loaded(content);
     let error = result.unwrap_err().to_string();
-    assert!(error.contains(problem) && cluster.inspect().count() == 0, "{}: {error}", content.escape_ascii());
+    assert!(
+        error.contains(problem) && cluster.inspect().count() == 0,
+        "{}: {error}",
+        content.escape_ascii()
+    );
 }
 
 /// Returns bytes that are rich in those which mean something in a file.
@@ -63,19 +70,36 @@ fn awkward_bytes(least: usize) -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, cases: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        cases: 200,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn text_survives_every_format(
         format in prop::sample::select(FileFormat::ALL.to_vec()),
-        keys in prop::collection::btree_map("[,\"\t\r\n \\\\#1é\0\u{feff}]{1,4}", "[,\"\t\r\n \\\\{}1é\0]{0,5}", 0..5),
+        keys in prop::collection::btree_map(
+            "[,\"\t\r\n \\\\#1é\0\u{feff}]{1,4}",
+            "[,\"\t\r\n \\\\{}1é\0]{0,5}",
+            0..5,
+        ),
     ) {
         let mut source = cluster();
         for (key, value) in &keys {
-            put(&mut source, key.as_bytes(), value.as_bytes().into(), &RequestOptions::default()).unwrap();
+            put(&mut source, key.as_bytes(), value.as_bytes().into(), &RequestOptions::default())
+                .unwrap();
         }
-        let dumped = dump(&mut source, Path::new("-"), Some(format), &RequestOptions::default(), &mut |_| {});
-        let Ok(Response::Dumped { lines: Some(content), .. }) = dumped else { panic!("{dumped:?}") };
+        let dumped = dump(
+            &mut source,
+            Path::new("-"),
+            Some(format),
+            &RequestOptions::default(),
+            &mut |_| {},
+        );
+        let Ok(Response::Dumped { lines: Some(content), .. }) = dumped else {
+            panic!("{dumped:?}")
+        };
 
         let (mut target, result) = loaded_as(Some(format), &content);
         prop_assert_eq!(result.unwrap().keys, keys.len() as u64);
@@ -88,13 +112,19 @@ proptest! {
     fn keys_survive_dump_and_load(
         keys in prop::collection::btree_map(
             awkward_bytes(1),
-            (awkward_bytes(0), prop::option::weighted(0.3, 1_000_000..=units::MAX_DURATION.as_micros())),
+            (
+                awkward_bytes(0),
+                prop::option::weighted(0.3, 1_000_000..=units::MAX_DURATION.as_micros()),
+            ),
             1..5,
         ),
     ) {
         let mut source = cluster();
         for (key, (value, ttl)) in &keys {
-            let options = RequestOptions { ttl: ttl.map(std::time::Duration::from_micros), ..RequestOptions::default() };
+            let options = RequestOptions {
+                ttl: ttl.map(std::time::Duration::from_micros),
+                ..RequestOptions::default()
+            };
             put(&mut source, key, value[..].into(), &options).unwrap();
         }
         let waited = Duration::from_millis(500);
@@ -104,14 +134,23 @@ proptest! {
         dump(&mut source, &path, None, &RequestOptions::default(), &mut |_| {}).unwrap();
 
         let (mut target, result) = loaded(&fs::read(path).unwrap());
-        prop_assert_eq!((result.unwrap().keys, target.inspect().count()), (keys.len() as u64, keys.len() as u64));
+        prop_assert_eq!(
+            (result.unwrap().keys, target.inspect().count()),
+            (keys.len() as u64, keys.len() as u64)
+        );
         for (key, (value, ttl)) in &keys {
             let found = read(&mut target, key);
-            prop_assert_eq!((found.value.as_deref(), found.ttl.is_some()), (Some(&value[..]), ttl.is_some()));
+            prop_assert_eq!(
+                (found.value.as_deref(), found.ttl.is_some()),
+                (Some(&value[..]), ttl.is_some())
+            );
             if let Some((left, ttl)) = found.ttl.map(Duration::from).zip(*ttl) {
                 // A key has aged by the wait at least, and at most by the time of both clusters.
                 let aged = Duration::from_micros(ttl).minus(left);
-                prop_assert!((waited..=source.now().since_start().plus(target.now().since_start())).contains(&aged));
+                prop_assert!(
+                    (waited..=source.now().since_start().plus(target.now().since_start()))
+                        .contains(&aged)
+                );
             }
         }
     }
@@ -137,16 +176,32 @@ fn invalid_ttl_is_refused() {
 fn longest_line_can_be_loaded() {
     let ttl = units::MAX_DURATION.minus(Duration::from_micros(1));
     assert!(format_line(&[0; Key::MAX_LEN], &[0; 10], Some(ttl)).len() <= max_line(10));
-    assert_eq!(parse_line(&format_line(b"a", b"1", Some(Duration::MAX)), 10).unwrap().ttl, Some(units::MAX_DURATION));
+    assert_eq!(
+        parse_line(&format_line(b"a", b"1", Some(Duration::MAX)), 10).unwrap().ttl,
+        Some(units::MAX_DURATION)
+    );
 }
 
 #[test]
 fn lone_carriage_returns_are_refused() {
-    let files = ["a\t1\rb\t2\r", "a\t1\rb\t2", "a\t1\r", "a\t1\rb\t2\r\n", "a\t1\rb\t2\nc\t3\n", "title\ra\t1\n"];
+    let files = [
+        "a\t1\rb\t2\r",
+        "a\t1\rb\t2",
+        "a\t1\r",
+        "a\t1\rb\t2\r\n",
+        "a\t1\rb\t2\nc\t3\n",
+        "title\ra\t1\n",
+    ];
     for content in files {
         assert_refused(content.as_bytes(), "line 1 ends in a carriage return");
     }
-    assert!(loaded(b"a\t1\nb\t2\rc\t3\n").1.unwrap_err().to_string().contains("line 2 ends in a carriage return"));
+    assert!(
+        loaded(b"a\t1\nb\t2\rc\t3\n")
+            .1
+            .unwrap_err()
+            .to_string()
+            .contains("line 2 ends in a carriage return")
+    );
 }
 
 #[test]
@@ -159,9 +214,12 @@ fn exact_file_keeps_carriage_returns() {
 
 #[test]
 fn mixed_line_ends_are_reported() {
-    for (content, value, kept) in
-        [("a\t1\nb\t2\r\n", "2\r", 1), ("a\t1\r\nb\t2\n", "2", 0), ("b\t2\r3\n", "2\r3", 0), ("b\t2\r\r\n", "2\r", 1)]
-    {
+    for (content, value, kept) in [
+        ("a\t1\nb\t2\r\n", "2\r", 1),
+        ("a\t1\r\nb\t2\n", "2", 0),
+        ("b\t2\r3\n", "2\r3", 0),
+        ("b\t2\r\r\n", "2\r", 1),
+    ] {
         let (mut cluster, result) = loaded(content.as_bytes());
         assert_eq!(read(&mut cluster, b"b").value.as_deref(), Some(value.as_bytes()));
         assert_eq!(result.unwrap().kept_returns, kept, "{content:?}");
@@ -182,7 +240,10 @@ fn errors_count_the_header_as_a_line() {
     for bad in ["no tab\n", "\tno key\n"] {
         let (_, result) = loaded(&[EXACT, b"a\t1\n", bad.as_bytes()].concat());
         let error = result.unwrap_err().to_string();
-        assert!(error.contains("line 3 ") && error.contains("the first 2 lines are acknowledged"), "{error}");
+        assert!(
+            error.contains("line 3 ") && error.contains("the first 2 lines are acknowledged"),
+            "{error}"
+        );
     }
 }
 
@@ -206,7 +267,8 @@ fn bad_row_is_reported_with_its_line() {
         (b",2\r\n", "line 5 of "),
     ];
     for (row, problem) in rows {
-        let (cluster, result) = loaded_as(Some(FileFormat::Csv), &[b"k,v\r\n\r\na,\"one\r\ntwo\"\r\n", row].concat());
+        let (cluster, result) =
+            loaded_as(Some(FileFormat::Csv), &[b"k,v\r\n\r\na,\"one\r\ntwo\"\r\n", row].concat());
         let error = result.unwrap_err().to_string();
         assert!(error.contains(problem) && error.contains("first 4 lines are"), "{error}");
         assert_eq!(cluster.inspect().count(), 1, "{error}");

@@ -1,13 +1,17 @@
-//! Pipelines the puts of `fill` and `load` on a simulated cluster, and batches them on a real store.
+//! Pipelines the puts of `fill` and `load` on a simulated cluster, and batches them on a real
+//! store.
 //!
-//! Sequential puts would take 15 minutes of virtual time for a million keys. Each put would need its own commit on
-//! every replica, and the real disk would need an fsync for every 100 ms of that time.
+//! Sequential puts would take 15 minutes of virtual time for a million keys. Each put would need
+//! its own commit on every replica, and the real disk would need an fsync for every 100 ms of that
+//! time.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use kvsim_core::types::{ByToken, Duration, Key, Time};
 use kvsim_sim::Cluster;
-use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions, Setting, SettingName};
+use kvsim_sim::api::{
+    Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions, Setting, SettingName,
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The puts in flight. They count as acknowledged in the order in which they were started.
@@ -58,7 +62,8 @@ impl<B: Backend> PutWindow<B> {
         }
     }
 
-    /// Starts a put, and waits until the window has a free slot. After an error no put is in flight.
+    /// Starts a put, and waits until the window has a free slot. After an error no put is in
+    /// flight.
     ///
     /// An error names the put by its `number`, such as its line.
     pub fn put(
@@ -70,7 +75,9 @@ impl<B: Backend> PutWindow<B> {
         options: &RequestOptions,
     ) -> Result<(), FailedPut> {
         let started = match KeyRequest::new(key, KeyAction::Put(value.into()), options) {
-            Ok(request) if backend.max_batch() > 1 => return self.add_to_batch(backend, number, request, value.len()),
+            Ok(request) if backend.max_batch() > 1 => {
+                return self.add_to_batch(backend, number, request, value.len());
+            }
             Ok(request) => {
                 // Serialise puts to the same key, so that the later line wins.
                 while self.keys.contains(&request.key) {
@@ -78,7 +85,13 @@ impl<B: Backend> PutWindow<B> {
                 }
                 let key = request.key.clone();
                 let has_ttl = options.ttl.is_some();
-                backend.start(request).map(|pending| PendingPut { number, key, bytes: value.len(), has_ttl, pending })
+                backend.start(request).map(|pending| PendingPut {
+                    number,
+                    key,
+                    bytes: value.len(),
+                    has_ttl,
+                    pending,
+                })
             }
             Err(error) => Err(error),
         };
@@ -94,10 +107,11 @@ impl<B: Backend> PutWindow<B> {
             }
         }
 
-        // Pipeline only on simulated nodes with unlimited capacity. Other backends block in `start`, and limited nodes
-        // might shed queued puts or let them time out.
-        let overlaps = Cluster::downcast(backend)
-            .is_some_and(|it| it.config().setting(SettingName::Capacity) == Setting::Capacity(None));
+        // Pipeline only on simulated nodes with unlimited capacity. Other backends block in
+        // `start`, and limited nodes might shed queued puts or let them time out.
+        let overlaps = Cluster::downcast(backend).is_some_and(|it| {
+            it.config().setting(SettingName::Capacity) == Setting::Capacity(None)
+        });
         let max_puts = if overlaps { MAX_PUTS } else { 1 };
         while self.in_flight.len() >= max_puts || self.bytes >= MAX_BYTES {
             self.wait_for_oldest(backend)?;
@@ -118,7 +132,13 @@ impl<B: Backend> PutWindow<B> {
         self.send_batch(backend)
     }
 
-    fn add_to_batch(&mut self, backend: &mut B, number: u64, put: KeyRequest, bytes: usize) -> Result<(), FailedPut> {
+    fn add_to_batch(
+        &mut self,
+        backend: &mut B,
+        number: u64,
+        put: KeyRequest,
+        bytes: usize,
+    ) -> Result<(), FailedPut> {
         // Flush on a repeated key, or to stay within the store's request size limit.
         if self.keys.contains(&put.key) || self.bytes + bytes > MAX_BYTES {
             self.send_batch(backend)?;
@@ -136,14 +156,20 @@ impl<B: Backend> PutWindow<B> {
         self.bytes = 0;
         self.keys.clear();
         let (numbers, batch): (Vec<u64>, Vec<KeyRequest>) = self.batch.drain(..).unzip();
-        let puts = Vec::from_iter(batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())));
+        let puts =
+            Vec::from_iter(batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())));
         let replies = backend.put_batch(batch);
 
-        let may_be_written = |reply: &Result<OpReport, Error>| reply.as_ref().err().is_none_or(Error::is_indeterminate);
+        let may_be_written = |reply: &Result<OpReport, Error>| {
+            reply.as_ref().err().is_none_or(Error::is_indeterminate)
+        };
         let last_sent = replies.iter().rposition(may_be_written).map_or(0, |at| numbers[at]);
         for (((key, has_ttl), number), reply) in puts.iter().zip(numbers).zip(replies) {
-            let report =
-                reply.map_err(|error| FailedPut { number, last_sent: last_sent.max(number), error: error.into() })?;
+            let report = reply.map_err(|error| FailedPut {
+                number,
+                last_sent: last_sent.max(number),
+                error: error.into(),
+            })?;
             self.acknowledge(key, *has_ttl, report.into_written().took.into());
         }
         Ok(())
@@ -164,8 +190,13 @@ impl<B: Backend> PutWindow<B> {
         match backend.wait_for(oldest.pending) {
             Ok(report) => {
                 // The latencies of puts that overlap must not be added up.
-                let waited = virtual_time(backend).zip(before).map(|(now, before)| now.since(before));
-                self.acknowledge(&oldest.key, oldest.has_ttl, waited.unwrap_or(report.into_written().took.into()));
+                let waited =
+                    virtual_time(backend).zip(before).map(|(now, before)| now.since(before));
+                self.acknowledge(
+                    &oldest.key,
+                    oldest.has_ttl,
+                    waited.unwrap_or(report.into_written().took.into()),
+                );
                 Ok(())
             }
             Err(error) => {

@@ -1,4 +1,5 @@
-//! Sorts the words of a statement into arguments and flags, and checks them against the command's specification.
+//! Sorts the words of a statement into arguments and flags, and checks them against the command's
+//! specification.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -17,7 +18,8 @@ use crate::command::{UsageError, escape, paths, suggest, units};
 #[derive(Debug)]
 pub(in crate::command) struct Args {
     pub spec: &'static Spec,
-    /// The effect of the command. `build` lowers it for a form that does less than its specification declares.
+    /// The effect of the command. `build` lowers it for a form that does less than its
+    /// specification declares.
     pub effect: Effect,
     /// The files that the arguments and flags name.
     pub files: Vec<PathBuf>,
@@ -26,10 +28,20 @@ pub(in crate::command) struct Args {
 }
 
 impl Args {
-    /// Reads the words that follow the command's name. `commented` says that a comment ended the statement.
-    pub fn read(spec: &'static Spec, words: Vec<Word>, commented: bool) -> Result<Args, UsageError> {
-        let mut args =
-            Args { spec, effect: spec.effect, files: Vec::new(), arguments: VecDeque::new(), flags: Vec::new() };
+    /// Reads the words that follow the command's name. `commented` says that a comment ended the
+    /// statement.
+    pub fn read(
+        spec: &'static Spec,
+        words: Vec<Word>,
+        commented: bool,
+    ) -> Result<Args, UsageError> {
+        let mut args = Args {
+            spec,
+            effect: spec.effect,
+            files: Vec::new(),
+            arguments: VecDeque::new(),
+            flags: Vec::new(),
+        };
         let mut words = words.into_iter();
         let mut flags_may_follow = true;
         while let Some(Word { bytes, quoted }) = words.next() {
@@ -58,7 +70,8 @@ impl Args {
         Ok(args)
     }
 
-    /// Returns the flag that `word` names. Two dashes always begin a flag; one dash may begin a value (`put a -5`).
+    /// Returns the flag that `word` names. Two dashes always begin a flag; one dash may begin a
+    /// value (`put a -5`).
     fn find_flag(&self, word: &[u8]) -> Result<Option<&'static Flag>, UsageError> {
         let is_long = word.starts_with(b"--");
         let name = word.split(|byte| is_long && *byte == b'=').next().unwrap_or_default();
@@ -68,21 +81,36 @@ impl Args {
             return Ok(flag);
         }
 
-        // These words mean `--consistency`, but are spelled too differently for the edit distance to find it.
-        let name = if matches!(name, "--read" | "--write" | "--level") { "--consistency" } else { name };
+        // These words mean `--consistency`, but are spelled too differently for the edit distance
+        // to find it.
+        let name =
+            if matches!(name, "--read" | "--write" | "--level") { "--consistency" } else { name };
         let nearest = suggest::nearest(name, self.spec.flags.iter().map(|flag| flag.name));
         let typed = escape::abbreviated(word);
-        Err(UsageError::UnknownFlag { command: self.spec.name, usage: self.spec.usage(), typed, nearest })
+        Err(UsageError::UnknownFlag {
+            command: self.spec.name,
+            usage: self.spec.usage(),
+            typed,
+            nearest,
+        })
     }
 
     /// Adds a flag. Its value is `inline` (`--ttl=5s`), or else the next word of `rest`.
-    fn add_flag(&mut self, flag: &Flag, inline: Option<&[u8]>, rest: &mut IntoIter<Word>) -> Result<(), UsageError> {
+    fn add_flag(
+        &mut self,
+        flag: &Flag,
+        inline: Option<&[u8]>,
+        rest: &mut IntoIter<Word>,
+    ) -> Result<(), UsageError> {
         let value = match flag.value {
             None if inline.is_some() => return Err(self.bad_flag(flag.name, "takes no value")),
             None => Vec::new(),
             Some(value) => {
-                let bytes = inline.map(<[u8]>::to_vec).or_else(|| rest.next().map(|word| word.bytes));
-                let Some(bytes) = bytes else { return Err(self.bad_flag(flag.name, "needs a value")) };
+                let bytes =
+                    inline.map(<[u8]>::to_vec).or_else(|| rest.next().map(|word| word.bytes));
+                let Some(bytes) = bytes else {
+                    return Err(self.bad_flag(flag.name, "needs a value"));
+                };
                 self.check(bytes, value.kind)?
             }
         };
@@ -106,7 +134,12 @@ impl Args {
         if named.iter().any(|path| paths::is_stream(path)) && self.spec.need != Need::Data {
             let expected = "a file name: only load and dump take - for standard input or output";
             let (command, usage) = (self.spec.name, self.spec.usage());
-            return Err(UsageError::BadArgument { command, usage, typed: "-".to_owned(), expected });
+            return Err(UsageError::BadArgument {
+                command,
+                usage,
+                typed: "-".to_owned(),
+                expected,
+            });
         }
         // In a pasted Windows path such as "data\new.tsv", `\n` becomes a line feed.
         if !named.is_empty() && text.contains(['\n', '\r', '\t', '\x08', '\x07']) {
@@ -129,7 +162,8 @@ impl Args {
         parse(&self.optional_text()?)
     }
 
-    /// Takes a required argument. This fails only if a `build` disagrees with its specification; a test runs them all.
+    /// Takes a required argument. This fails only if a `build` disagrees with its specification; a
+    /// test runs them all.
     pub(super) fn bytes(&mut self) -> Result<Vec<u8>, UsageError> {
         self.optional_bytes().ok_or_else(|| self.missing("an argument"))
     }
@@ -139,7 +173,10 @@ impl Args {
     }
 
     /// Takes a required argument, and converts it with `parse`.
-    pub(super) fn value<T>(&mut self, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, UsageError> {
+    pub(super) fn value<T>(
+        &mut self,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<T, UsageError> {
         self.optional(parse).ok_or_else(|| self.missing("an argument"))
     }
 
@@ -184,17 +221,28 @@ impl Args {
         let given = [
             ("--if", self.flag_bytes("--if").map(|old| Condition::Value(old.into()))),
             ("--if-absent", self.has("--if-absent").then_some(Condition::Absent)),
-            ("--if-version", self.flag("--if-version", |text| text.parse().ok()).map(Condition::Version)),
+            (
+                "--if-version",
+                self.flag("--if-version", |text| text.parse().ok()).map(Condition::Version),
+            ),
         ];
-        let mut conditions = given.into_iter().filter_map(|(flag, condition)| Some((flag, condition?)));
+        let mut conditions =
+            given.into_iter().filter_map(|(flag, condition)| Some((flag, condition?)));
         match (conditions.next(), conditions.next()) {
-            (_, Some((second, _))) => Err(self.bad_flag(second, "cannot be used with another condition")),
+            (_, Some((second, _))) => {
+                Err(self.bad_flag(second, "cannot be used with another condition"))
+            }
             (first, None) => Ok(first.map(|(_, condition)| condition)),
         }
     }
 
-    /// Returns the command that writes `value` to `key`, or deletes the key, under the condition that is given.
-    pub(super) fn write(&self, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<Command, UsageError> {
+    /// Returns the command that writes `value` to `key`, or deletes the key, under the condition
+    /// that is given.
+    pub(super) fn write(
+        &self,
+        key: Vec<u8>,
+        value: Option<Vec<u8>>,
+    ) -> Result<Command, UsageError> {
         let options = self.request();
         Ok(Command::Data(match (self.condition()?, value.map(Into::into)) {
             (Some(condition), value) => {
@@ -206,7 +254,12 @@ impl Args {
     }
 
     pub(super) fn missing(&self, name: &'static str) -> UsageError {
-        UsageError::MissingArgument { command: self.spec.name, usage: self.spec.usage(), name, commented: false }
+        UsageError::MissingArgument {
+            command: self.spec.name,
+            usage: self.spec.usage(),
+            name,
+            commented: false,
+        }
     }
 
     pub(super) fn extra(&self, word: &[u8]) -> UsageError {
@@ -220,7 +273,9 @@ impl Args {
     pub(super) fn invalid(&self, word: &[u8], kind: ArgKind) -> UsageError {
         let typed = escape::abbreviated(word);
         match kind {
-            ArgKind::Command => UsageError::UnknownTopic { nearest: HelpSubject::nearest(&typed), typed },
+            ArgKind::Command => {
+                UsageError::UnknownTopic { nearest: HelpSubject::nearest(&typed), typed }
+            }
             _ => UsageError::BadArgument {
                 command: self.spec.name,
                 usage: self.spec.usage(),

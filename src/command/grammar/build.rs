@@ -7,8 +7,8 @@ use kvsim_sim::api::{ClientsOptions, KeyAction, Load, OperationKind, Setting, Se
 use super::Effect::Looks;
 use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT};
 use super::{
-    ArgKind, Args, Command, InspectCommand, OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand,
-    find,
+    ArgKind, Args, Command, InspectCommand, OperatorCommand, SessionCommand, Spec, TimeCommand,
+    TransactionCommand, find,
 };
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape, settings};
@@ -33,12 +33,15 @@ pub(super) fn plan(args: &mut Args) -> Result<Command, UsageError> {
     let is_addnode = args.text()? == "addnode";
     let ids = args.texts();
     match &ids[..] {
-        [id] if is_addnode => {
-            Ok(Command::Operator(OperatorCommand::PlanAddNode { id: id.clone(), weight: args.weight() }))
-        }
-        [_, extra, ..] if is_addnode => {
-            Err(UsageError::ExtraArgument { command: args.spec.name, usage: args.spec.usage(), typed: extra.clone() })
-        }
+        [id] if is_addnode => Ok(Command::Operator(OperatorCommand::PlanAddNode {
+            id: id.clone(),
+            weight: args.weight(),
+        })),
+        [_, extra, ..] if is_addnode => Err(UsageError::ExtraArgument {
+            command: args.spec.name,
+            usage: args.spec.usage(),
+            typed: extra.clone(),
+        }),
         _ if args.has(WEIGHT.name) => Err(args.bad_flag(WEIGHT.name, "applies only to addnode")),
         _ => Ok(Command::Operator(OperatorCommand::PlanRemoveNode { ids })),
     }
@@ -60,19 +63,26 @@ pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
         ("get" | "commit", _, Some(extra)) => return Err(args.extra(&extra)),
         ("commit", name, None) => {
             let name = name.map(|name| escape::abbreviated(&name));
-            return Ok(Command::Transaction(TransactionCommand::Explain { name, options, verbose }));
+            return Ok(Command::Transaction(TransactionCommand::Explain {
+                name,
+                options,
+                verbose,
+            }));
         }
         (_, None, _) => return Err(args.missing("KEY")),
         ("get", Some(key), None) => (key, KeyAction::Get),
         ("incr", Some(key), by) => {
             let by = by.unwrap_or_else(|| "1".into());
             let number = str::from_utf8(&by).ok().and_then(|text| text.parse().ok());
-            let change = KeyChange::Increment(number.ok_or_else(|| args.invalid(&by, ArgKind::Integer))?);
+            let change =
+                KeyChange::Increment(number.ok_or_else(|| args.invalid(&by, ArgKind::Integer))?);
             (key, KeyAction::Change(change))
         }
         (_, Some(_), None) => return Err(args.missing("VALUE")),
         (_, Some(key), Some(value)) => match args.condition()? {
-            Some(condition) => (key, KeyAction::Change(KeyChange::Write { value: Some(value.into()), condition })),
+            Some(condition) => {
+                (key, KeyAction::Change(KeyChange::Write { value: Some(value.into()), condition }))
+            }
             None => (key, KeyAction::Put(value.into())),
         },
     };
@@ -101,7 +111,8 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
             return Err(args.bad_flag("--rate", "cannot be used with a number of clients"));
         }
     };
-    let ycsb = args.flag("--workload", |name| Ycsb::ALL.into_iter().find(|ycsb| ycsb.name() == name));
+    let ycsb =
+        args.flag("--workload", |name| Ycsb::ALL.into_iter().find(|ycsb| ycsb.name() == name));
     let given = |flags: [&'static str; 2]| flags.into_iter().find(|flag| args.has(flag));
     if ycsb.is_some()
         && let Some(flag) = given(["--mix", "--zipf"])
@@ -118,7 +129,8 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     }
 
     let usual = ycsb.map_or(ClientsOptions::new(load), |ycsb| ClientsOptions::of_ycsb(load, ycsb));
-    let size = |text: &str| units::size(text).map(|size| usize::try_from(size).unwrap_or(usize::MAX));
+    let size =
+        |text: &str| units::size(text).map(|size| usize::try_from(size).unwrap_or(usize::MAX));
     Ok(Command::Time(TimeCommand::Clients(ClientsOptions {
         reads: args.flag("--mix", units::mix).unwrap_or(usual.reads),
         level: args.request().level,
@@ -146,7 +158,11 @@ pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
         Ok(setting) => Ok(Command::Time(TimeCommand::Configure(setting))),
         Err(expected) => Err(UsageError::BadSetting {
             command: args.spec.name,
-            problem: format!("'{}' is not a valid value for {}: {expected}", escape::abbreviated(&value), name.name()),
+            problem: format!(
+                "'{}' is not a valid value for {}: {expected}",
+                escape::abbreviated(&value),
+                name.name()
+            ),
             hint: "config lists the current values".to_owned(),
         }),
     }

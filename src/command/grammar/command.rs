@@ -7,12 +7,14 @@ use std::path::{Path, PathBuf};
 use kvsim_core::types::{Duration, KeyChange, Level, Time, Value};
 use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{
-    ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, OperationKind, RequestOptions, Setting, SettingName,
+    ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, OperationKind, RequestOptions,
+    Setting, SettingName,
 };
 
 use super::HelpSubject;
 
-/// A parsed command, grouped by what it needs. Each group is executed by one match that has no wildcard.
+/// A parsed command, grouped by what it needs. Each group is executed by one match that has no
+/// wildcard.
 #[derive(Clone, Debug)]
 pub enum Command {
     Data(DataCommand),
@@ -44,12 +46,14 @@ pub enum DataCommand {
     GetMany { keys: Vec<Vec<u8>>, options: RequestOptions },
 }
 
-/// A command on all keys, or on the keys in a file. It runs on every backend, but not inside a transaction.
+/// A command on all keys, or on the keys in a file. It runs on every backend, but not inside a
+/// transaction.
 #[derive(Clone, Debug)]
 pub enum BulkCommand {
     /// `fill N`
     Fill { keys: usize, options: RequestOptions },
-    /// `load FILE [--overwrite]`. On an external cluster, existing values are kept unless `overwrites` is set.
+    /// `load FILE [--overwrite]`. On an external cluster, existing values are kept unless
+    /// `overwrites` is set.
     Load { path: PathBuf, layout: FileLayout, options: RequestOptions, overwrites: bool },
     /// `dump FILE`
     Dump { path: PathBuf, format: Option<FileFormat>, options: RequestOptions },
@@ -143,7 +147,8 @@ pub enum InspectCommand {
 pub enum OperatorCommand {
     /// `addnode ID [--weight W] [--via NODE]`. An ordinary node has weight 1.
     AddNode { id: String, weight: f64, via: Option<String> },
-    /// `removenode ID .. [--force]`. With `force` the nodes are down, and their data is copied from the survivors.
+    /// `removenode ID .. [--force]`. With `force` the nodes are down, and their data is copied from
+    /// the survivors.
     RemoveNode { ids: Vec<String>, force: bool },
     /// `plan addnode ID [--weight W]`
     PlanAddNode { id: String, weight: f64 },
@@ -168,7 +173,8 @@ pub enum FaultCommand {
     Pause { id: String },
     /// `resume ID`
     Resume { id: String },
-    /// `partition A,B | C`, or one way: `partition A -> B`. A single side is cut off from all other nodes.
+    /// `partition A,B | C`, or one way: `partition A -> B`. A single side is cut off from all other
+    /// nodes.
     Partition { sides: Vec<Vec<String>>, is_one_way: bool },
     /// `heal [network|disk|clock|all]`
     Heal { scope: HealScope },
@@ -215,11 +221,19 @@ pub enum TimeCommand {
     Cache { node: String, limit: usize },
     /// `check [--all]`. If `lists` is set, prints every invariant.
     Check { lists: bool },
-    /// `explain put KEY VALUE`, `explain get KEY` and `explain incr KEY [N]`. `operation` is the second word.
-    Explain { operation: OperationKind, key: Vec<u8>, action: KeyAction, options: RequestOptions, verbose: bool },
+    /// `explain put KEY VALUE`, `explain get KEY` and `explain incr KEY [N]`. `operation` is the
+    /// second word.
+    Explain {
+        operation: OperationKind,
+        key: Vec<u8>,
+        action: KeyAction,
+        options: RequestOptions,
+        verbose: bool,
+    },
 }
 
-/// A command that the session handles, because it needs the terminal, the session's records or a separate cluster.
+/// A command that the session handles, because it needs the terminal, the session's records or a
+/// separate cluster.
 #[derive(Clone, Debug)]
 pub enum SessionCommand {
     /// `help [WORD]`
@@ -242,7 +256,8 @@ pub enum SessionCommand {
     Replay { vnodes: u16 },
     /// `check --history`
     CheckHistory,
-    /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is overwritten.
+    /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is
+    /// overwritten.
     Save { path: PathBuf, confirmed: bool },
     /// `source FILE`
     Source { path: PathBuf },
@@ -260,7 +275,9 @@ impl Command {
         match self {
             Command::Data(command) => command.keys(),
             Command::Time(TimeCommand::Explain { key, .. })
-            | Command::Inspect(InspectCommand::Ring { key: Some(key), .. } | InspectCommand::Where { key, .. }) => {
+            | Command::Inspect(
+                InspectCommand::Ring { key: Some(key), .. } | InspectCommand::Where { key, .. },
+            ) => {
                 vec![key]
             }
             _ => Vec::new(),
@@ -269,17 +286,27 @@ impl Command {
 
     /// Returns the names of the existing nodes that the command acts on, or sends its requests to.
     ///
-    /// Roles such as `@leader` are resolved only in these names, so groups that name nodes are matched exhaustively.
-    #[rustfmt::skip]
+    /// Roles such as `@leader` are resolved only in these names, so groups that name nodes are
+    /// matched exhaustively.
     pub(crate) fn nodes_mut(&mut self) -> Vec<&mut String> {
-        use {BulkCommand as B, DataCommand as D, FaultCommand as F, InspectCommand as I, OperatorCommand as O};
+        use {
+            BulkCommand as B, DataCommand as D, FaultCommand as F, InspectCommand as I,
+            OperatorCommand as O,
+        };
         use {TimeCommand as T, TransactionCommand as X};
         match self {
             Command::Data(
-                D::Put { options, .. } | D::Get { options, .. } | D::Delete { options, .. } | D::Change { options, .. }
-                | D::Exists { options, .. } | D::PutMany { options, .. } | D::GetMany { options, .. },
+                D::Put { options, .. }
+                | D::Get { options, .. }
+                | D::Delete { options, .. }
+                | D::Change { options, .. }
+                | D::Exists { options, .. }
+                | D::PutMany { options, .. }
+                | D::GetMany { options, .. },
             )
-            | Command::Bulk(B::Fill { options, .. } | B::Load { options, .. } | B::Dump { options, .. })
+            | Command::Bulk(
+                B::Fill { options, .. } | B::Load { options, .. } | B::Dump { options, .. },
+            )
             | Command::Transaction(X::Commit { options, .. } | X::Explain { options, .. })
             | Command::Time(T::Explain { options, .. }) => options.via.iter_mut().collect(),
 
@@ -287,23 +314,50 @@ impl Command {
             | Command::Time(T::Log { node: id, .. } | T::Cache { node: id, .. })
             | Command::Operator(O::Restart { id })
             | Command::Fault(F::Kill { id, .. } | F::Pause { id } | F::Resume { id })
-            | Command::Fault(F::Slow { id, .. } | F::Skew { id, .. } | F::Disk { id, .. }) => vec![id],
+            | Command::Fault(F::Slow { id, .. } | F::Skew { id, .. } | F::Disk { id, .. }) => {
+                vec![id]
+            }
 
             Command::Inspect(I::Members { seen_by: node })
             | Command::Operator(O::AddNode { via: node, .. })
             | Command::Time(T::Events { node, .. }) => node.iter_mut().collect(),
 
-            Command::Operator(O::RemoveNode { ids, .. } | O::PlanRemoveNode { ids }) => ids.iter_mut().collect(),
+            Command::Operator(O::RemoveNode { ids, .. } | O::PlanRemoveNode { ids }) => {
+                ids.iter_mut().collect()
+            }
             Command::Fault(F::Partition { sides, .. }) => sides.iter_mut().flatten().collect(),
 
             Command::Bulk(B::Keys | B::Count)
             | Command::Transaction(X::Begin { .. } | X::Switch { .. } | X::Abort { .. })
-            | Command::Inspect(I::Where { .. } | I::Nodes | I::Show | I::ShowNamed { .. } | I::Stats | I::Ring { .. })
+            | Command::Inspect(
+                I::Where { .. }
+                | I::Nodes
+                | I::Show
+                | I::ShowNamed { .. }
+                | I::Stats
+                | I::Ring { .. },
+            )
             | Command::Inspect(I::Leader | I::Metrics | I::Balance(_))
-            | Command::Operator(O::PlanAddNode { .. } | O::Repair | O::ClearData { .. } | O::Consistency { .. })
-            | Command::Fault(F::Heal { .. } | F::Drop { .. } | F::Duplicate { .. } | F::Latency { .. })
-            | Command::Time(T::Advance { .. } | T::WaitFailover | T::Step { .. } | T::GoTo { .. } | T::Clients(_))
-            | Command::Time(T::Clock | T::Check { .. } | T::StopClients | T::ShowSettings { .. } | T::Configure(_))
+            | Command::Operator(
+                O::PlanAddNode { .. } | O::Repair | O::ClearData { .. } | O::Consistency { .. },
+            )
+            | Command::Fault(
+                F::Heal { .. } | F::Drop { .. } | F::Duplicate { .. } | F::Latency { .. },
+            )
+            | Command::Time(
+                T::Advance { .. }
+                | T::WaitFailover
+                | T::Step { .. }
+                | T::GoTo { .. }
+                | T::Clients(_),
+            )
+            | Command::Time(
+                T::Clock
+                | T::Check { .. }
+                | T::StopClients
+                | T::ShowSettings { .. }
+                | T::Configure(_),
+            )
             | Command::Session(_) => Vec::new(),
         }
     }
@@ -311,16 +365,18 @@ impl Command {
     /// Returns the file that the command writes.
     pub(crate) fn written_file(&self) -> Option<&Path> {
         match self {
-            Command::Bulk(BulkCommand::Dump { path, .. }) | Command::Session(SessionCommand::Save { path, .. }) => {
-                Some(path)
-            }
+            Command::Bulk(BulkCommand::Dump { path, .. })
+            | Command::Session(SessionCommand::Save { path, .. }) => Some(path),
             _ => None,
         }
     }
 
     /// Returns true for a command that runs the lines of a script or a lesson.
     pub(crate) fn runs_lines(&self) -> bool {
-        matches!(self, Command::Session(SessionCommand::Source { .. } | SessionCommand::Lesson { .. }))
+        matches!(
+            self,
+            Command::Session(SessionCommand::Source { .. } | SessionCommand::Lesson { .. })
+        )
     }
 
     /// Returns true for a command that makes sense only for a person at a terminal.
@@ -328,11 +384,18 @@ impl Command {
         use SessionCommand as S;
         let Command::Session(command) = self else { return false };
         match command {
-            S::ClearScreen | S::Timing { .. } | S::History { .. } | S::Exit | S::Demo { .. } | S::Benchmark { .. } => {
-                true
-            }
+            S::ClearScreen
+            | S::Timing { .. }
+            | S::History { .. }
+            | S::Exit
+            | S::Demo { .. }
+            | S::Benchmark { .. } => true,
             S::Help { .. } | S::Back { .. } | S::Replay { .. } | S::CheckHistory => false,
-            S::Save { .. } | S::Source { .. } | S::Lesson { .. } | S::Redo { .. } | S::Reset { .. } => false,
+            S::Save { .. }
+            | S::Source { .. }
+            | S::Lesson { .. }
+            | S::Redo { .. }
+            | S::Reset { .. } => false,
         }
     }
 }

@@ -22,7 +22,12 @@ pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
     if let Some(flag) = ignored.iter().find(|flag| args.has(flag)) {
         return Err(args.bad_flag(flag, "needs a format with columns, such as --as tsv"));
     }
-    Ok(Command::Bulk(BulkCommand::Load { path, layout, options: args.request(), overwrites: args.has("--overwrite") }))
+    Ok(Command::Bulk(BulkCommand::Load {
+        path,
+        layout,
+        options: args.request(),
+        overwrites: args.has("--overwrite"),
+    }))
 }
 
 pub(super) fn dump(args: &mut Args) -> Result<Command, UsageError> {

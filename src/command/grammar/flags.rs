@@ -43,10 +43,16 @@ pub(super) const DISK_STATE: Argument = required("full|slow|failing|ok", ArgKind
 pub(super) const SETTING: Argument = optional("NAME", ArgKind::Setting);
 pub(super) const HEAL_SCOPE: Argument = optional("network|disk|clock|all", ArgKind::Scope);
 
-pub(super) const WEIGHT: Flag =
-    option("--weight", required("W", ArgKind::Weight), "its share of the ring: 2 is twice that of an ordinary node");
-pub(super) const TTL: Flag =
-    option("--ttl", required("D", ArgKind::Lifetime), "time to live, after which the key expires: 10ms, 5s, 2m");
+pub(super) const WEIGHT: Flag = option(
+    "--weight",
+    required("W", ArgKind::Weight),
+    "its share of the ring: 2 is twice that of an ordinary node",
+);
+pub(super) const TTL: Flag = option(
+    "--ttl",
+    required("D", ArgKind::Lifetime),
+    "time to live, after which the key expires: 10ms, 5s, 2m",
+);
 pub(super) const IF: Flag =
     option("--if", required("OLD", ArgKind::Value), "only if the key has this value: see help cas");
 pub(super) const IF_ABSENT: Flag = switch("--if-absent", "only if the key has no value");
@@ -56,9 +62,13 @@ pub(super) const IF_VERSION: Flag =
 pub(super) const CONSISTENCY: Flag =
     option("--consistency", LEVEL, "how many replicas must answer: a number, quorum or all");
 pub(super) const VERBOSE: Flag = switch("--verbose", "also prints hashes, versions and epochs");
-pub(super) const AS: Flag = option("--as", NAMED_NODE, "shows the view of this node, which must be up");
-pub(super) const VIA: Flag =
-    option("--via", NAMED_NODE, "the node that coordinates the request, instead of the first replica that is up");
+pub(super) const AS: Flag =
+    option("--as", NAMED_NODE, "shows the view of this node, which must be up");
+pub(super) const VIA: Flag = option(
+    "--via",
+    NAMED_NODE,
+    "the node that coordinates the request, instead of the first replica that is up",
+);
 
 /// Lists the kinds by subject: control plane, ring changes, processes and faults, operations,
 /// messages, disks.
@@ -73,7 +83,11 @@ pub(super) const EVENT_KINDS_NAMED: &str = "\
 
 pub(super) const LOAD_FLAGS: &[Flag] = &[
     FILE_FORMAT,
-    option("--key", COLUMN, "the column or JSON field of the key (the first column, or the field key)"),
+    option(
+        "--key",
+        COLUMN,
+        "the column or JSON field of the key (the first column, or the field key)",
+    ),
     option(
         "--value",
         COLUMN,
@@ -86,7 +100,11 @@ pub(super) const LOAD_FLAGS: &[Flag] = &[
 ];
 
 pub(super) const BALANCE_FLAGS: &[Flag] = &[
-    option("--nodes", required("N", ArgKind::Count), "uses node1 to nodeN instead of the session's nodes"),
+    option(
+        "--nodes",
+        required("N", ArgKind::Count),
+        "uses node1 to nodeN instead of the session's nodes",
+    ),
     option(
         "--vnodes",
         required("LIST", ArgKind::VnodeCounts),
@@ -102,7 +120,11 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
         "instead of N: R requests arrive per second, without waiting for responses",
     ),
     option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
-    option("--for", required("D", ArgKind::Lifetime), "how long; in virtual time on a simulated cluster (1s)"),
+    option(
+        "--for",
+        required("D", ArgKind::Lifetime),
+        "how long; in virtual time on a simulated cluster (1s)",
+    ),
     CONSISTENCY,
     option(
         "--keys",
@@ -110,7 +132,11 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
         "the number of keys (1000), all under the reserved prefix kvsim:client:. Simulated clients \
          that only read use the keys that exist",
     ),
-    option("--zipf", required("S", ArgKind::Exponent), "key number i gets a share of 1/i^S of the requests (try 0.99)"),
+    option(
+        "--zipf",
+        required("S", ArgKind::Exponent),
+        "key number i gets a share of 1/i^S of the requests (try 0.99)",
+    ),
     option(
         "--value-size",
         required("SIZE", ArgKind::Size),
@@ -121,7 +147,11 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
         required("NAME", ArgKind::Workload),
         "a YCSB mix and key distribution: ycsb-a, b, c, d or f; ycsb-load writes each key once",
     ),
-    option("--retries", required("N", ArgKind::Count), "how many times a request is retried after an error (0)"),
+    option(
+        "--retries",
+        required("N", ArgKind::Count),
+        "how many times a request is retried after an error (0)",
+    ),
     option(
         "--backoff",
         required("D", ArgKind::Duration),

@@ -19,6 +19,10 @@ pub(super) fn keys(args: &mut Args) -> Result<Command, UsageError> {
 pub(super) fn log(args: &mut Args) -> Result<Command, UsageError> {
     let node = args.text()?;
     let all = args.has("--all");
-    let limit = args.optional(|text| count(text)?.try_into().ok()).unwrap_or(if all { usize::MAX } else { 10 });
+    let limit = args.optional(|text| count(text)?.try_into().ok()).unwrap_or(if all {
+        usize::MAX
+    } else {
+        10
+    });
     Ok(Command::Time(TimeCommand::Log { node, limit, all }))
 }

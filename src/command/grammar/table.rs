@@ -11,14 +11,15 @@ use super::HelpGroup::{self, Break, Data, Learn, Look, Ring, Session, Time};
 use super::build::{self, count};
 use super::files::{dump, load};
 use super::flags::{
-    AS, BALANCE_FLAGS, CLIENTS_FLAGS, CONSISTENCY, DISK_STATE, EVENT_KINDS_NAMED, FILE, FILE_FORMAT, HEAL_SCOPE, IF,
-    IF_ABSENT, IF_VERSION, KEY, LEVEL, LOAD_FLAGS, NAMED_NODE, NEW_NODE, NODE, OPERATION, OPTIONAL_COUNT, OPTIONAL_KEY,
-    OPTIONAL_VALUE, PERCENT, RING_CHANGE, SETTING, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT, option, optional,
-    required, switch,
+    AS, BALANCE_FLAGS, CLIENTS_FLAGS, CONSISTENCY, DISK_STATE, EVENT_KINDS_NAMED, FILE,
+    FILE_FORMAT, HEAL_SCOPE, IF, IF_ABSENT, IF_VERSION, KEY, LEVEL, LOAD_FLAGS, NAMED_NODE,
+    NEW_NODE, NODE, OPERATION, OPTIONAL_COUNT, OPTIONAL_KEY, OPTIONAL_VALUE, PERCENT, RING_CHANGE,
+    SETTING, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT, option, optional, required, switch,
 };
 use super::{
-    ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject, InspectCommand, Need,
-    OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand, USE_SIMULATOR, level, listings,
+    ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject,
+    InspectCommand, Need, OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand,
+    USE_SIMULATOR, level, listings,
 };
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
@@ -49,7 +50,11 @@ pub static SPECS: &[Spec] = &[
         )
         .example("get apple")
         .build(|args| {
-            Ok(Command::Data(DataCommand::Get { key: args.bytes()?, quiet: args.has("-q"), options: args.request() }))
+            Ok(Command::Data(DataCommand::Get {
+                key: args.bytes()?,
+                quiet: args.has("-q"),
+                options: args.request(),
+            }))
         }),
     command(Data, "del", Need::Data, Writes, &[KEY])
         .brief("delete a key")
@@ -82,7 +87,9 @@ pub static SPECS: &[Spec] = &[
              see switch.",
         )
         .example("begin")
-        .build(|args| Ok(Command::Transaction(TransactionCommand::Begin { name: args.optional_text() }))),
+        .build(|args| {
+            Ok(Command::Transaction(TransactionCommand::Begin { name: args.optional_text() }))
+        }),
     command(Data, "commit", Need::Transactions, Writes, &[TRANSACTION])
         .brief("commit a transaction; fails if a key that it read has changed")
         .flags(&[CONSISTENCY, VIA])
@@ -93,14 +100,19 @@ pub static SPECS: &[Spec] = &[
         )
         .example("begin; mput a 1 b 2; commit")
         .build(|args| {
-            Ok(Command::Transaction(TransactionCommand::Commit { name: args.optional_text(), options: args.request() }))
+            Ok(Command::Transaction(TransactionCommand::Commit {
+                name: args.optional_text(),
+                options: args.request(),
+            }))
         }),
     command(Data, "abort", Need::Transactions, Writes, &[TRANSACTION])
         .brief("discard a transaction's writes")
         .aliases(&["rollback"])
         .summary("Ends the current transaction, or NAME, and writes nothing.")
         .example("begin; put a 1; abort")
-        .build(|args| Ok(Command::Transaction(TransactionCommand::Abort { name: args.optional_text() }))),
+        .build(|args| {
+            Ok(Command::Transaction(TransactionCommand::Abort { name: args.optional_text() }))
+        }),
     command(Data, "switch", Need::Transactions, Writes, &[TRANSACTION])
         .brief("switch to another open transaction, or to none")
         .summary(
@@ -108,7 +120,9 @@ pub static SPECS: &[Spec] = &[
              the commands that follow belong to none; the transactions stay open.",
         )
         .example("begin t1; get a; begin t2; put a 2; commit; switch t1")
-        .build(|args| Ok(Command::Transaction(TransactionCommand::Switch { name: args.optional_text() }))),
+        .build(|args| {
+            Ok(Command::Transaction(TransactionCommand::Switch { name: args.optional_text() }))
+        }),
     command(Data, "fill", Need::Data, Writes, &[required("N", ArgKind::Count)])
         .brief("write N keys, to have data to look at")
         .flags(&[CONSISTENCY, VIA])
@@ -117,13 +131,20 @@ pub static SPECS: &[Spec] = &[
              1,000,000.",
         )
         .example("fill 1000")
-        .build(|args| Ok(Command::Bulk(BulkCommand::Fill { keys: args.value(count)?, options: args.request() }))),
+        .build(|args| {
+            Ok(Command::Bulk(BulkCommand::Fill {
+                keys: args.value(count)?,
+                options: args.request(),
+            }))
+        }),
     command(Data, "exists", Need::Data, Reads, &[KEY])
         .brief("check whether a key has a value")
         .flags(&[CONSISTENCY, VIA])
         .summary("Prints true if a key has a value, otherwise false.")
         .example("exists apple")
-        .build(|args| Ok(Command::Data(DataCommand::Exists { key: args.bytes()?, options: args.request() }))),
+        .build(|args| {
+            Ok(Command::Data(DataCommand::Exists { key: args.bytes()?, options: args.request() }))
+        }),
     command(Data, "mput", Need::Data, Writes, &[KEY, VALUE])
         .brief("write several keys")
         .repeats(2)
@@ -131,7 +152,8 @@ pub static SPECS: &[Spec] = &[
         .summary("Writes several keys, one after the other. Each succeeds or fails independently.")
         .example("mput apple 1 banana 2 cherry 3")
         .build(|args| {
-            let pairs = std::iter::from_fn(|| args.optional_bytes().zip(args.optional_bytes())).collect();
+            let pairs =
+                std::iter::from_fn(|| args.optional_bytes().zip(args.optional_bytes())).collect();
             Ok(Command::Data(DataCommand::PutMany { pairs, options: args.request() }))
         }),
     command(Data, "mget", Need::Data, Reads, &[KEY])
@@ -191,8 +213,13 @@ pub static SPECS: &[Spec] = &[
         .brief("add a node; it takes over its share of the keys")
         .on_nodes("start one: kvsim node PORT --join HOST:PORT")
         .on_engines("omit --weight and --via: only the simulated cluster has them")
-        .flags(&[WEIGHT, option("--via", NAMED_NODE, "the node that it joins through, which must be up")])
-        .summary("Adds a node and copies to it the keys that it now owns. Reads and writes continue.")
+        .flags(&[
+            WEIGHT,
+            option("--via", NAMED_NODE, "the node that it joins through, which must be up"),
+        ])
+        .summary(
+            "Adds a node and copies to it the keys that it now owns. Reads and writes continue.",
+        )
         .example("addnode node4")
         .build(|args| {
             Ok(Command::Operator(OperatorCommand::AddNode {
@@ -265,7 +292,9 @@ pub static SPECS: &[Spec] = &[
             let is_key = args.has("--key");
             let verbose = args.has(VERBOSE.name);
             match args.optional_bytes() {
-                Some(name) => Ok(Command::Inspect(InspectCommand::ShowNamed { name, is_key, verbose })),
+                Some(name) => {
+                    Ok(Command::Inspect(InspectCommand::ShowNamed { name, is_key, verbose }))
+                }
                 None if is_key => Err(args.missing("KEY")),
                 None => Ok(Command::Inspect(InspectCommand::Show)),
             }
@@ -298,19 +327,30 @@ pub static SPECS: &[Spec] = &[
         )
         .example("fill 2; mget key1 key2 key1; cache node1")
         .build(|args| {
-            Ok(Command::Time(TimeCommand::Cache { node: args.text()?, limit: args.optional(count).unwrap_or(10) }))
+            Ok(Command::Time(TimeCommand::Cache {
+                node: args.text()?,
+                limit: args.optional(count).unwrap_or(10),
+            }))
         }),
     command(Look, "where", Need::Inspection, Looks, &[KEY])
         .brief("name the replicas of a key")
         .flags(&[VERBOSE])
-        .summary("Names the replicas of a key, whether or not it has a value. The first is its primary.")
+        .summary(
+            "Names the replicas of a key, whether or not it has a value. The first is its primary.",
+        )
         .example("where apple")
         .build(|args| {
-            Ok(Command::Inspect(InspectCommand::Where { key: args.bytes()?, verbose: args.has(VERBOSE.name) }))
+            Ok(Command::Inspect(InspectCommand::Where {
+                key: args.bytes()?,
+                verbose: args.has(VERBOSE.name),
+            }))
         }),
     command(Look, "ring", Need::Inspection, Looks, &[OPTIONAL_KEY])
         .brief("draw the hash ring")
-        .flags(&[switch("--tokens", "lists the position of every virtual node, with its replicas"), VERBOSE])
+        .flags(&[
+            switch("--tokens", "lists the position of every virtual node, with its replicas"),
+            VERBOSE,
+        ])
         .summary(
             "Draws each node's share of the hash ring, and how a key finds its replicas on it. \
              Without KEY, it uses the key that you read or wrote last.",
@@ -319,7 +359,11 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let tokens = args.has("--tokens");
             let verbose = args.has(VERBOSE.name);
-            Ok(Command::Inspect(InspectCommand::Ring { key: args.optional_bytes(), tokens, verbose }))
+            Ok(Command::Inspect(InspectCommand::Ring {
+                key: args.optional_bytes(),
+                tokens,
+                verbose,
+            }))
         }),
     command(Look, "balance", Need::Inspection, Looks, &[])
         .brief("show how evenly keys spread over the nodes")
@@ -340,7 +384,9 @@ pub static SPECS: &[Spec] = &[
              that a node has failed; at 8 it is suspected.",
         )
         .example("kill node2; advance 2500ms; members; members --as node3")
-        .build(|args| Ok(Command::Inspect(InspectCommand::Members { seen_by: args.flag_text("--as") }))),
+        .build(|args| {
+            Ok(Command::Inspect(InspectCommand::Members { seen_by: args.flag_text("--as") }))
+        }),
     command(Look, "leader", Need::Inspection, Looks, &[])
         .brief("show the elected leader")
         .summary("Shows the leader, its term and the voters, or why there is no leader.")
@@ -362,7 +408,11 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let node = args.flag_text("--node");
             let kind = args.flag_text("--kind");
-            Ok(Command::Time(TimeCommand::Events { limit: args.optional(count).unwrap_or(20), node, kind }))
+            Ok(Command::Time(TimeCommand::Events {
+                limit: args.optional(count).unwrap_or(20),
+                node,
+                kind,
+            }))
         }),
     command(Look, "check", Need::Time, Looks, &[])
         .brief("check that no invariant is violated")
@@ -401,7 +451,8 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let id = args.text()?;
             let power_loss = args.has("--power-loss");
-            let at = args.flag("--at", |name| KillStage::ALL.into_iter().find(|stage| stage.name() == name));
+            let at = args
+                .flag("--at", |name| KillStage::ALL.into_iter().find(|stage| stage.name() == name));
             Ok(Command::Fault(FaultCommand::Kill { id, at, power_loss }))
         }),
     command(Break, "restart", Need::Administration, Writes, &[NODE])
@@ -416,13 +467,17 @@ pub static SPECS: &[Spec] = &[
     command(Break, "pause", Need::Faults, Writes, &[NODE])
         .brief("freeze a node")
         .on_nodes("stop the node's process: kill -STOP PID")
-        .summary("Stops a node's process without killing it. Up to 10000 messages are queued for it.")
+        .summary(
+            "Stops a node's process without killing it. Up to 10000 messages are queued for it.",
+        )
         .example("pause node2")
         .build(|args| Ok(Command::Fault(FaultCommand::Pause { id: args.text()? }))),
     command(Break, "resume", Need::Faults, Writes, &[NODE])
         .brief("resume a paused node")
         .on_nodes("continue the node's process: kill -CONT PID")
-        .summary("Resumes a paused node. It first handles the messages that arrived during the pause.")
+        .summary(
+            "Resumes a paused node. It first handles the messages that arrived during the pause.",
+        )
         .example("pause node2; resume node2")
         .build(|args| Ok(Command::Fault(FaultCommand::Resume { id: args.text()? }))),
     command(Break, "partition", Need::Faults, Writes, &[required("A,B [| C]", ArgKind::Sides)])
@@ -437,8 +492,8 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             // Join the words first, because spaces may surround `,` and `|`.
             let typed = args.texts().join(" ").into_bytes();
-            let (sides, is_one_way) =
-                units::sides(&escape::escaped(&typed)).ok_or_else(|| args.invalid(&typed, ArgKind::Sides))?;
+            let (sides, is_one_way) = units::sides(&escape::escaped(&typed))
+                .ok_or_else(|| args.invalid(&typed, ArgKind::Sides))?;
             Ok(Command::Fault(FaultCommand::Partition { sides, is_one_way }))
         }),
     command(Break, "heal", Need::Faults, Writes, &[HEAL_SCOPE])
@@ -446,19 +501,24 @@ pub static SPECS: &[Spec] = &[
         .summary("Ends all faults, or only network, disk or clock faults, and lists them.")
         .example("heal network")
         .build(|args| {
-            let scope = args.optional(|name| HealScope::ALL.into_iter().find(|scope| scope.name() == name));
+            let scope =
+                args.optional(|name| HealScope::ALL.into_iter().find(|scope| scope.name() == name));
             Ok(Command::Fault(FaultCommand::Heal { scope: scope.unwrap_or(HealScope::All) }))
         }),
     command(Break, "drop", Need::Faults, Writes, &[PERCENT])
         .brief("drop some messages")
         .summary("Drops this share of the messages between nodes. 0% ends it.")
         .example("drop 5%")
-        .build(|args| Ok(Command::Fault(FaultCommand::Drop { percent: args.value(units::percent)? }))),
+        .build(|args| {
+            Ok(Command::Fault(FaultCommand::Drop { percent: args.value(units::percent)? }))
+        }),
     command(Break, "duplicate", Need::Faults, Writes, &[PERCENT])
         .brief("deliver some messages twice")
         .summary("Delivers this share of the messages twice. 0% ends it.")
         .example("duplicate 1%")
-        .build(|args| Ok(Command::Fault(FaultCommand::Duplicate { percent: args.value(units::percent)? }))),
+        .build(|args| {
+            Ok(Command::Fault(FaultCommand::Duplicate { percent: args.value(units::percent)? }))
+        }),
     command(Break, "latency", Need::Faults, Writes, &[required("SPEC", ArgKind::Latency)])
         .brief("set the delay of messages")
         .summary(
@@ -475,13 +535,23 @@ pub static SPECS: &[Spec] = &[
              with --capacity, its requests too. 1x ends it.",
         )
         .example("slow node2 10x")
-        .build(|args| Ok(Command::Fault(FaultCommand::Slow { id: args.text()?, factor: args.value(units::factor)? }))),
+        .build(|args| {
+            Ok(Command::Fault(FaultCommand::Slow {
+                id: args.text()?,
+                factor: args.value(units::factor)?,
+            }))
+        }),
     command(Break, "skew", Need::Faults, Writes, &[NODE, required("+D", ArgKind::Offset)])
         .brief("set a node's clock ahead or behind")
         .on_nodes(CLOCKS_AND_DISKS)
         .summary("Sets a node's clock ahead (+400ms) or behind (-400ms). 0s ends it.")
         .example("skew node1 +400ms")
-        .build(|args| Ok(Command::Fault(FaultCommand::Skew { id: args.text()?, us: args.value(units::offset)? }))),
+        .build(|args| {
+            Ok(Command::Fault(FaultCommand::Skew {
+                id: args.text()?,
+                us: args.value(units::offset)?,
+            }))
+        }),
     command(Break, "disk", Need::Faults, Writes, &[NODE, DISK_STATE])
         .brief("fill, slow down or break a node's disk")
         .on_nodes(CLOCKS_AND_DISKS)
@@ -494,14 +564,17 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let id = args.text()?;
             // The word is already validated, so `None` means `ok`.
-            let fault = args.optional(|name| DiskFault::ALL.into_iter().find(|fault| fault.name() == name));
+            let fault =
+                args.optional(|name| DiskFault::ALL.into_iter().find(|fault| fault.name() == name));
             Ok(Command::Fault(FaultCommand::Disk { id, fault }))
         }),
     command(Time, "advance", Need::Time, Waits, &[required("D", ArgKind::Duration)])
         .brief("let virtual time pass")
         .summary("Lets virtual time pass. On a real engine it waits.")
         .example("advance 5s")
-        .build(|args| Ok(Command::Time(TimeCommand::Advance { duration: args.value(units::duration)? }))),
+        .build(|args| {
+            Ok(Command::Time(TimeCommand::Advance { duration: args.value(units::duration)? }))
+        }),
     command(Time, "wait", Need::Time, Waits, &[required("failover", ArgKind::Failover)])
         .brief("wait until a failed node is replaced")
         .summary(
@@ -517,7 +590,11 @@ pub static SPECS: &[Spec] = &[
         .on_engines(REAL_TIME)
         .summary("Runs the next event, or the next N. Advances virtual time by at most 10 seconds.")
         .example("kill node2; step 3")
-        .build(|args| Ok(Command::Time(TimeCommand::Step { count: args.optional(whole_number).unwrap_or(1).max(1) }))),
+        .build(|args| {
+            Ok(Command::Time(TimeCommand::Step {
+                count: args.optional(whole_number).unwrap_or(1).max(1),
+            }))
+        }),
     command(Time, "back", Need::Session, Waits, &[OPTIONAL_COUNT])
         .brief("undo the last change")
         .on_nodes("run kvsim in your shell for a simulated cluster, which can undo")
@@ -528,7 +605,11 @@ pub static SPECS: &[Spec] = &[
              session up to that point. redo brings them back.",
         )
         .example("removenode node3; back")
-        .build(|args| Ok(Command::Session(SessionCommand::Back { count: args.optional(count).unwrap_or(1).max(1) }))),
+        .build(|args| {
+            Ok(Command::Session(SessionCommand::Back {
+                count: args.optional(count).unwrap_or(1).max(1),
+            }))
+        }),
     command(Time, "redo", Need::Session, Waits, &[OPTIONAL_COUNT])
         .brief("restore what back or goto undid")
         .on_nodes("run kvsim in your shell for a simulated cluster, which can undo")
@@ -566,7 +647,9 @@ pub static SPECS: &[Spec] = &[
     command(Ring, "config", Need::Time, Writes, &[SETTING, OPTIONAL_VALUE])
         .brief("show or change a setting")
         .on_nodes("start each node with the flag, such as kvsim node PORT --sync always")
-        .on_engines("start kvsim with --timeout D, or with --set NAME=VALUE for a setting of the store")
+        .on_engines(
+            "start kvsim with --timeout D, or with --set NAME=VALUE for a setting of the store",
+        )
         .summary(
             "Shows the settings, or changes one on all nodes: cache-entries, sync, capacity, \
              queue, shed, hedge or timeout. Each takes the same values as its command-line flag. \
@@ -585,7 +668,10 @@ pub static SPECS: &[Spec] = &[
         .build(|_| Ok(Command::Time(TimeCommand::Clock))),
     command(Data, "consistency", Need::Administration, Writes, &[optional("L", ArgKind::Level)])
         .brief("set how many replicas must answer")
-        .flags(&[option("--read", LEVEL, "for reads only"), option("--write", LEVEL, "for writes and deletes only")])
+        .flags(&[
+            option("--read", LEVEL, "for reads only"),
+            option("--write", LEVEL, "for writes and deletes only"),
+        ])
         .summary(
             "Shows or sets how many replicas must answer a read or a write: a number, quorum or \
              all. strong means quorum, and eventual means 1.",
@@ -612,7 +698,11 @@ pub static SPECS: &[Spec] = &[
         .brief("list the lines that you typed")
         .summary("Shows the most recently typed lines (20 by default).")
         .example("history 5")
-        .build(|args| Ok(Command::Session(SessionCommand::History { limit: args.optional(count).unwrap_or(20) }))),
+        .build(|args| {
+            Ok(Command::Session(SessionCommand::History {
+                limit: args.optional(count).unwrap_or(20),
+            }))
+        }),
     command(Learn, "benchmark", Need::Session, Looks, &[optional("OPS", ArgKind::Count)])
         .brief("measure the speed on this machine")
         .on_nodes("run kvsim benchmark in your shell")
@@ -622,13 +712,17 @@ pub static SPECS: &[Spec] = &[
              cluster, using temporary keys.",
         )
         .example("benchmark 2000")
-        .build(|args| Ok(Command::Session(SessionCommand::Benchmark { ops: args.optional(whole_number) }))),
+        .build(|args| {
+            Ok(Command::Session(SessionCommand::Benchmark { ops: args.optional(whole_number) }))
+        }),
     command(Learn, "demo", Need::Session, Looks, &[OPTIONAL_COUNT])
         .brief("watch a short tour")
         .on_nodes(USE_SIMULATOR)
         .summary("Shows a short tour, or one chapter of it, on a separate cluster.")
         .example("demo 1")
-        .build(|args| Ok(Command::Session(SessionCommand::Demo { chapter: args.optional(whole_number) }))),
+        .build(|args| {
+            Ok(Command::Session(SessionCommand::Demo { chapter: args.optional(whole_number) }))
+        }),
     command(Learn, "lesson", Need::Session, Looks, &[optional("N|FILE", ArgKind::Lesson)])
         .brief("learn with questions and exercises")
         .on_nodes(USE_SIMULATOR)
@@ -649,12 +743,18 @@ pub static SPECS: &[Spec] = &[
         )
         .example("put apple red; save apple.html")
         .build(|args| {
-            Ok(Command::Session(SessionCommand::Save { path: args.text()?.into(), confirmed: args.has("--yes") }))
+            Ok(Command::Session(SessionCommand::Save {
+                path: args.text()?.into(),
+                confirmed: args.has("--yes"),
+            }))
         }),
     command(Session, "reset", Need::Session, Writes, &[])
         .brief("start again with a new cluster")
         .on_nodes("use clear --data to delete every key")
-        .flags(&[switch("--yes", "does not ask; on a data directory, a script needs this and kvsim --trust")])
+        .flags(&[switch(
+            "--yes",
+            "does not ask; on a data directory, a script needs this and kvsim --trust",
+        )])
         .summary(
             "Deletes the cluster with its keys, nodes and stored settings, and starts a new one. \
              It cannot be undone.",
@@ -751,7 +851,9 @@ impl Spec {
     }
 }
 
-const CLOCKS_AND_DISKS: &str = "run kvsim in your shell to inject faults into simulated clocks and disks";
-const INSIDE_NODES: &str = "use stats for the counters, or run kvsim to look inside a simulated node";
+const CLOCKS_AND_DISKS: &str =
+    "run kvsim in your shell to inject faults into simulated clocks and disks";
+const INSIDE_NODES: &str =
+    "use stats for the counters, or run kvsim to look inside a simulated node";
 const OMIT_ARGUMENT: &str = "omit the argument, or use where KEY and get KEY --via NODE";
 const REAL_TIME: &str = "real nodes run in real time: advance D waits";

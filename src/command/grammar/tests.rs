@@ -17,12 +17,16 @@ fn optional_and_repeated_arguments_are_unambiguous() {
     for spec in SPECS {
         let optional: Vec<bool> = spec.arguments.iter().map(|argument| argument.optional).collect();
         assert!(optional.is_sorted(), "{}", spec.name);
-        assert!(spec.repeats <= optional.len() && (spec.repeats <= 1 || !optional.contains(&true)), "{}", spec.name);
+        assert!(
+            spec.repeats <= optional.len() && (spec.repeats <= 1 || !optional.contains(&true)),
+            "{}",
+            spec.name
+        );
     }
 }
 
-/// Runs every `build` function with all arguments and flags of its spec. This catches one that reads an undeclared
-/// argument.
+/// Runs every `build` function with all arguments and flags of its spec. This catches one that
+/// reads an undeclared argument.
 #[test]
 fn every_command_parses_with_all_arguments() {
     let sample = |kind| match kind {
@@ -60,15 +64,20 @@ fn every_command_parses_with_all_arguments() {
             // Only one node joins at a time; a side follows a separator.
             let more = if matches!(spec.name, "plan" | "partition") { 0 } else { 2 * spec.repeats };
             let mut line = name.to_uppercase();
-            for argument in (0..spec.arguments.len() + more).map(|taken| spec.arguments[spec.place(taken)]) {
+            for argument in
+                (0..spec.arguments.len() + more).map(|taken| spec.arguments[spec.place(taken)])
+            {
                 line += &format!(" {}", sample(argument.kind));
             }
-            // `check` takes either --all or --history, a write takes one condition, and `clients` one kind of load.
-            let conflicts =
-                |name: &str| ["--history", "--rate", "--workload"].contains(&name) || name.starts_with("--if-");
+            // `check` takes either --all or --history, a write takes one condition, and `clients`
+            // one kind of load.
+            let conflicts = |name: &str| {
+                ["--history", "--rate", "--workload"].contains(&name) || name.starts_with("--if-")
+            };
             for flag in spec.flags.iter().filter(|flag| !conflicts(flag.name)) {
                 line += &format!(" {}", flag.name);
-                line += &flag.value.map_or(String::new(), |value| format!(" {}", sample(value.kind)));
+                line +=
+                    &flag.value.map_or(String::new(), |value| format!(" {}", sample(value.kind)));
             }
             let statement = statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
             assert_eq!(parse(statement).unwrap().spec.name, spec.name, "{line}");
@@ -84,7 +93,8 @@ fn every_example_ends_with_its_command() {
     }
 }
 
-/// The row of a command names what one of its forms needs. `clear` reaches the backend only with `--data`.
+/// The row of a command names what one of its forms needs. `clear` reaches the backend only with
+/// `--data`.
 #[test]
 fn need_column_agrees_with_the_command() {
     let need = |line: &str| {
@@ -107,9 +117,20 @@ fn need_column_agrees_with_the_command() {
 
 #[test]
 fn a_form_may_do_less_than_its_row() {
-    let effect = |line: &str| parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap().effect;
-    assert_eq!(["consistency", "clear", "explain get a"].map(effect), [Effect::Looks, Effect::Looks, Effect::Reads]);
-    for line in ["consistency --read one", "clear --data", "explain put a 1", "explain incr a", "explain commit"] {
+    let effect = |line: &str| {
+        parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap().effect
+    };
+    assert_eq!(
+        ["consistency", "clear", "explain get a"].map(effect),
+        [Effect::Looks, Effect::Looks, Effect::Reads]
+    );
+    for line in [
+        "consistency --read one",
+        "clear --data",
+        "explain put a 1",
+        "explain incr a",
+        "explain commit",
+    ] {
         assert_eq!(effect(line), Effect::Writes, "{line}");
     }
 }
@@ -119,8 +140,14 @@ fn help_fits_a_small_terminal() {
     let overview = help::text(HelpSubject::Everything, 80);
     for spec in SPECS {
         assert!(overview.iter().any(|line| line.contains(&spec.short_usage())), "{}", spec.name);
-        assert!(help::text(HelpSubject::Command(spec), 80).iter().all(|line| line.len() < 80), "{}", spec.name);
-        assert!(help::text(HelpSubject::Command(spec), 80).last().unwrap().starts_with("Example: "));
+        assert!(
+            help::text(HelpSubject::Command(spec), 80).iter().all(|line| line.len() < 80),
+            "{}",
+            spec.name
+        );
+        assert!(
+            help::text(HelpSubject::Command(spec), 80).last().unwrap().starts_with("Example: ")
+        );
     }
     assert!(overview.iter().all(|line| line.len() < 80));
     assert!(help::text(HelpSubject::Basics, 40).iter().all(|line| line.len() <= 40));
@@ -138,9 +165,10 @@ fn command_lookup_ignores_case() {
 fn only_the_last_arguments_repeat() {
     let parsed = |line: &str| parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap());
     let error = |line: &str| parsed(line).unwrap_err().to_string();
-    assert!(
-        matches!(parsed("plan removenode a b c").unwrap().command, Command::Operator(OperatorCommand::PlanRemoveNode { ids }) if ids == ["a", "b", "c"])
-    );
+    assert!(matches!(
+        parsed("plan removenode a b c").unwrap().command,
+        Command::Operator(OperatorCommand::PlanRemoveNode { ids }) if ids == ["a", "b", "c"]
+    ));
     assert!(error("plan removenode").contains("plan needs ID"));
     assert!(error("plan addnode a b").contains("plan does not take 'b'"));
     assert!(error("mput a 1 b").contains("mput needs VALUE"));
@@ -152,9 +180,10 @@ fn only_the_last_arguments_repeat() {
 fn removing_several_nodes_requires_force() {
     let parsed = |line: &str| parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap());
     let several = parsed("removenode a --force b").unwrap().command;
-    assert!(
-        matches!(several, Command::Operator(OperatorCommand::RemoveNode { ids, force: true }) if ids == ["a", "b"])
-    );
+    assert!(matches!(
+        several,
+        Command::Operator(OperatorCommand::RemoveNode { ids, force: true }) if ids == ["a", "b"]
+    ));
     assert!(parsed("removenode a").is_ok());
     assert!(parsed("removenode a b").unwrap_err().to_string().contains("--force is required"));
 }

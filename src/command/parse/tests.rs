@@ -3,7 +3,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::command::grammar::{
-    BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand, TimeCommand,
+    BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand,
+    TimeCommand,
 };
 use crate::command::split::statements;
 
@@ -36,37 +37,57 @@ fn flags_parse_in_any_position() {
 fn flag_like_words_can_be_values() {
     for line in ["put a -- --ttl", "put a '--ttl'", "put a \"--ttl\""] {
         assert!(
-            matches!(parsed(line), Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"--ttl"),
+            matches!(
+                parsed(line),
+                Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"--ttl"
+            ),
             "{line}"
         );
     }
-    assert!(matches!(parsed("put a -5"), Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"-5"));
-    assert!(matches!(parsed("put a -q"), Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"-q"));
-    assert!(
-        matches!(parsed("get -- -q"), Ok(Command::Data(DataCommand::Get { key, quiet: false, .. })) if key == b"-q")
-    );
-    assert!(matches!(parsed("get -q a"), Ok(Command::Data(DataCommand::Get { key, quiet: true, .. })) if key == b"a"));
-    assert!(
-        matches!(parsed("put a '--' --ttl=1s"), Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"--")
-    );
+    assert!(matches!(
+        parsed("put a -5"),
+        Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"-5"
+    ));
+    assert!(matches!(
+        parsed("put a -q"),
+        Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"-q"
+    ));
+    assert!(matches!(
+        parsed("get -- -q"),
+        Ok(Command::Data(DataCommand::Get { key, quiet: false, .. })) if key == b"-q"
+    ));
+    assert!(matches!(
+        parsed("get -q a"),
+        Ok(Command::Data(DataCommand::Get { key, quiet: true, .. })) if key == b"a"
+    ));
+    assert!(matches!(
+        parsed("put a '--' --ttl=1s"),
+        Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"--"
+    ));
 }
 
 #[test]
 fn ids_and_keys_are_kept_verbatim() {
-    assert!(
-        matches!(parsed("AddNode NodeX"), Ok(Command::Operator(OperatorCommand::AddNode { id, .. })) if id == "NodeX")
-    );
-    assert!(
-        matches!(parsed(r#"get "\xff\x00""#), Ok(Command::Data(DataCommand::Get { key, .. })) if key == b"\xff\x00")
-    );
+    assert!(matches!(
+        parsed("AddNode NodeX"),
+        Ok(Command::Operator(OperatorCommand::AddNode { id, .. })) if id == "NodeX"
+    ));
+    assert!(matches!(
+        parsed(r#"get "\xff\x00""#),
+        Ok(Command::Data(DataCommand::Get { key, .. })) if key == b"\xff\x00"
+    ));
 }
 
 #[test]
 fn mput_and_mget_take_lists() {
-    assert!(
-        matches!(parsed("mput a 1 b 2"), Ok(Command::Data(DataCommand::PutMany { pairs, .. })) if pairs.len() == 2)
-    );
-    assert!(matches!(parsed("mget a b c"), Ok(Command::Data(DataCommand::GetMany { keys, .. })) if keys.len() == 3));
+    assert!(matches!(
+        parsed("mput a 1 b 2"),
+        Ok(Command::Data(DataCommand::PutMany { pairs, .. })) if pairs.len() == 2
+    ));
+    assert!(matches!(
+        parsed("mget a b c"),
+        Ok(Command::Data(DataCommand::GetMany { keys, .. })) if keys.len() == 3
+    ));
 }
 
 #[test]
@@ -76,11 +97,16 @@ fn optional_arguments() {
     assert!(matches!(parsed("events"), Ok(Command::Time(TimeCommand::Events { limit: 20, .. }))));
     assert!(matches!(
         parsed("consistency Three"),
-        Ok(Command::Operator(OperatorCommand::Consistency { read: Some(Level::Three), write: Some(Level::Three) }))
+        Ok(Command::Operator(OperatorCommand::Consistency {
+            read: Some(Level::Three),
+            write: Some(Level::Three)
+        }))
     ));
-    assert!(
-        matches!(parsed("help GET"), Ok(Command::Session(SessionCommand::Help { about: HelpSubject::Command(spec) })) if spec.name == "get")
-    );
+    assert!(matches!(
+        parsed("help GET"),
+        Ok(Command::Session(SessionCommand::Help { about: HelpSubject::Command(spec) }))
+            if spec.name == "get"
+    ));
 }
 
 #[test]
@@ -107,10 +133,16 @@ fn invalid_numbers_are_rejected() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, cases: 2_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        cases: 2_000,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
-    fn arbitrary_bytes_parse_or_give_usage_error(line in proptest::collection::vec(any::<u8>(), 0..120)) {
+    fn arbitrary_bytes_parse_or_give_usage_error(
+        line in proptest::collection::vec(any::<u8>(), 0..120),
+    ) {
         for statement in statements(&line).into_iter().flatten().flatten() {
             if let Err(error) = parse(statement) {
                 prop_assert!(error.to_string().starts_with("KV-E401 "));
@@ -122,7 +154,12 @@ proptest! {
     #[ignore = "slow"]
     fn arbitrary_arguments_parse_or_give_usage_error(
         spec in 0..grammar::SPECS.len(),
-        words in proptest::collection::vec("(--)?[a-z0-9.=-]{0,8}|--(ttl|via|consistency|weight|data|yes|force|node|kind)(=?[0-9a-z]{0,3})?|\\PC{0,6}", 0..6),
+        words in proptest::collection::vec(
+            "(--)?[a-z0-9.=-]{0,8}\
+             |--(ttl|via|consistency|weight|data|yes|force|node|kind)(=?[0-9a-z]{0,3})?\
+             |\\PC{0,6}",
+            0..6,
+        ),
     ) {
         let line = format!("{} {}", grammar::SPECS[spec].name, words.join(" "));
         for statement in statements(line.as_bytes()).into_iter().flatten().flatten() {
@@ -161,7 +198,9 @@ fn suggested_line_parses() {
         ("kvsim demo --no-pause", "demo"),
     ];
     for (typed, expected) in suggestions {
-        let Err(UsageError::UnknownCommand { meant: Some(meant), .. }) = parsed(typed) else { panic!("{typed}") };
+        let Err(UsageError::UnknownCommand { meant: Some(meant), .. }) = parsed(typed) else {
+            panic!("{typed}")
+        };
         assert!(meant == expected && parsed(&meant).is_ok(), "{typed}: {meant}");
     }
 }

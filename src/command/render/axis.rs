@@ -1,4 +1,5 @@
-//! Plot scales and ticks, for the terminal and for SVG. A *place* is a position along an axis, from 0 to 1.
+//! Plot scales and ticks, for the terminal and for SVG. A *place* is a position along an axis, from
+//! 0 to 1.
 
 use crate::command::findings::Scale;
 use crate::command::numbers::grouped;
@@ -20,8 +21,8 @@ pub(crate) struct PlotLayout {
 type Stroke = Vec<(f64, f64)>;
 
 impl PlotLayout {
-    /// Chooses round ticks that divide the horizontal axis into at most `x_steps` parts. A linear vertical axis
-    /// includes zero.
+    /// Chooses round ticks that divide the horizontal axis into at most `x_steps` parts. A linear
+    /// vertical axis includes zero.
     pub(crate) fn new(
         y_scale: Scale,
         curves: &[(String, Vec<(f64, f64)>)],
@@ -31,8 +32,10 @@ impl PlotLayout {
         let is_shown = |(x, y): &&(f64, f64)| can_show(Scale::Linear, *x) && can_show(y_scale, *y);
         let points = curves.iter().flat_map(|(_, points)| points).filter(is_shown);
         let (mut xs, mut ys): (Vec<f64>, Vec<f64>) = points.copied().unzip();
-        let gaps =
-            curves.iter().flat_map(|(_, points)| points).filter(|(x, y)| can_show(Scale::Linear, *x) && y.is_nan());
+        let gaps = curves
+            .iter()
+            .flat_map(|(_, points)| points)
+            .filter(|(x, y)| can_show(Scale::Linear, *x) && y.is_nan());
         xs.extend(gaps.map(|(x, _)| *x));
         xs.extend(bands.iter().flat_map(|(from, to, _)| [*from, *to]));
         if can_show(y_scale, 0.0) {
@@ -43,14 +46,19 @@ impl PlotLayout {
 
         let curves = curves.iter().map(|(name, points)| {
             let place = |point: &(f64, f64)| (x.place(point.0), y.place(point.1));
-            let parts = points.split(|(_, y)| y.is_nan()).map(|part| part.iter().filter(is_shown).map(place).collect());
+            let parts = points
+                .split(|(_, y)| y.is_nan())
+                .map(|part| part.iter().filter(is_shown).map(place).collect());
             (name.clone(), parts.filter(|part: &Stroke| !part.is_empty()).collect())
         });
         PlotLayout {
             x_ticks: x.labels(),
             y_ticks: y.labels(),
             curves: curves.collect(),
-            bands: bands.iter().map(|(from, to, label)| (x.place(*from), x.place(*to), label.clone())).collect(),
+            bands: bands
+                .iter()
+                .map(|(from, to, label)| (x.place(*from), x.place(*to), label.clone()))
+                .collect(),
         }
     }
 }
@@ -153,7 +161,8 @@ fn shortest(number: f64) -> String {
 }
 
 fn extent(values: &[f64]) -> (f64, f64) {
-    let ends = values.iter().map(|value| (*value, *value)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+    let ends =
+        values.iter().map(|value| (*value, *value)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
     ends.unwrap_or((1.0, 1.0))
 }
 

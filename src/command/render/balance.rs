@@ -10,15 +10,27 @@ use crate::command::wrap::{clipped, widest};
 
 pub(super) fn text(out: &mut TextWriter, report: &BalanceReport) {
     let main = &report.rows[report.main_row];
-    let ring = main.vnodes.map_or(MODULO.to_owned(), |vnodes| counted(vnodes.into(), "virtual node"));
+    let ring =
+        main.vnodes.map_or(MODULO.to_owned(), |vnodes| counted(vnodes.into(), "virtual node"));
     let keys = report.keys.map_or("the whole hash space".to_owned(), |keys| counted(keys, "key"));
     let nodes = counted(report.ids.len() as u64, "node");
     if report.primaries_only {
-        out.lead(&format!("With {ring}, the fullest primary has {:.2} times its fair share.", main.fullest));
-        out.dim(&format!("Placed {keys} on {nodes}. Each holds every key, so only primaries count."));
+        out.lead(&format!(
+            "With {ring}, the fullest primary has {:.2} times its fair share.",
+            main.fullest
+        ));
+        out.dim(&format!(
+            "Placed {keys} on {nodes}. Each holds every key, so only primaries count."
+        ));
     } else {
-        out.lead(&format!("With {ring}, the fullest node has {:.2} times its fair share.", main.fullest));
-        out.dim(&format!("Placed {keys} on {nodes}, with {}.", counted(report.replicas.into(), "replica")));
+        out.lead(&format!(
+            "With {ring}, the fullest node has {:.2} times its fair share.",
+            main.fullest
+        ));
+        out.dim(&format!(
+            "Placed {keys} on {nodes}, with {}.",
+            counted(report.replicas.into(), "replica")
+        ));
     }
     bars(out, &report.ids, main);
 
@@ -28,7 +40,10 @@ pub(super) fn text(out: &mut TextWriter, report: &BalanceReport) {
         [placement, percent(row.spread), format!("{:.2}", row.fullest), percent(row.keys_moved)]
     };
     out.table(["vnodes", "spread", "fullest", "keys moved"], 1, report.rows.iter().map(cells));
-    out.dim(&format!("The moved keys are those that get a new primary if {} joins.", report.joiner));
+    out.dim(&format!(
+        "The moved keys are those that get a new primary if {} joins.",
+        report.joiner
+    ));
 }
 
 /// Draws the load of each node. A large cluster shows only its fullest and its emptiest nodes.

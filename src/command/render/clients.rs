@@ -3,30 +3,42 @@
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{
-    ClientsOptions, ClientsReport, FrequentError, Load, LoadInterval, MAX_RATE, NodeUtilisation, OperationMetrics,
-    Stall, Ycsb,
+    ClientsOptions, ClientsReport, FrequentError, Load, LoadInterval, MAX_RATE, NodeUtilisation,
+    OperationMetrics, Stall, Ycsb,
 };
 
 use super::metrics::by_kind;
 use super::{TextStyle, TextWriter, TimeBase, plot};
 use crate::command::findings::{Plot, Scale};
-use crate::command::numbers::{clock, counted, duration_literal, grouped, percent, share, timespan};
+use crate::command::numbers::{
+    clock, counted, duration_literal, grouped, percent, share, timespan,
+};
 
 pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
-    let mix = options.ycsb.map_or_else(|| format!("{} reads", percent(options.reads)), |ycsb| ycsb.name().to_owned());
-    let level = options.level.map_or(String::new(), |level| format!(", consistency {}", level.name()));
+    let mix = options
+        .ycsb
+        .map_or_else(|| format!("{} reads", percent(options.reads)), |ycsb| ycsb.name().to_owned());
+    let level =
+        options.level.map_or(String::new(), |level| format!(", consistency {}", level.name()));
     let end = match out.base {
-        _ if until == Time::NEVER => format!("until they have written {}", counted(options.keys, "key")),
+        _ if until == Time::NEVER => {
+            format!("until they have written {}", counted(options.keys, "key"))
+        }
         TimeBase::Virtual => format!("until virtual time {}", clock(until)),
         TimeBase::Wall => format!("for {}", out.base.timespan(until.since_start())),
     };
     let (clients, rate) = match options.load {
         Load::Clients(clients) => (counted(clients as u64, "client"), String::new()),
-        Load::Rate(rate) => ("clients".to_owned(), format!("{} per second, ", counted(rate as u64, "request"))),
+        Load::Rate(rate) => {
+            ("clients".to_owned(), format!("{} per second, ", counted(rate as u64, "request")))
+        }
     };
     out.line(&format!("{clients} started: {rate}{mix}{level}, {end}"));
     if options.has_probes {
-        out.dim("so that check can count losses, 1 write in 8 is to a key written once, and 1 in 16 is an incr");
+        out.dim(
+            "so that check can count losses, 1 write in 8 is to a key written once, and 1 in 16 \
+             is an incr",
+        );
     }
 }
 
@@ -46,14 +58,21 @@ pub(crate) fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (V
 }
 
 fn figures(out: &mut TextWriter, report: &ClientsReport) {
-    let sum = |count: fn(&OperationMetrics) -> u64| report.operations.iter().map(count).sum::<u64>();
+    let sum =
+        |count: fn(&OperationMetrics) -> u64| report.operations.iter().map(count).sum::<u64>();
     let clients = match report.options.load {
         Load::Clients(clients) => counted(clients as u64, "client"),
         Load::Rate(_) => "clients".to_owned(),
     };
     let total = &report.total;
-    let mut result = format!("{clients} ended: {} ok ({} per second)", grouped(total.successes), rate(total.goodput()));
-    for (count, status) in [(sum(|op| op.failed), "failed"), (sum(|op| op.indeterminate), "indeterminate")] {
+    let mut result = format!(
+        "{clients} ended: {} ok ({} per second)",
+        grouped(total.successes),
+        rate(total.goodput())
+    );
+    for (count, status) in
+        [(sum(|op| op.failed), "failed"), (sum(|op| op.indeterminate), "indeterminate")]
+    {
         if count > 0 {
             result += &format!(", {} {status}", grouped(count));
         }
@@ -62,16 +81,23 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
     errors(out, report);
     by_kind(out, &report.operations);
 
-    if let (Some(Stall { requests, threshold, waited }), Load::Clients(clients)) = (report.stall, report.options.load) {
+    if let (Some(Stall { requests, threshold, waited }), Load::Clients(clients)) =
+        (report.stall, report.options.load)
+    {
         let requests = counted(requests, "request");
         let threshold = timespan(threshold);
         // Total client time is the duration times the number of clients.
-        let share = share(waited.as_micros(), report.took.as_micros().saturating_mul(clients as u64));
-        out.line(&format!("stall: {requests} took over {threshold} and used {share} of the clients' time"));
+        let share =
+            share(waited.as_micros(), report.took.as_micros().saturating_mul(clients as u64));
+        out.line(&format!(
+            "stall: {requests} took over {threshold} and used {share} of the clients' time"
+        ));
     }
     match report.stale {
         Some(0) if successful_reads(report) > 0 => out.dim("no stale reads"),
-        Some(stale @ 1..) => out.line(&format!("{} missed an acknowledged write", counted(stale, "stale read"))),
+        Some(stale @ 1..) => {
+            out.line(&format!("{} missed an acknowledged write", counted(stale, "stale read")))
+        }
         _ => {}
     }
     caveats(out, report);
@@ -86,9 +112,13 @@ fn errors(out: &mut TextWriter, report: &ClientsReport) {
     if let Some(why) = &report.stopped_by {
         out.failure(&why.clone().context("the clients were stopped"));
     }
-    let is_shown =
-        |frequent: &FrequentError| report.stopped_by.as_ref().is_some_and(|why| why.code == frequent.error.code);
-    let Some(frequent) = report.frequent_error.as_ref().filter(|frequent| !is_shown(frequent)) else { return };
+    let is_shown = |frequent: &FrequentError| {
+        report.stopped_by.as_ref().is_some_and(|why| why.code == frequent.error.code)
+    };
+    let Some(frequent) = report.frequent_error.as_ref().filter(|frequent| !is_shown(frequent))
+    else {
+        return;
+    };
     if report.has_only_failures() {
         out.error(&format!("no request succeeded; {}", frequent_error(frequent)));
         out.hint(&frequent.error);
@@ -99,7 +129,11 @@ fn errors(out: &mut TextWriter, report: &ClientsReport) {
 
 /// Describes the most frequent error of a run.
 pub(crate) fn frequent_error(FrequentError { error, count }: &FrequentError) -> String {
-    format!("most frequent error ({}), first seen as: {}", counted(*count, "request"), error.summary())
+    format!(
+        "most frequent error ({}), first seen as: {}",
+        counted(*count, "request"),
+        error.summary()
+    )
 }
 
 fn successful_reads(report: &ClientsReport) -> u64 {
@@ -111,7 +145,10 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     let ClientsOptions { keys, value_size, .. } = report.options;
     let reads = successful_reads(report);
     if value_size > 0 && report.empty_reads > reads / 10 && report.stopped_by.is_none() {
-        let load = format!("clients 8 --workload {} --keys {keys} --value-size {value_size}", Ycsb::Load.name());
+        let load = format!(
+            "clients 8 --workload {} --keys {keys} --value-size {value_size}",
+            Ycsb::Load.name()
+        );
         out.line(&format!(
             "{} of the reads found no value; to write all keys first: {load}",
             share(report.empty_reads, reads)
@@ -122,17 +159,22 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
         && report.total.is_at_client_limit()
     {
         let rate = grouped(MAX_RATE as u64);
-        out.line(&format!("simulated clients send at most {rate} requests per second; the nodes may serve more"));
+        out.line(&format!(
+            "simulated clients send at most {rate} requests per second; the nodes may serve more"
+        ));
     }
     if let Some(write_backs) = report.write_backs.filter(|count| *count > reads / 10) {
         out.line(&format!(
-            "reads added {} to the load: they found replicas that differ, as on a hot key with queued writes",
+            "reads added {} to the load: they found replicas that differ, as on a hot key with \
+             queued writes",
             counted(write_backs, "write-back")
         ));
     }
     if report.unsent > 0 {
         let requests = counted(report.unsent, "request");
-        out.line(&format!("{requests} failed unsent, because all connections were in use until the timeout"));
+        out.line(&format!(
+            "{requests} failed unsent, because all connections were in use until the timeout"
+        ));
     }
 }
 
@@ -141,23 +183,35 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     let total = &report.total;
     let is_open = matches!(report.options.load, Load::Rate(_));
     if is_open || report.options.retries > 0 {
-        let [offered, attempts] = [total.offered, total.attempts].map(|count| rate(total.per_second(count)));
-        out.line(&format!("per second: {offered} offered, {attempts} attempts, {} goodput", rate(total.goodput())));
+        let [offered, attempts] =
+            [total.offered, total.attempts].map(|count| rate(total.per_second(count)));
+        out.line(&format!(
+            "per second: {offered} offered, {attempts} attempts, {} goodput",
+            rate(total.goodput())
+        ));
     }
     if report.late_successes > total.successes / LATE_SHARE {
         let late = grouped(report.late_successes);
         let steady = rate(report.without_late_successes().goodput());
-        out.line(&format!("{late} succeeded only after the load had ended; until then the goodput was {steady}"));
+        out.line(&format!(
+            "{late} succeeded only after the load had ended; until then the goodput was {steady}"
+        ));
     }
     if let Some(NodeUtilisation { node, utilisation, queue }) = &total.busiest {
         let waiting = counted(*queue, "request");
-        out.line(&format!("busiest node: {node}, {} busy, with {waiting} queued at the end", percent(*utilisation)));
+        out.line(&format!(
+            "busiest node: {node}, {} busy, with {waiting} queued at the end",
+            percent(*utilisation)
+        ));
     }
 
-    let latency = if is_open { "latency of successes, from their arrival" } else { "latency at the client" };
+    let latency =
+        if is_open { "latency of successes, from their arrival" } else { "latency at the client" };
     let keys = match report.existing_keys {
         Some(keys) => counted(keys, "existing key"),
-        None if report.options.reads == 1.0 && report.empty_reads == successful_reads(report).max(1) => {
+        None if report.options.reads == 1.0
+            && report.empty_reads == successful_reads(report).max(1) =>
+        {
             "missing keys".to_owned()
         }
         None => format!("keys {KEY_PREFIX}N"),
@@ -171,15 +225,21 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
 
 /// Formats a rate without rounding a nonzero value to 0.
 fn rate(per_second: f64) -> String {
-    if per_second > 0.0 && per_second < 1.0 { "<1".to_owned() } else { grouped(per_second.round() as u64) }
+    if per_second > 0.0 && per_second < 1.0 {
+        "<1".to_owned()
+    } else {
+        grouped(per_second.round() as u64)
+    }
 }
 
 fn intervals(out: &mut TextWriter, report: &ClientsReport) {
     let rows = report.intervals.iter().map(|interval| {
         let counts = [interval.offered, interval.attempts, interval.successes, interval.failures];
-        let [offered, attempts, goodput, errors] = counts.map(|count| rate(interval.per_second(count)));
+        let [offered, attempts, goodput, errors] =
+            counts.map(|count| rate(interval.per_second(count)));
         let p99 = interval.p99.map_or("-".to_owned(), timespan);
-        let busiest = interval.busiest.as_ref().map(|it| [percent(it.utilisation), grouped(it.queue)]);
+        let busiest =
+            interval.busiest.as_ref().map(|it| [percent(it.utilisation), grouped(it.queue)]);
         let [busy, queue] = busiest.unwrap_or_default();
         [duration_literal(interval.to), offered, goodput, p99, errors, attempts, busy, queue]
     });
@@ -194,7 +254,10 @@ fn intervals(out: &mut TextWriter, report: &ClientsReport) {
     });
 
     if let Some(more) = report.faults.len().checked_sub(MAX_BANDS).filter(|more| *more > 0) {
-        out.dim(&format!("the plots leave out {}; --format json lists all", counted(more as u64, "later fault")));
+        out.dim(&format!(
+            "the plots leave out {}; --format json lists all",
+            counted(more as u64, "later fault")
+        ));
     }
 }
 
@@ -205,11 +268,16 @@ fn plots(report: &ClientsReport) -> Vec<Plot> {
     }
     let seconds = |time: Duration| time.as_micros() as f64 / Duration::SECOND.as_micros() as f64;
     let curve = |name: &str, value: &dyn Fn(&LoadInterval) -> Option<f64>| {
-        let point = |it: &LoadInterval| (seconds(it.from).midpoint(seconds(it.to)), value(it).unwrap_or(f64::NAN));
+        let point = |it: &LoadInterval| {
+            (seconds(it.from).midpoint(seconds(it.to)), value(it).unwrap_or(f64::NAN))
+        };
         (name.to_owned(), report.intervals.iter().map(point).collect())
     };
-    let bands =
-        report.faults.iter().take(MAX_BANDS).map(|span| (seconds(span.from), seconds(span.to), span.fault.clone()));
+    let bands = report
+        .faults
+        .iter()
+        .take(MAX_BANDS)
+        .map(|span| (seconds(span.from), seconds(span.to), span.fault.clone()));
     let plot = |title: &str, y_scale, curves| Plot {
         title: title.to_owned(),
         x_label: "seconds since the clients started".to_owned(),
@@ -218,8 +286,10 @@ fn plots(report: &ClientsReport) -> Vec<Plot> {
         bands: bands.clone().collect(),
     };
 
-    let mut rates =
-        vec![curve("offered", &|it| Some(it.per_second(it.offered))), curve("goodput", &|it| Some(it.goodput()))];
+    let mut rates = vec![
+        curve("offered", &|it| Some(it.per_second(it.offered))),
+        curve("goodput", &|it| Some(it.goodput())),
+    ];
     if report.options.retries > 0 {
         rates.push(curve("attempts", &|it| Some(it.per_second(it.attempts))));
     }

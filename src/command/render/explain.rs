@@ -1,16 +1,20 @@
-//! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it arrives or is lost.
+//! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it
+//! arrives or is lost.
 
 use std::sync::Arc;
 
 use kvsim_core::protocol::transaction::Phase;
 use kvsim_core::types::{Duration, Time};
-use kvsim_sim::api::{Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage, TracedPhase};
+use kvsim_sim::api::{
+    Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage, TracedPhase,
+};
 
 use super::{TextWriter, metrics, ring, storage};
 use crate::command::escape;
 use crate::command::numbers::{counted, duration_literal, timespan};
 
-/// Explains an `operation` on `key`, such as a put of the value `put`; or the commit of the transaction called `key`.
+/// Explains an `operation` on `key`, such as a put of the value `put`; or the commit of the
+/// transaction called `key`.
 pub(super) fn explained(
     out: &mut TextWriter,
     operation: OperationKind,
@@ -44,13 +48,18 @@ pub(super) fn explained(
         out.line("it found a transaction's intent, and resolved that first:");
         phases(out, trace);
     } else if messages.iter().any(|message| message.kind == MessageKind::Prepare) {
-        out.line("an update takes 2 round trips: prepare reserves the key and reads it, accept writes it");
+        out.line(
+            "an update takes 2 round trips: prepare reserves the key and reads it, accept \
+             writes it",
+        );
     }
     outcome(out, trace, verbose);
 
     // The replicas that are believed to be down have been named above.
     let mut not_asked = replicas.clone();
-    not_asked.retain(|node| messages.iter().all(|message| message.to != *node) && !trace.taken_for_dead.contains(node));
+    not_asked.retain(|node| {
+        messages.iter().all(|message| message.to != *node) && !trace.taken_for_dead.contains(node)
+    });
     if !not_asked.is_empty() {
         out.dim(&format!("not asked: {}", not_asked.join(" ")));
     }
@@ -67,7 +76,11 @@ fn name_middle(out: &mut TextWriter, operation: OperationKind, trace: &Explanati
         return out.dim("it took no virtual time, so goto cannot stop inside it");
     }
     let moment = duration_literal(trace.started.plus(half).since_start());
-    out.dim(&format!("goto {moment} goes back into this {}, {} after its start", operation.name(), timespan(half)));
+    out.dim(&format!(
+        "goto {moment} goes back into this {}, {} after its start",
+        operation.name(),
+        timespan(half)
+    ));
 }
 
 /// A commit has dozens of messages, so they are drawn only if `verbose`.
@@ -82,13 +95,21 @@ fn explained_commit(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
     out.line("");
     outcome(out, trace, verbose);
     if let Some(at) = trace.phases.iter().position(|traced| traced.phase == Phase::PlaceIntents) {
-        out.dim("an intent is a new value beside the old one; the record decides whether the intents count");
+        out.dim(
+            "an intent is a new value beside the old one; \
+             the record decides whether the intents count",
+        );
         if let Some(TracedPhase { phase, started, .. }) = trace.phases.get(at + 1) {
             let moment = duration_literal(started.since_start());
-            return out.dim(&format!("goto {moment} goes back into this commit, to the start of \"{}\"", phase.name()));
+            return out.dim(&format!(
+                "goto {moment} goes back into this commit, to the start of \"{}\"",
+                phase.name()
+            ));
         }
     } else if trace.answer.is_ok() {
-        out.dim("only a transaction that writes, and names several keys, needs intents and a record");
+        out.dim(
+            "only a transaction that writes, and names several keys, needs intents and a record",
+        );
     }
     name_middle(out, OperationKind::Transaction, trace);
 }
@@ -101,12 +122,19 @@ fn phases(out: &mut TextWriter, trace: &Explanation) {
         .skip(1)
         .map(|next| next.started)
         .chain([trace.started.plus(trace.took).plus(Duration::from_micros(1))]);
-    let rows = trace.phases.iter().zip(ends).map(|(TracedPhase { phase, started, round_trips }, end)| {
-        let is_in_phase =
-            |message: &&TracedMessage| message.from != message.to && (*started..end).contains(&message.sent);
-        let messages = trace.messages.iter().filter(is_in_phase).count();
-        [phase.name().to_owned(), round_trips.to_string(), timespan(end.since(*started)), messages.to_string()]
-    });
+    let rows =
+        trace.phases.iter().zip(ends).map(|(TracedPhase { phase, started, round_trips }, end)| {
+            let is_in_phase = |message: &&TracedMessage| {
+                message.from != message.to && (*started..end).contains(&message.sent)
+            };
+            let messages = trace.messages.iter().filter(is_in_phase).count();
+            [
+                phase.name().to_owned(),
+                round_trips.to_string(),
+                timespan(end.since(*started)),
+                messages.to_string(),
+            ]
+        });
     // The full titles need 49 columns.
     let titles = if out.style.width < 49 { ["trips", "sent"] } else { ["round trips", "messages"] };
     out.table(["phase", titles[0], "time", titles[1]], 1, rows);
@@ -115,7 +143,13 @@ fn phases(out: &mut TextWriter, trace: &Explanation) {
 /// Draws `messages` across the lifelines of `nodes`, which must include every sender and receiver.
 ///
 /// Falls back to lines of text if the diagram is wider than `width`. Times count from `started`.
-pub fn diagram(out: &mut TextWriter, nodes: &[&str], messages: &[TracedMessage], started: Time, width: usize) {
+pub fn diagram(
+    out: &mut TextWriter,
+    nodes: &[&str],
+    messages: &[TracedMessage],
+    started: Time,
+    width: usize,
+) {
     let longest_name = nodes.iter().map(|node| node.chars().count()).max().unwrap_or(0);
     let column = (longest_name + 2).clamp(8, 14);
     let fits = TIME_WIDTH + nodes.len() * column + NOTE_WIDTH <= width;
@@ -132,9 +166,14 @@ pub fn diagram(out: &mut TextWriter, nodes: &[&str], messages: &[TracedMessage],
             continue;
         }
         let mut note = note(message, started);
-        let retries = || ordered[nth + 1..].iter().filter(|(_, later)| is_same_loss(message, later));
+        let retries =
+            || ordered[nth + 1..].iter().filter(|(_, later)| is_same_loss(message, later));
         if let Some((last, _)) = retries().next_back() {
-            note += &format!(", and {} more times until {}", retries().count(), timespan(last.since(started)));
+            note += &format!(
+                ", and {} more times until {}",
+                retries().count(),
+                timespan(last.since(started))
+            );
         }
 
         let time = timespan(at.since(started));
@@ -154,7 +193,8 @@ pub(crate) fn is_same_loss(one: &TracedMessage, other: &TracedMessage) -> bool {
         && (&one.from, &one.to, one.kind) == (&other.from, &other.to, other.kind)
 }
 
-/// Returns a diagram's nodes: the coordinator unless it is a replica, the replicas in preference order, then the rest.
+/// Returns a diagram's nodes: the coordinator unless it is a replica, the replicas in preference
+/// order, then the rest.
 pub(crate) fn participants(trace: &Explanation) -> Vec<&str> {
     let mut nodes: Vec<&str> = trace.placement.replicas.iter().map(String::as_str).collect();
     if !nodes.contains(&&*trace.coordinator) {
@@ -170,11 +210,14 @@ pub(crate) fn participants(trace: &Explanation) -> Vec<&str> {
 
 /// Returns one row of the lifelines, with the message's arrow across them.
 fn arrow(nodes: &[&str], message: &TracedMessage, column: usize) -> String {
-    let center = |node: &str| nodes.iter().position(|known| *known == node).unwrap_or(0) * column + column / 2;
+    let center = |node: &str| {
+        nodes.iter().position(|known| *known == node).unwrap_or(0) * column + column / 2
+    };
     let from = center(&message.from);
     let to = center(&message.to);
     // Draw the arrowhead just before the receiver's lifeline.
-    let (tail, head, head_at) = if from < to { ('├', '►', to - 1) } else { ('┤', '◄', to + 1) };
+    let (tail, head, head_at) =
+        if from < to { ('├', '►', to - 1) } else { ('┤', '◄', to + 1) };
     let head = if matches!(message.end, MessageEnd::Lost(_)) { 'x' } else { head };
     let shaft = if message.end == MessageEnd::InFlight { '╌' } else { '─' };
 
@@ -208,20 +251,29 @@ fn note(TracedMessage { kind, sent, end, .. }: &TracedMessage, started: Time) ->
 
 fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
     let took = timespan(trace.took);
-    let quorum =
-        |acks: &[Arc<str>], all, needed| format!("{} ({} of {all}, {needed} needed)", acks.join(" "), acks.len());
+    let quorum = |acks: &[Arc<str>], all, needed| {
+        format!("{} ({} of {all}, {needed} needed)", acks.join(" "), acks.len())
+    };
     match &trace.answer {
         Ok(OpReport::Written(write)) => {
             let all = write.replicas.len();
             let have = if write.acks.len() == 1 { "has" } else { "have" };
-            out.line(&format!("acknowledged after {took}: {} {have} it", quorum(&write.acks, all, write.needed)));
+            out.line(&format!(
+                "acknowledged after {took}: {} {have} it",
+                quorum(&write.acks, all, write.needed)
+            ));
             match &write.value {
-                Some(value) => out.line(&format!("the value is now {}", escape::abbreviated(value))),
+                Some(value) => {
+                    out.line(&format!("the value is now {}", escape::abbreviated(value)))
+                }
                 None => overlap(out, write.needed, trace.levels.read.need(all), all),
             }
 
             for node in &trace.hinted {
-                out.line(&format!("{} keeps a hint, and delivers the write when {node} is back", trace.coordinator));
+                out.line(&format!(
+                    "{} keeps a hint, and delivers the write when {node} is back",
+                    trace.coordinator
+                ));
             }
             if verbose {
                 out.line(&format!("version {}", write.version));
@@ -232,18 +284,24 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
         }
         Ok(OpReport::Read(read)) => {
             let all = read.replicas.len();
-            out.line(&format!("answered after {took}: {} replied", quorum(&read.acks, all, read.needed)));
+            out.line(&format!(
+                "answered after {took}: {} replied",
+                quorum(&read.acks, all, read.needed)
+            ));
             overlap(out, trace.levels.write.need(all), read.needed, all);
             metrics::read_anomalies(out, read);
 
-            let value = read.value.as_deref().map_or("deleted or expired".to_owned(), escape::abbreviated);
+            let value =
+                read.value.as_deref().map_or("deleted or expired".to_owned(), escape::abbreviated);
             out.line(&match (read.version, node_with_version(trace)) {
                 (Some(version), _) if verbose => {
                     format!("the answer with the newest timestamp: {value}, version {version}")
                 }
                 (Some(_), _) => format!("the answer with the newest timestamp: {value}"),
                 (None, Some(node)) => {
-                    format!("(nil): {node} has a value, but another replica knows that it was deleted")
+                    format!(
+                        "(nil): {node} has a value, but another replica knows that it was deleted"
+                    )
                 }
                 (None, None) => "none of them has the key: (nil)".to_owned(),
             });
@@ -265,23 +323,29 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
 /// Returns a replica that reported a version to the coordinator before the read was answered.
 fn node_with_version(trace: &Explanation) -> Option<&str> {
     let has_version = |message: &&TracedMessage| {
-        let is_in_time = matches!(message.end, MessageEnd::Arrived(at) if at <= trace.started.plus(trace.took));
-        let is_reply =
-            matches!(message.kind, MessageKind::Value | MessageKind::Version) && message.to == trace.coordinator;
+        let is_in_time =
+            matches!(message.end, MessageEnd::Arrived(at) if at <= trace.started.plus(trace.took));
+        let is_reply = matches!(message.kind, MessageKind::Value | MessageKind::Version)
+            && message.to == trace.coordinator;
         is_in_time && is_reply && message.version.is_some()
     };
     trace.messages.iter().find(has_version).map(|message| message.from.as_str())
 }
 
-/// Says whether a read of `r` replicas always overlaps a write to `w` of them. Says nothing for a single replica.
+/// Says whether a read of `r` replicas always overlaps a write to `w` of them. Says nothing for a
+/// single replica.
 fn overlap(out: &mut TextWriter, w: usize, r: usize, n: usize) {
     if n <= 1 {
         return;
     }
     if w + r > n {
-        out.dim(&format!("write {w} + read {r} > {n} replicas: they overlap, and the newest timestamp wins"));
+        out.dim(&format!(
+            "write {w} + read {r} > {n} replicas: they overlap, and the newest timestamp wins"
+        ));
     } else {
-        out.dim(&format!("write {w} + read {r} <= {n} replicas: a read can miss the write and be stale"));
+        out.dim(&format!(
+            "write {w} + read {r} <= {n} replicas: a read can miss the write and be stale"
+        ));
     }
 }
 

@@ -37,12 +37,19 @@ fn effect(fault: &Fault) -> String {
             }
         }
         Fault::Drop { percent } => format!("{percent} % of the messages between nodes are lost"),
-        Fault::Duplicate { percent } => format!("{percent} % of the messages between nodes arrive twice"),
+        Fault::Duplicate { percent } => {
+            format!("{percent} % of the messages between nodes arrive twice")
+        }
         Fault::Latency(latency) => format!("messages take {latency} (ms)"),
-        Fault::Slow { node, factor } => format!("network and disk of {node} are {factor} times slower"),
+        Fault::Slow { node, factor } => {
+            format!("network and disk of {node} are {factor} times slower")
+        }
         Fault::Skew { node, us } => {
             let direction = if *us < 0 { "behind" } else { "ahead" };
-            format!("the clock of {node} is {} {direction}", timespan(Duration::from_micros(us.unsigned_abs())))
+            format!(
+                "the clock of {node} is {} {direction}",
+                timespan(Duration::from_micros(us.unsigned_abs()))
+            )
         }
         Fault::Pause { node } => format!("{node} is paused; messages for it wait"),
         Fault::ScheduledKill { node, at, power_loss } => {
@@ -50,9 +57,13 @@ fn effect(fault: &Fault) -> String {
             format!("{node} {dies} when a ring change is at {}", at.name())
         }
         Fault::Disk { node, fault } => match fault {
-            Some(DiskFault::Full) => format!("the disk of {node} is full: its next write makes it read-only"),
+            Some(DiskFault::Full) => {
+                format!("the disk of {node} is full: its next write makes it read-only")
+            }
             Some(DiskFault::Slow) => format!("the disk of {node} is 100 times slower"),
-            Some(DiskFault::Failing) => format!("the disk of {node} will fail its next sync, and stop the node"),
+            Some(DiskFault::Failing) => {
+                format!("the disk of {node} will fail its next sync, and stop the node")
+            }
             None => format!("the disk of {node} works again"),
         },
     }
@@ -61,7 +72,10 @@ fn effect(fault: &Fault) -> String {
 fn ended(report: &FaultReport) -> String {
     match &report.fault {
         Fault::Pause { node } => {
-            format!("{node} is running again; {} waited for it", counted(report.waited.unwrap_or(0), "message"))
+            format!(
+                "{node} is running again; {} waited for it",
+                counted(report.waited.unwrap_or(0), "message")
+            )
         }
         Fault::Drop { .. } => "no message is lost at random".to_owned(),
         Fault::Duplicate { .. } => "no message arrives twice".to_owned(),

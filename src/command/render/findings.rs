@@ -40,7 +40,9 @@ pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
 
 /// Returns the headline, the top-level fields, and the table as a list of objects.
 pub(super) fn json(findings: &Findings) -> Value {
-    let row = |row: &Vec<Figure>| -> Value { row.iter().map(|cell| (cell.field, cell.value.clone())).collect() };
+    let row = |row: &Vec<Figure>| -> Value {
+        row.iter().map(|cell| (cell.field, cell.value.clone())).collect()
+    };
     let mut object = json!({ "answer": findings.headline });
     for (field, value) in &findings.fields {
         object[field] = value.clone();
@@ -72,7 +74,9 @@ impl Column {
             Column {
                 heading: first.heading,
                 has_words: cells().flatten().any(|cell| cell.value.is_string()),
-                cells: cells().map(|cell| escape::escaped(cell.map_or("", |cell| &cell.text).as_bytes())).collect(),
+                cells: cells()
+                    .map(|cell| escape::escaped(cell.map_or("", |cell| &cell.text).as_bytes()))
+                    .collect(),
             }
         };
         shown.map(column).collect()
@@ -86,7 +90,11 @@ impl Column {
 
     fn lines(&self, row: usize, limit: usize) -> Vec<String> {
         let cell = &self.cells[row];
-        if self.has_words { fold(cell, limit.max(widest(cell.split(' '))), 0) } else { vec![cell.clone()] }
+        if self.has_words {
+            fold(cell, limit.max(widest(cell.split(' '))), 0)
+        } else {
+            vec![cell.clone()]
+        }
     }
 }
 
@@ -96,7 +104,10 @@ fn parts(columns: &[Column], width: usize) -> Vec<Vec<&Column>> {
     let mut parts: Vec<Vec<&Column>> = Vec::new();
     for column in others {
         match parts.last_mut() {
-            Some(part) if table_width(part, WRAP_WIDTH) + GAP.len() + column.width(WRAP_WIDTH) <= width => {
+            Some(part)
+                if table_width(part, WRAP_WIDTH) + GAP.len() + column.width(WRAP_WIDTH)
+                    <= width =>
+            {
                 part.push(column);
             }
             _ => parts.push(vec![key, column]),
@@ -127,7 +138,10 @@ fn draw_table(out: &mut TextWriter, columns: &[&Column], width: usize) {
     // All headings end on the same line.
     let height = columns.iter().map(|column| column.heading.lines().count()).max().unwrap_or(0);
     let headings = columns.iter().map(|Column { heading, .. }| {
-        std::iter::repeat_n("", height - heading.lines().count()).chain(heading.lines()).map(str::to_owned).collect()
+        std::iter::repeat_n("", height - heading.lines().count())
+            .chain(heading.lines())
+            .map(str::to_owned)
+            .collect()
     });
     draw_row(Style::new().dimmed(), headings.collect());
 

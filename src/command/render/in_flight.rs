@@ -14,8 +14,12 @@ pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport
         let InFlightReport { coordinator, phase, intents, .. } = request;
         let name = name(request);
         out.line(&match phase {
-            _ if request.is_orphan => format!("{name} waits for its timeout: its coordinator {coordinator} has died"),
-            Some(phase) => format!("{name} is in flight, at \"{phase}\"; its coordinator is {coordinator}"),
+            _ if request.is_orphan => {
+                format!("{name} waits for its timeout: its coordinator {coordinator} has died")
+            }
+            Some(phase) => {
+                format!("{name} is in flight, at \"{phase}\"; its coordinator is {coordinator}")
+            }
             None => format!("{name} is in flight; its coordinator is {coordinator}"),
         });
         if intents.iter().any(|intent| !intent.nodes.is_empty()) {
@@ -29,18 +33,24 @@ pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport
 /// Lists the requests whose coordinator crashed.
 pub(super) fn orphans(out: &mut TextWriter, requests: &[InFlightReport]) {
     for request in requests.iter().take(MAX_LISTED) {
-        out.line(&format!("it was the coordinator of {}, whose client now waits for its timeout", name(request)));
+        out.line(&format!(
+            "it was the coordinator of {}, whose client now waits for its timeout",
+            name(request)
+        ));
     }
     more(out, requests.len(), "more request");
 }
 
 fn name(InFlightReport { operation, key, transaction, .. }: &InFlightReport) -> String {
-    transaction.clone().unwrap_or_else(|| format!("{} {}", operation.name(), escape::abbreviated(key)))
+    transaction
+        .clone()
+        .unwrap_or_else(|| format!("{} {}", operation.name(), escape::abbreviated(key)))
 }
 
 fn places(IntentReport { key, nodes, down }: &IntentReport) -> String {
     let nodes = if nodes.is_empty() { "no node".to_owned() } else { nodes.join(" ") };
-    let unknown = if down.is_empty() { String::new() } else { format!(" (not asked: {})", down.join(" ")) };
+    let unknown =
+        if down.is_empty() { String::new() } else { format!(" (not asked: {})", down.join(" ")) };
     format!("the intent of {} is on {nodes}{unknown}", escape::abbreviated(key))
 }
 

@@ -1,10 +1,11 @@
 //! JSON output: one object per line, with its fields in a fixed order and `command` and `ok` first.
 //!
-//! Bytes that are not UTF-8 go into `key_base64` and `value_base64`. Hashes are strings of 16 hexadecimal digits,
-//! because many JSON parsers round large numbers. Fields that end in `_us` are microseconds.
+//! Bytes that are not UTF-8 go into `key_base64` and `value_base64`. Hashes are strings of 16
+//! hexadecimal digits, because many JSON parsers round large numbers. Fields that end in `_us` are
+//! microseconds.
 //!
-//! [`Response`] and its reports derive `Serialize`. This module adds the fields that are computed, or that depend on
-//! the command or the backend.
+//! [`Response`] and its reports derive `Serialize`. This module adds the fields that are computed,
+//! or that depend on the command or the backend.
 
 mod storage;
 
@@ -13,9 +14,10 @@ use base64::engine::general_purpose::STANDARD;
 use kvsim_core::types::{Duration, Level, Levels, Time, Version};
 use kvsim_sim::api::fields::{Hex, NamedBytes};
 use kvsim_sim::api::{
-    AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, Explanation, Fault, FaultReport, MessageEnd,
-    MetricsReport, NodeState, OpReport, OperationKind, PlannedTraffic, ReadReport, RepairReport, RingChangeReport,
-    RingPlan, Setting, SettingChange, StatsReport, StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
+    AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, Explanation, Fault,
+    FaultReport, MessageEnd, MetricsReport, NodeState, OpReport, OperationKind, PlannedTraffic,
+    ReadReport, RepairReport, RingChangeReport, RingPlan, Setting, SettingChange, StatsReport,
+    StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
 };
 use kvsim_sim::history::{Action, Omissions, Outage, Proof, RecordedOp, Verdict};
 use serde::Serialize;
@@ -40,7 +42,12 @@ struct Line<'a, T> {
 
 /// Returns the line for a command's response.
 pub fn render(command: &str, response: &Response) -> Vec<u8> {
-    line(&Line { command: Some(command), ok: response.ok(), fields: fields(response, TimeBase::Virtual), line: None })
+    line(&Line {
+        command: Some(command),
+        ok: response.ok(),
+        fields: fields(response, TimeBase::Virtual),
+        line: None,
+    })
 }
 
 /// Returns the line for a command's error. See [`failure`] for the arguments.
@@ -50,8 +57,13 @@ pub(crate) fn error(command: Option<&str>, error: &CommandError, line: Option<u6
 
 /// Returns the line for any error.
 ///
-/// `command` is `None` if there was no command, or its line could not be split into words. Scripts give `line_number`.
-pub(crate) fn failure(command: Option<&str>, error: &Diagnostic, line_number: Option<u64>) -> Vec<u8> {
+/// `command` is `None` if there was no command, or its line could not be split into words. Scripts
+/// give `line_number`.
+pub(crate) fn failure(
+    command: Option<&str>,
+    error: &Diagnostic,
+    line_number: Option<u64>,
+) -> Vec<u8> {
     line(&Line { command, ok: false, fields: error, line: line_number })
 }
 
@@ -62,14 +74,19 @@ pub fn line(value: &impl Serialize) -> Vec<u8> {
 }
 
 /// Returns the JSON of `value`'s `Serialize` implementation.
-#[expect(clippy::expect_used, reason = "only a bug can cause it: a skipped variant without an arm in `fields`")]
+#[expect(
+    clippy::expect_used,
+    reason = "only a bug can cause it: a skipped variant without an arm in `fields`"
+)]
 fn derived(value: impl Serialize) -> Value {
     serde_json::to_value(value).expect("a serializable value")
 }
 
 /// Returns one object with the fields of all `objects`, in order. A null adds nothing.
 pub(crate) fn merge(objects: impl IntoIterator<Item = Value>) -> Value {
-    let fields = objects.into_iter().flat_map(|part| if let Value::Object(map) = part { map } else { Map::new() });
+    let fields = objects
+        .into_iter()
+        .flat_map(|part| if let Value::Object(map) = part { map } else { Map::new() });
     fields.collect()
 }
 
@@ -81,7 +98,11 @@ pub(crate) fn bytes(name: &str, bytes: &[u8]) -> Value {
 /// Returns an object with the field `name`, or null if `value` is `None` or an empty list.
 fn optional(name: &str, value: impl Serialize) -> Value {
     let value = derived(value);
-    if value.is_null() || value.as_array().is_some_and(Vec::is_empty) { Value::Null } else { json!({ name: value }) }
+    if value.is_null() || value.as_array().is_some_and(Vec::is_empty) {
+        Value::Null
+    } else {
+        json!({ name: value })
+    }
 }
 
 fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
@@ -97,20 +118,34 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Admin(AdminResult::Removed(report)) => removal(report, base),
         Response::Planned(plan) => ring_plan(plan),
         Response::Admin(AdminResult::Repaired(report)) => repair(report, base),
-        Response::Explained { operation, key, put, explanation, .. } => explained(*operation, key, put, explanation),
+        Response::Explained { operation, key, put, explanation, .. } => {
+            explained(*operation, key, put, explanation)
+        }
         Response::Transaction(_) | Response::Filled { .. } => timed(derived(response), base),
         Response::Put(put) => write(&put.report, Some(&put.value), base),
         Response::Get { read, .. } => get(read, base),
-        Response::Deleted(report) => merge([write(report, None, base), json!({ "existed": report.existed })]),
-        Response::Exists(read) => merge([bytes("key", &read.key), json!({ "exists": read.value.is_some() })]),
-        Response::Part { response, .. } => merge([fields(response, base), json!({ "of_stopped_command": true })]),
-        Response::PutMany(results) => key_results(results, |put| write(&put.report, Some(&put.value), base)),
+        Response::Deleted(report) => {
+            merge([write(report, None, base), json!({ "existed": report.existed })])
+        }
+        Response::Exists(read) => {
+            merge([bytes("key", &read.key), json!({ "exists": read.value.is_some() })])
+        }
+        Response::Part { response, .. } => {
+            merge([fields(response, base), json!({ "of_stopped_command": true })])
+        }
+        Response::PutMany(results) => {
+            key_results(results, |put| write(&put.report, Some(&put.value), base))
+        }
         Response::GetMany(results) => key_results(results, |read| get(read, base)),
         Response::Loaded(load) => loaded(load, base),
-        Response::NodeKeys { node, primaries, others } => {
-            merge([json!({ "node": node }), key_lists("primaries", primaries), key_lists("others", others)])
+        Response::NodeKeys { node, primaries, others } => merge([
+            json!({ "node": node }),
+            key_lists("primaries", primaries),
+            key_lists("others", others),
+        ]),
+        Response::Admin(AdminResult::ServerChanged(report)) => {
+            findings::json(&super::store::changed(report))
         }
-        Response::Admin(AdminResult::ServerChanged(report)) => findings::json(&super::store::changed(report)),
         Response::Admin(AdminResult::ServerStarted { node, answers }) => {
             findings::json(&super::store::started(node, *answers))
         }
@@ -123,13 +158,18 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Show(stats) | Response::Stats(stats) => cluster_stats(stats),
         Response::Log(report) => storage::log(report),
         Response::Cache(report) => storage::cache(report),
-        Response::Ring { ring, tokens: true, .. } => merge([derived(ring), json!({ "tokens": ring.tokens })]),
+        Response::Ring { ring, tokens: true, .. } => {
+            merge([derived(ring), json!({ "tokens": ring.tokens })])
+        }
         Response::Metrics(report) => metrics(report),
         Response::NodeCounters(nodes) => json!({ "nodes": nodes }),
         Response::Killed { node, .. } if base == TimeBase::Wall => json!({ "node": node }),
         Response::PowerLost { report, orphans, now } => {
             let loss = json!({
-                "node": report.node, "power_loss": true, "unsynced_bytes": report.unsynced_bytes, "virtual_us": now,
+                "node": report.node,
+                "power_loss": true,
+                "unsynced_bytes": report.unsynced_bytes,
+                "virtual_us": now,
             });
             merge([loss, optional("in_flight", orphans)])
         }
@@ -147,7 +187,11 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::Events(events) => json!({ "events": events }),
         Response::Consistency { levels: Levels { read, write }, .. } => {
-            json!({ "level": (read == write).then_some(read.name()), "read": read.name(), "write": write.name() })
+            json!({
+                "level": (read == write).then_some(read.name()),
+                "read": read.name(),
+                "write": write.name(),
+            })
         }
         Response::Checked { report, .. } => check(report),
         Response::Judged { verdict: judged, .. } => verdict(judged),
@@ -179,10 +223,13 @@ fn fields(response: &Response, base: TimeBase) -> Value {
     }
 }
 
-/// Renames the `virtual_us` of a report whose duration was measured by the wall clock. The field keeps its place.
+/// Renames the `virtual_us` of a report whose duration was measured by the wall clock. The field
+/// keeps its place.
 fn timed(report: Value, base: TimeBase) -> Value {
     let Value::Object(fields) = report else { return report };
-    let renamed = |name: String| if name == TimeBase::Virtual.field() { base.field().to_owned() } else { name };
+    let renamed = |name: String| {
+        if name == TimeBase::Virtual.field() { base.field().to_owned() } else { name }
+    };
     fields.into_iter().map(|(name, value)| (renamed(name), value)).collect()
 }
 
@@ -210,31 +257,60 @@ fn get(report: &ReadReport, base: TimeBase) -> Value {
         base.field(): Duration::from(*took),
     });
     let stale = optional("stale", missed.as_ref().map(|missed| &missed.write));
-    merge([bytes("key", key), value_or_null(value.as_deref()), quorum, stale, optional("lost", lost)])
+    merge([
+        bytes("key", key),
+        value_or_null(value.as_deref()),
+        quorum,
+        stale,
+        optional("lost", lost),
+    ])
 }
 
 fn value_or_null(value: Option<&[u8]>) -> Value {
     derived(NamedBytes("value", value))
 }
 
-/// Describes the verdict on a history. Bytes that are not UTF-8 are shown as replacement characters.
+/// Describes the verdict on a history. Bytes that are not UTF-8 are shown as replacement
+/// characters.
 fn verdict(verdict: &Verdict) -> Value {
-    let outage = |it: &Outage| json!({ "from_us": it.from, "length_us": it.length, "key": text_or_null(&it.key) });
+    let outage = |it: &Outage| {
+        json!({
+            "from_us": it.from,
+            "length_us": it.length,
+            "key": text_or_null(&it.key),
+        })
+    };
     let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
-    let left_out = Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| String::from_utf8_lossy(key)));
+    let left_out = Vec::from_iter(
+        inexpressible_keys.iter().chain(shared_keys).map(|key| String::from_utf8_lossy(key)),
+    );
     let text = |key: &kvsim_core::types::Value| derived(String::from_utf8_lossy(key));
-    let violation = |Proof { key, operations }: &Proof| json!({ "key": text(key), "operations": list(operations, history_operation) });
+    let violation = |Proof { key, operations }: &Proof| {
+        json!({
+            "key": text(key),
+            "operations": list(operations, history_operation),
+        })
+    };
     let anomalies = verdict.anomalies;
     json!({
         "linearizable": verdict.is_linearizable(),
-        "done": verdict.done, "failed": verdict.failed, "indeterminate": verdict.indeterminate, "keys": verdict.keys,
-        "violated_keys": list(&verdict.violated, text), "undecided_keys": list(&verdict.undecided, text),
-        "lost_writes": anomalies.lost_writes, "vanished_values": anomalies.vanished_values,
-        "unread_keys": anomalies.unread_keys, "unchecked_writes": anomalies.unchecked_writes,
+        "done": verdict.done,
+        "failed": verdict.failed,
+        "indeterminate": verdict.indeterminate,
+        "keys": verdict.keys,
+        "violated_keys": list(&verdict.violated, text),
+        "undecided_keys": list(&verdict.undecided, text),
+        "lost_writes": anomalies.lost_writes,
+        "vanished_values": anomalies.vanished_values,
+        "unread_keys": anomalies.unread_keys,
+        "unchecked_writes": anomalies.unchecked_writes,
         "written_once": { "checked": anomalies.sole_writes, "lost": anomalies.lost_sole_writes },
-        "left_out_keys": left_out, "history_is_full": is_full,
-        "stale_reads": anomalies.stale_reads, "max_staleness_us": anomalies.max_staleness,
-        "read_outage": verdict.read_outage.as_ref().map(outage), "write_outage": verdict.write_outage.as_ref().map(outage),
+        "left_out_keys": left_out,
+        "history_is_full": is_full,
+        "stale_reads": anomalies.stale_reads,
+        "max_staleness_us": anomalies.max_staleness,
+        "read_outage": verdict.read_outage.as_ref().map(outage),
+        "write_outage": verdict.write_outage.as_ref().map(outage),
         "violations": list(&verdict.violations, violation),
     })
 }
@@ -244,9 +320,17 @@ fn history_operation(RecordedOp { line, client, outcome, action, .. }: &Recorded
     let value = match action {
         Action::Read(value) | Action::Write(value) | Action::Initial(value) => text_or_null(value),
         Action::Increment { by, sum } => json!([by, sum]),
-        Action::CompareAndSet { expected, new } => json!([text_or_null(expected), text_or_null(new)]),
+        Action::CompareAndSet { expected, new } => {
+            json!([text_or_null(expected), text_or_null(new)])
+        }
     };
-    json!({ "line": line, "process": client, "type": outcome.event_type(), "f": action.function(), "value": value })
+    json!({
+        "line": line,
+        "process": client,
+        "type": outcome.event_type(),
+        "f": action.function(),
+        "value": value,
+    })
 }
 
 fn text_or_null(text: &Option<kvsim_core::types::Value>) -> Value {
@@ -257,31 +341,48 @@ fn text_or_null(text: &Option<kvsim_core::types::Value>) -> Value {
 fn key_results<T>(results: &[KeyResult<T>], to_json: impl Fn(&T) -> Value) -> Value {
     let results = list(results, |KeyResult { key, result }| match result {
         Ok(report) => merge([json!({ "ok": true }), to_json(report)]),
-        Err(error) => merge([json!({ "ok": false }), bytes("key", key), derived(error.diagnostic())]),
+        Err(error) => {
+            merge([json!({ "ok": false }), bytes("key", key), derived(error.diagnostic())])
+        }
     });
     Value::from_iter([("results", results)])
 }
 
-/// Lists the keys that are UTF-8 under `name`, and the others, if there are any, under `name_base64`.
+/// Lists the keys that are UTF-8 under `name`, and the others, if there are any, under
+/// `name_base64`.
 fn key_lists(name: &str, keys: &[Vec<u8>]) -> Value {
     let text: Value = keys.iter().filter_map(|key| str::from_utf8(key).ok()).collect();
-    let binary: Value =
-        keys.iter().filter(|key| str::from_utf8(key).is_err()).map(|key| STANDARD.encode(key)).collect();
+    let binary: Value = keys
+        .iter()
+        .filter(|key| str::from_utf8(key).is_err())
+        .map(|key| STANDARD.encode(key))
+        .collect();
     merge([Value::from_iter([(name, text)]), optional(&format!("{name}_base64"), binary)])
 }
 
-fn explained(operation: OperationKind, key: &[u8], put: &Option<Vec<u8>>, trace: &Explanation) -> Value {
+fn explained(
+    operation: OperationKind,
+    key: &[u8],
+    put: &Option<Vec<u8>>,
+    trace: &Explanation,
+) -> Value {
     let subject = match operation {
-        OperationKind::Transaction => merge([bytes("transaction", key), json!({ "operation": operation })]),
-        _ => merge([bytes("key", key), json!({ "operation": operation }), derived(&trace.placement)]),
+        OperationKind::Transaction => {
+            merge([bytes("transaction", key), json!({ "operation": operation })])
+        }
+        _ => {
+            merge([bytes("key", key), json!({ "operation": operation }), derived(&trace.placement)])
+        }
     };
     let phase = |TracedPhase { phase, started, round_trips }: &TracedPhase| {
         let started = started.since(trace.started);
         json!({ "name": phase.name(), "started_us": started, "round_trips": round_trips })
     };
     let route = json!({
-        "coordinator": trace.coordinator, "messages": list(&trace.messages, |message| traced(message, trace)),
-        "taken_for_dead": trace.taken_for_dead, "hinted": trace.hinted,
+        "coordinator": trace.coordinator,
+        "messages": list(&trace.messages, |message| traced(message, trace)),
+        "taken_for_dead": trace.taken_for_dead,
+        "hinted": trace.hinted,
     });
 
     let outcome = match &trace.answer {
@@ -291,7 +392,8 @@ fn explained(operation: OperationKind, key: &[u8], put: &Option<Vec<u8>>, trace:
         }
         Ok(OpReport::Read(ReadReport { value, acks, needed, version, repaired, .. })) => {
             let version = version.map(|version| version.to_string());
-            let quorum = json!({ "acks": acks, "needed": needed, "version": version, "repaired": repaired });
+            let quorum =
+                json!({ "acks": acks, "needed": needed, "version": version, "repaired": repaired });
             merge([value_or_null(value.as_deref()), quorum])
         }
         Ok(OpReport::Committed(_)) => Value::Null,
@@ -321,17 +423,29 @@ fn traced(message: &TracedMessage, trace: &Explanation) -> Value {
 fn ring_change(report: &RingChangeReport, base: TimeBase) -> Value {
     let count = |number: u64| report.is_counted().then_some(number);
     json!({
-        "node": report.nodes.join(", "), "tokens": count(report.tokens.into()), "moved_keys": count(report.moved_keys),
-        "copied": count(report.copied), "minimum": count(report.minimum), "copies": count(report.copies),
-        "fair_share": report.is_counted().then_some(report.fair_share), "modulo_moved": count(report.modulo_moved),
-        "between_others": report.between_others, "pairs": report.pairs, "epoch": report.epoch,
-        base.field(): Duration::from(report.took), "new_primaries": report.new_primaries,
+        "node": report.nodes.join(", "),
+        "tokens": count(report.tokens.into()),
+        "moved_keys": count(report.moved_keys),
+        "copied": count(report.copied),
+        "minimum": count(report.minimum),
+        "copies": count(report.copies),
+        "fair_share": report.is_counted().then_some(report.fair_share),
+        "modulo_moved": count(report.modulo_moved),
+        "between_others": report.between_others,
+        "pairs": report.pairs,
+        "epoch": report.epoch,
+        base.field(): Duration::from(report.took),
+        "new_primaries": report.new_primaries,
     })
 }
 
 fn removal(report: &RingChangeReport, base: TimeBase) -> Value {
     let nodes = json!({ "nodes": report.nodes, "lost_keys": report.lost_keys });
-    let lost = if report.lost_keys.is_some() { key_lists("lost", &report.lost) } else { json!({ "lost": null }) };
+    let lost = if report.lost_keys.is_some() {
+        key_lists("lost", &report.lost)
+    } else {
+        json!({ "lost": null })
+    };
     merge([ring_change(report, base), nodes, lost])
 }
 
@@ -344,13 +458,17 @@ fn loaded(load: &LoadReport, base: TimeBase) -> Value {
 }
 
 fn ring_plan(plan: &RingPlan) -> Value {
-    let balance = |(cv, max_over_mean): (f64, f64)| json!({ "cv": cv, "max_over_mean": max_over_mean });
+    let balance =
+        |(cv, max_over_mean): (f64, f64)| json!({ "cv": cv, "max_over_mean": max_over_mean });
     // If nothing would move, there is no such node.
     let traffic = |node: Option<PlannedTraffic>| merge([derived(node)]);
     let effects = json!({
-        "members": plan.members, "bytes": plan.bytes(),
-        "busiest_sender": traffic(plan.busiest_sender()), "busiest_receiver": traffic(plan.busiest_receiver()),
-        "balance_before": balance(plan.balance_before), "balance_after": balance(plan.balance_after),
+        "members": plan.members,
+        "bytes": plan.bytes(),
+        "busiest_sender": traffic(plan.busiest_sender()),
+        "busiest_receiver": traffic(plan.busiest_receiver()),
+        "balance_before": balance(plan.balance_before),
+        "balance_after": balance(plan.balance_after),
     });
     merge([
         json!({ "change": if plan.joins { "addnode" } else { "removenode" } }),
@@ -359,11 +477,16 @@ fn ring_plan(plan: &RingPlan) -> Value {
     ])
 }
 
-fn repair(RepairReport { pairs, left_out, compared, took, .. }: &RepairReport, base: TimeBase) -> Value {
+fn repair(
+    RepairReport { pairs, left_out, compared, took, .. }: &RepairReport,
+    base: TimeBase,
+) -> Value {
     let repaired: u64 = pairs.iter().map(|pair| pair.keys).sum();
     let groups = optional("groups", (base == TimeBase::Virtual).then_some(compared.groups));
     let counts = json!({
-        "digests": compared.digests, "tombstones_collectable": compared.tombstones, "dropped": compared.dropped,
+        "digests": compared.digests,
+        "tombstones_collectable": compared.tombstones,
+        "dropped": compared.dropped,
         base.field(): Duration::from(*took),
     });
     merge([json!({ "repaired": repaired, "pairs": pairs, "left_out": left_out }), groups, counts])
@@ -380,7 +503,9 @@ fn node_state(StatusReport { node, owns, host_id, .. }: &StatusReport) -> Value 
 /// Serializes stats, reporting null rather than 0 for nodes that are down.
 fn cluster_stats(stats: &StatsReport) -> Value {
     let mut object = derived(stats);
-    for (index, _) in stats.nodes.iter().enumerate().filter(|(_, node)| node.state == NodeState::Down) {
+    for (index, _) in
+        stats.nodes.iter().enumerate().filter(|(_, node)| node.state == NodeState::Down)
+    {
         for unknown in ["keys", "cache_hits", "cache_misses", "log_bytes"] {
             object["nodes"][index][unknown] = Value::Null;
         }
@@ -390,12 +515,20 @@ fn cluster_stats(stats: &StatsReport) -> Value {
 
 fn store(response: &StoreResponse) -> Value {
     let object = findings::json(&super::store::findings(response));
-    if let StoreResponse::Where { key, .. } = response { merge([bytes("key", key), object]) } else { object }
+    if let StoreResponse::Where { key, .. } = response {
+        merge([bytes("key", key), object])
+    } else {
+        object
+    }
 }
 
 fn clients_started(options: &ClientsOptions, until: Time) -> Value {
     let level = options.level.map(Level::name);
-    let rest = json!({ "reads": options.reads, "level": level, "until_us": (until < Time::NEVER).then_some(until) });
+    let rest = json!({
+        "reads": options.reads,
+        "level": level,
+        "until_us": (until < Time::NEVER).then_some(until),
+    });
     merge([json!({ "done": false }), load(options), rest])
 }
 
@@ -433,18 +566,29 @@ fn check(report: &CheckReport) -> Value {
     json!({
         "violations": report.violations,
         "checked": list(&report.checked, |(name, over)| json!({ "invariant": name, "over": over })),
-        "unchecked": list(&report.unchecked, |(name, what)| json!({ "invariant": name, "what": what })),
+        "unchecked": list(&report.unchecked, |(name, what)| json!({
+            "invariant": name,
+            "what": what,
+        })),
     })
 }
 
 fn help(subject: HelpSubject) -> Value {
     let command = |spec: &Spec| {
         let Spec { name, group, summary, example, .. } = spec;
-        json!({ "name": name, "usage": spec.usage(), "group": group.name(), "summary": summary, "example": example })
+        json!({
+            "name": name,
+            "usage": spec.usage(),
+            "group": group.name(),
+            "summary": summary,
+            "example": example,
+        })
     };
     match subject {
         HelpSubject::Command(spec) => command(spec),
-        HelpSubject::Topic(topic) => json!({ "names": topic.names, "text": topic.text, "example": topic.example }),
+        HelpSubject::Topic(topic) => {
+            json!({ "names": topic.names, "text": topic.text, "example": topic.example })
+        }
         HelpSubject::Basics | HelpSubject::Engine | HelpSubject::Everything => {
             json!({ "commands": list(SPECS, command) })
         }

@@ -4,7 +4,8 @@ use std::borrow::Borrow;
 
 use kvsim_core::error::first_names;
 use kvsim_sim::api::{
-    LeaderReport, LeaderView, MemberState, MemberViewReport, MembersReport, NoLeaderReason, NodeState,
+    LeaderReport, LeaderView, MemberState, MemberViewReport, MembersReport, NoLeaderReason,
+    NodeState,
 };
 
 use super::TextWriter;
@@ -12,8 +13,12 @@ use super::TextWriter;
 pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
     let term = report.term;
     match &report.leader {
-        Some(leader) if report.is_ready => out.lead(&format!("{leader} is the leader, in term {term}")),
-        Some(leader) => out.lead(&format!("{leader} is elected for term {term}, and waits for the voters")),
+        Some(leader) if report.is_ready => {
+            out.lead(&format!("{leader} is the leader, in term {term}"))
+        }
+        Some(leader) => {
+            out.lead(&format!("{leader} is elected for term {term}, and waits for the voters"))
+        }
         None => {}
     }
     if let Some(NoLeaderReason { why, remedy }) = &report.absence {
@@ -28,7 +33,9 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
     });
     out.line(&format!("voters: {}", Vec::from_iter(voters).join(", ")));
     for node in &report.lost_votes {
-        out.line(&format!("{node} has lost its vote with part of its log, and waits to be restored"));
+        out.line(&format!(
+            "{node} has lost its vote with part of its log, and waits to be restored"
+        ));
     }
 
     if report.leader.is_none() {
@@ -44,7 +51,9 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
 
 fn leader_view(LeaderView { node, leader, term }: &LeaderView) -> String {
     match leader {
-        Some(leader) if leader == node => format!("{node} believes it is the leader, in term {term}"),
+        Some(leader) if leader == node => {
+            format!("{node} believes it is the leader, in term {term}")
+        }
         Some(leader) => format!("{node} believes {leader} is the leader, in term {term}"),
         None => format!("{node} knows no leader"),
     }
@@ -64,22 +73,30 @@ pub(super) fn members(out: &mut TextWriter, report: &MembersReport) {
     }
 }
 
-/// Shows a row for each member as most others see it, and below the table the observers that disagree.
+/// Shows a row for each member as most others see it, and below the table the observers that
+/// disagree.
 fn all_views(out: &mut TextWriter, report: &MembersReport) {
     let mut rows = Vec::new();
     let mut minorities = Vec::new();
     // The report is sorted by member, so each chunk holds all views of one member.
     for views in report.members.chunk_by(|one, other| one.id == other.id) {
-        // A member always says that it is up, so its own view counts only if nobody else can be asked.
+        // A member always says that it is up, so its own view counts only if nobody else can be
+        // asked.
         let others = || views.iter().filter(|view| view.as_seen_by != view.id);
         let votes = |state: MemberState| others().filter(|view| view.state == state).count();
         // A tie between views goes to the worse state.
-        let common = others().max_by_key(|view| (votes(view.state), view.state, view.epoch)).unwrap_or(&views[0]);
+        let common = others()
+            .max_by_key(|view| (votes(view.state), view.state, view.epoch))
+            .unwrap_or(&views[0]);
 
         // A state needs more than half of the other nodes' views.
         let is_disputed = votes(common.state) * 2 <= others().count() && others().count() > 0;
         let summary = MemberViewReport {
-            phi: views.iter().filter(|view| view.state == common.state).map(|view| view.phi).fold(0.0, f64::max),
+            phi: views
+                .iter()
+                .filter(|view| view.state == common.state)
+                .map(|view| view.phi)
+                .fold(0.0, f64::max),
             incarnation: views.iter().map(|view| view.incarnation).max().unwrap_or_default(),
             epoch: views.iter().map(|view| view.epoch).max().unwrap_or_default(),
             ..common.clone()
@@ -87,8 +104,11 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
         rows.push(row(&summary, if is_disputed { "disputed" } else { common.state.name() }));
 
         for state in MemberState::ALL.into_iter().filter(|state| *state != common.state) {
-            let observers: Vec<&str> =
-                views.iter().filter(|view| view.state == state).map(|view| &*view.as_seen_by).collect();
+            let observers: Vec<&str> = views
+                .iter()
+                .filter(|view| view.state == state)
+                .map(|view| &*view.as_seen_by)
+                .collect();
             if !observers.is_empty() {
                 minorities.push(((state.name(), observers), &*common.id));
             }
@@ -99,18 +119,33 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
     // `leaders` has one entry for each node that was asked.
     match &report.leaders[..] {
         [only] => return out.line(&format!("only {} is running", only.node)),
-        all if minorities.is_empty() => out.line(&format!("all {} running nodes agree on who is up", all.len())),
+        all if minorities.is_empty() => {
+            out.line(&format!("all {} running nodes agree on who is up", all.len()))
+        }
         all => out.line(&format!("the {} running nodes do not agree on who is up:", all.len())),
     }
     for ((state, observers), members) in super::group_by_key(minorities) {
         let see = if observers.len() == 1 { "sees" } else { "see" };
-        let seen = if members == observers && members.len() == 1 { "itself".to_owned() } else { names(&members) };
+        let seen = if members == observers && members.len() == 1 {
+            "itself".to_owned()
+        } else {
+            names(&members)
+        };
         out.line(&format!("{} {see} {seen} as {state}", names(&observers)));
     }
 }
 
-fn row(MemberViewReport { id, phi, incarnation, epoch, .. }: &MemberViewReport, state: &str) -> [String; 5] {
-    [id.clone(), state.to_owned(), format!("{phi:.1}"), incarnation.to_string(), epoch.0.to_string()]
+fn row(
+    MemberViewReport { id, phi, incarnation, epoch, .. }: &MemberViewReport,
+    state: &str,
+) -> [String; 5] {
+    [
+        id.clone(),
+        state.to_owned(),
+        format!("{phi:.1}"),
+        incarnation.to_string(),
+        epoch.0.to_string(),
+    ]
 }
 
 fn names(nodes: &[impl Borrow<str>]) -> String {

@@ -3,8 +3,8 @@
 use kvsim_core::protocol::hints::{HintCounts, HintOutcome};
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{
-    LossesReport, LostWrite, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics, QueueCounts, ReadReport,
-    WriteSummary,
+    LossesReport, LostWrite, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics,
+    QueueCounts, ReadReport, WriteSummary,
 };
 
 use super::TextWriter;
@@ -26,8 +26,18 @@ pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
             bytes(node.log_bytes),
         ]
     });
-    let header =
-        ["node", "ok", "failed", "indeterminate", "in flight", "cache hits", "misses", "hints", "tombstones", "log"];
+    let header = [
+        "node",
+        "ok",
+        "failed",
+        "indeterminate",
+        "in flight",
+        "cache hits",
+        "misses",
+        "hints",
+        "tombstones",
+        "log",
+    ];
     out.table(header, 1, rows);
     out.dim("operations are counted at their coordinator, since its start");
 }
@@ -43,8 +53,15 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     let delivered = grouped(messages.delivered);
     let dropped = grouped(messages.dropped);
     let in_flight = grouped(messages.in_flight);
-    let twice = if messages.duplicated > 0 { grouped(messages.duplicated) + " duplicated, " } else { String::new() };
-    out.line(&format!("{sent} between nodes: {twice}{delivered} delivered, {dropped} dropped, {in_flight} in flight"));
+    let twice = if messages.duplicated > 0 {
+        grouped(messages.duplicated) + " duplicated, "
+    } else {
+        String::new()
+    };
+    out.line(&format!(
+        "{sent} between nodes: {twice}{delivered} delivered, {dropped} dropped, {in_flight} \
+         in flight"
+    ));
     if let Some(queues) = &report.queues {
         out.line(&queue_fates(queues));
     }
@@ -55,7 +72,11 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
 
     let hits = report.cache_hits;
     let reads = hits + report.cache_misses;
-    out.line(&format!("{} of values at replicas, {} from the cache", counted(reads, "read"), share(hits, reads)));
+    out.line(&format!(
+        "{} of values at replicas, {} from the cache",
+        counted(reads, "read"),
+        share(hits, reads)
+    ));
     out.line(&counted(report.read_repairs, "read repair"));
 
     if repairs.passes > 0 {
@@ -63,9 +84,14 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
         let versions = counted(repairs.versions_streamed, "version");
         let size = bytes(repairs.bytes_streamed);
         let tombstones = counted(repairs.tombstones_collectable, "tombstone");
-        out.line(&format!("{passes}: {versions} ({size}) sent to replicas that lacked them, {tombstones} purged"));
+        out.line(&format!(
+            "{passes}: {versions} ({size}) sent to replicas that lacked them, {tombstones} purged"
+        ));
         if repairs.values_dropped > 0 {
-            out.line(&format!("dropped {} that other replicas had deleted", counted(repairs.values_dropped, "value")));
+            out.line(&format!(
+                "dropped {} that other replicas had deleted",
+                counted(repairs.values_dropped, "value")
+            ));
         }
     }
 
@@ -85,8 +111,10 @@ fn queue_fates(counts: &QueueCounts) -> String {
         (counts.shed, "shed"),
         (counts.lost_by_kill, "lost with their node"),
     ];
-    let drops =
-        drops.iter().filter(|(count, _)| *count > 0).map(|(count, fate)| format!("{} {fate}, ", grouped(*count)));
+    let drops = drops
+        .iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, fate)| format!("{} {fate}, ", grouped(*count)));
     let served = grouped(counts.served);
     let waiting = grouped(counts.queued);
     format!(
@@ -100,13 +128,19 @@ fn queue_fates(counts: &QueueCounts) -> String {
 fn hints(counts: &HintCounts) -> String {
     let ended = HintOutcome::ALL.iter().map(|outcome| (counts.ended(*outcome), outcome.name()));
     let nonzero = ended.chain([(counts.pending, "pending")]).filter(|(count, _)| *count > 0);
-    let each: Vec<String> = nonzero.map(|(count, name)| format!("{} {name}", grouped(count))).collect();
+    let each: Vec<String> =
+        nonzero.map(|(count, name)| format!("{} {name}", grouped(count))).collect();
     let hints = counted(counts.created, "hint");
     if each.is_empty() { hints } else { format!("{hints}: {}", each.join(", ")) }
 }
 
 /// Shows how many writes were lost to `cause`, and describes the latest ones.
-fn losses(out: &mut TextWriter, cause: &str, losses: &LossesReport, describe: fn(&LostWrite) -> String) {
+fn losses(
+    out: &mut TextWriter,
+    cause: &str,
+    losses: &LossesReport,
+    describe: fn(&LostWrite) -> String,
+) {
     if losses.count > 0 {
         out.line(&format!("acknowledged writes lost to {cause}: {}", grouped(losses.count)));
     }
@@ -122,8 +156,10 @@ fn losses(out: &mut TextWriter, cause: &str, losses: &LossesReport, describe: fn
 fn lost_to_skew(LostWrite { lost, winner, before, ahead, .. }: &LostWrite) -> String {
     let before = timespan(Duration::from(*before));
     let ahead = timespan(Duration::from(*ahead));
-    let winner =
-        format!("a write through {} that came {before} earlier with a timestamp {ahead} later", winner.through);
+    let winner = format!(
+        "a write through {} that came {before} earlier with a timestamp {ahead} later",
+        winner.through
+    );
     format!("written through {} at {}, hidden by {winner}", lost.through, clock(lost.at))
 }
 
@@ -143,7 +179,11 @@ pub(super) fn lost_writes(out: &mut TextWriter, writes: &[LostWrite]) {
         let long_value = format!("a long value of {key}");
         for (label, write) in [("lost write:", lost), ("hidden by: ", winner)] {
             let what = written(write, |value| format!("{key} = {value}"), &deletion, &long_value);
-            out.line(&format!("{label} {what}, acknowledged by {} at {} s", write.through, precise_clock(write.at)));
+            out.line(&format!(
+                "{label} {what}, acknowledged by {} at {} s",
+                write.through,
+                precise_clock(write.at)
+            ));
         }
     }
     if !writes.is_empty() {
@@ -151,21 +191,30 @@ pub(super) fn lost_writes(out: &mut TextWriter, writes: &[LostWrite]) {
     }
 }
 
-/// Shows the write that a stale read missed, and the writes lost in a conflict that the read resolved.
+/// Shows the write that a stale read missed, and the writes lost in a conflict that the read
+/// resolved.
 pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
     if let Some(missed) = &read.missed {
         let what = written(&missed.write, |value| value, "a delete", "a newer value");
         out.line(&match missed.before.map(Duration::from) {
             Some(Duration::ZERO) => format!("stale: {what} was acknowledged just before"),
             Some(before) => format!("stale: {what} was acknowledged {} earlier", timespan(before)),
-            None => format!("stale: {what} was written in an earlier session, and may have been acknowledged"),
+            None => format!(
+                "stale: {what} was written in an earlier session, and may have been acknowledged"
+            ),
         });
     }
     lost_writes(out, &read.lost);
 }
 
-/// Describes a write by its value, as a deletion, or as a value that was too long to keep in the report.
-fn written(write: &WriteSummary, value: impl FnOnce(String) -> String, deletion: &str, long_value: &str) -> String {
+/// Describes a write by its value, as a deletion, or as a value that was too long to keep in the
+/// report.
+fn written(
+    write: &WriteSummary,
+    value: impl FnOnce(String) -> String,
+    deletion: &str,
+    long_value: &str,
+) -> String {
     match &write.value {
         Some(bytes) => value(escape::abbreviated(bytes)),
         None if write.is_deletion => deletion.to_owned(),
@@ -175,7 +224,9 @@ fn written(write: &WriteSummary, value: impl FnOnce(String) -> String, deletion:
 
 /// Adds a table with a row for each kind of operation that has occurred.
 pub(super) fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
-    let rows = Vec::from_iter(operations.iter().filter(|op| op.ok + op.failed + op.indeterminate > 0).map(row));
+    let rows = Vec::from_iter(
+        operations.iter().filter(|op| op.ok + op.failed + op.indeterminate > 0).map(row),
+    );
     if rows.is_empty() {
         return;
     }
@@ -185,20 +236,48 @@ pub(super) fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
 
 fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
     let rows = nodes.iter().flat_map(|node| {
-        node.operations.iter().map(row).map(|[op, ok, failed, unknown, mean, p50, _p95, p99, max]| {
-            [node.id.as_deref().unwrap_or("-").to_owned(), op, ok, failed, unknown, mean, p50, p99, max]
-        })
+        node.operations.iter().map(row).map(
+            |[op, ok, failed, unknown, mean, p50, _p95, p99, max]| {
+                [
+                    node.id.as_deref().unwrap_or("-").to_owned(),
+                    op,
+                    ok,
+                    failed,
+                    unknown,
+                    mean,
+                    p50,
+                    p99,
+                    max,
+                ]
+            },
+        )
     });
     out.line("by the node that coordinated them:");
-    out.table(["node", "op", "ok", "failed", "indeterminate", "mean", "p50", "p99", "max"], 2, rows);
+    out.table(
+        ["node", "op", "ok", "failed", "indeterminate", "mean", "p50", "p99", "max"],
+        2,
+        rows,
+    );
     if nodes.iter().any(|node| node.id.is_none()) {
         out.dim("-: refused before a coordinator was chosen");
     }
 }
 
 fn row(op: &OperationMetrics) -> [String; 9] {
-    // Simulated clients also record the latency of a timeout, so there may be latencies without a success.
-    let latency = |time| if op.ok == 0 && op.max == Duration::ZERO { "-".to_owned() } else { timespan(time) };
+    // Simulated clients also record the latency of a timeout, so there may be latencies without a
+    // success.
+    let latency =
+        |time| if op.ok == 0 && op.max == Duration::ZERO { "-".to_owned() } else { timespan(time) };
     let [mean, p50, p95, p99, max] = [op.mean, op.p50, op.p95, op.p99, op.max].map(latency);
-    [op.kind.name().to_owned(), grouped(op.ok), grouped(op.failed), grouped(op.indeterminate), mean, p50, p95, p99, max]
+    [
+        op.kind.name().to_owned(),
+        grouped(op.ok),
+        grouped(op.failed),
+        grouped(op.indeterminate),
+        mean,
+        p50,
+        p95,
+        p99,
+        max,
+    ]
 }

@@ -1,7 +1,8 @@
 //! `nodes` and `stats`: tables with a row for each node.
 
 use kvsim_sim::api::{
-    ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, StatusReport, stage_name,
+    ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, StatusReport,
+    stage_name,
 };
 
 use super::{TextWriter, TimeBase};
@@ -9,7 +10,13 @@ use crate::command::numbers::{bytes, counted, grouped, percent, share};
 
 pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option<&ChangeUnderWay>) {
     let rows = nodes.iter().map(|StatusReport { node, primary, owns, .. }| {
-        [node.id.clone(), state(node), grouped(node.tokens.into()), percent(*primary), percent(*owns)]
+        [
+            node.id.clone(),
+            state(node),
+            grouped(node.tokens.into()),
+            percent(*primary),
+            percent(*owns),
+        ]
     });
     // A state with faults is wide, so a narrow window may have room for only one more column.
     out.table_keeping(3, ["node", "state", "virtual nodes", "primary for", "replica for"], 2, rows);
@@ -30,7 +37,8 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
 
     let rows = stats.nodes.iter().map(|node| {
         // A node that is down cannot be asked, and 0 would be misleading.
-        let if_up = |number: String| if node.state == NodeState::Down { "?".to_owned() } else { number };
+        let if_up =
+            |number: String| if node.state == NodeState::Down { "?".to_owned() } else { number };
         [
             node.id.clone(),
             state(node),
@@ -43,22 +51,32 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
     out.table(["node", "state", "copies", "log size", "cache hits", "misses"], 2, rows);
 
     let at_least = if stats.is_partial { "at least " } else { "" };
-    let mut totals = format!("{at_least}{}, {}", counted(stats.keys, "key"), counted(stats.copies, "copy"));
+    let mut totals =
+        format!("{at_least}{}, {}", counted(stats.keys, "key"), counted(stats.copies, "copy"));
     if stats.copies > 0 && stats.nodes.len() > 1 {
-        totals += &format!("; the fullest node has {:.2} times its fair share", stats.max_over_mean);
+        totals +=
+            &format!("; the fullest node has {:.2} times its fair share", stats.max_over_mean);
     }
     out.line(&totals);
 
     let hits: u64 = stats.nodes.iter().map(|node| node.cache_hits).sum();
     let reads = hits + stats.nodes.iter().map(|node| node.cache_misses).sum::<u64>();
     if reads > 0 {
-        out.line(&format!("cache hit rate {} ({} of {})", share(hits, reads), grouped(hits), counted(reads, "lookup")));
+        out.line(&format!(
+            "cache hit rate {} ({} of {})",
+            share(hits, reads),
+            grouped(hits),
+            counted(reads, "lookup")
+        ));
     }
 }
 
 /// Returns a line such as `12 operations: 11 ok, 1 failed`.
-fn operations(OperationCounts { issued, ok, failed, indeterminate, in_flight }: OperationCounts) -> String {
-    let mut line = format!("{}: {} ok, {} failed", counted(issued, "operation"), grouped(ok), grouped(failed));
+fn operations(
+    OperationCounts { issued, ok, failed, indeterminate, in_flight }: OperationCounts,
+) -> String {
+    let mut line =
+        format!("{}: {} ok, {} failed", counted(issued, "operation"), grouped(ok), grouped(failed));
     for (count, outcome) in [(indeterminate, "indeterminate"), (in_flight, "in flight")] {
         if count > 0 {
             line += &format!(", {} {outcome}", grouped(count));
@@ -69,7 +87,13 @@ fn operations(OperationCounts { issued, ok, failed, indeterminate, in_flight }: 
 
 /// Returns a node's state, with its other faults in parentheses.
 pub(super) fn state(node: &NodeReport) -> String {
-    let is_the_state = |fault: &Fault| node.state == NodeState::Paused && matches!(fault, Fault::Pause { .. });
-    let faults: Vec<String> = node.faults.iter().filter(|fault| !is_the_state(fault)).map(Fault::short).collect();
-    if faults.is_empty() { node.state.to_string() } else { format!("{} ({})", node.state, faults.join(", ")) }
+    let is_the_state =
+        |fault: &Fault| node.state == NodeState::Paused && matches!(fault, Fault::Pause { .. });
+    let faults: Vec<String> =
+        node.faults.iter().filter(|fault| !is_the_state(fault)).map(Fault::short).collect();
+    if faults.is_empty() {
+        node.state.to_string()
+    } else {
+        format!("{} ({})", node.state, faults.join(", "))
+    }
 }

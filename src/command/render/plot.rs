@@ -1,4 +1,5 @@
-//! Plots for the terminal. Curves are drawn in Braille dots, and letters tell them apart without colour.
+//! Plots for the terminal. Curves are drawn in Braille dots, and letters tell them apart without
+//! colour.
 
 use anstyle::{AnsiColor, Style};
 use console::{Alignment, measure_text_width, pad_str};
@@ -49,14 +50,23 @@ fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: 
         let tick = layout.y_ticks.iter().find(|(place, _)| nearest(1.0 - place, rows) == row);
         let (label, axis) = tick.map_or(("", '│'), |(_, label)| (label, '┤'));
         let end = cells.iter().rposition(|cell| cell.0 != ' ').map_or(0, |last| last + 1);
-        let runs = cells[..end].chunk_by(|a, b| a.1 == b.1).map(|run| (run[0].1, run.iter().map(|c| c.0).collect()));
+        let runs = cells[..end]
+            .chunk_by(|a, b| a.1 == b.1)
+            .map(|run| (run[0].1, run.iter().map(|c| c.0).collect()));
         out.spans([(DIM, format!("{label:>margin$} {axis}"))].into_iter().chain(runs));
     }
     draw_x_axis(out, layout, x_label, margin, width);
 }
 
-/// Draws the horizontal axis with its ticks and its label. The labels of the vertical axis take `margin` columns.
-fn draw_x_axis(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, margin: usize, width: usize) {
+/// Draws the horizontal axis with its ticks and its label. The labels of the vertical axis take
+/// `margin` columns.
+fn draw_x_axis(
+    out: &mut TextWriter,
+    layout: &PlotLayout,
+    x_label: &str,
+    margin: usize,
+    width: usize,
+) {
     let columns = width - margin - 2;
     let mut axis = vec!['─'; columns];
     let mut labels = String::new();
@@ -83,7 +93,8 @@ fn draw_legend(out: &mut TextWriter, layout: &PlotLayout, width: usize) {
     for line in entries.chunks((width + 3) / (room + 3)) {
         out.spans(line.iter().enumerate().flat_map(|(nth, (name, (letter, color)))| {
             // The last entry is not padded, so that the line does not end in spaces.
-            let name = pad_str(name, if nth + 1 < line.len() { room } else { 0 }, Alignment::Left, None);
+            let name =
+                pad_str(name, if nth + 1 < line.len() { room } else { 0 }, Alignment::Left, None);
             [(color.on_default().bold(), letter.to_string()), (Style::new(), format!(": {name}"))]
         }));
     }
@@ -115,10 +126,12 @@ struct Canvas {
 impl Canvas {
     /// Joins points with straight lines, and returns the cells touched.
     fn curve(&mut self, points: &[(f64, f64)], color: AnsiColor) -> Vec<usize> {
-        // Positions count in dots, from the middle of the first cell to the middle of the last, where the ticks are.
+        // Positions count in dots, from the middle of the first cell to the middle of the last,
+        // where the ticks are.
         let width = 2.0 * (self.columns - 1) as f64;
         let height = 4.0 * (self.rows - 1) as f64;
-        let dots: Vec<_> = points.iter().map(|(x, y)| (1.0 + x * width, 2.0 + (1.0 - y) * height)).collect();
+        let dots: Vec<_> =
+            points.iter().map(|(x, y)| (1.0 + x * width, 2.0 + (1.0 - y) * height)).collect();
 
         let mut path = Vec::new();
         // The first point is joined with itself, so a curve of one point is drawn too.
@@ -128,7 +141,8 @@ impl Canvas {
                 let x = (from.0 + part * (to.0 - from.0)) as usize;
                 let y = (from.1 + part * (to.1 - from.1)) as usize;
                 let cell = y / 4 * self.columns + x / 2;
-                // `max` resets spaces and band shading to the empty pattern, but keeps existing dots.
+                // `max` resets spaces and band shading to the empty pattern, but keeps existing
+                // dots.
                 let dots = u32::from(self.cells[cell].0).max(NO_DOTS) | DOTS[y % 4][x % 2];
                 self.cells[cell] = (char::from_u32(dots).unwrap_or(' '), color.on_default());
                 path.push(cell);
@@ -138,7 +152,8 @@ impl Canvas {
         path
     }
 
-    /// Puts letters on each curve, from its end backwards. No letter hides another, so equal curves show all of theirs.
+    /// Puts letters on each curve, from its end backwards. No letter hides another, so equal curves
+    /// show all of theirs.
     fn add_letters(&mut self, paths: &[Vec<usize>]) {
         for (path, (letter, color)) in paths.iter().zip(PENS) {
             for stretch in path.rchunks(LETTER_DISTANCE) {
@@ -163,7 +178,8 @@ const MIN_ROWS: usize = 12;
 const LETTER_DISTANCE: usize = 16;
 const SHADE: char = '░';
 const DIM: Style = Style::new().dimmed();
-const PENS: [(char, AnsiColor); 3] = [('a', AnsiColor::Cyan), ('b', AnsiColor::Yellow), ('c', AnsiColor::Green)];
+const PENS: [(char, AnsiColor); 3] =
+    [('a', AnsiColor::Cyan), ('b', AnsiColor::Yellow), ('c', AnsiColor::Green)];
 /// The empty Braille pattern. All other characters of a canvas come before it in Unicode.
 const NO_DOTS: u32 = 0x2800;
 /// The bit of each dot, by row and column.

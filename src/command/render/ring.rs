@@ -27,7 +27,13 @@ fn belongs_on(key: &[u8], replicas: &[String]) -> String {
 }
 
 /// Draws the ring, or lists every token.
-pub(super) fn ring(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>, lists_tokens: bool, verbose: bool) {
+pub(super) fn ring(
+    out: &mut TextWriter,
+    ring: &RingReport,
+    key: Option<&Key>,
+    lists_tokens: bool,
+    verbose: bool,
+) {
     if lists_tokens {
         for token in &ring.tokens {
             out.line(&format!("{:016x}  {}", token.token, token.replicas.join(" ")));
@@ -51,11 +57,18 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
 
     let label = widest(ring.owners.iter().map(|owner| &owner.id));
     let width = out.style.width.min(MAX_WIDTH);
-    let bar = if width < label + SHARE_WIDTH + BAR_WIDTH + MIN_COLUMNS + MARK_WIDTH + 3 { 0 } else { BAR_WIDTH };
+    let bar = if width < label + SHARE_WIDTH + BAR_WIDTH + MIN_COLUMNS + MARK_WIDTH + 3 {
+        0
+    } else {
+        BAR_WIDTH
+    };
     let left = label + SHARE_WIDTH + bar + 2;
     let window = RingWindow::of(ring, key, width.saturating_sub(left + 1 + MARK_WIDTH).max(2));
 
-    let titles = [format!("{:label$}  share{}", "", if bar > 0 { " of the ring" } else { "" }), String::new()];
+    let titles = [
+        format!("{:label$}  share{}", "", if bar > 0 { " of the ring" } else { "" }),
+        String::new(),
+    ];
     let headings = window.as_ref().map(|window| window.headings(key)).unwrap_or_default();
     for (title, heading) in titles.iter().zip(headings) {
         if !title.is_empty() || !heading.is_empty() {
@@ -65,10 +78,15 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
 
     let largest = ring.owners.iter().map(|owner| owner.primary).fold(0.0, f64::max);
     let percentages = ring.owners.iter().map(|owner| percent(owner.primary));
-    let rows = Vec::from_iter(ring.owners.iter().zip(percentages).filter(|(owner, _)| is_shown(ring, owner, replicas)));
+    let rows = Vec::from_iter(
+        ring.owners.iter().zip(percentages).filter(|(owner, _)| is_shown(ring, owner, replicas)),
+    );
     for (owner, share) in &rows {
-        let bars = "█".repeat((owner.primary / largest * bar.saturating_sub(1) as f64).ceil() as usize);
-        let arcs = window.as_ref().map_or(String::new(), |window| format!("|{}", window.row(&owner.id, replicas)));
+        let bars =
+            "█".repeat((owner.primary / largest * bar.saturating_sub(1) as f64).ceil() as usize);
+        let arcs = window
+            .as_ref()
+            .map_or(String::new(), |window| format!("|{}", window.row(&owner.id, replicas)));
         let row = format!("{:label$}{share:>SHARE_WIDTH$} {bars}", owner.id);
         out.row(format!("{row:left$}{arcs}").trim_end());
     }
@@ -84,23 +102,29 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
     match replicas.len() {
         0 => {}
         1 => out.dim("The first node clockwise from the key stores it."),
-        count => out.dim(&format!("The first {count} different nodes clockwise from the key store it.")),
+        count => {
+            out.dim(&format!("The first {count} different nodes clockwise from the key store it."))
+        }
     }
 }
 
 /// Returns a line such as `5 nodes, 128 virtual nodes each, 3 replicas per key`.
 fn summary(ring: &RingReport) -> String {
     let vnodes = match &ring.owners[..] {
-        [first, others @ ..] if !others.is_empty() && others.iter().all(|other| other.tokens == first.tokens) => {
+        [first, others @ ..]
+            if !others.is_empty() && others.iter().all(|other| other.tokens == first.tokens) =>
+        {
             counted(first.tokens.into(), "virtual node") + " each"
         }
         _ => counted(ring.tokens.len() as u64, "virtual node"),
     };
-    let replicas = counted(ring.tokens.first().map_or(0, |token| token.replicas.len()) as u64, "replica");
+    let replicas =
+        counted(ring.tokens.first().map_or(0, |token| token.replicas.len()) as u64, "replica");
     format!("{}, {vnodes}, {replicas} per key", counted(ring.owners.len() as u64, "node"))
 }
 
-/// Returns true if a node gets a row. Large rings show only the replicas and the largest and smallest owners.
+/// Returns true if a node gets a row. Large rings show only the replicas and the largest and
+/// smallest owners.
 fn is_shown(ring: &RingReport, owner: &OwnerReport, replicas: &[String]) -> bool {
     if ring.owners.len() <= MAX_NODES || replicas.contains(&owner.id) {
         return true;
@@ -122,16 +146,25 @@ struct RingWindow<'a> {
 }
 
 impl<'a> RingWindow<'a> {
-    /// Returns the whole of a small ring, or the part around the walk from `key`. A large ring without a key has none.
+    /// Returns the whole of a small ring, or the part around the walk from `key`. A large ring
+    /// without a key has none.
     fn of(ring: &'a RingReport, key: Option<&Key>, columns: usize) -> Option<RingWindow<'a>> {
         let is_small = ring.tokens.len() <= MAX_TOKENS;
         let Some(key) = key else {
-            return is_small.then_some(RingWindow { ring, start: 0, length: WHOLE_RING, columns, walk: Vec::new() });
+            return is_small.then_some(RingWindow {
+                ring,
+                start: 0,
+                length: WHOLE_RING,
+                columns,
+                walk: Vec::new(),
+            });
         };
 
         let last = ring.replicas(key).last();
         let mut walk = Vec::new();
-        for index in (0..ring.tokens.len()).cycle().skip(ring.owner_index(key)).take(ring.tokens.len()) {
+        for index in
+            (0..ring.tokens.len()).cycle().skip(ring.owner_index(key)).take(ring.tokens.len())
+        {
             walk.push(index);
             // The first replica of a token is the node that the token belongs to.
             if ring.tokens[index].replicas.first() == last {
@@ -141,9 +174,16 @@ impl<'a> RingWindow<'a> {
 
         let walked = u128::from(ring.tokens[*walk.last()?].token.wrapping_sub(key.token().0)) + 1;
         let length = if is_small { WHOLE_RING } else { WHOLE_RING.min(walked * 3 / 2) };
-        // The window begins a little before the key, but never so early that the end of the walk falls outside.
+        // The window begins a little before the key, but never so early that the end of the walk
+        // falls outside.
         let before = (length / 8).min((length - walked) / 2);
-        Some(RingWindow { ring, start: key.token().0.wrapping_sub(before as u64), length, columns, walk })
+        Some(RingWindow {
+            ring,
+            start: key.token().0.wrapping_sub(before as u64),
+            length,
+            columns,
+            walk,
+        })
     }
 
     /// Returns the column of a hash; `None` outside the window.
@@ -156,7 +196,9 @@ impl<'a> RingWindow<'a> {
     fn headings(&self, key: Option<&Key>) -> [String; 2] {
         let part = match self.length {
             WHOLE_RING => "the whole ring".to_owned(),
-            length => format!("{} % of the ring", significant(100.0 * length as f64 / WHOLE_RING as f64)),
+            length => {
+                format!("{} % of the ring", significant(100.0 * length as f64 / WHOLE_RING as f64))
+            }
         };
         let pointer = if let Some(key) = key
             && let Some(column) = self.column(key.token().0)
@@ -171,7 +213,8 @@ impl<'a> RingWindow<'a> {
     /// Returns the row of `node`: its arcs, its tokens, and the rank of each token on the walk.
     fn row(&self, node: &str, replicas: &[String]) -> String {
         let tokens = &self.ring.tokens;
-        let is_own = |index: &usize| tokens[*index].replicas.first().is_some_and(|owner| owner == node);
+        let is_own =
+            |index: &usize| tokens[*index].replicas.first().is_some_and(|owner| owner == node);
 
         let arc = |column: usize| {
             // A column covers many hashes. It shows the owner of the one in its middle.
@@ -187,11 +230,17 @@ impl<'a> RingWindow<'a> {
             cells[column] = 'o';
         }
 
-        let rank = replicas.iter().position(|replica| replica == node).and_then(|rank| RANKS.get(rank));
-        for (nth, column) in self.walk.iter().copied().filter(is_own).filter_map(column_of).enumerate() {
+        let rank =
+            replicas.iter().position(|replica| replica == node).and_then(|rank| RANKS.get(rank));
+        for (nth, column) in
+            self.walk.iter().copied().filter(is_own).filter_map(column_of).enumerate()
+        {
             // A node is a replica only once, so the walk skips its later tokens.
-            let mark = format!(" {} ", if nth == 0 { rank.copied().unwrap_or_default() } else { "skip" });
-            let is_free = |at: &usize| cells[*at..*at + mark.len()].iter().all(|cell| matches!(cell, '-' | ' '));
+            let mark =
+                format!(" {} ", if nth == 0 { rank.copied().unwrap_or_default() } else { "skip" });
+            let is_free = |at: &usize| {
+                cells[*at..*at + mark.len()].iter().all(|cell| matches!(cell, '-' | ' '))
+            };
             // Rank labels shift right past other tokens. "skip" is omitted if it does not fit.
             let last = if nth == 0 { self.columns } else { column + 1 };
             if let Some(at) = (column + 1..=last).find(is_free) {
@@ -202,7 +251,8 @@ impl<'a> RingWindow<'a> {
     }
 }
 
-const RANKS: [&str; kvsim_core::types::MAX_COPIES] = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
+const RANKS: [&str; kvsim_core::types::MAX_COPIES] =
+    ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
 /// The number of hashes.
 const WHOLE_RING: u128 = 1 << 64;
 /// Rings with up to this many tokens are drawn in full.

@@ -1,7 +1,10 @@
-//! `addnode`, `removenode`, `plan` and `repair`: the data that moved, compared with the minimum and with `hash mod N`.
+//! `addnode`, `removenode`, `plan` and `repair`: the data that moved, compared with the minimum and
+//! with `hash mod N`.
 
 use kvsim_core::protocol::ring_change::RepairStats;
-use kvsim_sim::api::{NewPrimaries, PairReport, PlannedStatus, RepairReport, RingChangeReport, RingPlan};
+use kvsim_sim::api::{
+    NewPrimaries, PairReport, PlannedStatus, RepairReport, RingChangeReport, RingPlan,
+};
 
 use super::TextWriter;
 use crate::command::escape;
@@ -34,12 +37,19 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
         if let (Some(sender), Some(receiver)) = (plan.busiest_sender(), plan.busiest_receiver()) {
             out.line(&format!("{} in all", bytes(plan.bytes())));
             for (role, node) in [("sender", sender), ("receiver", receiver)] {
-                out.line(&format!("busiest {role} {}: {}, {}", node.id, counted(node.keys, "copy"), bytes(node.bytes)));
+                out.line(&format!(
+                    "busiest {role} {}: {}, {}",
+                    node.id,
+                    counted(node.keys, "copy"),
+                    bytes(node.bytes)
+                ));
             }
         }
         let (_, before) = plan.balance_before;
         let (_, after) = plan.balance_after;
-        out.line(&format!("the fullest node would have {after:.2} times its fair share (now {before:.2})"));
+        out.line(&format!(
+            "the fullest node would have {after:.2} times its fair share (now {before:.2})"
+        ));
     }
 
     let force = if plan.is_forced { " and with --force" } else { "" };
@@ -57,21 +67,32 @@ pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
     transfers(out, &report.pairs, "version");
 
     if !report.left_out.is_empty() {
-        out.line(&format!("skipped {} (not answering, or unable to write)", report.left_out.join(" ")));
+        out.line(&format!(
+            "skipped {} (not answering, or unable to write)",
+            report.left_out.join(" ")
+        ));
     }
     if dropped > 0 {
-        out.line(&format!("dropped {} that the other replicas had deleted", counted(dropped, "value")));
+        out.line(&format!(
+            "dropped {} that the other replicas had deleted",
+            counted(dropped, "value")
+        ));
     }
     if tombstones > 0 {
         out.line(&format!("purged {}", counted(tombstones, "tombstone")));
     }
-    out.dim(&format!("compared {}; {}", counted(digests, "digest"), out.base.timespan(report.took.into())));
+    out.dim(&format!(
+        "compared {}; {}",
+        counted(digests, "digest"),
+        out.base.timespan(report.took.into())
+    ));
     if let Some(remedy) = &report.remedy {
         out.dim(&format!("hint: include the skipped nodes (at the prompt: {remedy}; repair)"));
     }
 }
 
-/// Shows the data that a change moves. The verbs are in the past tense, or in the conditional for a plan.
+/// Shows the data that a change moves. The verbs are in the past tense, or in the conditional for a
+/// plan.
 fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str; 2]) {
     if report.copies == 0 && report.copied == 0 {
         out.line("nothing to move: there are no keys");
@@ -82,13 +103,21 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str
     let copies = grouped(report.copies);
     let actual = share(report.copied, report.copies);
     // If no key gets a new replica, as when all nodes hold all keys, there is no share to expect.
-    let fair = if report.minimum > 0 { format!("; fair share {}", percent(report.fair_share)) } else { String::new() };
+    let fair = if report.minimum > 0 {
+        format!("; fair share {}", percent(report.fair_share))
+    } else {
+        String::new()
+    };
     out.line(&format!("{moved} {copied} of {copies} copies ({actual}{fair})"));
 
     if let Some(NewPrimaries { keys, on_ring, by_modulo }) = report.new_primaries {
         let ring = format!("{} of {} {got} a new primary", grouped(on_ring), counted(keys, "key"));
         let modulo = format!("with hash mod N, {}", grouped(by_modulo));
-        out.line(&format!("{ring} ({}); {modulo} ({})", share(on_ring, keys), share(by_modulo, keys)));
+        out.line(&format!(
+            "{ring} ({}); {modulo} ({})",
+            share(on_ring, keys),
+            share(by_modulo, keys)
+        ));
     }
     if report.copied > 0 && !report.named_keys.is_empty() {
         let keys: Vec<String> = report.named_keys.iter().map(|key| escape::word(key)).collect();
@@ -103,6 +132,12 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str
 
 fn transfers(out: &mut TextWriter, pairs: &[PairReport], noun: &str) {
     for pair in pairs {
-        out.line(&format!("{} -> {}: {}, {}", pair.from, pair.to, counted(pair.keys, noun), bytes(pair.bytes)));
+        out.line(&format!(
+            "{} -> {}: {}, {}",
+            pair.from,
+            pair.to,
+            counted(pair.keys, noun),
+            bytes(pair.bytes)
+        ));
     }
 }

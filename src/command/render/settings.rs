@@ -13,7 +13,9 @@ pub(super) fn list(out: &mut TextWriter, settings: &[Setting]) {
         out.dim(&meaning(*setting));
         return;
     }
-    let row = |setting: &Setting| [setting.name().name().to_owned(), literal(*setting), meaning(*setting)];
+    let row = |setting: &Setting| {
+        [setting.name().name().to_owned(), literal(*setting), meaning(*setting)]
+    };
     out.table_keeping(2, ["name", "value", "meaning"], 3, settings.iter().map(row));
     out.dim("config NAME VALUE changes one; queue and shed need a capacity");
 }
@@ -33,30 +35,50 @@ pub(super) fn changed(out: &mut TextWriter, change: &SettingChange) {
     }
 }
 
-pub(super) fn replayed(out: &mut TextWriter, change: &SettingChange, commands: usize, [before, now]: [f64; 2]) {
+pub(super) fn replayed(
+    out: &mut TextWriter,
+    change: &SettingChange,
+    commands: usize,
+    [before, now]: [f64; 2],
+) {
     changed(out, change);
     if now > 0.0 {
-        out.line(&format!("the largest share of the ring is {} (was {})", percent(now), percent(before)));
+        out.line(&format!(
+            "the largest share of the ring is {} (was {})",
+            percent(now),
+            percent(before)
+        ));
     }
     if commands == 0 {
         return out.dim("ring draws the new ring");
     }
-    out.dim(&format!("replayed {} on a new cluster; ring draws it", counted(commands as u64, "command")));
+    out.dim(&format!(
+        "replayed {} on a new cluster; ring draws it",
+        counted(commands as u64, "command")
+    ));
 }
 
 /// Returns a sentence on the effect of a setting.
 fn meaning(setting: Setting) -> String {
     let value = literal(setting);
     match setting {
-        Setting::CacheEntries(entries) => format!("each node caches {}", counted(entries as u64, "value")),
-        Setting::Sync(SyncPolicy::Always) => "a node syncs its log before it acknowledges a write".to_owned(),
+        Setting::CacheEntries(entries) => {
+            format!("each node caches {}", counted(entries as u64, "value"))
+        }
+        Setting::Sync(SyncPolicy::Always) => {
+            "a node syncs its log before it acknowledges a write".to_owned()
+        }
         Setting::Sync(SyncPolicy::Interval) => {
             format!("a node syncs its log every {}", duration_literal(SYNC_INTERVAL))
         }
         Setting::Sync(SyncPolicy::Never) => "a node does not sync its log for writes".to_owned(),
-        Setting::Capacity(Some(rate)) => format!("each node serves {} per second", counted(rate, "request")),
+        Setting::Capacity(Some(rate)) => {
+            format!("each node serves {} per second", counted(rate, "request"))
+        }
         Setting::Capacity(None) => "nodes never get busy".to_owned(),
-        Setting::Queue(places) => format!("{} can wait at a busy node", counted(places as u64, "request")),
+        Setting::Queue(places) => {
+            format!("{} can wait at a busy node", counted(places as u64, "request"))
+        }
         Setting::Shed(Some(_)) => format!("a queue drops requests that are older than {value}"),
         Setting::Shed(None) => "a queue drops no request for its age".to_owned(),
         Setting::Hedge(Some(_)) => format!("a read asks further replicas after {value}"),

@@ -7,12 +7,16 @@ use crate::command::escape;
 use crate::command::numbers::{counted, grouped, percent};
 use crate::command::wrap::{flow, widest};
 
-/// Draws a bar for each node. Its length is the node's number of copies, relative to the fullest node.
+/// Draws a bar for each node. Its length is the node's number of copies, relative to the fullest
+/// node.
 pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
     let keys = counted(stats.keys, "key");
     let copies = counted(stats.copies, "copy");
     let at_least = if stats.is_partial { "at least " } else { "" };
-    out.lead(&format!("{at_least}{keys}, stored as {copies} on {}", counted(stats.nodes.len() as u64, "node")));
+    out.lead(&format!(
+        "{at_least}{keys}, stored as {copies} on {}",
+        counted(stats.nodes.len() as u64, "node")
+    ));
 
     let labels = column("node", stats.nodes.iter().map(|node| node.id.clone()));
     let states = column("", stats.nodes.iter().map(unusual_state));
@@ -33,18 +37,32 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
     let label = widest(&labels);
     let widths = Vec::from_iter(numbers.iter().map(widest));
     for (row, bar) in bars.iter().enumerate() {
-        let cells = numbers.iter().zip(&widths).map(|(cells, width)| format!("  {:>width$}", cells[row]));
-        out.row(format!("{:label$}  {bar:room$}{}  {}", labels[row], String::from_iter(cells), states[row]).trim_end());
+        let cells =
+            numbers.iter().zip(&widths).map(|(cells, width)| format!("  {:>width$}", cells[row]));
+        out.row(
+            format!(
+                "{:label$}  {bar:room$}{}  {}",
+                labels[row],
+                String::from_iter(cells),
+                states[row]
+            )
+            .trim_end(),
+        );
     }
-    out.dim(&format!("{PRIMARY} primary: the node is the key's first replica   {OTHER} other copies"));
+    out.dim(&format!(
+        "{PRIMARY} primary: the node is the key's first replica   {OTHER} other copies"
+    ));
 }
 
 /// Returns the columns to the right of the bars, the most important first.
 fn number_columns(stats: &StatsReport) -> Vec<Vec<String>> {
-    let known = |count: u64, is_unknown: bool| if is_unknown { "?".to_owned() } else { grouped(count) };
+    let known =
+        |count: u64, is_unknown: bool| if is_unknown { "?".to_owned() } else { grouped(count) };
     let copies = stats.nodes.iter().map(|node| known(node.keys, node.state == NodeState::Down));
-    let primaries =
-        stats.nodes.iter().map(|node| known(node.primaries, node.state == NodeState::Down && stats.is_partial));
+    let primaries = stats
+        .nodes
+        .iter()
+        .map(|node| known(node.primaries, node.state == NodeState::Down && stats.is_partial));
 
     let mut columns = vec![column("copies", copies), column("primary for", primaries)];
     if !stats.is_partial {
@@ -60,10 +78,15 @@ fn column(title: &str, cells: impl IntoIterator<Item = String>) -> Vec<String> {
 
 /// Returns a node's state, or an empty string if it is up and has no fault.
 fn unusual_state(node: &NodeReport) -> String {
-    if node.state == NodeState::Up && node.faults.is_empty() { String::new() } else { nodes::state(node) }
+    if node.state == NodeState::Up && node.faults.is_empty() {
+        String::new()
+    } else {
+        nodes::state(node)
+    }
 }
 
-/// Returns a bar that has `room` cells for `fullest` copies. A part that is not empty gets at least one cell.
+/// Returns a bar that has `room` cells for `fullest` copies. A part that is not empty gets at least
+/// one cell.
 fn bar(node: &NodeReport, fullest: u64, room: usize) -> String {
     let cells = |keys: u64| (u128::from(keys) * room as u128).div_ceil(fullest.into()) as usize;
     let primary = cells(node.primaries.min(node.keys));
@@ -79,8 +102,11 @@ pub(super) fn node(out: &mut TextWriter, node: &str, primaries: &[Vec<u8>], othe
         }
         out.line(&format!("{} {role}:", grouped(keys.len() as u64)));
 
-        let mut words: Vec<String> =
-            keys.iter().take(MAX_KEYS).map(|key| escape::abbreviated(escape::word(key).as_bytes())).collect();
+        let mut words: Vec<String> = keys
+            .iter()
+            .take(MAX_KEYS)
+            .map(|key| escape::abbreviated(escape::word(key).as_bytes()))
+            .collect();
         if keys.len() > MAX_KEYS {
             words.push(format!("and {} more", grouped((keys.len() - MAX_KEYS) as u64)));
         }
@@ -104,35 +130,39 @@ pub(super) fn key(out: &mut TextWriter, key: &[u8], copies: &[ReplicaCopy], verb
     }
 
     let newest = copies.iter().filter_map(|copy| copy.version).max();
-    let rows = copies.iter().enumerate().map(|(nth, ReplicaCopy { node, state, value, version, intent })| {
-        let holds = match (state, value) {
-            (_, Some(value)) => escape::abbreviated(escape::word(value).as_bytes()),
-            (CopyState::Deleted, _) if intent.is_some() => "(nothing)".to_owned(),
-            (CopyState::Deleted, _) => "(deleted: a tombstone)".to_owned(),
-            (CopyState::Expired, _) => "(expired)".to_owned(),
-            (CopyState::Arriving, _) => "(a write is on its way)".to_owned(),
-            (CopyState::Unknown, _) => "(cannot be read: down or failed)".to_owned(),
-            (CopyState::Stored | CopyState::Missing, _) => "(nothing)".to_owned(),
-        };
+    let rows = copies.iter().enumerate().map(
+        |(nth, ReplicaCopy { node, state, value, version, intent })| {
+            let holds = match (state, value) {
+                (_, Some(value)) => escape::abbreviated(escape::word(value).as_bytes()),
+                (CopyState::Deleted, _) if intent.is_some() => "(nothing)".to_owned(),
+                (CopyState::Deleted, _) => "(deleted: a tombstone)".to_owned(),
+                (CopyState::Expired, _) => "(expired)".to_owned(),
+                (CopyState::Arriving, _) => "(a write is on its way)".to_owned(),
+                (CopyState::Unknown, _) => "(cannot be read: down or failed)".to_owned(),
+                (CopyState::Stored | CopyState::Missing, _) => "(nothing)".to_owned(),
+            };
 
-        let mut remarks = Vec::new();
-        if nth == 0 {
-            remarks.push("primary".to_owned());
-        }
-        // `None` is less than any version, so a replica that lacks the key is out of date too.
-        if !matches!(state, CopyState::Arriving | CopyState::Unknown) && *version < newest {
-            remarks.push("out of date".to_owned());
-        }
-        match intent {
-            Some(Some(new)) => remarks.push(format!("intent to put {}", escape::abbreviated(new))),
-            Some(None) => remarks.push("intent to delete".to_owned()),
-            None => {}
-        }
-        if verbose && let Some(version) = version {
-            remarks.push(format!("version {version}"));
-        }
-        [node.clone(), holds, remarks.join(", ")]
-    });
+            let mut remarks = Vec::new();
+            if nth == 0 {
+                remarks.push("primary".to_owned());
+            }
+            // `None` is less than any version, so a replica that lacks the key is out of date too.
+            if !matches!(state, CopyState::Arriving | CopyState::Unknown) && *version < newest {
+                remarks.push("out of date".to_owned());
+            }
+            match intent {
+                Some(Some(new)) => {
+                    remarks.push(format!("intent to put {}", escape::abbreviated(new)))
+                }
+                Some(None) => remarks.push("intent to delete".to_owned()),
+                None => {}
+            }
+            if verbose && let Some(version) = version {
+                remarks.push(format!("version {version}"));
+            }
+            [node.clone(), holds, remarks.join(", ")]
+        },
+    );
     out.table(["node", "holds", ""], 3, rows);
 }
 

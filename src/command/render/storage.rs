@@ -6,8 +6,8 @@ use kvsim_core::storage::cache::CacheStats;
 use kvsim_core::storage::wal::{SYNC_INTERVAL, SyncPolicy, WalProgress};
 use kvsim_core::types::{Key, Time};
 use kvsim_sim::api::{
-    CacheReport, CacheResult, CachedValue, LogLoss, LogRecord, LogReport, NodeState, TracedAppend, TracedLookup,
-    TracedStorage,
+    CacheReport, CacheResult, CachedValue, LogLoss, LogRecord, LogReport, NodeState, TracedAppend,
+    TracedLookup, TracedStorage,
 };
 
 use super::TextWriter;
@@ -40,13 +40,18 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
     ));
 
     let row = |(record, is_obsolete): &(LogRecord, bool)| {
-        let durability = Some(durability(progress, record.sequence())).filter(|_| record.sequence() > progress.synced);
-        let remarks = Vec::from_iter(is_obsolete.then_some("obsolete").into_iter().chain(durability));
+        let durability = Some(durability(progress, record.sequence()))
+            .filter(|_| record.sequence() > progress.synced);
+        let remarks =
+            Vec::from_iter(is_obsolete.then_some("obsolete").into_iter().chain(durability));
         record_row(record, remarks.join(", "))
     };
     list(out, report.tail.iter().map(row).collect());
     if report.hidden > 0 {
-        out.dim(&format!("{} not shown: see log {node} --all", counted(report.hidden, "internal record")));
+        out.dim(&format!(
+            "{} not shown: see log {node} --all",
+            counted(report.hidden, "internal record")
+        ));
     }
 
     at_risk(out, report);
@@ -80,7 +85,9 @@ pub(super) fn durability(progress: &WalProgress, sequence: u64) -> &'static str 
 /// Returns the kind and the content of a record: `put` and `apple = red`.
 pub(super) fn record_words(record: &LogRecord) -> (&'static str, String) {
     match record {
-        LogRecord::Write(_, "put", value, key, _) if value.is_empty() => ("put", format!("{key} = \"\"")),
+        LogRecord::Write(_, "put", value, key, _) if value.is_empty() => {
+            ("put", format!("{key} = \"\""))
+        }
         LogRecord::Write(_, kind, value, key, _) if value.is_empty() => (kind, key.clone()),
         LogRecord::Write(_, kind, value, key, _) => (kind, format!("{key} = {value}")),
         LogRecord::Control(_, kind, text) => (kind, text.clone()),
@@ -101,8 +108,10 @@ fn at_risk(out: &mut TextWriter, report: &LogReport) {
         return;
     }
     if report.state == NodeState::Down {
-        return out
-            .line(&format!("the operating system still has {}, for a restart to sync", records(synced, appended)));
+        return out.line(&format!(
+            "the operating system still has {}, for a restart to sync",
+            records(synced, appended)
+        ));
     }
     if synced < written {
         out.line(&format!("a power loss now can take {}", records(synced, appended)));
@@ -114,12 +123,16 @@ fn at_risk(out: &mut TextWriter, report: &LogReport) {
         });
     }
     if written < appended {
-        out.line(&format!("any crash now takes {}, which only the process has", records(written, appended)));
+        out.line(&format!(
+            "any crash now takes {}, which only the process has",
+            records(written, appended)
+        ));
     }
 }
 
 fn lost(out: &mut TextWriter, LogLoss { at, power_loss, after, count, records: last }: &LogLoss) {
-    let crash = format!("the {} at {}", if *power_loss { "power loss" } else { "kill" }, clock(*at));
+    let crash =
+        format!("the {} at {}", if *power_loss { "power loss" } else { "kill" }, clock(*at));
     if *count == 0 {
         return out.line(&format!("{crash} took no record"));
     }
@@ -128,7 +141,11 @@ fn lost(out: &mut TextWriter, LogLoss { at, power_loss, after, count, records: l
         shown if shown < *count => ", ending in:",
         _ => ":",
     };
-    out.line(&format!("{crash} took {} after record {}{end}", counted(*count, "record"), grouped(*after)));
+    out.line(&format!(
+        "{crash} took {} after record {}{end}",
+        counted(*count, "record"),
+        grouped(*after)
+    ));
     list(out, last.iter().map(|record| record_row(record, "lost".to_owned())).collect());
 }
 
@@ -177,7 +194,11 @@ pub(super) fn cache(out: &mut TextWriter, report: &CacheReport) {
     let evictions = counted(evictions, "eviction");
     let misses = format!("{} {}", grouped(misses), if misses == 1 { "miss" } else { "misses" });
     let counts = format!("{}, {misses}, {evictions}", counted(hits, "hit"));
-    out.lead(&format!("{node} caches {} of {}: {counts}", grouped(len), counted(capacity, "value")));
+    out.lead(&format!(
+        "{node} caches {} of {}: {counts}",
+        grouped(len),
+        counted(capacity, "value")
+    ));
 
     values(out, report);
     if len < capacity {
@@ -195,7 +216,8 @@ fn values(out: &mut TextWriter, CacheReport { stats, newest, oldest, .. }: &Cach
         };
         let value = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
         let key = key_word(key);
-        let content = if *is_expired { format!("{key} (expired)") } else { format!("{key} = {value}") };
+        let content =
+            if *is_expired { format!("{key} (expired)") } else { format!("{key} = {value}") };
         Row { number: grouped(rank as u64), content, remark: remark.to_owned(), is_dim: false }
     };
 
@@ -213,9 +235,10 @@ fn values(out: &mut TextWriter, CacheReport { stats, newest, oldest, .. }: &Cach
     let key = key_word(&oldest.key);
     match stats.limit.capacity().saturating_sub(stats.entries) {
         0 => out.line(&format!("{key} is evicted next")),
-        room => {
-            out.line(&format!("there is room for {}; then {key} is evicted next", counted(room as u64, "more value")))
-        }
+        room => out.line(&format!(
+            "there is room for {}; then {key} is evicted next",
+            counted(room as u64, "more value")
+        )),
     }
 }
 
@@ -227,18 +250,30 @@ fn key_word(key: &Key) -> String {
 /// Adds rows in three columns. The content is cut, so that the remark fits into the window.
 fn list(out: &mut TextWriter, rows: Vec<Row>) {
     let number_width = widest(rows.iter().map(|row| &row.number)).max(MIN_NUMBER_WIDTH);
-    let room = out.style.width.saturating_sub(number_width + widest(rows.iter().map(|row| &row.remark)) + 4);
-    let content_width = widest(rows.iter().map(|row| &row.content)).min(room.max(MIN_CONTENT_WIDTH));
+    let room = out
+        .style
+        .width
+        .saturating_sub(number_width + widest(rows.iter().map(|row| &row.remark)) + 4);
+    let content_width =
+        widest(rows.iter().map(|row| &row.content)).min(room.max(MIN_CONTENT_WIDTH));
     for Row { number, content, remark, is_dim } in rows {
         let content = clipped(&content, content_width);
         let content = pad_str(&content, content_width, Alignment::Left, None);
         let line = format!("{number:>number_width$}  {content}  {remark}");
-        out.spans([(if is_dim { Style::new().dimmed() } else { Style::new() }, line.trim_end().to_owned())]);
+        out.spans([(
+            if is_dim { Style::new().dimmed() } else { Style::new() },
+            line.trim_end().to_owned(),
+        )]);
     }
 }
 
-/// Describes the cache and WAL activity of an operation that began at `started`. Ends with an empty line.
-pub(super) fn traced(out: &mut TextWriter, TracedStorage { sync, lookups, appends }: &TracedStorage, started: Time) {
+/// Describes the cache and WAL activity of an operation that began at `started`. Ends with an empty
+/// line.
+pub(super) fn traced(
+    out: &mut TextWriter,
+    TracedStorage { sync, lookups, appends }: &TracedStorage,
+    started: Time,
+) {
     for TracedLookup { node, result, evicted } in lookups {
         let what = match result {
             CacheResult::Hit => "hit",
@@ -247,7 +282,9 @@ pub(super) fn traced(out: &mut TextWriter, TracedStorage { sync, lookups, append
             CacheResult::Uncacheable => "miss; the value of an update is always read from the log",
             CacheResult::NoValue => "miss; there is no value to cache",
         };
-        let evicted = evicted.as_ref().map_or(String::new(), |key| format!(", which evicted {}", key_word(key)));
+        let evicted = evicted
+            .as_ref()
+            .map_or(String::new(), |key| format!(", which evicted {}", key_word(key)));
         out.line(&format!("{node} cache: {what}{evicted}"));
     }
 
@@ -261,7 +298,11 @@ pub(super) fn traced(out: &mut TextWriter, TracedStorage { sync, lookups, append
             (Some(written), None) => format!("written at {}, not synced", time(written)),
             (None, None) => "not written".to_owned(),
         };
-        out.line(&format!("{node} log: record {} appended at {}, {progress}", grouped(*sequence), time(appended)));
+        out.line(&format!(
+            "{node} log: record {} appended at {}, {progress}",
+            grouped(*sequence),
+            time(appended)
+        ));
     }
     if !appends.is_empty() {
         out.dim(&policy(*sync));

@@ -1,8 +1,11 @@
 //! The responses of a real store, as [`Findings`].
 //!
-//! The JSON has all the fields of a simulated cluster's response. Metrics that the store does not report are null.
+//! The JSON has all the fields of a simulated cluster's response. Metrics that the store does not
+//! report are null.
 
-use kvsim_sim::api::{FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport};
+use kvsim_sim::api::{
+    FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport,
+};
 use serde_json::Value;
 
 use crate::command::escape;
@@ -20,29 +23,41 @@ pub(super) fn findings(response: &StoreResponse) -> Findings {
             line(format!("{} belongs on {nodes}", escape::word(key)), fields)
         }
         StoreResponse::Leader(leader) => {
-            let fields =
-                with_unknown(("leader", leader.clone().into()), &["term", "epoch", "ready", "voters", "known_to"]);
+            let fields = with_unknown(
+                ("leader", leader.clone().into()),
+                &["term", "epoch", "ready", "voters", "known_to"],
+            );
             line(format!("{leader} is the leader"), fields)
         }
         StoreResponse::Resumed(node) => {
             line(format!("{node} is up"), with_unknown(("node", node.clone().into()), &["waited"]))
         }
-        StoreResponse::Waited(duration) => {
-            line(format!("waited {}", timespan(*duration)), vec![("took_us", duration.as_micros().into())])
-        }
+        StoreResponse::Waited(duration) => line(
+            format!("waited {}", timespan(*duration)),
+            vec![("took_us", duration.as_micros().into())],
+        ),
         StoreResponse::Settled(report) => settled(report),
     }
 }
 
 fn nodes(ServersReport { store, nodes, .. }: &ServersReport) -> Findings {
     let row = |node: &ServerReport| {
-        row(node, vec![Figure::words("address", "address", &node.address)], &["tokens", "faults", "owns", "host_id"])
+        row(
+            node,
+            vec![Figure::words("address", "address", &node.address)],
+            &["tokens", "faults", "owns", "host_id"],
+        )
     };
     let up = nodes.iter().filter(|node| node.state == NodeState::Up).count();
     let headline = format!("{store}: {up} of {} up", plural(nodes.len(), "node"));
-    let remark = "unproven: from here, the advertised address may lead to another server, so kvsim sends it no key";
-    let remarks = nodes.iter().any(|node| node.state == NodeState::Unproven).then(|| remark.to_owned());
-    Findings { remarks: Vec::from_iter(remarks), ..table(headline, nodes.iter().map(row).collect()) }
+    let remark = "unproven: from here, the advertised address may lead to another server, so kvsim \
+                  sends it no key";
+    let remarks =
+        nodes.iter().any(|node| node.state == NodeState::Unproven).then(|| remark.to_owned());
+    Findings {
+        remarks: Vec::from_iter(remarks),
+        ..table(headline, nodes.iter().map(row).collect())
+    }
 }
 
 fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
@@ -50,7 +65,10 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
         let figure = |field, heading, number: Option<u64>, text: fn(u64) -> String| {
             Figure::new(field, heading, number, number.map_or("?".to_owned(), text))
         };
-        let known = vec![figure("keys", "copies", node.keys, grouped), figure("bytes", *size_name, node.bytes, bytes)];
+        let known = vec![
+            figure("keys", "copies", node.keys, grouped),
+            figure("bytes", *size_name, node.bytes, bytes),
+        ];
         row(node, known, &["primaries", "share", "cache_hits", "cache_misses", "log_bytes"])
     };
 
@@ -60,15 +78,21 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
         Some(copies) => format!("{} on {}", counted(copies, "copy"), plural(told.len(), "node")),
         None => "the number of copies is unknown: no node reported it".to_owned(),
     };
-    let fields = with_unknown(("copies", copies.into()), &["keys", "cv", "max_over_mean", "operations"]);
+    let fields =
+        with_unknown(("copies", copies.into()), &["keys", "cv", "max_over_mean", "operations"]);
     Findings { fields, ..table(headline, nodes.iter().map(row).collect()) }
 }
 
-/// Returns the name, the state and the role of a node, then the `known` figures. Only JSON has the `unknown` ones.
+/// Returns the name, the state and the role of a node, then the `known` figures. Only JSON has the
+/// `unknown` ones.
 fn row(node: &ServerReport, known: Vec<Figure>, unknown: &[&'static str]) -> Vec<Figure> {
     let role = node.role.map(Role::name);
     let role = Figure::new("role", "role", role, role.unwrap_or("?"));
-    let identity = [Figure::words("id", "node", &node.name), Figure::words("state", "state", node.state.name()), role];
+    let identity = [
+        Figure::words("id", "node", &node.name),
+        Figure::words("state", "state", node.state.name()),
+        role,
+    ];
     let unknown = unknown.iter().map(|field| Figure::new(field, "", Value::Null, ""));
     identity.into_iter().chain(known).chain(unknown).collect()
 }
@@ -86,22 +110,46 @@ fn settled(FailoverReport { heads, has_primaries, took }: &FailoverReport) -> Fi
 }
 
 pub(super) fn started(node: &str, answers: bool) -> Findings {
-    let state = if answers { "is up" } else { "is running, but does not answer yet: it may be waiting for a majority" };
-    line(format!("{node} {state}"), vec![("node", node.into()), ("records", Value::Null), ("answers", answers.into())])
+    let state = if answers {
+        "is up"
+    } else {
+        "is running, but does not answer yet: it may be waiting for a majority"
+    };
+    line(
+        format!("{node} {state}"),
+        vec![("node", node.into()), ("records", Value::Null), ("answers", answers.into())],
+    )
 }
 
 pub(super) fn changed(report: &ServerChangeReport) -> Findings {
-    let ServerChangeReport { ref node, ref address, keys, moved, on_ring, replicas, ref followers, .. } = *report;
+    let ServerChangeReport {
+        ref node,
+        ref address,
+        keys,
+        moved,
+        on_ring,
+        replicas,
+        ref followers,
+        ..
+    } = *report;
     let verb = if address.is_some() { "added" } else { "removed" };
     let share = |part: u64| percent(part as f64 / keys.max(1) as f64);
-    let copied = format!("{} of {} got a new replica ({})", grouped(moved), counted(keys, "key"), share(moved));
+    let copied = format!(
+        "{} of {} got a new replica ({})",
+        grouped(moved),
+        counted(keys, "key"),
+        share(moved)
+    );
     let ring = format!("kvsim's ring, with the same nodes and {}", plural(replicas, "replica"));
     let mut remarks = vec![format!("on {ring}: {} ({})", grouped(on_ring), share(on_ring))];
     if let Some(address) = address {
         remarks.push(format!("{node} listens on {address}"));
     }
     if !followers.is_empty() {
-        remarks.push(format!("{verb} with it, as the replicas of this primary: {}", followers.join(" ")));
+        remarks.push(format!(
+            "{verb} with it, as the replicas of this primary: {}",
+            followers.join(" ")
+        ));
     }
 
     let unknown = [
@@ -130,7 +178,10 @@ pub(super) fn changed(report: &ServerChangeReport) -> Findings {
     Findings { remarks, ..line(format!("Node {verb}: {node}; {copied}"), fields) }
 }
 
-fn with_unknown(known: (&'static str, Value), unknown: &[&'static str]) -> Vec<(&'static str, Value)> {
+fn with_unknown(
+    known: (&'static str, Value),
+    unknown: &[&'static str],
+) -> Vec<(&'static str, Value)> {
     [known].into_iter().chain(unknown.iter().map(|field| (*field, Value::Null))).collect()
 }
 

@@ -1,17 +1,20 @@
 //! Human-readable output. The first line carries the result; details are dimmed.
 //!
-//! Each line of a put's output is built in a single string, because a script may print a million of them.
+//! Each line of a put's output is built in a single string, because a script may print a million of
+//! them.
 
 use std::fmt::{self, Display, Write};
 use std::sync::Arc;
 
 use kvsim_core::types::{Duration, Level, Time};
-use kvsim_sim::api::{AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport, WriteReport};
+use kvsim_sim::api::{
+    AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport, WriteReport,
+};
 
 use super::writer::TEXT_WIDTH;
 use super::{
-    TextStyle, TextWriter, TimeBase, balance, clients, explain, faults, findings, group_by_key, membership, metrics,
-    nodes, ring, ring_change, settings, show, storage, transaction, verdict,
+    TextStyle, TextWriter, TimeBase, balance, clients, explain, faults, findings, group_by_key,
+    membership, metrics, nodes, ring, ring_change, settings, show, storage, transaction, verdict,
 };
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
@@ -78,17 +81,23 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::GetMany(results) => key_results(out, results, "read", get_line),
         Response::Loaded(load) => loaded(out, load),
         Response::Filled { keys, took, prefix } => filled(out, *keys, *took, prefix),
-        Response::Where { key, placement, verbose } => ring::placement(out, key, placement, *verbose),
+        Response::Where { key, placement, verbose } => {
+            ring::placement(out, key, placement, *verbose)
+        }
         Response::Keys { keys, .. } => list(out, keys, "key", |key| escape::word(key)),
         Response::Count { keys, .. } => out.line(&counted(*keys, "key")),
         Response::ClearScreen if out.style.terminal => out.clear_screen(),
         Response::Nodes { nodes, change } => nodes::nodes(out, nodes, change.as_ref()),
         Response::Leader(report) => membership::leader(out, report),
-        Response::Ring { ring, key, tokens, verbose } => ring::ring(out, ring, key.as_ref(), *tokens, *verbose),
+        Response::Ring { ring, key, tokens, verbose } => {
+            ring::ring(out, ring, key.as_ref(), *tokens, *verbose)
+        }
         Response::Metrics(report) => metrics::metrics(out, report),
         Response::NodeCounters(nodes) => metrics::node_counters(out, nodes),
         Response::Killed { node, orphans, .. } => killed(out, node, None, orphans),
-        Response::PowerLost { report, orphans, .. } => killed(out, &report.node, Some(report), orphans),
+        Response::PowerLost { report, orphans, .. } => {
+            killed(out, &report.node, Some(report), orphans)
+        }
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
         Response::Advanced { now, change, in_flight } => {
@@ -119,13 +128,19 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             out.line(&format!("{}, event hash {event_hash:016x}", virtual_time(*now)))
         }
         Response::Events(reports) => events(out, reports),
-        Response::Consistency { levels, set: true, .. } => out.line(&format!("consistency is now {levels}")),
-        Response::Consistency { levels, set: false, .. } => out.line(&format!("consistency {levels}")),
+        Response::Consistency { levels, set: true, .. } => {
+            out.line(&format!("consistency is now {levels}"))
+        }
+        Response::Consistency { levels, set: false, .. } => {
+            out.line(&format!("consistency {levels}"))
+        }
         Response::Checked { report, lists } => checked(out, report, *lists),
         Response::Judged { verdict, .. } => verdict::text(out, verdict),
         Response::Timing { on: true } => out.line("timing is on"),
         Response::Timing { on: false } => out.line("timing is off"),
-        Response::History(lines) => list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}")),
+        Response::History(lines) => {
+            list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}"))
+        }
         Response::Dumped { size, .. } => dumped(out, *size),
         Response::Help(subject) => help_text(out, *subject),
         Response::Balance(report) => balance::text(out, report),
@@ -142,7 +157,9 @@ fn write_response(out: &mut TextWriter, response: &Response) {
 
 fn administered(out: &mut TextWriter, result: &AdminResult) {
     match result {
-        AdminResult::ServerChanged(report) => super::findings::text(out, &super::store::changed(report)),
+        AdminResult::ServerChanged(report) => {
+            super::findings::text(out, &super::store::changed(report))
+        }
         AdminResult::ServerStarted { node, answers } => {
             super::findings::text(out, &super::store::started(node, *answers))
         }
@@ -168,7 +185,10 @@ fn demonstrated(out: &mut TextWriter, lines: &[String]) {
 fn dumped(out: &mut TextWriter, DumpSize { keys, ttls, bytes: size }: DumpSize) {
     out.line(&format!("dumped {}, {}", counted(keys, "key"), bytes(size)));
     if ttls > 0 {
-        out.dim(&format!("{} with a TTL; the time left counts again from the load", counted(ttls, "key")));
+        out.dim(&format!(
+            "{} with a TTL; the time left counts again from the load",
+            counted(ttls, "key")
+        ));
     }
 }
 
@@ -177,7 +197,13 @@ fn saved(out: &mut TextWriter, path: &str, size: u64, what: &str) {
     out.dim(what);
 }
 
-fn marked(out: &mut TextWriter, solved: usize, exercises: usize, unsolved: &Option<String>, missing: &[String]) {
+fn marked(
+    out: &mut TextWriter,
+    solved: usize,
+    exercises: usize,
+    unsolved: &Option<String>,
+    missing: &[String],
+) {
     out.lead(&format!("{solved} of {} solved", counted(exercises as u64, "exercise")));
     if let Some(task) = unsolved {
         out.line(&format!("not solved: {task}"));
@@ -203,7 +229,8 @@ fn put(out: &mut TextWriter, put: &PutResponse) {
     write_details(out, "stored", &put.report);
 }
 
-/// Writes the first line of a put, and returns how long the put took. A long value is cut, and its size is added.
+/// Writes the first line of a put, and returns how long the put took. A long value is cut, and its
+/// size is added.
 fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutResponse) -> Duration {
     let shown = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
     let mut line = write_heading("PUT", report);
@@ -226,11 +253,19 @@ fn deleted(out: &mut TextWriter, report: &WriteReport) {
 
 fn write_heading(operation: &str, report: &WriteReport) -> String {
     let mut heading = String::with_capacity(LINE_BYTES);
-    heading.extend(["[", report.stored_on().first().unwrap_or(&"-"), "] ", operation, " ", &escape::word(&report.key)]);
+    heading.extend([
+        "[",
+        report.stored_on().first().unwrap_or(&"-"),
+        "] ",
+        operation,
+        " ",
+        &escape::word(&report.key),
+    ]);
     heading
 }
 
-/// Writes a line such as `stored on node1 node3; node2 is down, hint kept; quorum 2; 1.2 ms virtual`.
+/// Writes a line such as `stored on node1 node3; node2 is down, hint kept; quorum 2; 1.2 ms
+/// virtual`.
 fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     let mut line = String::with_capacity(LINE_BYTES);
     let stored_on = report.stored_on();
@@ -254,10 +289,20 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
         faulty.push(((why, hint), node.as_ref()));
     }
     for ((why, hint), nodes) in group_by_key(faulty) {
-        let _ = write!(line, "; {} {} {why}{hint}", nodes.join(" "), if nodes.len() == 1 { "is" } else { "are" });
+        let _ = write!(
+            line,
+            "; {} {} {why}{hint}",
+            nodes.join(" "),
+            if nodes.len() == 1 { "is" } else { "are" }
+        );
     }
 
-    let _ = write!(line, "; {}; {}", needed(report.needed, &report.replicas), out.base.timespan(report.took.into()));
+    let _ = write!(
+        line,
+        "; {}; {}",
+        needed(report.needed, &report.replicas),
+        out.base.timespan(report.took.into())
+    );
     if report.newer.is_some() {
         line += "; a newer version hides it";
     }
@@ -283,25 +328,33 @@ fn exists(out: &mut TextWriter, read: &ReadReport) {
 
 /// Writes one key of `mget`, and returns how long its read took.
 fn get_line(out: &mut TextWriter, read: &ReadReport) -> Duration {
-    let value = read.value.as_ref().map_or("(nil)".to_owned(), |value| format!("= {}", escape::escaped(value)));
+    let value = read
+        .value
+        .as_ref()
+        .map_or("(nil)".to_owned(), |value| format!("= {}", escape::escaped(value)));
     out.line(&format!("{} {value}", escape::word(&read.key)));
     metrics::read_anomalies(out, read);
     read.took.into()
 }
 
-/// Writes a line such as `read from node2 node1; quorum 2; 1.1 ms virtual`. The first node had the value.
+/// Writes a line such as `read from node2 node1; quorum 2; 1.1 ms virtual`. The first node had the
+/// value.
 fn read_details(out: &mut TextWriter, read: &ReadReport) {
     metrics::read_anomalies(out, read);
     let from = read.acks.join(" ");
-    let mut line =
-        format!("read from {from}; {}; {}", needed(read.needed, &read.replicas), out.base.timespan(read.took.into()));
+    let mut line = format!(
+        "read from {from}; {}; {}",
+        needed(read.needed, &read.replicas),
+        out.base.timespan(read.took.into())
+    );
     if !read.repaired.is_empty() {
         line += &format!("; repaired {}", read.repaired.join(" "));
     }
     out.dim(&line);
 }
 
-/// Writes each key of `mput` or `mget`, then the totals. `write` writes a success and returns its duration.
+/// Writes each key of `mput` or `mget`, then the totals. `write` writes a success and returns its
+/// duration.
 fn key_results<T>(
     out: &mut TextWriter,
     results: &[KeyResult<T>],
@@ -323,7 +376,11 @@ fn key_results<T>(
             }
         }
     }
-    out.dim(&format!("{succeeded} of {} {verb}; {}", counted(results.len() as u64, "key"), out.base.timespan(took)));
+    out.dim(&format!(
+        "{succeeded} of {} {verb}; {}",
+        counted(results.len() as u64, "key"),
+        out.base.timespan(took)
+    ));
 }
 
 fn filled(out: &mut TextWriter, keys: u64, took: Duration, prefix: &str) {
@@ -336,30 +393,51 @@ fn loaded(out: &mut TextWriter, load: &LoadReport) {
     out.line(&format!("loaded {}, {}", counted(load.keys, "key"), bytes(load.bytes)));
     if load.lines > load.keys {
         let (repeats, lines) = (load.lines - load.keys, counted(load.lines, "line"));
-        out.line(&format!("{} in {lines}: the last line of a key wins", counted(repeats, "repeat")));
+        out.line(&format!(
+            "{} in {lines}: the last line of a key wins",
+            counted(repeats, "repeat")
+        ));
     }
     if load.ttls > 0 {
         out.dim(&format!("{} with a TTL, which counts from this load", counted(load.ttls, "line")));
     }
     if load.is_cleaned {
-        out.dim("note: ignored the file's Windows formatting (CRLF line ends, or a byte order mark)");
+        out.dim(
+            "note: ignored the file's Windows formatting (CRLF line ends, or a byte order mark)",
+        );
     }
     if load.kept_returns > 0 {
         let values = counted(load.kept_returns, "value");
-        out.line(&format!("note: the file has mixed line endings: a carriage return was kept at the end of {values}"));
+        out.line(&format!(
+            "note: the file has mixed line endings: a carriage return was kept at the end of \
+             {values}"
+        ));
     }
     out.dim(&out.base.timespan(load.took));
 }
 
-fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>, orphans: &[InFlightReport]) {
-    out.lead(&format!("{node} is down{}", if power_loss.is_some() { ": its power failed" } else { "" }));
+fn killed(
+    out: &mut TextWriter,
+    node: &str,
+    power_loss: Option<&PowerLossReport>,
+    orphans: &[InFlightReport],
+) {
+    out.lead(&format!(
+        "{node} is down{}",
+        if power_loss.is_some() { ": its power failed" } else { "" }
+    ));
     super::in_flight::orphans(out, orphans);
     match power_loss.map(|report| report.unsynced_bytes) {
         Some(0) if power_loss.is_some_and(|report| report.syncs_always) => {
             out.dim("its log was synced, so no confirmed write is lost")
         }
-        Some(0) => out.dim(&format!("its log was synced, so no confirmed write is lost, but {node} cannot know that")),
-        Some(size) => out.dim(&format!("{} of its log were not synced, and may be lost: see log {node}", bytes(size))),
+        Some(0) => out.dim(&format!(
+            "its log was synced, so no confirmed write is lost, but {node} cannot know that"
+        )),
+        Some(size) => out.dim(&format!(
+            "{} of its log were not synced, and may be lost: see log {node}",
+            bytes(size)
+        )),
         None => {}
     }
 }
@@ -378,11 +456,16 @@ fn travelled(out: &mut TextWriter, verb: &str, commands: &[String]) {
 }
 
 fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport]) {
-    if requests.is_empty() { out.line(&virtual_time(now)) } else { super::in_flight::moment(out, now, requests) }
+    if requests.is_empty() {
+        out.line(&virtual_time(now))
+    } else {
+        super::in_flight::moment(out, now, requests)
+    }
 }
 
 fn events(out: &mut TextWriter, events: &[EventReport]) {
-    let width = events.iter().filter_map(|event| event.node.as_ref()).map(String::len).max().unwrap_or(0);
+    let width =
+        events.iter().filter_map(|event| event.node.as_ref()).map(String::len).max().unwrap_or(0);
     list(out, events, "event", |EventReport { at, node, kind, detail }| {
         let node = node.as_deref().unwrap_or("-");
         format!("{}  {node:<width$}  {kind:<9} {detail}", precise_clock(*at)).trim_end().to_owned()
@@ -399,7 +482,8 @@ fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
     }
 
     if lists_all {
-        let counts = report.checked.iter().map(|(name, count)| format!("{name} {}", grouped(*count)));
+        let counts =
+            report.checked.iter().map(|(name, count)| format!("{name} {}", grouped(*count)));
         for line in flow("checked ", counts, "; ", out.style.width.min(TEXT_WIDTH)) {
             out.dim(&line);
         }

@@ -1,4 +1,5 @@
-//! Renders the responses to `begin`, `switch`, `commit`, `abort`, and key commands inside a transaction.
+//! Renders the responses to `begin`, `switch`, `commit`, `abort`, and key commands inside a
+//! transaction.
 
 use super::TextWriter;
 use crate::command::escape;
@@ -11,7 +12,9 @@ pub(super) fn text(out: &mut TextWriter, response: &TransactionResponse) {
             out.line(&format!("[{name}] BEGIN"));
             out.dim("its writes wait for commit; abort drops them");
         }
-        TransactionResponse::Switched { name: Some(name), .. } => out.line(&format!("now in {name}")),
+        TransactionResponse::Switched { name: Some(name), .. } => {
+            out.line(&format!("now in {name}"))
+        }
         TransactionResponse::Switched { name: None, open } => {
             out.line("now outside any transaction");
             if !open.is_empty() {
@@ -22,7 +25,9 @@ pub(super) fn text(out: &mut TextWriter, response: &TransactionResponse) {
             accesses.iter().for_each(|access| out.value(access.value.as_deref()));
         }
         TransactionResponse::Accessed { name, accesses, .. } => {
-            accesses.iter().for_each(|access| out.line(&format!("[{name}] {}", access_line(access))));
+            accesses
+                .iter()
+                .for_each(|access| out.line(&format!("[{name}] {}", access_line(access))));
         }
         TransactionResponse::Committed { name, reads, writes, took, current } => {
             out.line(&format!("[{name}] COMMIT"));

@@ -1,9 +1,12 @@
-//! The verdict on a history: whether it is linearizable, its anomalies, and a diagram of each proof.
+//! The verdict on a history: whether it is linearizable, its anomalies, and a diagram of each
+//! proof.
 
 use console::{Alignment, pad_str};
 use kvsim_core::error::first_names;
 use kvsim_core::types::Value;
-use kvsim_sim::history::{Action, Anomalies, Omissions, OpStatus, Outage, Proof, RecordedOp, Verdict};
+use kvsim_sim::history::{
+    Action, Anomalies, Omissions, OpStatus, Outage, Proof, RecordedOp, Verdict,
+};
 
 use super::TextWriter;
 use super::writer::TEXT_WIDTH;
@@ -23,7 +26,10 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
     if !undecided.is_empty() {
         out.lead(&format!("undecided{}", which_keys(undecided, *keys)));
         out.line("the search for an order of the operations gave up");
-        out.line("hint: record a history with fewer clients per key, or in which each write has its own value");
+        out.line(
+            "hint: record a history with fewer clients per key, or in which each write has its \
+             own value",
+        );
     }
 
     let operations = counted(done + failed + indeterminate, "operation");
@@ -35,8 +41,12 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
     for (kind, outage) in [("read", &verdict.read_outage), ("write", &verdict.write_outage)] {
         if let Some(Outage { from, length, key }) = outage {
             let length = timespan(*length);
-            let place = if key.is_some() { format!(" on key {}", shown(key)) } else { String::new() };
-            out.dim(&format!("longest outage of {kind}s: {length}{place}, starting at {}", clock(*from)));
+            let place =
+                if key.is_some() { format!(" on key {}", shown(key)) } else { String::new() };
+            out.dim(&format!(
+                "longest outage of {kind}s: {length}{place}, starting at {}",
+                clock(*from)
+            ));
         }
     }
 
@@ -56,7 +66,11 @@ fn why_undecided(verdict: &Verdict) -> String {
     match verdict {
         _ if *is_full => format!("the history is full, and lacks the last requests{rest}"),
         _ if left_out > 0 => {
-            format!("{} of {} could not be judged{rest}", grouped(left_out), counted(left_out + verdict.keys, "key"))
+            format!(
+                "{} of {} could not be judged{rest}",
+                grouped(left_out),
+                counted(left_out + verdict.keys, "key")
+            )
         }
         Verdict { keys: 0, .. } => "the history has no operations".to_owned(),
         Verdict { done: 0, .. } => "no operation succeeded".to_owned(),
@@ -70,11 +84,17 @@ fn which_keys(some: &[Value], all: u64) -> String {
         return String::new();
     }
     let names: Vec<String> = some.iter().map(word).collect();
-    format!(": {} of {} ({})", grouped(some.len() as u64), counted(all, "key"), first_names(&names, MAX_NAMED_KEYS))
+    format!(
+        ": {} of {} ({})",
+        grouped(some.len() as u64),
+        counted(all, "key"),
+        first_names(&names, MAX_NAMED_KEYS)
+    )
 }
 
 fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
-    let Anomalies { stale_reads, max_staleness, lost_writes, vanished_values, unread_keys, .. } = *anomalies;
+    let Anomalies { stale_reads, max_staleness, lost_writes, vanished_values, unread_keys, .. } =
+        *anomalies;
     let Anomalies { unchecked_writes, sole_writes, lost_sole_writes, .. } = *anomalies;
     if lost_writes > 0 {
         let writes = counted(lost_writes, "lost write");
@@ -82,11 +102,16 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
     }
     if unchecked_writes > 0 {
         let (some, all) = (grouped(unchecked_writes), counted(acknowledged, "acknowledged write"));
-        out.line(&format!("{some} of {all} not checked for loss: overwritten, or not read at the end"));
+        out.line(&format!(
+            "{some} of {all} not checked for loss: overwritten, or not read at the end"
+        ));
         // Write-once keys are a sample in which overwrites cannot mask a loss.
         if sole_writes > 0 {
             let (lost, all) = (grouped(lost_sole_writes), grouped(sole_writes));
-            out.line(&format!("keys written once: {lost} of {all} lost ({})", share(lost_sole_writes, sole_writes)));
+            out.line(&format!(
+                "keys written once: {lost} of {all} lost ({})",
+                share(lost_sole_writes, sole_writes)
+            ));
         }
     }
     if vanished_values > 0 {
@@ -95,17 +120,24 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
     }
     if let Some(staleness) = max_staleness {
         let age = timespan(staleness);
-        out.line(&format!("{}: the value had been out of date for up to {age}", counted(stale_reads, "stale read")));
+        out.line(&format!(
+            "{}: the value had been out of date for up to {age}",
+            counted(stale_reads, "stale read")
+        ));
     }
 
     // A key that was not read may hide any loss.
     let kinds = [
         (lost_writes == 0 && unchecked_writes == 0, "lost writes"),
-        (lost_writes == 0 && (1..acknowledged).contains(&unchecked_writes), "losses among the checked writes"),
+        (
+            lost_writes == 0 && (1..acknowledged).contains(&unchecked_writes),
+            "losses among the checked writes",
+        ),
         (vanished_values == 0 && unread_keys == 0, "vanished values"),
         (stale_reads == 0, "stale reads"),
     ];
-    let absent = Vec::from_iter(kinds.into_iter().filter(|(is_absent, _)| *is_absent).map(|(_, kind)| kind));
+    let absent =
+        Vec::from_iter(kinds.into_iter().filter(|(is_absent, _)| *is_absent).map(|(_, kind)| kind));
     if !absent.is_empty() {
         out.dim(&format!("none found: {}", absent.join(", ")));
     }
@@ -128,7 +160,8 @@ impl ProofDiagram<'_> {
             1 => format!("key {key}: an operation found a value that nobody wrote"),
             count => {
                 format!(
-                    "key {key}: no order of these {} operations explains the values that were found",
+                    "key {key}: no order of these {} operations explains the values that \
+                     were found",
                     grouped(count)
                 )
             }
@@ -184,7 +217,9 @@ fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
         let start = place(operation.start.tick);
         let bar = match (operation.outcome, place(operation.end.tick) - start) {
             // It may take effect at any later time.
-            (OpStatus::Indeterminate, _) => format!("├{}", "┄".repeat(step * ticks.len() - start - 1)),
+            (OpStatus::Indeterminate, _) => {
+                format!("├{}", "┄".repeat(step * ticks.len() - start - 1))
+            }
             (_, 0) => "│".to_owned(),
             (_, length) => format!("├{}┤", "─".repeat(length - 1)),
         };
@@ -193,7 +228,8 @@ fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
     let bars = std::iter::once(AXIS.to_owned()).chain(operations.iter().copied().map(bar));
     for (row, bar) in bars.enumerate() {
         let action = pad_str(&actions[row], action_width, Alignment::Left, None);
-        let label = format!("{:>line_width$}  {:>client_width$}  {action}", lines[row], clients[row]);
+        let label =
+            format!("{:>line_width$}  {:>client_width$}  {action}", lines[row], clients[row]);
         if fits_beside {
             out.row(&format!("{label}  {bar}"));
         } else {
@@ -212,7 +248,9 @@ pub(crate) fn operation_label(operation: &RecordedOp) -> String {
         Action::Initial(value) => format!("at first {}", shown(value)),
         Action::Increment { by, sum: Some(sum) } => format!("incr by {by} to {sum}"),
         Action::Increment { by, sum: None } => format!("incr by {by}"),
-        Action::CompareAndSet { expected, new } => format!("cas {} to {}", shown(expected), shown(new)),
+        Action::CompareAndSet { expected, new } => {
+            format!("cas {} to {}", shown(expected), shown(new))
+        }
     };
     match operation.outcome {
         OpStatus::Ok => action,
@@ -243,13 +281,16 @@ mod tests {
     use super::*;
     use crate::command::render::TextStyle;
 
-    /// Fourteen indeterminate writes could each explain the first read. Nothing explains the second.
+    /// Fourteen indeterminate writes could each explain the first read. Nothing explains the
+    /// second.
     #[test]
     fn long_proof_fits_narrow_window() {
         let value = |text: &str| Some(text.as_bytes().into());
-        let done = |start, action| RecordedOp::between(start, start + 1, b"k", action, OpStatus::Ok);
-        let unanswered =
-            |start| RecordedOp::between(start, 30, b"k", Action::Write(value("1")), OpStatus::Indeterminate);
+        let done =
+            |start, action| RecordedOp::between(start, start + 1, b"k", action, OpStatus::Ok);
+        let unanswered = |start| {
+            RecordedOp::between(start, 30, b"k", Action::Write(value("1")), OpStatus::Indeterminate)
+        };
         let mut operations = vec![done(0, Action::Write(value("7")))];
         operations.extend((2..16).map(unanswered));
         operations.extend([done(20, Action::Read(value("1"))), done(22, Action::Read(value("7")))]);
@@ -260,7 +301,9 @@ mod tests {
         let printed = String::from_utf8(out.into_bytes()).unwrap();
         assert!(printed.lines().all(|line| line.chars().count() <= 40), "{printed}");
         assert!(
-            ["write 7", "read 1", "read 7", "only 12 of them"].iter().all(|part| printed.contains(part)),
+            ["write 7", "read 1", "read 7", "only 12 of them"]
+                .iter()
+                .all(|part| printed.contains(part)),
             "{printed}"
         );
     }

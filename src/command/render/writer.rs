@@ -1,4 +1,5 @@
-//! [`TextWriter`], which collects the lines of a response, and [`TextStyle`], which describes where they go.
+//! [`TextWriter`], which collects the lines of a response, and [`TextStyle`], which describes where
+//! they go.
 
 use anstyle::{AnsiColor, Style};
 use console::{Alignment, pad_str};
@@ -51,7 +52,8 @@ impl TextWriter {
     pub(super) fn spans(&mut self, spans: impl IntoIterator<Item = (Style, String)>) {
         for (style, text) in spans {
             let style = if self.style.color { style } else { Style::new() };
-            self.bytes.extend(format!("{style}{}{style:#}", escape::escaped(text.as_bytes())).bytes());
+            self.bytes
+                .extend(format!("{style}{}{style:#}", escape::escaped(text.as_bytes())).bytes());
         }
         self.bytes.push(b'\n');
     }
@@ -147,17 +149,25 @@ impl TextWriter {
         labels: usize,
         rows: impl IntoIterator<Item = [String; N]>,
     ) {
-        let rows: Vec<[String; N]> = std::iter::once(header.map(str::to_owned)).chain(rows).collect();
-        let mut widths: Vec<usize> = (0..N).map(|column| widest(rows.iter().map(|row| &row[column]))).collect();
+        let rows: Vec<[String; N]> =
+            std::iter::once(header.map(str::to_owned)).chain(rows).collect();
+        let mut widths: Vec<usize> =
+            (0..N).map(|column| widest(rows.iter().map(|row| &row[column]))).collect();
         let total = |widths: &[usize]| widths.iter().sum::<usize>() + 2 * (widths.len() - 1);
-        while self.style.terminal && widths.len() > min_columns && total(&widths) > self.style.width {
+        while self.style.terminal && widths.len() > min_columns && total(&widths) > self.style.width
+        {
             widths.pop();
         }
 
         for row in &rows {
             // `zip` leaves out the columns whose widths were removed.
             let cells = row.iter().zip(&widths).enumerate().map(|(column, (cell, width))| {
-                pad_str(cell, *width, if column < labels { Alignment::Left } else { Alignment::Right }, None)
+                pad_str(
+                    cell,
+                    *width,
+                    if column < labels { Alignment::Left } else { Alignment::Right },
+                    None,
+                )
             });
             self.row(Vec::from_iter(cells).join("  ").trim_end());
         }

@@ -15,8 +15,15 @@ fn header_sets_cluster_options() {
         seed: SeedFlag { value: Some(7) },
         ..ClusterFlags::default()
     };
-    assert_eq!(shape("\u{feff}# What to look at.\r\n# with: --nodes 5 --seed=7\r\nput a 1\n"), Ok(five));
-    assert_eq!(shape("put a 1\n# with: --nodes 5\n"), Ok(ClusterFlags::default()), "only comments stand before it");
+    assert_eq!(
+        shape("\u{feff}# What to look at.\r\n# with: --nodes 5 --seed=7\r\nput a 1\n"),
+        Ok(five)
+    );
+    assert_eq!(
+        shape("put a 1\n# with: --nodes 5\n"),
+        Ok(ClusterFlags::default()),
+        "only comments stand before it"
+    );
     for (flags, said) in [
         ("--data-dir x", "does not take --data-dir"),
         ("--recover prefix", "does not take --recover"),
@@ -39,7 +46,8 @@ fn header_sets_cluster_options() {
 /// A saved script has to repeat its session.
 #[test]
 fn capacity_flags_survive_a_script() {
-    let flags = " --capacity 1500 --service exp --bandwidth 2000B/s --miss-cost 2ms --queue 7 --shed 900ms --hedge off";
+    let flags = " --capacity 1500 --service exp --bandwidth 2000B/s --miss-cost 2ms --queue 7 \
+                 --shed 900ms --hedge off";
     for flags in [flags, " --hedge 2ms", ""] {
         let config = read(flags, &FileAccess::Any).unwrap().config(ClusterConfig::default());
         assert_eq!(CapacityFlags::of(&config).to_string(), flags);

@@ -5,7 +5,11 @@ use super::*;
 /// The statements of a line as text, words in brackets.
 fn cut(line: &str) -> String {
     let words = |statement: Statement| -> String {
-        statement.words.iter().map(|word| format!("[{}]", String::from_utf8_lossy(&word.bytes))).collect()
+        statement
+            .words
+            .iter()
+            .map(|word| format!("[{}]", String::from_utf8_lossy(&word.bytes)))
+            .collect()
     };
     match statements(line.as_bytes()) {
         Ok(all) => all.map(|statement| words(statement.unwrap())).collect::<Vec<_>>().join(" ; "),
@@ -27,8 +31,12 @@ fn long_word_ends_at_any_position() {
     for length in 1..100 {
         let word = "w".repeat(length);
         for end in [" ", ";", "\t", "\n", "\u{a0}"] {
-            let all = Vec::from_iter(statements(format!("{word}{end}{word}").as_bytes()).unwrap().flatten());
-            let words = Vec::from_iter(all.iter().flat_map(|statement| &statement.words).map(|word| word.bytes.len()));
+            let all = Vec::from_iter(
+                statements(format!("{word}{end}{word}").as_bytes()).unwrap().flatten(),
+            );
+            let words = Vec::from_iter(
+                all.iter().flat_map(|statement| &statement.words).map(|word| word.bytes.len()),
+            );
             assert_eq!(words, [length; 2], "{end:?}");
         }
     }
@@ -56,8 +64,14 @@ fn double_quotes_decode_escapes() {
 
 #[test]
 fn unknown_escapes_are_errors() {
-    for (line, named) in [(r#"put a "C:\data""#, r"\d"), (r#"put a "\xzz""#, r"\x"), (r#"put a "\\\é""#, r"\é")] {
-        assert!(cut(line).starts_with(&format!("KV-E401 unknown escape {named} in")), "{}", cut(line));
+    for (line, named) in
+        [(r#"put a "C:\data""#, r"\d"), (r#"put a "\xzz""#, r"\x"), (r#"put a "\\\é""#, r"\é")]
+    {
+        assert!(
+            cut(line).starts_with(&format!("KV-E401 unknown escape {named} in")),
+            "{}",
+            cut(line)
+        );
     }
     assert!(!is_open(br#"put a "\q""#));
 }
@@ -96,19 +110,31 @@ fn bad_quotes_reject_whole_line() {
 #[test]
 fn oversized_lines_are_rejected() {
     let many = "a ".repeat(MAX_WORDS + 1);
-    assert!(matches!(statements(many.as_bytes()), Err(UsageError::TooManyWords { max: MAX_WORDS })));
+    assert!(matches!(
+        statements(many.as_bytes()),
+        Err(UsageError::TooManyWords { max: MAX_WORDS })
+    ));
     let fits = "a ".repeat(MAX_WORDS);
-    assert_eq!(statements(fits.as_bytes()).unwrap().next().unwrap().unwrap().words.len(), MAX_WORDS);
+    assert_eq!(
+        statements(fits.as_bytes()).unwrap().next().unwrap().unwrap().words.len(),
+        MAX_WORDS
+    );
     let long = vec![b'a'; 100 << 20];
     assert!(matches!(statements(&long), Err(UsageError::LineTooLong { max: MAX_LINE })));
     assert_eq!(statements(&vec![b';'; 1 << 20]).unwrap().count(), 0);
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, cases: 2_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        cases: 2_000,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
-    fn arbitrary_bytes_yield_no_empty_statement(line in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_yield_no_empty_statement(
+        line in proptest::collection::vec(any::<u8>(), 0..200),
+    ) {
         if let Ok(all) = statements(&line) {
             for statement in all {
                 prop_assert!(!statement.unwrap().words.is_empty());

@@ -19,14 +19,17 @@ fn topics_are_short_and_found_by_name() {
         let lines = help::text(HelpSubject::Topic(topic), 80);
         let text = lines.iter().take_while(|line| !line.is_empty()).count();
         assert!(text <= 3, "{lines:#?}");
-        assert!(topic.names.iter().all(|name| std::ptr::eq(find(&name.to_uppercase()).unwrap(), topic)));
+        assert!(
+            topic.names.iter().all(|name| std::ptr::eq(find(&name.to_uppercase()).unwrap(), topic))
+        );
     }
 }
 
 /// If a command and a topic share a name, `help` shows the command and includes the topic.
 #[test]
 fn command_help_includes_matching_topic() {
-    let both: Vec<&str> = SPECS.iter().map(|spec| spec.name).filter(|name| find(name).is_some()).collect();
+    let both: Vec<&str> =
+        SPECS.iter().map(|spec| spec.name).filter(|name| find(name).is_some()).collect();
     assert_eq!(both, ["repair", "log", "cache", "leader", "partition"]);
     for name in both {
         let shown = help::text(HelpSubject::Command(grammar::find(name).unwrap()), 200).join(" ");
@@ -36,18 +39,27 @@ fn command_help_includes_matching_topic() {
 
 #[test]
 fn help_explains_every_kind_of_record() {
-    let mut cluster = Cluster::open(ClusterConfig { nodes: 3, ..ClusterConfig::default() }, Backing::Memory).unwrap().0;
-    let script = "fill 9; incr n; begin; mput a 1 b 2; commit; del a; advance 5s; repair; addnode x; put a 1; \
-                  kill node2 --power-loss; restart node2; advance 5s; log node2 --all";
-    let run = |statement: Result<_, _>| execute(&mut cluster, parse(statement.unwrap()).unwrap().command, &mut |_| {});
+    let mut cluster =
+        Cluster::open(ClusterConfig { nodes: 3, ..ClusterConfig::default() }, Backing::Memory)
+            .unwrap()
+            .0;
+    let script = "fill 9; incr n; begin; mput a 1 b 2; commit; del a; advance 5s; repair; \
+                  addnode x; put a 1; kill node2 --power-loss; restart node2; advance 5s; \
+                  log node2 --all";
+    let run = |statement: Result<_, _>| {
+        execute(&mut cluster, parse(statement.unwrap()).unwrap().command, &mut |_| {})
+    };
     let mut responses = Vec::from_iter(statements(script.as_bytes()).unwrap().map(run));
     let Some(Ok(Response::Log(log))) = responses.pop() else { panic!("{responses:?}") };
 
     let kinds = BTreeSet::from_iter(
-        log.tail.iter().map(|(LogRecord::Write(_, kind, ..) | LogRecord::Control(_, kind, _), _)| *kind),
+        log.tail
+            .iter()
+            .map(|(LogRecord::Write(_, kind, ..) | LogRecord::Control(_, kind, _), _)| *kind),
     );
     assert_eq!(kinds.len(), 13, "{kinds:?}");
-    let others = "segment obsolete compaction synced written lost torn internal term vote epoch marker version";
+    let others = "segment obsolete compaction synced written lost torn internal term vote epoch \
+                  marker version";
     for word in kinds.into_iter().chain(others.split(' ')) {
         assert!(find(word).is_some() || grammar::find(word).is_some(), "{word}");
     }

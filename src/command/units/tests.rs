@@ -84,25 +84,32 @@ fn parses_sizes() {
 #[test]
 fn parses_read_write_mixes() {
     let part = |text: &str| mix(text).map(|part| (part * 1_000.0).round());
-    assert_eq!([part("90/10"), part("1/3"), part("0/5"), part("7/0")], [900.0, 250.0, 0.0, 1_000.0].map(Some));
-    for no_mix in ["", "90", "90/", "/10", "0/0", "9.5/1", "-1/2", "1/2/3", "99999999999/1", "a/b"] {
+    assert_eq!(
+        [part("90/10"), part("1/3"), part("0/5"), part("7/0")],
+        [900.0, 250.0, 0.0, 1_000.0].map(Some)
+    );
+    for no_mix in ["", "90", "90/", "/10", "0/0", "9.5/1", "-1/2", "1/2/3", "99999999999/1", "a/b"]
+    {
         assert_eq!(mix(no_mix), None, "{no_mix}");
     }
 }
 
 #[test]
 fn percentages_and_factors_need_suffix_and_range() {
-    let percents = ["0%", "5%", "0.1%", "100%", "100.1%", "5", "%", "-1%", "NaN%", "1e1%", ".%"].map(percent);
+    let percents =
+        ["0%", "5%", "0.1%", "100%", "100.1%", "5", "%", "-1%", "NaN%", "1e1%", ".%"].map(percent);
     assert_eq!(percents[..4], [Some(0.0), Some(5.0), Some(0.1), Some(100.0)]);
     assert!(percents[4..].iter().all(Option::is_none), "{percents:?}");
-    let factors = ["1x", "10X", "1.5x", "10000x", "0.9x", "10001x", "10", "x", "-2x", "infx"].map(factor);
+    let factors =
+        ["1x", "10X", "1.5x", "10000x", "0.9x", "10001x", "10", "x", "-2x", "infx"].map(factor);
     assert_eq!(factors[..4], [Some(1.0), Some(10.0), Some(1.5), Some(10_000.0)]);
     assert!(factors[4..].iter().all(Option::is_none), "{factors:?}");
 }
 
 #[test]
 fn parses_signed_offsets() {
-    let offsets = ["+400ms", "400ms", "-2s", "0s", "1000d", "1001d", "+-1s", "-", "5", ""].map(offset);
+    let offsets =
+        ["+400ms", "400ms", "-2s", "0s", "1000d", "1001d", "+-1s", "-", "5", ""].map(offset);
     assert_eq!(offsets[..4], [Some(400_000), Some(400_000), Some(-2_000_000), Some(0)]);
     assert_eq!(offsets[4], Some(86_400_000_000_000));
     assert!(offsets[5..].iter().all(Option::is_none), "{offsets:?}");
@@ -111,7 +118,9 @@ fn parses_signed_offsets() {
 #[test]
 fn parses_partition_sides() {
     let shown = |text: &str| {
-        sides(text).map(|(sides, one_way)| (sides.iter().map(|side| side.join(" ")).collect::<Vec<_>>(), one_way))
+        sides(text).map(|(sides, one_way)| {
+            (sides.iter().map(|side| side.join(" ")).collect::<Vec<_>>(), one_way)
+        })
     };
     let two = Some((vec!["a b".to_owned(), "c".to_owned()], false));
     assert!(["a,b | c", "a,b|c", "a, b | c", " a ,b |c "].iter().all(|text| shown(text) == two));

@@ -6,12 +6,14 @@ use super::{Error, KeyValueStore};
 use crate::types::{CacheMode, Duration, Key, Value};
 
 impl KeyValueStore {
-    /// Writes all pairs in order, so the last value for a key wins. Faster than calling [`set`](KeyValueStore::set) for
-    /// each pair, because each server writes its WAL once per 256 pairs.
+    /// Writes all pairs in order, so the last value for a key wins. Faster than calling
+    /// [`set`](KeyValueStore::set) for each pair, because each server writes its WAL once per 256
+    /// pairs.
     ///
     /// # Errors
-    /// As [`set`](KeyValueStore::set). Keys and values are validated before anything is written. After any other error,
-    /// the pairs before the failing one are written, and the rest may or may not be.
+    /// As [`set`](KeyValueStore::set). Keys and values are validated before anything is written.
+    /// After any other error, the pairs before the failing one are written, and the rest may or may
+    /// not be.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -37,7 +39,8 @@ impl KeyValueStore {
     /// # use std::time::Duration;
     /// # let store = kvsim_core::KeyValueStore::new();
     /// # store.add_server("node1")?;
-    /// store.set_many_with_ttl([("session:1", "ann"), ("session:2", "bob")], Duration::from_secs(1_800))?;
+    /// let sessions = [("session:1", "ann"), ("session:2", "bob")];
+    /// store.set_many_with_ttl(sessions, Duration::from_secs(1_800))?;
     /// assert!(store.ttl("session:2")?.flatten().is_some());
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
@@ -61,14 +64,17 @@ impl KeyValueStore {
     ) -> Result<(), Error> {
         let inner = self.enter(call)?;
         // Drain the iterator first, because user code must not run while a stripe is locked.
-        let checked = pairs.map(|(key, value)| Ok((Key::new(key.as_ref())?, inner.check_value(value.as_ref())?)));
+        let checked = pairs
+            .map(|(key, value)| Ok((Key::new(key.as_ref())?, inner.check_value(value.as_ref())?)));
         let pairs: Vec<(Key, Value)> = checked.collect::<Result<_, Error>>()?;
 
         for chunk in pairs.chunks(CHUNK) {
             let tokens = || chunk.iter().map(|(key, _)| key.token());
             inner.reservations.wait(tokens());
             let _shared = inner.stripes.share_each(tokens());
-            let puts = chunk.iter().map(|(key, value)| (key.clone(), inner.entry(Some(value.clone()), ttl)));
+            let puts = chunk
+                .iter()
+                .map(|(key, value)| (key.clone(), inner.entry(Some(value.clone()), ttl)));
             for stored in inner.put_all(puts, |op| inner.stored(op)) {
                 stored?;
             }
@@ -76,12 +82,12 @@ impl KeyValueStore {
         Ok(())
     }
 
-    /// Deletes the given keys and returns how many existed; duplicates count once. Faster than calling
-    /// [`KeyValueStore::remove`] for each key.
+    /// Deletes the given keys and returns how many existed; duplicates count once. Faster than
+    /// calling [`KeyValueStore::remove`] for each key.
     ///
     /// # Errors
-    /// As [`KeyValueStore::remove`]. Keys are validated before anything is deleted. After any other error, some keys
-    /// may remain; repeat the call to delete them.
+    /// As [`KeyValueStore::remove`]. Keys are validated before anything is deleted. After any other
+    /// error, some keys may remain; repeat the call to delete them.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -91,10 +97,16 @@ impl KeyValueStore {
     /// assert!(store.is_empty());
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
-    pub fn remove_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<usize, Error> {
+    pub fn remove_many<K: AsRef<[u8]>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+    ) -> Result<usize, Error> {
         let inner = self.enter("remove_many")?;
         // The set drops repeated keys, which would be counted twice.
-        let keys = keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
+        let keys = keys
+            .into_iter()
+            .map(|key| Key::new(key.as_ref()))
+            .collect::<Result<BTreeSet<_>, _>>()?;
 
         let mut removed = 0;
         for chunk in Vec::from_iter(keys).chunks(CHUNK) {
@@ -129,9 +141,13 @@ impl KeyValueStore {
     /// assert_eq!(store.get_many(["pear", "apple"])?, [None, Some(b"red".to_vec())]);
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
-    pub fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<Vec<u8>>>, Error> {
+    pub fn get_many<K: AsRef<[u8]>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+    ) -> Result<Vec<Option<Vec<u8>>>, Error> {
         let inner = self.enter("get_many")?;
-        let keys = keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<Vec<_>, _>>()?;
+        let keys =
+            keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<Vec<_>, _>>()?;
 
         let mut values = Vec::new();
         for chunk in keys.chunks(CHUNK) {
@@ -144,5 +160,6 @@ impl KeyValueStore {
     }
 }
 
-/// Operations per round: enough to amortize a WAL write, few enough to hold stripes and buffers only briefly.
+/// Operations per round: enough to amortize a WAL write, few enough to hold stripes and buffers
+/// only briefly.
 const CHUNK: usize = 256;

@@ -37,30 +37,31 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Sets the number of virtual nodes per unit of weight: 1 to 4,096, by default 150. More spread the
-    /// keys more evenly: with 10 servers of 150 each, the shares differ by about 8 % (one standard deviation).
+    /// Sets the number of virtual nodes per unit of weight: 1 to 4,096, by default 150. More spread
+    /// the keys more evenly: with 10 servers of 150 each, the shares differ by about 8 % (one
+    /// standard deviation).
     ///
     /// The number is fixed when a directory is created.
     pub fn vnodes(self, vnodes: u16) -> Builder {
         Builder { tokens: Some(vnodes), ..self }
     }
 
-    /// Sets the number of servers that store each key: 1 to 7, by default 3. A store with fewer servers has fewer
-    /// replicas until more are added.
+    /// Sets the number of servers that store each key: 1 to 7, by default 3. A store with fewer
+    /// servers has fewer replicas until more are added.
     ///
     /// The number is fixed when a directory is created.
     pub fn replicas(self, replicas: u8) -> Builder {
         Builder { copies: Some(replicas), ..self }
     }
 
-    /// Stores the data in `path`. The directory is created or recovered as needed, and locked while the store is open.
-    /// By default all data is in memory, and is lost when the store is dropped.
+    /// Stores the data in `path`. The directory is created or recovered as needed, and locked while
+    /// the store is open. By default all data is in memory, and is lost when the store is dropped.
     ///
-    /// [`Builder::build`] resolves a relative path once: the process may change its working directory
-    /// afterwards. On Unix the directory may also be renamed while the store is open.
+    /// [`Builder::build`] resolves a relative path once: the process may change its working
+    /// directory afterwards. On Unix the directory may also be renamed while the store is open.
     ///
-    /// After a `fork` only the parent can use the store. In the child every call is refused (E111, see
-    /// `kvsim guide library`), and dropping the store neither writes nor releases the lock.
+    /// After a `fork` only the parent can use the store. In the child every call is refused (E111,
+    /// see `kvsim guide library`), and dropping the store neither writes nor releases the lock.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -81,8 +82,8 @@ impl Builder {
         Builder { directory: Some(path.into()), ..self }
     }
 
-    /// Sets the size of each server's LRU cache in bytes: by default 32 MiB; 0 disables it. Each value counts as its
-    /// length plus 96 bytes. A cache miss costs one read from the WAL.
+    /// Sets the size of each server's LRU cache in bytes: by default 32 MiB; 0 disables it. Each
+    /// value counts as its length plus 96 bytes. A cache miss costs one read from the WAL.
     pub fn cache_bytes(mut self, bytes: usize) -> Builder {
         self.settings.cache = CacheLimit::Bytes(bytes);
         self
@@ -94,20 +95,23 @@ impl Builder {
         self
     }
 
-    /// Sets when WALs are fsynced, which determines how durable an acknowledged write is. The default is `Interval`.
+    /// Sets when WALs are fsynced, which determines how durable an acknowledged write is. The
+    /// default is `Interval`. The meaning of `Ok` depends on the policy:
     ///
-    /// | policy | what `Ok` means |
-    /// |---|---|
-    /// | `Always` | The write is fsynced. Survives kill -9, and power loss if the drive honours fsync. |
-    /// | `Interval` (100 ms) | The operating system has it. Survives kill -9. Power loss can lose about the last 100 ms of acknowledged writes, on every server at once. |
-    /// | `Never` | The operating system has it. Survives kill -9. Power loss can lose what it had not flushed. |
+    /// - `Always`: The write is fsynced. Survives kill -9, and power loss if the drive honours
+    ///   fsync.
+    /// - `Interval` (100 ms): The operating system has it. Survives kill -9. Power loss can lose
+    ///   about the last 100 ms of acknowledged writes, on every server at once.
+    /// - `Never`: The operating system has it. Survives kill -9. Power loss can lose what it had
+    ///   not flushed.
     ///
-    /// All servers share this process and its machine: replicas protect against a corrupt WAL, not a failed disk. In
-    /// memory nothing survives, whatever the policy.
+    /// All servers share this process and its machine: replicas protect against a corrupt WAL, not
+    /// a failed disk. In memory nothing survives, whatever the policy.
     ///
-    /// After a power loss under `Interval` or `Never`, each server may have lost different writes. Recovery then merges
-    /// all replicas and says so in its [notes](KeyValueStore::recovery_notes): a write survives if any replica kept it.
-    /// On Linux a power loss is detected by the boot id; elsewhere every killed process is treated as one.
+    /// After a power loss under `Interval` or `Never`, each server may have lost different writes.
+    /// Recovery then merges all replicas and says so in its [notes](KeyValueStore::recovery_notes):
+    /// a write survives if any replica kept it. On Linux a power loss is detected by the boot id;
+    /// elsewhere every killed process is treated as one.
     pub fn sync(mut self, policy: SyncPolicy) -> Builder {
         self.settings.sync = policy;
         self
@@ -115,14 +119,15 @@ impl Builder {
 
     /// Sets how many servers must answer a read. The default is a quorum.
     ///
-    /// A read sees every earlier acknowledged write if the read and write levels add up to more than the replica count.
+    /// A read sees every earlier acknowledged write if the read and write levels add up to more
+    /// than the replica count.
     pub fn read_level(mut self, level: Level) -> Builder {
         self.settings.read_level = level;
         self
     }
 
-    /// Sets how many servers must have stored a write before it is acknowledged. The default is a quorum. A write is
-    /// sent to all of its servers in any case.
+    /// Sets how many servers must have stored a write before it is acknowledged. The default is a
+    /// quorum. A write is sent to all of its servers in any case.
     pub fn write_level(mut self, level: Level) -> Builder {
         self.settings.write_level = level;
         self
@@ -134,11 +139,11 @@ impl Builder {
         self
     }
 
-    /// Opens the store even if a server's WAL is corrupt or missing. The intact prefix is kept, the corrupt file is set
-    /// aside, and the server recovers the rest from the other replicas.
+    /// Opens the store even if a server's WAL is corrupt or missing. The intact prefix is kept, the
+    /// corrupt file is set aside, and the server recovers the rest from the other replicas.
     ///
-    /// It is off by default, because data that no other replica has is lost. The [notes](KeyValueStore::recovery_notes)
-    /// then say so.
+    /// It is off by default, because data that no other replica has is lost. The
+    /// [notes](KeyValueStore::recovery_notes) then say so.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -163,12 +168,14 @@ impl Builder {
         self
     }
 
-    /// Opens the store. With a directory, recovers the existing data and finishes any interrupted ring change.
+    /// Opens the store. With a directory, recovers the existing data and finishes any interrupted
+    /// ring change.
     ///
     /// # Errors
-    /// E401: a setting is out of range, or the path is empty. E140: `vnodes` or `replicas` does not match the
-    /// directory. E101 to E107: a WAL is corrupt, incomplete or from another store. E110: the directory is in use. E120
-    /// to E122: an I/O error, which may leave recovery unfinished. Other errors leave the directory unchanged.
+    /// E401: a setting is out of range, or the path is empty. E140: `vnodes` or `replicas` does not
+    /// match the directory. E101 to E107: a WAL is corrupt, incomplete or from another store. E110:
+    /// the directory is in use. E120 to E122: an I/O error, which may leave recovery unfinished.
+    /// Other errors leave the directory unchanged.
     ///
     /// ```
     /// let refused = kvsim_core::KeyValueStore::builder().replicas(0).build();

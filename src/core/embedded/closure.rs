@@ -1,10 +1,12 @@
 //! Runs the user's transaction or update closure, and remembers its first failed step.
 //!
-//! A closure may run several times, and only its last run counts. A direct call on the store would escape that run: a
-//! read would not be validated, and a write would take effect on every retry. So the store refuses such calls, and
-//! counts the refusal as a failed step. A run with a failed step writes nothing, whatever the closure returns.
+//! A closure may run several times, and only its last run counts. A direct call on the store would
+//! escape that run: a read would not be validated, and a write would take effect on every retry. So
+//! the store refuses such calls, and counts the refusal as a failed step. A run with a failed step
+//! writes nothing, whatever the closure returns.
 //!
-//! Caveat: the check uses a thread-local, so it does not catch calls from threads that the closure spawns.
+//! Caveat: the check uses a thread-local, so it does not catch calls from threads that the closure
+//! spawns.
 
 use std::cell::RefCell;
 use std::mem::ManuallyDrop;
@@ -14,7 +16,8 @@ use super::error::{Error, LibraryError};
 use super::inner::StoreInner;
 use crate::types::sync::{Arc, OnceLock, thread_local};
 
-/// One run of a closure. It is shared, because a [`Txn`](super::Txn) may be lent to a scoped thread.
+/// One run of a closure. It is shared, because a [`Txn`](super::Txn) may be lent to a scoped
+/// thread.
 #[derive(Clone, Debug)]
 pub struct ClosureRun {
     /// The method that was given the closure: `transaction` or `update`.
@@ -50,7 +53,8 @@ impl ClosureRun {
     }
 }
 
-/// Fails if this thread is in a closure of `store`. The method `call` is then a failed step of that closure's run.
+/// Fails if this thread is in a closure of `store`. The method `call` is then a failed step of that
+/// closure's run.
 #[inline]
 pub fn check_outside(store: &StoreInner, call: &'static str) -> Result<(), Error> {
     if RUNS.with(|runs| runs.borrow().is_empty()) { Ok(()) } else { check_runs(store, call) }
@@ -58,7 +62,9 @@ pub fn check_outside(store: &StoreInner, call: &'static str) -> Result<(), Error
 
 #[cold]
 fn check_runs(store: &StoreInner, call: &'static str) -> Result<(), Error> {
-    let run = RUNS.with(|runs| runs.borrow().iter().find(|(of, _)| ptr::eq(*of, store)).map(|(_, run)| run.clone()));
+    let run = RUNS.with(|runs| {
+        runs.borrow().iter().find(|(of, _)| ptr::eq(*of, store)).map(|(_, run)| run.clone())
+    });
     let Some(run) = run else { return Ok(()) };
     run.check()?;
     let refusal = LibraryError::in_closure(run.method, call).into();
@@ -84,7 +90,8 @@ impl Drop for EndOfRun {
 type Runs = Vec<(*const StoreInner, ClosureRun)>;
 
 thread_local! {
-    /// The closures running on this thread. It has no destructor, so other thread-local destructors can still use a
-    /// store.
-    static RUNS: RefCell<ManuallyDrop<Runs>> = const { RefCell::new(ManuallyDrop::new(Vec::new())) };
+    /// The closures running on this thread. It has no destructor, so other thread-local destructors
+    /// can still use a store.
+    static RUNS: RefCell<ManuallyDrop<Runs>> =
+        const { RefCell::new(ManuallyDrop::new(Vec::new())) };
 }

@@ -1,5 +1,5 @@
-//! The inline driver: runs operations and ring changes to completion on the calling thread, against in-process
-//! replicas.
+//! The inline driver: runs operations and ring changes to completion on the calling thread, against
+//! in-process replicas.
 //!
 //! ```text
 //! poll each operation, staging its requests at the replicas --no reply is held back--> done
@@ -8,11 +8,11 @@
 //! deliver the held replies <-- commit each touched WAL once
 //! ```
 //!
-//! Replies that depend on a WAL are held back until the commit. So a put costs one write per replica, and a batch
-//! shares those writes.
+//! Replies that depend on a WAL are held back until the commit. So a put costs one write per
+//! replica, and a batch shares those writes.
 //!
-//! Threads contend only on replica locks. The topology and the node table are swapped atomically. Replicas refuse an
-//! operation that was planned with an old topology, and it replans.
+//! Threads contend only on replica locks. The topology and the node table are swapped atomically.
+//! Replicas refuse an operation that was planned with an old topology, and it replans.
 
 mod change;
 mod commit_round;
@@ -40,8 +40,8 @@ pub struct InlineDriver {
     nodes: ArcSwap<NodeTable>,
     clock: ProcessClock,
     missed: AtomicU64,
-    /// The maximum number of threads that a ring change uses. With one, its disk operations have the same order in
-    /// every run.
+    /// The maximum number of threads that a ring change uses. With one, its disk operations have
+    /// the same order in every run.
     pub(super) max_threads: usize,
 }
 
@@ -79,7 +79,9 @@ impl InlineDriver {
 
     /// Plans with `topology` from now on, unless a newer one is in use.
     pub(crate) fn adopt(&self, topology: Arc<Topology>) {
-        self.topology.rcu(|current| Arc::clone(if topology.epoch() > current.epoch() { &topology } else { current }));
+        self.topology.rcu(|current| {
+            Arc::clone(if topology.epoch() > current.epoch() { &topology } else { current })
+        });
     }
 
     /// Makes a replica reachable. Call it before a topology that names the replica is published.
@@ -87,7 +89,8 @@ impl InlineDriver {
         self.nodes.rcu(|nodes| nodes.with_replica(replica.id(), Some(Arc::clone(&replica))));
     }
 
-    /// Makes a replica unreachable, and returns it. Call it after a topology without the replica is published.
+    /// Makes a replica unreachable, and returns it. Call it after a topology without the replica is
+    /// published.
     pub(crate) fn withdraw(&self, node: NodeId) -> Option<Arc<Replica>> {
         let before = self.nodes.rcu(|nodes| nodes.with_replica(node, None));
         before.get(node).cloned()

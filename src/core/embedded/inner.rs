@@ -26,8 +26,8 @@ pub struct StoreInner {
     pub settings: StoreSettings,
     pub stripes: LockStripes,
     pub reservations: Reservations,
-    /// Committing transactions hold this lock shared. A clear, or a get that finds an intent, takes it exclusively to
-    /// wait for them.
+    /// Committing transactions hold this lock shared. A clear, or a get that finds an intent, takes
+    /// it exclusively to wait for them.
     pub commits: RwLock<()>,
     pub ring_lock: RingLock,
     /// The files of all servers.
@@ -48,7 +48,11 @@ pub struct StoreInner {
 
 impl StoreInner {
     /// Returns a store without servers.
-    pub fn new(settings: StoreSettings, disk: Arc<dyn Disk>, directory: Option<Directory>) -> StoreInner {
+    pub fn new(
+        settings: StoreSettings,
+        disk: Arc<dyn Disk>,
+        directory: Option<Directory>,
+    ) -> StoreInner {
         StoreInner {
             driver: InlineDriver::new(Arc::new(Topology::empty(settings.copies, settings.tokens))),
             settings,
@@ -78,7 +82,9 @@ impl StoreInner {
 
     /// Takes the ring lock. Fails with E301 while another caller holds it.
     pub fn try_ring_lock(&self) -> Result<RingGuard<'_>, Error> {
-        self.ring_lock.try_lock().ok_or_else(|| Error::ChangeInProgress { percent: self.progress() })
+        self.ring_lock
+            .try_lock()
+            .ok_or_else(|| Error::ChangeInProgress { percent: self.progress() })
     }
 
     pub fn progress(&self) -> u8 {
@@ -121,15 +127,30 @@ impl StoreInner {
     }
 
     /// Writes entries in order, with one commit per WAL, and maps each put through `finish`.
-    pub fn put_all<T>(&self, puts: impl Iterator<Item = (Key, Entry)>, finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
+    pub fn put_all<T>(
+        &self,
+        puts: impl Iterator<Item = (Key, Entry)>,
+        finish: impl Fn(FinishedOp) -> T,
+    ) -> Vec<T> {
         let level = self.settings.write_level;
-        self.driver.start_and_run(puts.map(|(key, entry)| self.driver.start_put(key, entry, level)), finish)
+        self.driver.start_and_run(
+            puts.map(|(key, entry)| self.driver.start_put(key, entry, level)),
+            finish,
+        )
     }
 
     /// Reads keys as a batch, and maps each get through `finish`.
-    pub fn get_all<T>(&self, keys: &[Key], cache: CacheMode, finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
+    pub fn get_all<T>(
+        &self,
+        keys: &[Key],
+        cache: CacheMode,
+        finish: impl Fn(FinishedOp) -> T,
+    ) -> Vec<T> {
         let level = self.settings.read_level;
-        self.driver.start_and_run(keys.iter().map(|key| self.driver.start_get(key.clone(), level, cache)), finish)
+        self.driver.start_and_run(
+            keys.iter().map(|key| self.driver.start_get(key.clone(), level, cache)),
+            finish,
+        )
     }
 
     /// Returns the result of a put.
@@ -160,12 +181,18 @@ impl StoreInner {
 
     /// Returns true if the entry has a value that has not expired.
     pub fn is_visible(&self, entry: &Entry) -> bool {
-        // Few values have a TTL, and reading the clock is a significant part of a cached read's cost.
+        // Few values have a TTL, and reading the clock is a significant part of a cached read's
+        // cost.
         entry.value.is_some() && (entry.expires.is_none() || entry.visible(self.now()).is_some())
     }
 
     /// Returns the error of an operation that has `failed`.
-    pub fn error(&self, op: &RunningOp, failed: &Result<Outcome, Unavailable>, kind: ReadOrWrite) -> Error {
+    pub fn error(
+        &self,
+        op: &RunningOp,
+        failed: &Result<Outcome, Unavailable>,
+        kind: ReadOrWrite,
+    ) -> Error {
         outcome::error(failed, kind, op.coordinator(), &self.driver)
     }
 
@@ -187,16 +214,20 @@ impl Drop for StoreInner {
         }
 
         let now = self.now();
-        let may_sync = self.settings.sync != SyncPolicy::Never && !self.is_scratch.load(Ordering::Relaxed);
+        let may_sync =
+            self.settings.sync != SyncPolicy::Never && !self.is_scratch.load(Ordering::Relaxed);
         for store in self.driver.nodes().iter().map(|replica| replica.store()) {
-            // Errors cannot be reported here. A caller that must know calls `KeyValueStore::sync` first.
+            // Errors cannot be reported here. A caller that must know calls `KeyValueStore::sync`
+            // first.
             if may_sync {
                 let _ = store.sync();
                 let _ = store.log_close(now);
             }
-            // After a failed open, the WAL still names an earlier boot, which the next recovery must see.
+            // After a failed open, the WAL still names an earlier boot, which the next recovery
+            // must see.
             if store.boot() == self.settings.boot {
-                // This marks a clean shutdown: a WAL that ends with it is complete, even without an fsync.
+                // This marks a clean shutdown: a WAL that ends with it is complete, even without an
+                // fsync.
                 let ended = store.log_boot(None);
                 if may_sync {
                     let _ = store.sync();
@@ -206,7 +237,8 @@ impl Drop for StoreInner {
             }
         }
 
-        // If the open failed before checking every WAL against its mark, there are no servers. Keep the old marks then.
+        // If the open failed before checking every WAL against its mark, there are no servers. Keep
+        // the old marks then.
         if may_sync && self.driver.nodes().iter().next().is_some() {
             self.save_marks();
             self.note_closed();
@@ -214,7 +246,8 @@ impl Drop for StoreInner {
     }
 }
 
-/// Fails if the operation had no plan: with E135, or with E201 if its level needs more replicas than there are.
+/// Fails if the operation had no plan: with E135, or with E201 if its level needs more replicas
+/// than there are.
 pub fn planned(op: FinishedOp<'_>, kind: ReadOrWrite) -> Result<&mut RunningOp, Error> {
     let is_write = kind == ReadOrWrite::Write;
     op.map_err(|no_plan| match no_plan {

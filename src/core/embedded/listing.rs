@@ -12,9 +12,12 @@ use crate::ring::topology::Topology;
 use crate::storage::store::KeyListing;
 use crate::types::sync::Arc;
 use crate::types::sync::atomic::Ordering;
-use crate::types::{ByToken, CacheMode, Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use crate::types::{
+    ByToken, CacheMode, Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version,
+};
 
-/// An iterator over keys and their values, made by [`KeyValueStore::iter`] or [`KeyValueStore::scan_prefix`].
+/// An iterator over keys and their values, made by [`KeyValueStore::iter`] or
+/// [`KeyValueStore::scan_prefix`].
 ///
 /// It holds a clone of the store: it can be sent to another thread, and keeps the store open.
 ///
@@ -44,13 +47,14 @@ pub struct Iter {
 impl KeyValueStore {
     /// Returns an iterator over all keys and their values, in the order of the keys' hashes.
     ///
-    /// Other threads may write and change the servers during the iteration. A key that exists throughout is yielded
-    /// exactly once; one that is added or removed is yielded at most once. Values are read lazily, and the iterator
-    /// holds at most 1,000 keys in memory.
+    /// Other threads may write and change the servers during the iteration. A key that exists
+    /// throughout is yielded exactly once; one that is added or removed is yielded at most once.
+    /// Values are read lazily, and the iterator holds at most 1,000 keys in memory.
     ///
     /// # Errors
-    /// Yields an error if a value cannot be read, as for [`KeyValueStore::get`], then continues with the next key.
-    /// Inside a [transaction](KeyValueStore::transaction) or update closure, the only item is an error.
+    /// Yields an error if a value cannot be read, as for [`KeyValueStore::get`], then continues
+    /// with the next key. Inside a [transaction](KeyValueStore::transaction) or update closure, the
+    /// only item is an error.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -58,15 +62,18 @@ impl KeyValueStore {
     /// store.set_many([("apple", "red"), ("pear", "green")])?;
     /// let mut pairs = store.iter().collect::<Result<Vec<_>, _>>()?;
     /// pairs.sort();
-    /// assert_eq!(pairs, [(b"apple".to_vec(), b"red".to_vec()), (b"pear".to_vec(), b"green".to_vec())]);
+    /// assert_eq!(
+    ///     pairs,
+    ///     [(b"apple".to_vec(), b"red".to_vec()), (b"pear".to_vec(), b"green".to_vec())]
+    /// );
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn iter(&self) -> Iter {
         self.scan("iter", Vec::new())
     }
 
-    /// Like [`KeyValueStore::iter`], but only for keys that begin with `prefix`. Takes O(all keys), because the ring
-    /// scatters them. The values of other keys are not read.
+    /// Like [`KeyValueStore::iter`], but only for keys that begin with `prefix`. Takes O(all keys),
+    /// because the ring scatters them. The values of other keys are not read.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -80,18 +87,26 @@ impl KeyValueStore {
     }
 
     fn scan(&self, call: &'static str, prefix: Vec<u8>) -> Iter {
-        // The first item reports a refusal. But a closure that only makes the iterator must fail too.
+        // The first item reports a refusal. But a closure that only makes the iterator must fail
+        // too.
         let _ = self.enter(call);
-        Iter { store: self.clone(), prefix, page: Vec::new().into_iter(), last: None, more: true, is_refused: false }
+        Iter {
+            store: self.clone(),
+            prefix,
+            page: Vec::new().into_iter(),
+            last: None,
+            more: true,
+            is_refused: false,
+        }
     }
 
     /// Returns the number of keys that have a value. Concurrent writes may or may not be counted.
     ///
-    /// Usually takes microseconds. Scans all keys on the first call, after a topology change, and while any key has a
-    /// TTL, a server has failed or replicas differ.
+    /// Usually takes microseconds. Scans all keys on the first call, after a topology change, and
+    /// while any key has a TTL, a server has failed or replicas differ.
     ///
-    /// It makes an enclosing [transaction](KeyValueStore::transaction) or update fail, because a commit
-    /// cannot validate a count.
+    /// It makes an enclosing [transaction](KeyValueStore::transaction) or update fail, because a
+    /// commit cannot validate a count.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -139,7 +154,11 @@ impl KeyValueStore {
         let member = topology.find(label).filter(|member| *member.label == *label);
         let nodes = inner.driver.nodes();
         let Some(replica) = member.and_then(|member| nodes.get(member.id)) else {
-            return Err(ClusterError::UnknownNode { label: label.to_owned(), known: self.servers() }.into());
+            return Err(ClusterError::UnknownNode {
+                label: label.to_owned(),
+                known: self.servers(),
+            }
+            .into());
         };
 
         let mut keys: Vec<Vec<u8>> = Vec::new();
@@ -153,8 +172,8 @@ impl KeyValueStore {
         Ok(keys)
     }
 
-    /// Returns at most `limit` keys after `after`, in (token, key) order, with their newest versions; and true if more
-    /// follow.
+    /// Returns at most `limit` keys after `after`, in (token, key) order, with their newest
+    /// versions; and true if more follow.
     pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
         let mut scan = StoreScan::new(self.inner(), after.cloned(), limit.saturating_add(1));
         let page = scan.by_ref().take(limit).collect();
@@ -167,8 +186,8 @@ impl Iterator for Iter {
     type Item = Result<(Vec<u8>, Vec<u8>), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        // Yield the error only once, or a loop that skips errors would never end. No key is consumed, so the iterator
-        // can continue after the closure.
+        // Yield the error only once, or a loop that skips errors would never end. No key is
+        // consumed, so the iterator can continue after the closure.
         let entered = self.store.enter("iter");
         let was_refused = mem::replace(&mut self.is_refused, entered.is_err());
         if let Err(error) = entered {
@@ -192,7 +211,9 @@ impl Iterator for Iter {
             }
             // A key that was removed after the page was read is skipped.
             match self.store.inner().get(key.clone(), CacheMode::Peek) {
-                Ok(Some(Entry { value: Some(value), .. })) => return Some(Ok((key.bytes().to_vec(), value.to_vec()))),
+                Ok(Some(Entry { value: Some(value), .. })) => {
+                    return Some(Ok((key.bytes().to_vec(), value.to_vec())));
+                }
                 Ok(_) => {}
                 Err(error) => return Some(Err(error.into())),
             }
@@ -200,14 +221,15 @@ impl Iterator for Iter {
     }
 }
 
-/// Counts the keys with a visible value. Once a count has found all copies in place, later ones only add up the
-/// servers' totals, until the ring changes, a server fails or a key gets a TTL.
+/// Counts the keys with a visible value. Once a count has found all copies in place, later ones
+/// only add up the servers' totals, until the ring changes, a server fails or a key gets a TTL.
 pub fn count(inner: &StoreInner) -> u64 {
     let totals = ValueTotals::of(inner);
     if let Some(totals) = totals
         && inner.complete_at.load(Ordering::Relaxed) == totals.epoch.0
     {
-        // A write in progress may have reached only some of its servers. Rounding up counts its key.
+        // A write in progress may have reached only some of its servers. Rounding up counts its
+        // key.
         return totals.values.div_ceil(totals.copies);
     }
 
@@ -218,8 +240,8 @@ pub fn count(inner: &StoreInner) -> u64 {
         has_all_copies &= totals.is_some_and(|totals| holders.len() as u64 == totals.copies);
     });
 
-    // The total is higher than `keys * copies` if a server still has a value of a deleted key. The totals are read
-    // again, because a write or a ring change may have raced with the count.
+    // The total is higher than `keys * copies` if a server still has a value of a deleted key. The
+    // totals are read again, because a write or a ring change may have raced with the count.
     if let Some(totals) = totals
         && has_all_copies
         && keys > 0
@@ -266,8 +288,9 @@ impl ValueTotals {
     }
 }
 
-/// Calls `see` with the token of each key that has a visible value, and the servers that hold a value of it. The order
-/// is arbitrary, which is six times as fast as a [`StoreScan`]. Two keys with the same 64-bit token count as one.
+/// Calls `see` with the token of each key that has a visible value, and the servers that hold a
+/// value of it. The order is arbitrary, which is six times as fast as a [`StoreScan`]. Two keys
+/// with the same 64-bit token count as one.
 pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
     let now = inner.now();
     // The top bits are the same within a slice, so the map's hash is rotated by 32 bits.
@@ -275,8 +298,8 @@ pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
     // A slice covers one table shard, which keeps the map small for the CPU cache.
     for first in (0..=u8::MAX).map(|top| u64::from(top) << 56) {
         let slice = TokenRange { first: Token(first), last: Token(first | u64::MAX >> 8) };
-        // A slice is read within one epoch: a key that moves could be missed first at its new owner, then at its old
-        // one.
+        // A slice is read within one epoch: a key that moves could be missed first at its new
+        // owner, then at its old one.
         loop {
             let topology = inner.topology();
             keys.clear();
@@ -284,8 +307,11 @@ pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
                 replica.store().visit(slice, now, |key, version, visible| {
                     // A server may not have heard of a clear yet.
                     let visible = visible && version > topology.record().cleared_before;
-                    let summary =
-                        keys.entry(key.token()).or_insert(KeySummary { version, visible, holders: NodeList::NONE });
+                    let summary = keys.entry(key.token()).or_insert(KeySummary {
+                        version,
+                        visible,
+                        holders: NodeList::NONE,
+                    });
                     if (version, visible) > (summary.version, summary.visible) {
                         summary.version = version;
                         summary.visible = visible;
@@ -316,8 +342,8 @@ struct KeySummary {
     holders: NodeList,
 }
 
-/// A [`MergedScan`] of all servers, which reads their pages itself. The ring may change meanwhile; no lock is held
-/// between two pages.
+/// A [`MergedScan`] of all servers, which reads their pages itself. The ring may change meanwhile;
+/// no lock is held between two pages.
 struct StoreScan<'a> {
     inner: &'a StoreInner,
     page_size: usize,
@@ -346,12 +372,18 @@ impl<'a> StoreScan<'a> {
     fn fill(&mut self) {
         while let Some(replica) = self.merged.needs_page_of() {
             let store = self.replicas[replica].store();
-            let (page, has_more) =
-                list_page(store, &self.topology, TokenRange::ALL, self.last.as_ref(), self.page_size, self.now);
+            let (page, has_more) = list_page(
+                store,
+                &self.topology,
+                TokenRange::ALL,
+                self.last.as_ref(),
+                self.page_size,
+                self.now,
+            );
             self.merged.add_page(page, has_more);
 
-            // All pages must share one epoch: a key that moves could be missing from an older page of its new owner,
-            // and from a newer page of its old owner.
+            // All pages must share one epoch: a key that moves could be missing from an older page
+            // of its new owner, and from a newer page of its old owner.
             if self.inner.driver.topology().epoch() != self.topology.epoch() {
                 let restarted = StoreScan::new(self.inner, self.last.take(), self.page_size);
                 *self = StoreScan { now: self.now, ..restarted };

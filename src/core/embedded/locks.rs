@@ -1,22 +1,26 @@
 //! The store's locks: striped key locks, and the ring lock.
 //!
-//! None of them guards data, so a thread that panics while it holds one leaves nothing half done, and poisoning is
-//! ignored. A ring change that panicked is found in the topology, and resumed from there.
+//! None of them guards data, so a thread that panics while it holds one leaves nothing half done,
+//! and poisoning is ignored. A ring change that panicked is found in the topology, and resumed from
+//! there.
 //!
-//! None of them may be held while user code runs: a closure, an iterator, `AsRef`, `From` or `Drop`. That code could
-//! deadlock by waiting for a thread that needs the lock.
+//! None of them may be held while user code runs: a closure, an iterator, `AsRef`, `From` or
+//! `Drop`. That code could deadlock by waiting for a thread that needs the lock.
 
 use crate::storage::try_lock;
 use crate::types::Token;
-use crate::types::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use crate::types::sync::{
+    Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+};
 
 /// Enough stripes that different keys rarely contend. Shuttle tests use two, to force contention.
 const STRIPES: usize = if cfg!(shuttle) { 2 } else { 1_024 };
 
 /// Key locks, striped by token.
 ///
-/// A plain write locks its stripe shared. A read-modify-write locks it exclusively (*owns* it), so that no write can
-/// interleave. Reads take no lock. Multiple stripes are locked in ascending order, which prevents deadlocks.
+/// A plain write locks its stripe shared. A read-modify-write locks it exclusively (*owns* it), so
+/// that no write can interleave. Reads take no lock. Multiple stripes are locked in ascending
+/// order, which prevents deadlocks.
 #[derive(Debug)]
 pub struct LockStripes {
     locks: Box<[RwLock<()>]>,
@@ -37,11 +41,17 @@ impl LockStripes {
         self.locks[stripe(token)].write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn share_each(&self, tokens: impl IntoIterator<Item = Token>) -> Vec<RwLockReadGuard<'_, ()>> {
+    pub fn share_each(
+        &self,
+        tokens: impl IntoIterator<Item = Token>,
+    ) -> Vec<RwLockReadGuard<'_, ()>> {
         one_per_stripe(tokens).map(|token| self.share(token)).collect()
     }
 
-    pub fn own_each(&self, tokens: impl IntoIterator<Item = Token>) -> Vec<RwLockWriteGuard<'_, ()>> {
+    pub fn own_each(
+        &self,
+        tokens: impl IntoIterator<Item = Token>,
+    ) -> Vec<RwLockWriteGuard<'_, ()>> {
         one_per_stripe(tokens).map(|token| self.own(token)).collect()
     }
 

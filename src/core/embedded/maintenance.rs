@@ -1,8 +1,8 @@
-//! The store's two background threads. One runs the periodic fsync and compaction. The other runs repair and garbage
-//! collection, which can be slow.
+//! The store's two background threads. One runs the periodic fsync and compaction. The other runs
+//! repair and garbage collection, which can be slow.
 //!
-//! The threads hold a strong reference only while they work. Dropping the last clone of the store joins them, so
-//! nothing touches the directory after `drop` returns.
+//! The threads hold a strong reference only while they work. Dropping the last clone of the store
+//! joins them, so nothing touches the directory after `drop` returns.
 
 use std::mem;
 use std::time::Duration;
@@ -15,10 +15,12 @@ use crate::types::sync::{Arc, Weak};
 
 /// Half of the sync interval, so that an fsync is normally at most 50 ms late.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Compaction steps per server and interval, of a thousand records each: enough to keep up with the fastest writers.
+/// Compaction steps per server and interval, of a thousand records each: enough to keep up with the
+/// fastest writers.
 const MAINTENANCE_STEPS: usize = 16;
 
-/// A store with its threads. Dropping it ends the threads, then closes the WALs and unlocks the directory.
+/// A store with its threads. Dropping it ends the threads, then closes the WALs and unlocks the
+/// directory.
 pub struct StoreHandle {
     pub inner: Arc<StoreInner>,
     stopped: Arc<AtomicBool>,
@@ -44,8 +46,8 @@ impl StoreHandle {
         let inner = Arc::downgrade(&self.inner);
         let stopped = Arc::clone(&self.stopped);
         self.threads.push(thread::spawn(move || {
-            // Yield to callers when CPUs are scarce; this thread still gets about a tenth of one. On Linux, `nice`
-            // affects only the calling thread. A failure is harmless.
+            // Yield to callers when CPUs are scarce; this thread still gets about a tenth of one.
+            // On Linux, `nice` affects only the calling thread. A failure is harmless.
             #[cfg(all(target_os = "linux", not(miri)))]
             let _ = rustix::process::nice(10);
             loop {

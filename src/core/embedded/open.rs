@@ -1,13 +1,15 @@
 //! Opens a store: in memory, or on a directory, which is recovered first.
 //!
 //! ```text
-//! replay the WALs --> fence with the newest topology --> resume a ring change or clear --> hand off foreign data
-//!                 --> restore lost data --> repair (after a crash) --> finish interrupted transactions
+//! replay the WALs --> fence with the newest topology --> resume a ring change or clear
+//!                 --> hand off foreign data --> restore lost data --> repair (after a crash)
+//!                 --> finish interrupted transactions
 //! ```
 //!
-//! The WALs are the source of truth. Each holds the last topology that its server adopted, and the newest one wins. A
-//! server directory that this topology does not name is left over from a removal or an unpublished join, and is moved
-//! aside. The repair is needed because an interrupted write may have reached only some replicas.
+//! The WALs are the source of truth. Each holds the last topology that its server adopted, and the
+//! newest one wins. A server directory that this topology does not name is left over from a removal
+//! or an unpublished join, and is moved aside. The repair is needed because an interrupted write
+//! may have reached only some replicas.
 
 use std::path::Path;
 
@@ -30,7 +32,8 @@ use crate::types::clock::boot_id;
 use crate::types::sync::Arc;
 use crate::types::{Epoch, NodeId, RunId, Time, Version};
 
-/// The segment size of an in-memory store. Small segments are compacted sooner, and so use less memory.
+/// The segment size of an in-memory store. Small segments are compacted sooner, and so use less
+/// memory.
 const MEMORY_SEGMENT_BYTES: u32 = 4 << 20;
 
 /// Returns an empty store whose files are in memory.
@@ -41,8 +44,13 @@ pub fn in_memory(settings: StoreSettings) -> StoreInner {
     StoreInner::new(settings, Arc::new(MemoryDisk::new()), None)
 }
 
-/// Opens and recovers the store in `path`. Replica and vnode counts that the caller has `set` must match the directory.
-pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u16>)) -> Result<StoreInner, Error> {
+/// Opens and recovers the store in `path`. Replica and vnode counts that the caller has `set` must
+/// match the directory.
+pub fn on_disk(
+    path: &Path,
+    settings: StoreSettings,
+    set: (Option<u8>, Option<u16>),
+) -> Result<StoreInner, Error> {
     let manifest = Manifest {
         clock: ClockKind::Wall,
         copies: settings.copies,
@@ -65,7 +73,8 @@ pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u1
     recover(inner, &labels)
 }
 
-/// Loads the server directories `labels` into an empty store, and finishes any interrupted ring change.
+/// Loads the server directories `labels` into an empty store, and finishes any interrupted ring
+/// change.
 pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
     let mut found = StoreRecovery::default();
     if let Some(directory) = &inner.directory {
@@ -91,7 +100,8 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
     found.open_joiner(&mut inner, &newest)?;
     found.replace_missing(&mut inner, &newest)?;
 
-    // The WALs are about to grow. If the clean-shutdown marker stayed, they would look foreign after a crash.
+    // The WALs are about to grow. If the clean-shutdown marker stayed, they would look foreign
+    // after a crash.
     if let Some(directory) = &inner.directory {
         directory.forget_closed()?;
     }
@@ -114,7 +124,8 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
     };
     inner.notes.extend(note);
 
-    // Save the marks now in case the process is killed, so that restoring an older backup is still detected.
+    // Save the marks now in case the process is killed, so that restoring an older backup is still
+    // detected.
     inner.save_marks();
     if let Some(directory) = &inner.directory {
         inner.notes.extend(directory.finish_recovery());
@@ -123,7 +134,8 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
 }
 
 impl StoreInner {
-    /// Moves aside a directory that has the name of a new server. A store in memory deletes it instead.
+    /// Moves aside a directory that has the name of a new server. A store in memory deletes it
+    /// instead.
     pub fn vacate(&self, label: &str) -> Result<(), StorageError> {
         match &self.directory {
             Some(directory) => directory.vacate(label).map(drop),
@@ -133,19 +145,22 @@ impl StoreInner {
 
     /// Creates the replica of a server that is about to join. No directory may have its name.
     pub fn open_joiner(&self, member: &Member) -> Result<Replica, StorageError> {
-        let (replica, _) = self.open_replica(member.id, &member.label, &mut TopologyCache::default())?;
+        let (replica, _) =
+            self.open_replica(member.id, &member.label, &mut TopologyCache::default())?;
         self.begin_boot(&replica)?;
         Ok(replica)
     }
 
     /// Returns the identity in every header of a server's WAL.
     pub fn wal_identity(&self, label: &str) -> WalIdentity {
-        let cluster_uid = self.directory.as_ref().map_or(0, |directory| directory.format.cluster_uid);
+        let cluster_uid =
+            self.directory.as_ref().map_or(0, |directory| directory.format.cluster_uid);
         directory::wal_identity(cluster_uid, label)
     }
 
-    /// Saves each WAL's synced position, so that the directory can act as a [witness](crate::protocol::witness). Errors
-    /// are ignored, because stale marks only detect fewer rollbacks.
+    /// Saves each WAL's synced position, so that the directory can act as a
+    /// [witness](crate::protocol::witness). Errors are ignored, because stale marks only detect
+    /// fewer rollbacks.
     pub fn save_marks(&self) {
         let Some(directory) = &self.directory else { return };
         let mut marks = Witness::default();
@@ -158,7 +173,8 @@ impl StoreInner {
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
-    /// Writes the clean-shutdown marker, which records where each WAL ends. The store must write nothing afterwards.
+    /// Writes the clean-shutdown marker, which records where each WAL ends. The store must write
+    /// nothing afterwards.
     pub fn note_closed(&self) {
         let Some(directory) = &self.directory else { return };
         let topology = self.topology();
@@ -170,7 +186,8 @@ impl StoreInner {
         directory.note_closed(&wals.collect());
     }
 
-    /// Opens a replica at the store's topology. During recovery that is the empty one, which changes nothing.
+    /// Opens a replica at the store's topology. During recovery that is the empty one, which
+    /// changes nothing.
     fn open_replica(&self, node: NodeId, label: &str, cache: &mut TopologyCache) -> OpenedReplica {
         let disk = Arc::clone(&self.disk);
         let uid = self.wal_identity(label).uid;
@@ -184,14 +201,16 @@ impl StoreInner {
         replica.begin_boot(boot, acknowledges_unsynced)
     }
 
-    /// Makes every server adopt `topology`, and finishes interrupted work. Returns a notice if servers were restored.
+    /// Makes every server adopt `topology`, and finishes interrupted work. Returns a notice if
+    /// servers were restored.
     fn finish_recovery(
         &self,
         topology: &Arc<Topology>,
         cleared_before: Option<Version>,
         was_closed: bool,
     ) -> Result<Option<String>, Error> {
-        // Each server must learn whether it may have lost data, even if another finds the disk full.
+        // Each server must learn whether it may have lost data, even if another finds the disk
+        // full.
         let mut logged: Result<(), StorageError> = Ok(());
         for replica in self.driver.nodes().iter() {
             logged = logged.and(self.begin_boot(replica));
@@ -213,10 +232,11 @@ impl StoreInner {
             }
         }
 
-        // An interrupted write must be on all of its replicas or on none. Otherwise a read could miss it, and a later
-        // repair or ring change would bring it back.
+        // An interrupted write must be on all of its replicas or on none. Otherwise a read could
+        // miss it, and a later repair or ring change would bring it back.
         if !was_closed && !settled.record().members.is_empty() {
-            // No floor is raised, so equal replicas write nothing. Garbage is left to the background thread.
+            // No floor is raised, so equal replicas write nothing. Garbage is left to the
+            // background thread.
             let repair = RingChange::repair_before(Arc::clone(&settled), Time(0), self.now());
             self.complete(&settled, repair)?;
         }
@@ -228,17 +248,21 @@ impl StoreInner {
         }
 
         let what = if possible_loss {
-            "the last writes may be lost, as after a power loss. All replicas were merged; writes that none of them \
-             kept are gone."
+            "the last writes may be lost, as after a power loss. All replicas were merged; \
+             writes that none of them kept are gone."
         } else {
             "restored the lost writes from the other replicas."
         };
         Ok(Some(format!("{}: {what}", restored.join(", "))))
     }
 
-    /// Finishes a clear that is in a WAL but not in the topology. That server has already dropped its keys, so the
-    /// clear cannot be undone. Returns the resulting topology.
-    fn finish_clear(&self, topology: &Arc<Topology>, logged: Option<Version>) -> Result<Arc<Topology>, Error> {
+    /// Finishes a clear that is in a WAL but not in the topology. That server has already dropped
+    /// its keys, so the clear cannot be undone. Returns the resulting topology.
+    fn finish_clear(
+        &self,
+        topology: &Arc<Topology>,
+        logged: Option<Version>,
+    ) -> Result<Arc<Topology>, Error> {
         if let Some(version) = logged
             && version > topology.record().cleared_before
         {
@@ -247,12 +271,14 @@ impl StoreInner {
         Ok(self.topology())
     }
 
-    /// Makes all WALs read-only, because their shared disk had no space for `file`. Returns the recovery note.
+    /// Makes all WALs read-only, because their shared disk had no space for `file`. Returns the
+    /// recovery note.
     fn stop_writes(&self, file: &str) -> String {
         for replica in self.driver.nodes().iter() {
             replica.store().stop(file, &std::io::ErrorKind::StorageFull.into());
         }
-        "the disk is full: the store is read-only. Free some space, then open the store again.".to_owned()
+        "the disk is full: the store is read-only. Free some space, then open the store again."
+            .to_owned()
     }
 }
 
@@ -261,8 +287,8 @@ type OpenedReplica = Result<(Replica, RecoveredState), StorageError>;
 /// The servers' directories, classified by their contents.
 #[derive(Default)]
 struct StoreRecovery {
-    /// Every topology found so far. They agree on each label's node id, because a label gets a new id only after its
-    /// old directory is gone.
+    /// Every topology found so far. They agree on each label's node id, because a label gets a new
+    /// id only after its old directory is gone.
     topologies: Vec<Arc<Topology>>,
     cache: TopologyCache,
     /// How far each WAL is known to have been fsynced.
@@ -271,7 +297,8 @@ struct StoreRecovery {
     /// The newest clear in any WAL.
     cleared_before: Option<Version>,
     opened: Vec<(String, Replica)>,
-    /// Server directories that no topology found so far names. Unless a later one does, these servers never joined.
+    /// Server directories that no topology found so far names. Unless a later one does, these
+    /// servers never joined.
     orphans: Vec<String>,
     /// The orphans whose WAL has lost data, and may have lost the topology that named them.
     emptied: Vec<String>,
@@ -288,18 +315,27 @@ impl StoreRecovery {
         }
 
         // Opening a directory without a WAL would create an empty one, and hide the data loss.
-        let number = if Wal::exists(&*inner.disk, label)? { self.number(inner, label)? } else { None };
+        let number =
+            if Wal::exists(&*inner.disk, label)? { self.number(inner, label)? } else { None };
         let Some(node) = number else {
             self.orphans.push(label.to_owned());
             return Ok(());
         };
 
         let (replica, mut recovered) = inner.open_replica(node, label, &mut self.cache)?;
-        self.check_origin(label, &replica.topology(), recovered.wal.last_sequence, replica.is_recovering())?;
+        self.check_origin(
+            label,
+            &replica.topology(),
+            recovered.wal.last_sequence,
+            replica.is_recovering(),
+        )?;
         replica.check_mark(&self.marks, &mut recovered)?;
-        inner.notes.extend(recovered.wal.note(label).into_iter().chain(recovered.rollback_note(label)));
+        inner
+            .notes
+            .extend(recovered.wal.note(label).into_iter().chain(recovered.rollback_note(label)));
 
-        // New versions must be above those in the WAL, even if the machine's clock was set back since.
+        // New versions must be above those in the WAL, even if the machine's clock was set back
+        // since.
         let clock = Version { time: recovered.clock, ..Version::ZERO };
         inner.driver.clock().observe(clock.max(recovered.newest.unwrap_or(clock)));
 
@@ -310,13 +346,21 @@ impl StoreRecovery {
     }
 
     /// Returns the node id of server `label`, from the topologies found so far or from its own WAL.
-    fn number(&mut self, inner: &mut StoreInner, label: &str) -> Result<Option<NodeId>, StorageError> {
+    fn number(
+        &mut self,
+        inner: &mut StoreInner,
+        label: &str,
+    ) -> Result<Option<NodeId>, StorageError> {
         if let Some(node) = self.find(label) {
             return Ok(Some(node));
         }
 
         // A replica cannot be opened without its node id, so the WAL is first read on its own.
-        let wal = WalSummary::read(Arc::clone(&inner.disk), inner.wal_identity(label), inner.settings.store().wal)?;
+        let wal = WalSummary::read(
+            Arc::clone(&inner.disk),
+            inner.wal_identity(label),
+            inner.settings.store().wal,
+        )?;
         inner.notes.extend(wal.recovery.note(label));
 
         if let Some(topology) = wal.topology.and_then(|encoded| self.cache.decode(&encoded)) {
@@ -338,7 +382,11 @@ impl StoreRecovery {
         sequence: u64,
         is_recovering: bool,
     ) -> Result<(), StorageError> {
-        self.closed.check(label, WalState::new(topology.epoch(), &topology.encode(), sequence), is_recovering)
+        self.closed.check(
+            label,
+            WalState::new(topology.epoch(), &topology.encode(), sequence),
+            is_recovering,
+        )
     }
 
     fn find(&self, label: &str) -> Option<NodeId> {
@@ -355,9 +403,13 @@ impl StoreRecovery {
         directory::expect_empty_cluster(inner.directory.as_ref(), &self.orphans)
     }
 
-    /// Opens the server that is joining in `newest`, if it was mistaken for an orphan. That happens after a crash in
-    /// which another server had logged the join, but the joiner had not.
-    fn open_joiner(&mut self, inner: &mut StoreInner, newest: &Topology) -> Result<(), StorageError> {
+    /// Opens the server that is joining in `newest`, if it was mistaken for an orphan. That happens
+    /// after a crash in which another server had logged the join, but the joiner had not.
+    fn open_joiner(
+        &mut self,
+        inner: &mut StoreInner,
+        newest: &Topology,
+    ) -> Result<(), StorageError> {
         for joiner in newest.nodes().iter().filter(|node| !newest.record().members.contains(node)) {
             if let Some(index) = self.orphans.iter().position(|orphan| **orphan == *joiner.label) {
                 self.orphans.remove(index);
@@ -367,11 +419,17 @@ impl StoreRecovery {
         Ok(())
     }
 
-    /// Fails if the WAL of a server that `newest` names is gone. With `recover_prefix`, such a server gets an empty WAL
-    /// instead, and is marked as recovering. Unlike a node, it has no vote to give up.
-    fn replace_missing(&mut self, inner: &mut StoreInner, newest: &Topology) -> Result<(), StorageError> {
+    /// Fails if the WAL of a server that `newest` names is gone. With `recover_prefix`, such a
+    /// server gets an empty WAL instead, and is marked as recovering. Unlike a node, it has no vote
+    /// to give up.
+    fn replace_missing(
+        &mut self,
+        inner: &mut StoreInner,
+        newest: &Topology,
+    ) -> Result<(), StorageError> {
         for member @ Member { id, label, .. } in &newest.nodes() {
-            let found = self.opened.iter().map(|(_, replica)| replica).find(|replica| replica.id() == *id);
+            let found =
+                self.opened.iter().map(|(_, replica)| replica).find(|replica| replica.id() == *id);
             // A member's WAL always contains a topology, so a WAL without one is not the original.
             let was_member = newest.record().members.contains(member);
             if found.is_some_and(|replica| !was_member || replica.topology().epoch() != Epoch(0)) {
@@ -387,7 +445,8 @@ impl StoreRecovery {
                     if let Some(directory) = &inner.directory {
                         directory.vacate_if_removed(label)?;
                     }
-                    // The new WAL must be on neither list: `recover` moves removed and orphaned directories aside.
+                    // The new WAL must be on neither list: `recover` moves removed and orphaned
+                    // directories aside.
                     self.removed.retain(|removed| **removed != **label);
                     let (replica, _) = inner.open_replica(*id, label, &mut self.cache)?;
                     replica.mark_recovering()?;

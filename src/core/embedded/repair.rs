@@ -1,7 +1,9 @@
-//! Repair and garbage collection: synchronizes the servers, then purges deleted and expired entries.
+//! Repair and garbage collection: synchronizes the servers, then purges deleted and expired
+//! entries.
 //!
-//! A tombstone must stay until all replicas have it, or a server that missed the delete would bring the value back. A
-//! background thread repairs while there are tombstones or TTLs, so that memory and disk use track the live data.
+//! A tombstone must stay until all replicas have it, or a server that missed the delete would bring
+//! the value back. A background thread repairs while there are tombstones or TTLs, so that memory
+//! and disk use track the live data.
 
 use super::inner::StoreInner;
 use super::locks::RingGuard;
@@ -11,7 +13,8 @@ use crate::protocol::ring_change::{Change, RingChange, TransferStats};
 use crate::types::sync::Arc;
 use crate::types::{Duration, Epoch, Time};
 
-/// The epoch, and the number of writes that missed a server. While neither changes, servers stay in sync.
+/// The epoch, and the number of writes that missed a server. While neither changes, servers stay in
+/// sync.
 pub type WriteMark = (Epoch, u64);
 
 impl StoreInner {
@@ -30,14 +33,20 @@ impl StoreInner {
             let _ = self.change(&topology, Change::HandOff(node));
         }
 
-        let repair = RingChange::repair_before(Arc::clone(&topology), self.quiet_time(), self.now());
+        let repair =
+            RingChange::repair_before(Arc::clone(&topology), self.quiet_time(), self.now());
         self.complete(&topology, repair)
     }
 
-    /// Purges deleted and expired entries. Repairs first, unless the servers were in sync at the mark `equal` and no
-    /// write has missed one since. Returns the mark for the next call.
-    pub fn collect_garbage(&self, alone: &RingGuard, equal: Option<WriteMark>) -> Result<Option<WriteMark>, Error> {
-        // The order matters: all writes before `quiet` must have finished for the mark to include their misses.
+    /// Purges deleted and expired entries. Repairs first, unless the servers were in sync at the
+    /// mark `equal` and no write has missed one since. Returns the mark for the next call.
+    pub fn collect_garbage(
+        &self,
+        alone: &RingGuard,
+        equal: Option<WriteMark>,
+    ) -> Result<Option<WriteMark>, Error> {
+        // The order matters: all writes before `quiet` must have finished for the mark to include
+        // their misses.
         let quiet = self.quiet_time();
         let mark = self.write_mark();
         if mark.is_none() || mark != equal {
@@ -57,14 +66,16 @@ impl StoreInner {
         let topology = self.driver.topology();
         let nodes = self.driver.nodes();
         let is_sound = |replica: &Arc<Replica>| {
-            !replica.has_foreign_data() && !replica.is_recovering() && replica.store().failure().is_none()
+            !replica.has_foreign_data()
+                && !replica.is_recovering()
+                && replica.store().failure().is_none()
         };
         let are_sound = topology.stage().is_none() && nodes.iter().all(is_sound);
         are_sound.then(|| (topology.epoch(), self.driver.missed()))
     }
 
-    /// Returns a time such that every write with an earlier version has finished. A [floor](crate::protocol#terms) at
-    /// that time cannot refuse a write in progress.
+    /// Returns a time such that every write with an earlier version has finished. A
+    /// [floor](crate::protocol#terms) at that time cannot refuse a write in progress.
     fn quiet_time(&self) -> Time {
         let time = self.driver.clock().version().time;
         self.stripes.wait_for_writes();
@@ -114,7 +125,8 @@ impl GcSchedule {
             return_free_memory();
         }
 
-        // A pass scans all entries. Waiting until a fixed fraction is garbage bounds the cost per purged entry.
+        // A pass scans all entries. Waiting until a fixed fraction is garbage bounds the cost per
+        // purged entry.
         let threshold = self.left * GROWTH_FACTOR + held / GARBAGE_DIVISOR + MIN_GARBAGE;
         if garbage == 0 || (started < self.next_pass && garbage <= threshold) {
             return;
@@ -131,8 +143,8 @@ impl GcSchedule {
     }
 }
 
-/// Returns free memory to the system. glibc keeps it for reuse: 600 MB after a million short-lived keys. Does nothing
-/// with other C libraries.
+/// Returns free memory to the system. glibc keeps it for reuse: 600 MB after a million short-lived
+/// keys. Does nothing with other C libraries.
 fn return_free_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
     #[expect(unsafe_code, reason = "it takes a call of the C library to give memory back")]
@@ -142,13 +154,15 @@ fn return_free_memory() {
 
 /// Fewer entries than this do not justify an early pass.
 const MIN_GARBAGE: u64 = if cfg!(shuttle) { 2 } else { 20_000 };
-/// A pass starts early if the garbage exceeds this multiple of what the last pass left, plus a fraction of all entries.
+/// A pass starts early if the garbage exceeds this multiple of what the last pass left, plus a
+/// fraction of all entries.
 const GROWTH_FACTOR: u64 = 2;
 /// The divisor that gives the fraction in [`GROWTH_FACTOR`].
 const GARBAGE_DIVISOR: u64 = 8;
 /// Memory is returned once the purged entries exceed an eighth of the remaining ones.
 const TRIM_DIVISOR: u64 = 8;
-/// The pause after a pass as a multiple of its duration, so that scheduled passes take at most 5% of the time.
+/// The pause after a pass as a multiple of its duration, so that scheduled passes take at most 5%
+/// of the time.
 const PAUSE_FACTOR: u64 = 20;
 /// The shortest pause after a pass.
 const MIN_PAUSE: Duration = Duration::from_secs(10);

@@ -1,16 +1,19 @@
-//! Keeps transactions and updates from starving on busy keys, without holding a lock while their closure runs.
+//! Keeps transactions and updates from starving on busy keys, without holding a lock while their
+//! closure runs.
 //!
 //! ```text
 //! optimistic --4th conflict--> queued --earlier reservations end--> leased --commit--> done
-//!     +--commit--> done           ^---conflict after the lease ends---+  (after the 3rd lease: E203)
+//!     +--commit--> done           ^---conflict after the lease ends---+
+//!                                     (after the 3rd lease: E203)
 //! ```
 //!
-//! A closure first runs optimistically, and is retried after a conflict. A slow closure would always lose to fast
-//! writers, so after a few conflicts it *reserves* its keys: it waits for earlier reservations of those keys, and later
-//! writers wait for it.
+//! A closure first runs optimistically, and is retried after a conflict. A slow closure would
+//! always lose to fast writers, so after a few conflicts it *reserves* its keys: it waits for
+//! earlier reservations of those keys, and later writers wait for it.
 //!
-//! A reservation expires after [`LEASE`] even if its closure is still running, so a closure that waits for a blocked
-//! writer cannot deadlock. Reservations only make conflicts rare: each commit is still validated.
+//! A reservation expires after [`LEASE`] even if its closure is still running, so a closure that
+//! waits for a blocked writer cannot deadlock. Reservations only make conflicts rare: each commit
+//! is still validated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,11 +57,12 @@ impl Reservations {
         }
     }
 
-    /// Waits for the current reservations of the keys with these tokens. The caller must hold no stripe, because the
-    /// holder of a reservation may need it to commit.
+    /// Waits for the current reservations of the keys with these tokens. The caller must hold no
+    /// stripe, because the holder of a reservation may need it to commit.
     #[inline]
     pub fn wait(&self, tokens: impl IntoIterator<Item = Token>) {
-        // A write that misses a new reservation costs its holder one more run, so no ordering is needed.
+        // A write that misses a new reservation costs its holder one more run, so no ordering is
+        // needed.
         if self.has_any.load(Ordering::Relaxed) {
             self.wait_in_queue(tokens);
         }
@@ -84,7 +88,8 @@ impl Reservations {
             let earlier = queue.by_ticket.range(..ticket).map(|(_, earlier)| earlier);
             let blocking = earlier.filter(|earlier| !earlier.tokens.is_disjoint(tokens));
             // A lease that has not begun has all its time left.
-            let left = blocking.map(|earlier| earlier.ends.map_or(LEASE, |ends| ends.since(now))).max();
+            let left =
+                blocking.map(|earlier| earlier.ends.map_or(LEASE, |ends| ends.since(now))).max();
             let Some(left) = left.filter(|left| *left > Duration::ZERO) else { return queue };
             let woken = self.released.wait_timeout(queue, left.into());
             (queue, _) = woken.unwrap_or_else(PoisonError::into_inner);
@@ -140,15 +145,16 @@ impl<'a> Retries<'a> {
         Retries { reservations, conflicts: 0, leases: 0, ticket: None }
     }
 
-    /// Waits until the keys with these tokens may be written. The holder of a reservation has waited already.
+    /// Waits until the keys with these tokens may be written. The holder of a reservation has
+    /// waited already.
     pub fn wait_to_write(&self, tokens: impl IntoIterator<Item = Token>) {
         if self.ticket.is_none() {
             self.reservations.wait(tokens);
         }
     }
 
-    /// Prepares a retry after a conflict on these keys. Fails with E203 once the retries are exhausted. The caller must
-    /// hold no stripe.
+    /// Prepares a retry after a conflict on these keys. Fails with E203 once the retries are
+    /// exhausted. The caller must hold no stripe.
     pub fn on_conflict(&mut self, tokens: impl IntoIterator<Item = Token>) -> Result<(), Error> {
         self.conflicts = self.conflicts.saturating_add(1);
         if self.conflicts < OPTIMISTIC_RUNS {
@@ -156,7 +162,8 @@ impl<'a> Retries<'a> {
         }
 
         let tokens = BTreeSet::from_iter(tokens);
-        // A conflict within the lease comes from a write that was in progress, or from a key that is new in this run.
+        // A conflict within the lease comes from a write that was in progress, or from a key that
+        // is new in this run.
         if self.ticket.is_some_and(|ticket| self.reservations.extend(ticket, &tokens)) {
             return Ok(());
         }
@@ -184,8 +191,9 @@ impl Drop for Retries<'_> {
 
 /// The number of optimistic runs before a closure reserves its keys.
 const OPTIMISTIC_RUNS: u32 = 4;
-/// How long a granted reservation may block other writers. The docs and the E203 message quote this value.
+/// How long a granted reservation may block other writers. The docs and the E203 message quote this
+/// value.
 const LEASE: Duration = Duration::SECOND;
-/// The number of reservations before a closure gives up. One is too few: a busy machine may stall a thread for a whole
-/// lease.
+/// The number of reservations before a closure gives up. One is too few: a busy machine may stall a
+/// thread for a whole lease.
 const MAX_LEASES: u32 = 3;

@@ -20,17 +20,19 @@ use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
 type ChangeResult<T = TransferStats> = Result<T, ClusterError>;
 
 impl KeyValueStore {
-    /// Adds a server and waits until it holds its share of the keys. Returns false if it already exists. Waits for any
-    /// ring change on another thread first.
+    /// Adds a server and waits until it holds its share of the keys. Returns false if it already
+    /// exists. Waits for any ring change on another thread first.
     ///
-    /// Concurrent reads and writes keep working. Only the keys that the new server gains are copied. An existing
-    /// directory with the same name is moved aside, with a [note](KeyValueStore::recovery_notes).
+    /// Concurrent reads and writes keep working. Only the keys that the new server gains are
+    /// copied. An existing directory with the same name is moved aside, with a
+    /// [note](KeyValueStore::recovery_notes).
     ///
     /// # Errors
-    /// E132: the name is invalid (use 1 to 63 of `A-Z a-z 0-9 . _ -`), or Windows forbids it for a directory.
-    /// E134: another server's name differs only in case. E401: there are already 1,024 servers. E120 to E122: the WAL
-    /// cannot be created. These leave the servers unchanged. E120 or E121 can also mean that another server's WAL has
-    /// failed and the change is stuck; reopen the store to resolve it.
+    /// E132: the name is invalid (use 1 to 63 of `A-Z a-z 0-9 . _ -`), or Windows forbids it for a
+    /// directory. E134: another server's name differs only in case. E401: there are already 1,024
+    /// servers. E120 to E122: the WAL cannot be created. These leave the servers unchanged. E120 or
+    /// E121 can also mean that another server's WAL has failed and the change is stuck; reopen the
+    /// store to resolve it.
     ///
     /// ```
     /// let store = kvsim_core::KeyValueStore::new();
@@ -45,8 +47,9 @@ impl KeyValueStore {
         Ok(inner.add(&inner.ring_lock.wait(), label, 1.0)?)
     }
 
-    /// Like [`add_server`](KeyValueStore::add_server), but the server takes `weight` times the usual share of keys. It
-    /// gets `weight` times the [configured](super::Builder::vnodes) virtual nodes, rounded and clamped to 1 to 4,096.
+    /// Like [`add_server`](KeyValueStore::add_server), but the server takes `weight` times the
+    /// usual share of keys. It gets `weight` times the [configured](super::Builder::vnodes) virtual
+    /// nodes, rounded and clamped to 1 to 4,096.
     ///
     /// # Errors
     /// E401: the weight is not above zero. Others as for [`add_server`](KeyValueStore::add_server).
@@ -65,7 +68,8 @@ impl KeyValueStore {
         Ok(inner.add(&inner.ring_lock.wait(), label, weight)?)
     }
 
-    /// Like [`add_server`](KeyValueStore::add_server), but it does not wait for ring changes of other threads.
+    /// Like [`add_server`](KeyValueStore::add_server), but it does not wait for ring changes of
+    /// other threads.
     ///
     /// # Errors
     /// E301: another thread is changing the ring; nothing was changed. Others as for
@@ -83,14 +87,15 @@ impl KeyValueStore {
         Ok(inner.add(&inner.try_ring_lock()?, label, 1.0)?)
     }
 
-    /// Moves a server's data to the other servers, then removes it. Returns false if there is no such server. Waits for
-    /// any ring change on another thread first.
+    /// Moves a server's data to the other servers, then removes it. Returns false if there is no
+    /// such server. Waits for any ring change on another thread first.
     ///
     /// Concurrent reads and writes keep working. The server's files are deleted.
     ///
     /// # Errors
-    /// E302: it is the last server and holds keys; nothing was changed. E120, E121: its WAL or a new owner's WAL has
-    /// failed. If it was too late to roll back, reopening the store finishes the removal.
+    /// E302: it is the last server and holds keys; nothing was changed. E120, E121: its WAL or a
+    /// new owner's WAL has failed. If it was too late to roll back, reopening the store finishes
+    /// the removal.
     ///
     /// ```
     /// let store = kvsim_core::KeyValueStore::new();
@@ -108,7 +113,8 @@ impl KeyValueStore {
         was_there(inner.remove(&inner.ring_lock.wait(), label))
     }
 
-    /// Like [`remove_server`](KeyValueStore::remove_server), but it does not wait for ring changes of other threads.
+    /// Like [`remove_server`](KeyValueStore::remove_server), but it does not wait for ring changes
+    /// of other threads.
     ///
     /// # Errors
     /// E301: another thread is changing the ring; nothing was changed. Others as for
@@ -137,7 +143,8 @@ impl KeyValueStore {
     /// ```
     pub fn servers(&self) -> Vec<String> {
         let topology = self.inner().driver.topology();
-        let mut labels: Vec<String> = topology.record().members.iter().map(|member| member.label.to_string()).collect();
+        let mut labels: Vec<String> =
+            topology.record().members.iter().map(|member| member.label.to_string()).collect();
         labels.sort_unstable();
         labels
     }
@@ -187,7 +194,11 @@ impl KeyValueStore {
         if replicas.is_empty() {
             return Err(ClusterError::NoNodes.into());
         }
-        Ok(replicas.iter().filter_map(|node| topology.label(*node)).map(|label| label.to_string()).collect())
+        Ok(replicas
+            .iter()
+            .filter_map(|node| topology.label(*node))
+            .map(|label| label.to_string())
+            .collect())
     }
 
     /// Returns the progress of the current ring change, in percent, or `None` if there is none.
@@ -201,11 +212,12 @@ impl KeyValueStore {
         inner.driver.topology().stage().map(|_| inner.progress())
     }
 
-    /// Removes all data and all servers, after waiting for any ring change on another thread. Concurrent calls may fail
-    /// with E135.
+    /// Removes all data and all servers, after waiting for any ring change on another thread.
+    /// Concurrent calls may fail with E135.
     ///
     /// # Errors
-    /// E120, E121: a server's WAL has failed, so the server may reappear when the store is reopened.
+    /// E120, E121: a server's WAL has failed, so the server may reappear when the store is
+    /// reopened.
     ///
     /// ```
     /// let store = kvsim_core::KeyValueStore::new();
@@ -226,8 +238,9 @@ impl KeyValueStore {
         Ok(())
     }
 
-    /// Removes all keys but keeps the servers, after waiting for any ring change on another thread. Concurrent writes
-    /// may or may not survive; later writes do. A transaction is kept or removed as a whole.
+    /// Removes all keys but keeps the servers, after waiting for any ring change on another thread.
+    /// Concurrent writes may or may not survive; later writes do. A transaction is kept or removed
+    /// as a whole.
     ///
     /// # Errors
     /// E120, E121: a server's WAL has failed.
@@ -257,9 +270,11 @@ impl StoreInner {
 
         let record = topology.record();
         let vnodes = weighted_vnodes(record.vnodes, weight);
-        let member = node::admission(&topology, label, vnodes).map_err(|rejection| rejected(rejection, &topology))?;
+        let member = node::admission(&topology, label, vnodes)
+            .map_err(|rejection| rejected(rejection, &topology))?;
 
-        // An old directory of that name is moved aside first, because a failed join deletes the directory.
+        // An old directory of that name is moved aside first, because a failed join deletes the
+        // directory.
         self.vacate(label)?;
         let opened = self.open_joiner(&member);
         if opened.is_err() {
@@ -269,8 +284,14 @@ impl StoreInner {
         Ok(true)
     }
 
-    /// Adds a new server to the ring. If the join fails, removes the server's files when that is safe.
-    pub fn admit(&self, topology: &Arc<Topology>, member: Member, replica: Replica) -> ChangeResult<()> {
+    /// Adds a new server to the ring. If the join fails, removes the server's files when that is
+    /// safe.
+    pub fn admit(
+        &self,
+        topology: &Arc<Topology>,
+        member: Member,
+        replica: Replica,
+    ) -> ChangeResult<()> {
         // The replica must be reachable before the change publishes a topology that names it.
         self.driver.insert(Arc::new(replica));
 
@@ -297,15 +318,18 @@ impl StoreInner {
         Ok(())
     }
 
-    /// Returns the change that removes `leaver`, if the [rule](node::removal) allows it. All servers count as up.
+    /// Returns the change that removes `leaver`, if the [rule](node::removal) allows it. All
+    /// servers count as up.
     fn check_removal(&self, topology: &Topology, leaver: NodeId) -> ChangeResult<Change> {
-        node::removal(topology, &BTreeSet::from([leaver]), false, &|_| MemberHealth::UP, || listing::count(self))
-            .map_err(|rejection| rejected(rejection, topology))
+        node::removal(topology, &BTreeSet::from([leaver]), false, &|_| MemberHealth::UP, || {
+            listing::count(self)
+        })
+        .map_err(|rejection| rejected(rejection, topology))
     }
 
-    /// Removes the last server if it has no keys. Writes are blocked from the count until the fence, so the count is
-    /// exact and a refused removal is invisible to other threads. After a removal, the fence refuses the blocked
-    /// writes.
+    /// Removes the last server if it has no keys. Writes are blocked from the count until the
+    /// fence, so the count is exact and a refused removal is invisible to other threads. After a
+    /// removal, the fence refuses the blocked writes.
     fn remove_last(&self, topology: &Topology, last: NodeId) -> ChangeResult<()> {
         let _alone = self.stripes.own_all();
         self.check_removal(topology, last)?;
@@ -320,7 +344,8 @@ impl StoreInner {
         if topology.record().members.is_empty() {
             return Ok(());
         }
-        // A commit writes its keys at many versions. A clear between two of them would keep only a part.
+        // A commit writes its keys at many versions. A clear between two of them would keep only a
+        // part.
         let _no_commits = self.commits.write().unwrap_or_else(PoisonError::into_inner);
         // A new version is higher than every earlier write, so the clear covers them all.
         let version = self.driver.clock().version();
@@ -330,7 +355,10 @@ impl StoreInner {
 
     /// Makes every server adopt a topology without members. Moves no data.
     fn publish_empty_ring(&self, topology: &Topology) -> ChangeResult<()> {
-        let next = Arc::new(Topology::new(TopologyRecord { members: Vec::new(), ..topology.next_record() }));
+        let next = Arc::new(Topology::new(TopologyRecord {
+            members: Vec::new(),
+            ..topology.next_record()
+        }));
         self.driver.fence(&next).map_err(|node| self.aborted(node, topology))
     }
 
@@ -349,20 +377,28 @@ impl StoreInner {
 
     /// Returns the servers that `selects` accepts.
     pub fn servers_where(&self, selects: impl Fn(&Replica) -> bool) -> Vec<NodeId> {
-        self.driver.nodes().iter().filter(|replica| selects(replica)).map(|replica| replica.id()).collect()
+        self.driver
+            .nodes()
+            .iter()
+            .filter(|replica| selects(replica))
+            .map(|replica| replica.id())
+            .collect()
     }
 
     /// Returns the topology from which a change may start.
     ///
-    /// Fails while a server from an aborted join remains because no WAL could record the abort. That clears once a WAL
-    /// works again, or the store is reopened.
+    /// Fails while a server from an aborted join remains because no WAL could record the abort.
+    /// That clears once a WAL works again, or the store is reopened.
     pub fn changeable_topology(&self) -> ChangeResult<Arc<Topology>> {
         let topology = self.settled_topology()?;
         let is_kept = |replica: &&Arc<Replica>| topology.label(replica.id()).is_none();
         // The label is only in the server's own topology, which dates from the failed join.
-        let with_label = |replica: &Arc<Replica>| Some((replica.id(), replica.topology().label(replica.id())?.clone()));
+        let with_label = |replica: &Arc<Replica>| {
+            Some((replica.id(), replica.topology().label(replica.id())?.clone()))
+        };
         // Collect first: `retire` would spin forever while this thread holds the node table.
-        let kept: Vec<(NodeId, Arc<str>)> = self.driver.nodes().iter().filter(is_kept).filter_map(with_label).collect();
+        let kept: Vec<(NodeId, Arc<str>)> =
+            self.driver.nodes().iter().filter(is_kept).filter_map(with_label).collect();
         for (node, label) in &kept {
             self.retire_if_known(*node, label);
         }
@@ -373,14 +409,16 @@ impl StoreInner {
         Err(failure.map_or_else(|| self.aborted(kept.id(), &topology), ClusterError::Storage))
     }
 
-    /// Finishes any change that a panic or a crash interrupted, removes the server that it leaves behind, and returns
-    /// the resulting topology. The caller must hold the ring lock.
+    /// Finishes any change that a panic or a crash interrupted, removes the server that it leaves
+    /// behind, and returns the resulting topology. The caller must hold the ring lock.
     pub fn settled_topology(&self) -> ChangeResult<Arc<Topology>> {
         let found = self.topology();
         if found.stage().is_some() {
             // An abort also ends the change, and restores the old ring.
             self.drive(&found, RingChange::resume(Arc::clone(&found), self.now()))?;
-            for member in found.nodes().iter().filter(|member| self.topology().label(member.id).is_none()) {
+            for member in
+                found.nodes().iter().filter(|member| self.topology().label(member.id).is_none())
+            {
                 self.retire(member.id, &member.label);
             }
         }
@@ -403,18 +441,24 @@ impl StoreInner {
     /// Runs a change. After an error it stays in progress.
     fn drive(&self, topology: &Topology, change: RingChange) -> ChangeResult<ChangeOutcome> {
         self.progress.store(0, Ordering::Relaxed);
-        let on_progress = |change: &RingChange| self.progress.store(change.percent(), Ordering::Relaxed);
+        let on_progress =
+            |change: &RingChange| self.progress.store(change.percent(), Ordering::Relaxed);
         self.driver.change(change, on_progress).map_err(|silent| self.aborted(silent, topology))
     }
 
-    /// Returns the error of a change that needed the server `silent`: the failure of its WAL, or else E136.
+    /// Returns the error of a change that needed the server `silent`: the failure of its WAL, or
+    /// else E136.
     pub fn aborted(&self, silent: NodeId, topology: &Topology) -> ClusterError {
         let failure = self.driver.nodes().get(silent).and_then(|replica| replica.store().failure());
-        failure.map_or(ClusterError::ChangeAborted { label: label_in(topology, silent) }, ClusterError::Storage)
+        failure.map_or(
+            ClusterError::ChangeAborted { label: label_in(topology, silent) },
+            ClusterError::Storage,
+        )
     }
 
-    /// Removes a server whose join has failed, if another WAL has recorded the abort. Otherwise the other WALs still
-    /// name the server, and it must be there when the store is opened again. A join that is stuck still needs it too.
+    /// Removes a server whose join has failed, if another WAL has recorded the abort. Otherwise the
+    /// other WALs still name the server, and it must be there when the store is opened again. A
+    /// join that is stuck still needs it too.
     fn retire_if_known(&self, node: NodeId, label: &str) {
         let topology = self.topology();
         if topology.label(node).is_none() && self.is_known_to_others(node, &topology) {
@@ -422,15 +466,18 @@ impl StoreInner {
         }
     }
 
-    /// Returns true if a server other than `node` has synced `topology` or a newer one, or if there is no other server.
+    /// Returns true if a server other than `node` has synced `topology` or a newer one, or if there
+    /// is no other server.
     fn is_known_to_others(&self, node: NodeId, topology: &Topology) -> bool {
         let nodes = self.driver.nodes();
-        let mut others = nodes.iter().filter(|other| other.id() != node).map(|other| other.store()).peekable();
-        others.peek().is_none() || others.any(|store| store.epoch() >= topology.epoch() && store.sync().is_ok())
+        let mut others =
+            nodes.iter().filter(|other| other.id() != node).map(|other| other.store()).peekable();
+        others.peek().is_none()
+            || others.any(|store| store.epoch() >= topology.epoch() && store.sync().is_ok())
     }
 
-    /// Removes a server that has left the topology, and its files. Waits for calls that still use it, because its
-    /// directory name may be reused afterwards.
+    /// Removes a server that has left the topology, and its files. Waits for calls that still use
+    /// it, because its directory name may be reused afterwards.
     pub fn retire(&self, node: NodeId, label: &str) {
         let Some(mut replica) = self.driver.withdraw(node) else { return };
         while let Err(in_use) = Arc::try_unwrap(replica) {
@@ -440,8 +487,8 @@ impl StoreInner {
         self.remove_directory(label);
     }
 
-    /// Removes a server's files, or moves them aside during recovery. If that fails, the next recovery moves them
-    /// aside.
+    /// Removes a server's files, or moves them aside during recovery. If that fails, the next
+    /// recovery moves them aside.
     pub fn remove_directory(&self, label: &str) {
         if self.update_manifest() {
             let _ = match &self.directory {
@@ -451,8 +498,8 @@ impl StoreInner {
         }
     }
 
-    /// Records in FORMAT whether there are servers. Returns false if it failed to record that there are none: the last
-    /// server's files must then stay.
+    /// Records in FORMAT whether there are servers. Returns false if it failed to record that there
+    /// are none: the last server's files must then stay.
     pub fn update_manifest(&self) -> bool {
         let has_nodes = !self.topology().nodes().is_empty();
         let Some(directory) = &self.directory else { return true };
@@ -467,7 +514,12 @@ fn check_joiner(label: &str, weight: f64) -> Result<(), ClusterError> {
     if weight > 0.0 {
         return Ok(());
     }
-    Err(ClusterError::Setting { setting: "weight times tokens", given: 0, least: 1, most: MAX_VNODES.into() })
+    Err(ClusterError::Setting {
+        setting: "weight times tokens",
+        given: 0,
+        least: 1,
+        most: MAX_VNODES.into(),
+    })
 }
 
 /// Maps a successful removal to true, and an unknown server to false.
@@ -483,9 +535,12 @@ fn was_there(removed: ChangeResult<()>) -> Result<bool, Error> {
 fn rejected(rejection: Rejection, topology: &Topology) -> ClusterError {
     match rejection {
         // The library says "servers".
-        Rejection::RingFull => {
-            ClusterError::Setting { setting: "servers", given: MAX_NODES + 1, least: 0, most: MAX_NODES }
-        }
+        Rejection::RingFull => ClusterError::Setting {
+            setting: "servers",
+            given: MAX_NODES + 1,
+            least: 0,
+            most: MAX_NODES,
+        },
         other => outcome::rejected(other, &|node| label_in(topology, node)),
     }
 }

@@ -57,5 +57,6 @@ impl StoreSettings {
 
 /// The segment size. Shuttle tests use tiny segments, so that their schedules include compaction.
 const SEGMENT_BYTES: u32 = if cfg!(shuttle) { 1 << 10 } else { 64 << 20 };
-/// The lock shards of a server's table. Under shuttle each lock is a scheduling point, and two suffice for contention.
+/// The lock shards of a server's table. Under shuttle each lock is a scheduling point, and two
+/// suffice for contention.
 const SHARDS: usize = if cfg!(shuttle) { 2 } else { 256 };

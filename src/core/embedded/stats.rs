@@ -92,7 +92,12 @@ impl KeyValueStore {
 
         let mut servers = Vec::new();
         for member in &topology.record().members {
-            let stored = inner.driver.nodes().get(member.id).map(|replica| replica.store().stats()).unwrap_or_default();
+            let stored = inner
+                .driver
+                .nodes()
+                .get(member.id)
+                .map(|replica| replica.store().stats())
+                .unwrap_or_default();
             let ServerCounts { held, primaries } = counts.remove(&member.id).unwrap_or_default();
             servers.push(ServerStats {
                 label: member.label.to_string(),

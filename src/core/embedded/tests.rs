@@ -6,9 +6,11 @@
 //! - An interrupted ring change or clear takes effect as a whole, or not at all.
 //! - Each key is on exactly its replicas.
 //!
-//! A program runs on one thread, so its seed decides everything. The work of the background threads is a [`Call`] too.
+//! A program runs on one thread, so its seed decides everything. The work of the background threads
+//! is a [`Call`] too.
 //!
-//! Caveats: the store reads the wall clock, so a TTL is zero or outlasts the test. The disk fails only by crashing.
+//! Caveats: the store reads the wall clock, so a TTL is zero or outlasts the test. The disk fails
+//! only by crashing.
 
 mod bank;
 mod model;
@@ -33,7 +35,11 @@ use model::{Answer, Item, Model};
 use program::{Call, CrashPoint, Days, Failure, Restart, Step, VNODES};
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 100,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     #[ignore = "slow"]
@@ -69,7 +75,8 @@ fn play(settings: StoreSettings, steps: &[Step]) {
                     machine.crash_at(*point);
                 }
                 drop(process);
-                let is_synced = machine.settings.sync != SyncPolicy::Never && !machine.disk.crashed();
+                let is_synced =
+                    machine.settings.sync != SyncPolicy::Never && !machine.disk.crashed();
                 if is_synced || !restart.loses_power() {
                     model.sync();
                 }
@@ -82,7 +89,13 @@ fn play(settings: StoreSettings, steps: &[Step]) {
 }
 
 /// Makes the last call before `restart`. Returns the states that the store may be in afterwards.
-fn interrupt(machine: &Machine, process: &mut Process, mut old: Model, call: &Call, restart: &Restart) -> Vec<Model> {
+fn interrupt(
+    machine: &Machine,
+    process: &mut Process,
+    mut old: Model,
+    call: &Call,
+    restart: &Restart,
+) -> Vec<Model> {
     // After a kill the operating system still has every acknowledged write.
     if !restart.loses_power() {
         old.sync();
@@ -103,11 +116,15 @@ fn interrupt(machine: &Machine, process: &mut Process, mut old: Model, call: &Ca
     vec![new]
 }
 
-/// Opens the store and checks that it matches one of `outcomes`. Returns it with a model of its contents.
+/// Opens the store and checks that it matches one of `outcomes`. Returns it with a model of its
+/// contents.
 fn recover(machine: &Machine, outcomes: &[Model]) -> (Process, Model) {
     let process = machine.open().unwrap();
     let found = process.read_all();
-    assert!(outcomes.iter().any(|outcome| outcome.allows(&found)), "{found:?} fits none of {outcomes:?}");
+    assert!(
+        outcomes.iter().any(|outcome| outcome.allows(&found)),
+        "{found:?} fits none of {outcomes:?}"
+    );
     process.check(&found);
     (process, found)
 }
@@ -128,13 +145,19 @@ impl Machine {
 
     /// Like [`open::on_disk`], but starts no threads.
     fn open(&self) -> Result<Process, Error> {
-        let manifest =
-            Manifest { clock: ClockKind::Wall, copies: self.settings.copies, vnodes: VNODES, cluster_uid: 1 };
-        let (directory, labels) = Directory::on_disk(Arc::clone(&self.disk) as Arc<dyn Disk>, &manifest)?;
+        let manifest = Manifest {
+            clock: ClockKind::Wall,
+            copies: self.settings.copies,
+            vnodes: VNODES,
+            cluster_uid: 1,
+        };
+        let (directory, labels) =
+            Directory::on_disk(Arc::clone(&self.disk) as Arc<dyn Disk>, &manifest)?;
         if directory.is_new {
             directory.finish_creation()?;
         }
-        let mut inner = StoreInner::new(self.settings.clone(), Arc::clone(&directory.disk), Some(directory));
+        let mut inner =
+            StoreInner::new(self.settings.clone(), Arc::clone(&directory.disk), Some(directory));
         inner.driver.max_threads = 1;
         let handle = StoreHandle::without_threads(open::recover(inner, &labels)?);
         Ok(Process { store: KeyValueStore { handle: Arc::new(handle) }, equal: None })
@@ -197,22 +220,32 @@ impl Process {
         match call {
             Call::Get(key) => self.item(key).map(Answer::Item),
             Call::Exists(key) => store.exists(key).map(Answer::Bool),
-            Call::GetMany(keys) => Ok(Answer::Values(store.get_many(keys)?.into_iter().map(text_of).collect())),
+            Call::GetMany(keys) => {
+                Ok(Answer::Values(store.get_many(keys)?.into_iter().map(text_of).collect()))
+            }
             Call::Scan(prefix) => Ok(Answer::Pairs(sorted_pairs(store.scan_prefix(prefix)))),
 
             Call::Set(key, value, None) => store.set(key, value).map(done),
-            Call::Set(key, value, Some(ttl)) => store.set_with_ttl(key, value, duration(*ttl)).map(done),
+            Call::Set(key, value, Some(ttl)) => {
+                store.set_with_ttl(key, value, duration(*ttl)).map(done)
+            }
             Call::SetMany(pairs, None) => store.set_many(pairs.clone()).map(done),
-            Call::SetMany(pairs, Some(ttl)) => store.set_many_with_ttl(pairs.clone(), duration(*ttl)).map(done),
+            Call::SetMany(pairs, Some(ttl)) => {
+                store.set_many_with_ttl(pairs.clone(), duration(*ttl)).map(done)
+            }
             Call::Remove(key) => store.remove(key).map(Answer::Bool),
             Call::RemoveMany(keys) => store.remove_many(keys).map(Answer::Count),
             Call::SetIfAbsent(key, value) => store.set_if_absent(key, value).map(Answer::Bool),
             Call::CompareAndSet { key, expected, new } => {
                 let expected = expected.as_deref().map(str::as_bytes);
-                store.compare_and_set(key, expected, new.as_deref().map(str::as_bytes)).map(Answer::Bool)
+                store
+                    .compare_and_set(key, expected, new.as_deref().map(str::as_bytes))
+                    .map(Answer::Bool)
             }
             Call::Update { key, suffix } => {
-                let append = |old: Option<&[u8]>| Some([old.unwrap_or_default(), suffix.as_ref()?.as_bytes()].concat());
+                let append = |old: Option<&[u8]>| {
+                    Some([old.unwrap_or_default(), suffix.as_ref()?.as_bytes()].concat())
+                };
                 Ok(Answer::Values(vec![text_of(store.update(key, append)?)]))
             }
             Call::Increment(key, by) => store.increment(key, *by).map(Answer::Number),
@@ -257,7 +290,13 @@ impl Process {
     /// Returns the servers, and what a read of each key finds.
     fn read_all(&self) -> Model {
         let mut found = Model::default();
-        found.servers = self.store.stats().servers.into_iter().map(|server| (server.label, server.vnodes)).collect();
+        found.servers = self
+            .store
+            .stats()
+            .servers
+            .into_iter()
+            .map(|server| (server.label, server.vnodes))
+            .collect();
         if !found.servers.is_empty() {
             for key in program::all_keys() {
                 found.items.extend(self.item(&key).unwrap().map(|item| (key, item)));
@@ -299,21 +338,34 @@ impl Process {
         }
 
         let stats = store.stats();
-        assert!(stats.servers.iter().map(|server| &server.label).eq(model.servers.keys()), "{stats:?}");
+        assert!(
+            stats.servers.iter().map(|server| &server.label).eq(model.servers.keys()),
+            "{stats:?}"
+        );
         for server in &stats.servers {
             let label = &server.label;
-            let held: Vec<String> = store.keys_for_server(label).unwrap().into_iter().map(text).collect();
-            let owned: Vec<String> = replicas.keys().filter(|key| replicas[*key].contains(label)).cloned().collect();
+            let held: Vec<String> =
+                store.keys_for_server(label).unwrap().into_iter().map(text).collect();
+            let owned: Vec<String> =
+                replicas.keys().filter(|key| replicas[*key].contains(label)).cloned().collect();
             assert_eq!(held, owned, "the keys of {label}");
             let primaries = replicas.values().filter(|servers| servers[0] == *label).count();
-            assert_eq!((server.keys, server.primaries), (owned.len() as u64, primaries as u64), "{label}");
+            assert_eq!(
+                (server.keys, server.primaries),
+                (owned.len() as u64, primaries as u64),
+                "{label}"
+            );
         }
-        assert_eq!((stats.keys, stats.copies), (replicas.len() as u64, (replicas.len() * copies) as u64));
+        assert_eq!(
+            (stats.keys, stats.copies),
+            (replicas.len() as u64, (replicas.len() * copies) as u64)
+        );
     }
 }
 
 fn sorted_pairs(iter: super::Iter) -> Vec<(String, String)> {
-    let mut pairs: Vec<_> = iter.map(Result::unwrap).map(|(key, value)| (text(key), text(value))).collect();
+    let mut pairs: Vec<_> =
+        iter.map(Result::unwrap).map(|(key, value)| (text(key), text(value))).collect();
     pairs.sort();
     pairs
 }

@@ -1,7 +1,9 @@
-//! The library's transaction API, and the driver for the [commit protocol](crate::protocol::transaction).
+//! The library's transaction API, and the driver for the
+//! [commit protocol](crate::protocol::transaction).
 //!
-//! A commit locks the stripes of all its keys exclusively, so it needs no Paxos: each update is just a read and a put.
-//! The intents and the record make it atomic across a crash, because recovery finishes what they describe.
+//! A commit locks the stripes of all its keys exclusively, so it needs no Paxos: each update is
+//! just a read and a put. The intents and the record make it atomic across a crash, because
+//! recovery finishes what they describe.
 //!
 //! A get takes no stripe. If it meets an intent, it waits for the running commits, and reads again.
 
@@ -16,20 +18,22 @@ use crate::error::Error as ClusterError;
 use crate::error::outcome::{self, ReadOrWrite};
 use crate::protocol::operation::{Outcome, Unavailable};
 use crate::protocol::transaction::{
-    Blocker, Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess, TransactionError, WINDOW,
+    Blocker, Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess,
+    TransactionError, WINDOW,
 };
 use crate::types::sync::{Arc, PoisonError};
 use crate::types::{
-    CacheMode, Duration, Entry, Expiry, Found, Key, KeyChange, KeyWrite, Level, NodeId, Token, Transaction,
-    TransactionDraft, TransactionId, escape, parse_integer,
+    CacheMode, Duration, Entry, Expiry, Found, Key, KeyChange, KeyWrite, Level, NodeId, Token,
+    Transaction, TransactionDraft, TransactionId, escape, parse_integer,
 };
 
 /// The reads and writes of one run of a [transaction](KeyValueStore::transaction).
 ///
-/// A key is read from the store at most once. Writes are buffered until commit; later reads in the same run see them.
+/// A key is read from the store at most once. Writes are buffered until commit; later reads in the
+/// same run see them.
 ///
-/// Each call is a *step*. Once a step has failed, all later steps fail with E141, and the transaction writes nothing,
-/// even if the closure ignores the errors.
+/// Each call is a *step*. Once a step has failed, all later steps fail with E141, and the
+/// transaction writes nothing, even if the closure ignores the errors.
 #[derive(Debug)]
 pub struct Txn<'a> {
     inner: &'a StoreInner,
@@ -53,15 +57,20 @@ impl Txn<'_> {
     /// # Errors
     /// As [`KeyValueStore::get`].
     pub fn exists(&mut self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
-        self.step("exists", key.as_ref(), |txn, key| Ok(txn.read(&key, CacheMode::Fill)?.value.is_some()))
+        self.step("exists", key.as_ref(), |txn, key| {
+            Ok(txn.read(&key, CacheMode::Fill)?.value.is_some())
+        })
     }
 
-    /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire. A TTL set
-    /// by this transaction is returned in full, because it starts at the commit.
+    /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not
+    /// expire. A TTL set by this transaction is returned in full, because it starts at the commit.
     ///
     /// # Errors
     /// As [`KeyValueStore::get`].
-    pub fn ttl(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Option<std::time::Duration>>, Error> {
+    pub fn ttl(
+        &mut self,
+        key: impl AsRef<[u8]>,
+    ) -> Result<Option<Option<std::time::Duration>>, Error> {
         self.step("ttl", key.as_ref(), |txn, key| {
             let found = txn.read(&key, CacheMode::Fill)?;
             let now = txn.inner.now();
@@ -88,33 +97,43 @@ impl Txn<'_> {
         value: impl AsRef<[u8]>,
         ttl: std::time::Duration,
     ) -> Result<(), Error> {
-        self.step("set_with_ttl", key.as_ref(), |txn, key| txn.write(key, value.as_ref(), Expiry::After(ttl.into())))
+        self.step("set_with_ttl", key.as_ref(), |txn, key| {
+            txn.write(key, value.as_ref(), Expiry::After(ttl.into()))
+        })
     }
 
-    /// Like [`Txn::set`], but keeps the key's current expiry, like `KEEPTTL` in Redis. This counts as a read of the
-    /// key.
+    /// Like [`Txn::set`], but keeps the key's current expiry, like `KEEPTTL` in Redis. This counts
+    /// as a read of the key.
     ///
     /// # Errors
     /// As [`Txn::get`] and [`Txn::set`].
-    pub fn set_keep_ttl(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
+    pub fn set_keep_ttl(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<(), Error> {
         self.step("set_keep_ttl", key.as_ref(), |txn, key| {
             let expiry = txn.read(&key, CacheMode::Peek)?.expiry;
             txn.write(key, value.as_ref(), expiry)
         })
     }
 
-    /// Adds `by` to the number under `key` at the commit, and returns the sum. An absent key counts as 0, and any TTL
-    /// is preserved, as for [`KeyValueStore::increment`].
+    /// Adds `by` to the number under `key` at the commit, and returns the sum. An absent key counts
+    /// as 0, and any TTL is preserved, as for [`KeyValueStore::increment`].
     ///
     /// # Errors
-    /// E137: the value is not a 64-bit integer, or the sum would overflow. Others as for [`Txn::get`] and [`Txn::set`].
+    /// E137: the value is not a 64-bit integer, or the sum would overflow. Others as for
+    /// [`Txn::get`] and [`Txn::set`].
     pub fn increment(&mut self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
         self.step("increment", key.as_ref(), |txn, key| {
             txn.read(&key, CacheMode::Peek)?;
             let changed = txn.draft.changed(&key, &KeyChange::Increment(by), None);
-            let KeyWrite { value, expiry } = changed.map_err(|reason| ClusterError::unchanged(&key, reason))?;
+            let KeyWrite { value, expiry } =
+                changed.map_err(|reason| ClusterError::unchanged(&key, reason))?;
             let text = value.unwrap_or_default();
-            let Some(sum) = parse_integer(&text) else { unreachable!("an increment writes an integer") };
+            let Some(sum) = parse_integer(&text) else {
+                unreachable!("an increment writes an integer")
+            };
             txn.write(key, &text, expiry)?;
             Ok(sum)
         })
@@ -131,8 +150,8 @@ impl Txn<'_> {
         })
     }
 
-    /// Does the `work` of the method `name`, unless an earlier step has failed. Every public method goes through here,
-    /// so that no error can be ignored.
+    /// Does the `work` of the method `name`, unless an earlier step has failed. Every public method
+    /// goes through here, so that no error can be ignored.
     fn step<T>(
         &mut self,
         name: &str,
@@ -150,7 +169,8 @@ impl Txn<'_> {
     /// Returns the key's value as the transaction sees it. It asks the servers only the first time.
     fn read(&mut self, key: &Key, cache: CacheMode) -> Result<KeyWrite, Error> {
         if !self.draft.knows(key) {
-            let started = &mut self.inner.driver.start_get(key.clone(), self.inner.majority(), cache);
+            let started =
+                &mut self.inner.driver.start_get(key.clone(), self.inner.majority(), cache);
             let entry = self.inner.visible(self.inner.run(started))?;
             let expires = entry.as_ref().and_then(|entry| entry.expires);
             let found = entry.and_then(|entry| Some((entry.value.clone()?, entry.id())));
@@ -166,10 +186,12 @@ impl Txn<'_> {
 }
 
 impl KeyValueStore {
-    /// Runs `body` as a transaction, and returns its result. Its reads and writes are atomic, even if the process is
-    /// killed. Atomicity across a power loss requires [`SyncPolicy::Always`](crate::SyncPolicy).
+    /// Runs `body` as a transaction, and returns its result. Its reads and writes are atomic, even
+    /// if the process is killed. Atomicity across a power loss requires
+    /// [`SyncPolicy::Always`](crate::SyncPolicy).
     ///
-    /// Nothing is written if `body` returns an error or panics, or if a step of its [`Txn`] has failed.
+    /// Nothing is written if `body` returns an error or panics, or if a step of its [`Txn`] has
+    /// failed.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -189,32 +211,39 @@ impl KeyValueStore {
     /// ```
     ///
     /// # Conflicts
-    /// If a key that `body` has read changes before the commit, `body` runs again, even if it returned an error. It
-    /// must therefore have no side effects. A discarded run may see an inconsistent snapshot.
+    /// If a key that `body` has read changes before the commit, `body` runs again, even if it
+    /// returned an error. It must therefore have no side effects. A discarded run may see an
+    /// inconsistent snapshot.
     ///
-    /// The store holds no lock while `body` runs. After four conflicts the transaction reserves its keys: other writes
-    /// of these keys wait until it ends, but at most one second for each reservation. It gives up when three
-    /// reservations have run out. So a `body` that uses busy keys should take well under a second.
+    /// The store holds no lock while `body` runs. After four conflicts the transaction reserves its
+    /// keys: other writes of these keys wait until it ends, but at most one second for each
+    /// reservation. It gives up when three reservations have run out. So a `body` that uses busy
+    /// keys should take well under a second.
     ///
     /// # Calls on the store
-    /// `body` must reach keys through its `Txn`. The store and its clones refuse with E401 every call from `body` that
-    /// reads or writes keys or changes the servers, including `transaction` and an [`Iter`](crate::Iter) that was made
-    /// earlier. The refusal is a failed step. [`len`](KeyValueStore::len) and [`is_empty`](KeyValueStore::is_empty)
-    /// still answer, but are failed steps too. Calls that only inspect, such as [`stats`](KeyValueStore::stats) and
+    /// `body` must reach keys through its `Txn`. The store and its clones refuse with E401 every
+    /// call from `body` that reads or writes keys or changes the servers, including `transaction`
+    /// and an [`Iter`](crate::Iter) that was made earlier. The refusal is a failed step.
+    /// [`len`](KeyValueStore::len) and [`is_empty`](KeyValueStore::is_empty) still answer, but are
+    /// failed steps too. Calls that only inspect, such as [`stats`](KeyValueStore::stats) and
     /// [`servers`](KeyValueStore::servers), are allowed, and so is [`sync`](KeyValueStore::sync).
     ///
-    /// Two kinds of calls are neither refused nor part of the transaction: calls on another store, and calls from
-    /// another thread, even one that `body` has started. The commit does not check their reads. Their writes happen
-    /// once in each run, and stay if the transaction fails. To take part, a scoped thread can borrow the `Txn`.
+    /// Two kinds of calls are neither refused nor part of the transaction: calls on another store,
+    /// and calls from another thread, even one that `body` has started. The commit does not check
+    /// their reads. Their writes happen once in each run, and stay if the transaction fails. To
+    /// take part, a scoped thread can borrow the `Txn`.
     ///
     /// # Errors
-    /// The error from `body`. E141: `body` ignored a failed step, which the error names. E131: the transaction uses
-    /// more than 100,000 keys. E201, E120: a key has no majority of working servers. E203: too many conflicts. In all
-    /// these cases nothing was written.
+    /// The error from `body`. E141: `body` ignored a failed step, which the error names. E131: the
+    /// transaction uses more than 100,000 keys. E201, E120: a key has no majority of working
+    /// servers. E203: too many conflicts. In all these cases nothing was written.
     ///
-    /// E202: it may have committed. The example above is safe to repeat then, because it marks itself as done: see
-    /// [`Error::is_indeterminate`].
-    pub fn transaction<T, E: From<Error>>(&self, mut body: impl FnMut(&mut Txn) -> Result<T, E>) -> Result<T, E> {
+    /// E202: it may have committed. The example above is safe to repeat then, because it marks
+    /// itself as done: see [`Error::is_indeterminate`].
+    pub fn transaction<T, E: From<Error>>(
+        &self,
+        mut body: impl FnMut(&mut Txn) -> Result<T, E>,
+    ) -> Result<T, E> {
         let inner = self.enter("transaction")?;
         let mut retries = Retries::new(&inner.reservations);
         loop {
@@ -224,7 +253,8 @@ impl KeyValueStore {
             let steps = run.check();
 
             let mut transaction = txn.draft.into_transaction();
-            // Validate a failed run too, because an inconsistent snapshot may have caused its error.
+            // Validate a failed run too, because an inconsistent snapshot may have caused its
+            // error.
             if result.is_err() || steps.is_err() {
                 transaction.writes.clear();
             }
@@ -248,12 +278,14 @@ impl KeyValueStore {
 }
 
 impl StoreInner {
-    /// Commits a transaction, and returns the values that it read. The caller must exclude other writes to its keys.
+    /// Commits a transaction, and returns the values that it read. The caller must exclude other
+    /// writes to its keys.
     pub fn commit(&self, transaction: Transaction) -> Result<Vec<Found>, ClusterError> {
         transaction.check_limits(self.settings.max_value)?;
         let _running = self.commits.read().unwrap_or_else(PoisonError::into_inner);
         // Any intent on these keys was left by a failed transaction, so waiting would not help.
-        let conclusion = self.run_procedure(Procedure::commit(Arc::new(transaction), Duration::ZERO, WINDOW));
+        let conclusion =
+            self.run_procedure(Procedure::commit(Arc::new(transaction), Duration::ZERO, WINDOW));
         conclusion.map_err(|error| self.transaction_error(error))
     }
 
@@ -271,21 +303,29 @@ impl StoreInner {
         let Some(entry) = entry else { return Ok(None) };
         let Some(intent) = entry.intent() else { return Ok(Some(entry)) };
 
-        // A disk has failed during its commit. The intent stays, because writing the key would need its stripe.
+        // A disk has failed during its commit. The intent stays, because writing the key would need
+        // its stripe.
         let decided = self.run_procedure(Procedure::decide(intent.transaction));
         let is_committed = decided.map_err(|failure| self.transaction_error(failure.into()))?;
-        Ok(Some(if is_committed { Entry::new(intent.value.clone(), entry.version, intent.expires) } else { entry }))
+        Ok(Some(if is_committed {
+            Entry::new(intent.value.clone(), entry.version, intent.expires)
+        } else {
+            entry
+        }))
     }
 
     /// Finishes the transactions that a crash has interrupted. Nothing else may write meanwhile.
     pub fn finish_transactions(&self) -> Result<(), ClusterError> {
         let mut transactions: BTreeMap<TransactionId, Vec<Key>> = BTreeMap::new();
         for store in self.driver.nodes().iter().map(|replica| replica.store()) {
-            for (transaction, keys) in store.transactions_of(store.unfinished().iter().map(|(key, _)| key))? {
+            for (transaction, keys) in
+                store.transactions_of(store.unfinished().iter().map(|(key, _)| key))?
+            {
                 transactions.entry(transaction).or_default().extend(keys);
             }
         }
-        // If a disk fails, the intents stay. Reads get past them, and the next write reports the failure.
+        // If a disk fails, the intents stay. Reads get past them, and the next write reports the
+        // failure.
         let _ = self.run_procedure(Procedure::finish(transactions));
         Ok(())
     }
@@ -307,7 +347,9 @@ impl StoreInner {
             let version = self.driver.clock().version();
             results = match procedure.resume(Clocks { now: self.now(), version }, results) {
                 Demand::Run(_, steps) => self.run_steps(&steps),
-                Demand::Unblock(blocker) => Blocker::results(&self.run_procedure(Procedure::unblock(blocker))),
+                Demand::Unblock(blocker) => {
+                    Blocker::results(&self.run_procedure(Procedure::unblock(blocker)))
+                }
                 // Clean-up is left over only if a disk has failed. Opening the store finishes it.
                 Demand::Pause(_) | Demand::Defer(_) => Vec::new(),
                 Demand::Done(output) => return output,
@@ -318,7 +360,8 @@ impl StoreInner {
     /// Reads the keys of all steps as one batch, then writes the changed ones as another.
     fn run_steps(&self, steps: &[(Key, KeyStep)]) -> Vec<StepResult> {
         let level = self.majority();
-        let gets = steps.iter().map(|(key, _)| self.driver.start_get(key.clone(), level, CacheMode::Peek));
+        let gets =
+            steps.iter().map(|(key, _)| self.driver.start_get(key.clone(), level, CacheMode::Peek));
         let olds = self.driver.start_and_run(gets, found);
 
         let mut results = Vec::with_capacity(steps.len());
@@ -329,11 +372,17 @@ impl StoreInner {
             if let Some(next) = &next {
                 writes.push((results.len(), key.clone(), next.clone()));
             }
-            let failure = |outcome: Failure| Box::new(StepFailure { key: key.clone(), outcome: *outcome });
-            results.push(old.map(|old| StepSuccess { entry: next.unwrap_or(old), has_written }).map_err(failure));
+            let failure =
+                |outcome: Failure| Box::new(StepFailure { key: key.clone(), outcome: *outcome });
+            results.push(
+                old.map(|old| StepSuccess { entry: next.unwrap_or(old), has_written })
+                    .map_err(failure),
+            );
         }
 
-        let puts = writes.iter().map(|(_, key, entry)| self.driver.start_put(key.clone(), entry.clone(), level));
+        let puts = writes
+            .iter()
+            .map(|(_, key, entry)| self.driver.start_put(key.clone(), entry.clone(), level));
         let outcomes = self.driver.start_and_run(puts, stored);
         for ((index, key, _), outcome) in writes.into_iter().zip(outcomes) {
             if let Err(outcome) = outcome {
@@ -349,12 +398,18 @@ impl StoreInner {
             KeyStep::Get => return None,
             KeyStep::Put { value, expires } => (value.clone(), *expires),
             KeyStep::Change { .. } if old.intent().is_some() => return None,
-            KeyStep::Change { change, expires } => change.apply(Some(old), self.now(), *expires).ok()?,
+            KeyStep::Change { change, expires } => {
+                change.apply(Some(old), self.now(), *expires).ok()?
+            }
             KeyStep::Intent(change) => {
                 let next = change.apply(old, self.driver.clock().version())?;
-                // The embedded store never retries a step, so a new value needs no lineage. Without one it can be
-                // cached.
-                return Some(if next.id() == next.version { Entry { lineage: None, ..next } } else { next });
+                // The embedded store never retries a step, so a new value needs no lineage. Without
+                // one it can be cached.
+                return Some(if next.id() == next.version {
+                    Entry { lineage: None, ..next }
+                } else {
+                    next
+                });
             }
         };
         Some(Entry::new(value, self.driver.clock().version(), expires))

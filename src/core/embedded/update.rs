@@ -10,10 +10,12 @@ use crate::error::Error as ClusterError;
 use crate::types::{CacheMode, Entry, Key, parse_integer};
 
 impl KeyValueStore {
-    /// Deletes `key`. Returns true if it existed. If several threads remove it concurrently, only one gets true.
+    /// Deletes `key`. Returns true if it existed. If several threads remove it concurrently, only
+    /// one gets true.
     ///
     /// # Errors
-    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the key may or may not be deleted.
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the key may or may not be
+    /// deleted.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -31,11 +33,12 @@ impl KeyValueStore {
         })
     }
 
-    /// Writes `value` under `key` if the key has no value. Returns true if it was written. If several threads set it at
-    /// once, only one gets true.
+    /// Writes `value` under `key` if the key has no value. Returns true if it was written. If
+    /// several threads set it at once, only one gets true.
     ///
     /// # Errors
-    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the value.
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the
+    /// value.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -45,7 +48,11 @@ impl KeyValueStore {
     /// assert_eq!(store.get("lock")?.as_deref(), Some(&b"ann"[..]));
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
-    pub fn set_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool, Error> {
+    pub fn set_if_absent(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<bool, Error> {
         let inner = self.enter("set_if_absent")?;
         let value = inner.check_value(value.as_ref())?;
         inner.update(key.as_ref(), |old| {
@@ -56,13 +63,14 @@ impl KeyValueStore {
         })
     }
 
-    /// Writes `new` under `key` if its value is `expected`. Returns true if it was written. As `expected`, `None` means
-    /// that the key must be absent; as `new`, it removes the key.
+    /// Writes `new` under `key` if its value is `expected`. Returns true if it was written. As
+    /// `expected`, `None` means that the key must be absent; as `new`, it removes the key.
     ///
     /// The new value has no TTL, as after [`KeyValueStore::set`].
     ///
     /// # Errors
-    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the
+    /// new value.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -93,16 +101,18 @@ impl KeyValueStore {
         })
     }
 
-    /// Atomically replaces the value of `key` with the result of `change`, and returns the new value. `change` receives
-    /// `None` if the key is absent, and returns `None` to remove it.
+    /// Atomically replaces the value of `key` with the result of `change`, and returns the new
+    /// value. `change` receives `None` if the key is absent, and returns `None` to remove it.
     ///
-    /// The TTL is preserved. `change` follows the rules for a [`transaction`](KeyValueStore::transaction) closure: it
-    /// runs again after a conflict, so it must have no side effects, and it must not access this store's keys. If it
-    /// panics, the key is unchanged.
+    /// The TTL is preserved. `change` follows the rules for a
+    /// [`transaction`](KeyValueStore::transaction) closure: it runs again after a conflict, so it
+    /// must have no side effects, and it must not access this store's keys. If it panics, the key
+    /// is unchanged.
     ///
     /// # Errors
-    /// E141: `change` called the store. E203: too many conflicts. In both cases nothing was written. Others as for
-    /// [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
+    /// E141: `change` called the store. E203: too many conflicts. In both cases nothing was
+    /// written. Others as for [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some
+    /// server may have the new value.
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -130,7 +140,8 @@ impl KeyValueStore {
 
             retries.wait_to_write([key.token()]);
             let is_done = inner.read_and_write(key.clone(), |old| {
-                // `change` has seen only the value, so a newer version of the same value is no conflict.
+                // `change` has seen only the value, so a newer version of the same value is no
+                // conflict.
                 if old.and_then(|old| old.value.as_ref()) != seen.as_ref() {
                     return Ok((None, false));
                 }
@@ -147,13 +158,13 @@ impl KeyValueStore {
         }
     }
 
-    /// Adds `by` to the number under `key`, and returns the sum. An absent key counts as 0. The value is decimal text,
-    /// as for the Redis command `INCRBY`; any TTL is preserved.
+    /// Adds `by` to the number under `key`, and returns the sum. An absent key counts as 0. The
+    /// value is decimal text, as for the Redis command `INCRBY`; any TTL is preserved.
     ///
     /// # Errors
-    /// E137: the value is not a 64-bit integer, or the sum would overflow; nothing was changed. Others as for
-    /// [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the increment may or may not have applied, so a
-    /// retry may count twice: see [`Error::is_indeterminate`].
+    /// E137: the value is not a 64-bit integer, or the sum would overflow; nothing was changed.
+    /// Others as for [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the increment
+    /// may or may not have applied, so a retry may count twice: see [`Error::is_indeterminate`].
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
@@ -170,19 +181,26 @@ impl KeyValueStore {
         inner.update(key, |old| {
             let name = || key.escape_ascii().to_string();
             let number = match old.and_then(|old| old.value.as_deref()) {
-                Some(text) => parse_integer(text).ok_or_else(|| ClusterError::NotANumber { key: name() })?,
+                Some(text) => {
+                    parse_integer(text).ok_or_else(|| ClusterError::NotANumber { key: name() })?
+                }
                 None => 0,
             };
-            let sum = number.checked_add(by).ok_or_else(|| ClusterError::Overflow { key: name(), number, by })?;
+            let sum = number.checked_add(by).ok_or_else(|| ClusterError::Overflow {
+                key: name(),
+                number,
+                by,
+            })?;
             Ok((Some(inner.successor(old, sum.to_string().as_bytes())?), sum))
         })
     }
 
-    /// Makes `key` expire after `ttl`, or never if that is `None`, by rewriting its value. Returns true if the key
-    /// exists.
+    /// Makes `key` expire after `ttl`, or never if that is `None`, by rewriting its value. Returns
+    /// true if the key exists.
     ///
     /// # Errors
-    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the TTL may be the old or the new one.
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the TTL may be the old or
+    /// the new one.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -205,7 +223,8 @@ impl KeyValueStore {
 }
 
 impl StoreInner {
-    /// Waits for the reservations of a key, and then [reads and writes](StoreInner::read_and_write) it.
+    /// Waits for the reservations of a key, and then [reads and writes](StoreInner::read_and_write)
+    /// it.
     fn update<T>(
         &self,
         key: &[u8],
@@ -216,8 +235,8 @@ impl StoreInner {
         self.read_and_write(key, change)
     }
 
-    /// Reads a key and writes the entry that `change` returns, if any. The stripe is locked throughout, so `change`
-    /// must not run user code.
+    /// Reads a key and writes the entry that `change` returns, if any. The stripe is locked
+    /// throughout, so `change` must not run user code.
     fn read_and_write<T>(
         &self,
         key: Key,
@@ -235,9 +254,10 @@ impl StoreInner {
     pub fn removal(&self, existed: bool) -> Option<Entry> {
         let read = self.settings.read_level;
         let write = self.settings.write_level;
-        // Unless R + W > N, the read may have missed the value to delete. With few servers N is below `copies`, so
-        // check every N up to that.
-        let may_miss = || (1..=usize::from(self.settings.copies)).any(|n| read.need(n) + write.need(n) <= n);
+        // Unless R + W > N, the read may have missed the value to delete. With few servers N is
+        // below `copies`, so check every N up to that.
+        let may_miss =
+            || (1..=usize::from(self.settings.copies)).any(|n| read.need(n) + write.need(n) <= n);
         (existed || may_miss()).then(|| self.entry(None, None))
     }
 

@@ -46,7 +46,9 @@ impl fmt::Display for Absence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Down => "down",
-            Self::BelievedDownBy(coordinator) => return write!(f, "{coordinator} believes it is down"),
+            Self::BelievedDownBy(coordinator) => {
+                return write!(f, "{coordinator} believes it is down");
+            }
             Self::Starting => "starting",
             Self::Paused => "paused",
             Self::PartitionedFrom(node) => return write!(f, "partitioned from {node}"),

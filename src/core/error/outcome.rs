@@ -1,5 +1,5 @@
-//! Turns the outcome of a failed operation, or a rejected or aborted ring change, into an [`Error`]. Simulated
-//! clusters, processes and the library all use it.
+//! Turns the outcome of a failed operation, or a rejected or aborted ring change, into an
+//! [`Error`]. Simulated clusters, processes and the library all use it.
 
 use super::{Absence, Error};
 use crate::node::Rejection;
@@ -18,7 +18,8 @@ pub trait NodeFacts {
     /// Returns true if the coordinator believes that the node is alive.
     fn is_alive(&self, node: NodeId) -> bool;
 
-    /// Returns why a replica did not count. `known` is the coordinator's reason, which the caller may refine.
+    /// Returns why a replica did not count. `known` is the coordinator's reason, which the caller
+    /// may refine.
     fn why(&self, _node: NodeId, known: Absence) -> Absence {
         known
     }
@@ -53,8 +54,12 @@ pub fn error(
 ) -> Error {
     let is_write = attempt == ReadOrWrite::Write;
     let (need, replicas) = match outcome {
-        Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => unreachable!("the operation has succeeded"),
-        &Ok(Outcome::Contended { may_have_written }) => return Error::Contended { may_have_written },
+        Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
+            unreachable!("the operation has succeeded")
+        }
+        &Ok(Outcome::Contended { may_have_written }) => {
+            return Error::Contended { may_have_written };
+        }
         Ok(Outcome::Failed(votes)) => {
             let needed = votes.needed.into();
             let missing = missing(votes, attempt, Absence::NotWaitedFor, facts);
@@ -63,11 +68,25 @@ pub fn error(
                 Some(nodes) if is_write => Error::DiskFull { nodes, remedy: None },
                 Some(failed) => {
                     let acks = acks(votes, facts);
-                    Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks, missing, remedy: None }
+                    Error::ReplicaDisks {
+                        is_full: true,
+                        is_write,
+                        failed,
+                        needed,
+                        acks,
+                        missing,
+                        remedy: None,
+                    }
                 }
                 None => {
                     let remedy = restore_for(votes, facts);
-                    Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing, remedy }
+                    Error::NoQuorum {
+                        is_write,
+                        needed,
+                        reachable: votes.acks.len(),
+                        missing,
+                        remedy,
+                    }
                 }
             };
         }
@@ -77,10 +96,20 @@ pub fn error(
             let missing = missing(votes, attempt, Absence::NoAnswer, facts);
 
             // A full disk fails a read only if the read finds a write that could not be committed.
-            let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
+            let is_disk = |reason| {
+                reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped)
+            };
             if let Some(failed) = to_blame(votes, is_disk, facts) {
                 let is_full = has_full_disk(votes);
-                return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing, remedy: None };
+                return Error::ReplicaDisks {
+                    is_full,
+                    is_write,
+                    failed,
+                    needed,
+                    acks,
+                    missing,
+                    remedy: None,
+                };
             }
 
             let remedy = restore_for(votes, facts);
@@ -90,12 +119,15 @@ pub fn error(
             };
         }
         Err(Unavailable::NoPlan(NoPlan::NoNodes)) => return Error::NoNodes,
-        Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => (*need, replicas.as_slice()),
+        Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => {
+            (*need, replicas.as_slice())
+        }
         Err(Unavailable::TooFewAlive(need)) => (need.need, need.replicas.as_slice()),
     };
 
     // Too few replicas are alive, so nothing was sent.
-    let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
+    let (alive, dead): (Vec<NodeId>, Vec<NodeId>) =
+        replicas.iter().partition(|node| facts.is_alive(**node));
     let belief = Absence::BelievedDownBy(facts.name(coordinator));
     let why = |node| (facts.name(node), facts.why(node, belief.clone()));
     let mut missing: Vec<_> = dead.into_iter().map(why).collect();
@@ -105,11 +137,21 @@ pub fn error(
         alive.iter().copied().filter(|node| !is_write && facts.is_recovering(*node)).collect();
     missing.extend(recovering.iter().map(|node| (facts.name(*node), Absence::Recovering)));
     let reachable = alive.len() - recovering.len();
-    Error::NoQuorum { is_write, needed: need.into(), reachable, missing, remedy: restore(&recovering, facts) }
+    Error::NoQuorum {
+        is_write,
+        needed: need.into(),
+        reachable,
+        missing,
+        remedy: restore(&recovering, facts),
+    }
 }
 
 /// Returns the error for a failed transaction, or for a request that stayed blocked by an intent.
-pub fn transaction_error(failed: TransactionError, coordinator: NodeId, facts: &impl NodeFacts) -> Error {
+pub fn transaction_error(
+    failed: TransactionError,
+    coordinator: NodeId,
+    facts: &impl NodeFacts,
+) -> Error {
     let StepFailure { key, outcome } = match failed {
         TransactionError::Condition { key, found } => {
             return Error::ConditionFailed { key: key.bytes().escape_ascii().to_string(), found };
@@ -120,7 +162,9 @@ pub fn transaction_error(failed: TransactionError, coordinator: NodeId, facts: &
             let Ok(Outcome::Indeterminate(votes)) = &failure.outcome else {
                 return Error::CommitUnknown { missing: Vec::new() };
             };
-            return Error::CommitUnknown { missing: missing(votes, ReadOrWrite::Write, Absence::NoAnswer, facts) };
+            return Error::CommitUnknown {
+                missing: missing(votes, ReadOrWrite::Write, Absence::NoAnswer, facts),
+            };
         }
         TransactionError::Failed(failure) => *failure,
     };
@@ -128,19 +172,25 @@ pub fn transaction_error(failed: TransactionError, coordinator: NodeId, facts: &
     // Without a commit, nothing that the step wrote takes effect.
     let (needed, reachable, missing) = match &outcome {
         Ok(Outcome::Contended { .. }) => return Error::Contended { may_have_written: false },
-        Ok(Outcome::Indeterminate(votes)) => {
-            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, Absence::NoAnswer, facts))
-        }
-        Ok(Outcome::Failed(votes)) => {
-            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, Absence::NotWaitedFor, facts))
-        }
+        Ok(Outcome::Indeterminate(votes)) => (
+            votes.needed.into(),
+            votes.acks.len(),
+            missing(votes, ReadOrWrite::Write, Absence::NoAnswer, facts),
+        ),
+        Ok(Outcome::Failed(votes)) => (
+            votes.needed.into(),
+            votes.acks.len(),
+            missing(votes, ReadOrWrite::Write, Absence::NotWaitedFor, facts),
+        ),
         _ => match error(&outcome, ReadOrWrite::Write, coordinator, facts) {
             Error::NoQuorum { needed, reachable, missing, .. } => (needed, reachable, missing),
             other => return other,
         },
     };
-    let is_disk_full =
-        matches!(&outcome, Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes)) if has_full_disk(votes));
+    let is_disk_full = matches!(
+        &outcome,
+        Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes)) if has_full_disk(votes)
+    );
     let of = match key.transaction() {
         Some(_) => "a transaction record".to_owned(),
         None => format!("the key '{}'", escape::abbreviated(key.bytes())),
@@ -159,13 +209,18 @@ pub fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error
             why: "this node knows of no leader".to_owned(),
             remedy: "try again in a few seconds (at the prompt: advance 5s)".to_owned(),
         },
-        Rejection::NeedsHost => {
-            Error::Unsupported { what: "restart", on: "a node", instead: "start the process again with kvsim node" }
-        }
+        Rejection::NeedsHost => Error::Unsupported {
+            what: "restart",
+            on: "a node",
+            instead: "start the process again with kvsim node",
+        },
         Rejection::InvalidName(error) => error.into(),
-        Rejection::InvalidWeight { vnodes } => {
-            Error::Setting { setting: "weight times vnodes", given: vnodes, least: 1, most: MAX_VNODES.into() }
-        }
+        Rejection::InvalidWeight { vnodes } => Error::Setting {
+            setting: "weight times vnodes",
+            given: vnodes,
+            least: 1,
+            most: MAX_VNODES.into(),
+        },
         Rejection::UnknownNode { label, members } => Error::UnknownNode { label, known: members },
         Rejection::ChangeInProgress { percent } => Error::ChangeInProgress { percent },
         Rejection::NameTaken(node) => Error::NodeExists { label: name(node) },
@@ -208,7 +263,12 @@ pub struct SilentNode {
 }
 
 /// Returns the error for a change that has aborted, and left the ring with these `members`.
-pub fn aborted(change: &Change, silent: &SilentNode, members: &[Member], name: &impl Fn(NodeId) -> String) -> Error {
+pub fn aborted(
+    change: &Change,
+    silent: &SilentNode,
+    members: &[Member],
+    name: &impl Fn(NodeId) -> String,
+) -> Error {
     let label = name(silent.id);
     if matches!(change, Change::Repair) {
         return Error::NodeDown { label };
@@ -220,7 +280,8 @@ pub fn aborted(change: &Change, silent: &SilentNode, members: &[Member], name: &
         return Error::LastCopy { label, keys: silent.keys };
     }
 
-    // A node that is down too could be removed together with the leavers, if another member remains.
+    // A node that is down too could be removed together with the leavers, if another member
+    // remains.
     if let Change::ForceRemove(leavers) = change
         && silent.is_down
         && leavers.len() + 1 < members.len()
@@ -231,7 +292,10 @@ pub fn aborted(change: &Change, silent: &SilentNode, members: &[Member], name: &
     }
 
     if silent.is_recovering && !silent.awaited.is_empty() {
-        Error::ReceiverRecovering { label, awaited: silent.awaited.iter().copied().map(name).collect() }
+        Error::ReceiverRecovering {
+            label,
+            awaited: silent.awaited.iter().copied().map(name).collect(),
+        }
     } else if silent.is_recovering && silent.is_heard {
         Error::ReceiverNotRestored { label }
     } else if silent.is_overloaded {
@@ -242,7 +306,11 @@ pub fn aborted(change: &Change, silent: &SilentNode, members: &[Member], name: &
 }
 
 /// Fails if a completed clear was not confirmed by every node.
-pub fn check_confirmed(change: &Change, moved: &TransferStats, name: &impl Fn(NodeId) -> String) -> Result<(), Error> {
+pub fn check_confirmed(
+    change: &Change,
+    moved: &TransferStats,
+    name: &impl Fn(NodeId) -> String,
+) -> Result<(), Error> {
     match (change, moved.left_out.first()) {
         (Change::Clear(_), Some(&silent)) => Err(Error::ClearUnconfirmed { label: name(silent) }),
         _ => Ok(()),
@@ -279,7 +347,8 @@ fn acks(votes: &MissingReplicas, facts: &impl NodeFacts) -> Vec<String> {
     votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect()
 }
 
-/// Lists the replicas that did not count, each with the reason. `default` is the reason if nothing more is known.
+/// Lists the replicas that did not count, each with the reason. `default` is the reason if nothing
+/// more is known.
 fn missing(
     votes: &MissingReplicas,
     attempt: ReadOrWrite,

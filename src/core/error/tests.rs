@@ -1,4 +1,5 @@
-//! Pins every error message. The tests of the cluster, the store and the prompt also trigger each one for real.
+//! Pins every error message. The tests of the cluster, the store and the prompt also trigger each
+//! one for real.
 
 use super::*;
 
@@ -8,13 +9,15 @@ fn label() -> String {
 
 #[test]
 fn timeout_explains_enough_answers() {
-    let error = Error::ReadTimeout { needed: 1, acks: vec![label()], missing: Vec::new(), remedy: None };
+    let error =
+        Error::ReadTimeout { needed: 1, acks: vec![label()], missing: Vec::new(), remedy: None };
     assert!(error.to_string().contains("got 1 answer, but a value is still missing"), "{error}");
 }
 
 #[test]
 fn messages_match_snapshot() {
-    let missing = || vec![("node2".to_owned(), Absence::Down), ("node3".to_owned(), Absence::DiskFull)];
+    let missing =
+        || vec![("node2".to_owned(), Absence::Down), ("node3".to_owned(), Absence::DiskFull)];
     let acks = || vec!["node1".to_owned()];
     let all = [
         Error::UnknownNode { label: "nod1".to_owned(), known: vec![label(), "node2".to_owned()] },
@@ -37,8 +40,20 @@ fn messages_match_snapshot() {
         Error::NotANumber { key: "apple".to_owned() },
         Error::Overflow { key: "visits".to_owned(), number: i64::MAX, by: 1 },
         Error::DiskFull { nodes: vec![label(), "node2".to_owned()], remedy: None },
-        Error::NoQuorum { is_write: true, needed: 2, reachable: 0, missing: missing(), remedy: None },
-        Error::NoQuorum { is_write: false, needed: 1, reachable: 0, missing: Vec::new(), remedy: None },
+        Error::NoQuorum {
+            is_write: true,
+            needed: 2,
+            reachable: 0,
+            missing: missing(),
+            remedy: None,
+        },
+        Error::NoQuorum {
+            is_write: false,
+            needed: 1,
+            reachable: 0,
+            missing: Vec::new(),
+            remedy: None,
+        },
         Error::WriteTimeout { needed: 2, acks: acks(), missing: missing(), remedy: None },
         Error::ReadTimeout { needed: 2, acks: acks(), missing: missing(), remedy: None },
         Error::ReplicaDisks {
@@ -67,19 +82,29 @@ fn messages_match_snapshot() {
         Error::ChangeUnfinished { percent: 40 },
         Error::ChangeBlocked { label: label(), percent: 80 },
         Error::ChangePaused { label: label(), percent: 80 },
-        Error::ChangeNeeds { nodes: missing(), percent: 80, remedy: "restart node3; heal network".to_owned() },
+        Error::ChangeNeeds {
+            nodes: missing(),
+            percent: 80,
+            remedy: "restart node3; heal network".to_owned(),
+        },
         Error::ChangeHasNoLeader {
             percent: 10,
             why: "of the voters (node1) node1 cannot vote".to_owned(),
             remedy: "x".to_owned(),
         },
-        Error::NoLeader { why: "of the voters (node1) node1 cannot vote".to_owned(), remedy: "x".to_owned() },
+        Error::NoLeader {
+            why: "of the voters (node1) node1 cannot vote".to_owned(),
+            remedy: "x".to_owned(),
+        },
         Error::LastCopy { label: label(), keys: 1 },
         Error::LastCopy { label: label(), keys: 2 },
         Error::ChangeAborted { label: label() },
         Error::ChangeLost { leader: label() },
         Error::ReceiverNotRestored { label: label() },
-        Error::ReceiverDown { label: "node2".to_owned(), leavers: vec![label(), "node2".to_owned()] },
+        Error::ReceiverDown {
+            label: "node2".to_owned(),
+            leavers: vec![label(), "node2".to_owned()],
+        },
         Error::Setting { setting: "copies", given: 9, least: 1, most: 7 },
         Error::EmptyPath,
         Error::TwoSides { label: label() },
@@ -99,7 +124,8 @@ fn messages_match_snapshot() {
 
 #[test]
 fn removal_that_has_given_up_on_nodes_does_not_deny_it() {
-    let no_leader = Error::NoLeader { why: "node1 cannot vote".to_owned(), remedy: "restart node1".to_owned() };
+    let no_leader =
+        Error::NoLeader { why: "node1 cannot vote".to_owned(), remedy: "restart node1".to_owned() };
     for error in [no_leader, Error::ChangeInProgress { percent: 80 }] {
         let code = error.code();
         let error = error.after_giving_up();

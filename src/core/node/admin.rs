@@ -1,7 +1,9 @@
-//! Admin commands, and the rules by which [`ClusterView::decide`] turns one into a [`Change`] for the leader to run.
+//! Admin commands, and the rules by which [`ClusterView::decide`] turns one into a [`Change`] for
+//! the leader to run.
 //!
-//! The rules are free functions because three callers apply them to different facts: the leader to its gossip state,
-//! the simulated operator (and `plan`) to the true state, and the embedded store to members that are always up.
+//! The rules are free functions because three callers apply them to different facts: the leader to
+//! its gossip state, the simulated operator (and `plan`) to the true state, and the embedded store
+//! to members that are always up.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +39,8 @@ pub enum AdminCommand {
     RemoveNodes {
         /// One node, or several that are all down.
         labels: Vec<String>,
-        /// Allows removing nodes that are down. Their ranges are copied from the surviving replicas.
+        /// Allows removing nodes that are down. Their ranges are copied from the surviving
+        /// replicas.
         force: bool,
     },
     /// Restarts a node that is down or whose WAL has failed.
@@ -54,8 +57,8 @@ pub enum AdminCommand {
 }
 
 impl AdminCommand {
-    /// Drops the nodes that are no longer in `topology` from a forced removal, because an earlier change may have
-    /// removed them in the meantime. Returns true if none remain.
+    /// Drops the nodes that are no longer in `topology` from a forced removal, because an earlier
+    /// change may have removed them in the meantime. Returns true if none remain.
     pub fn drop_removed(&mut self, topology: &Topology) -> bool {
         let AdminCommand::RemoveNodes { labels, force: true } = self else { return false };
         labels.retain(|label| topology.find(label).is_some());
@@ -63,21 +66,23 @@ impl AdminCommand {
     }
 }
 
-/// What a node did about a command. A forced removal may first have to unblock the cluster; the caller then repeats
-/// the command until the removal has started.
+/// What a node did about a command. A forced removal may first have to unblock the cluster; the
+/// caller then repeats the command until the removal has started.
 #[derive(Debug)]
 pub enum Admitted {
-    /// The change has started. An [event](crate::protocol::agent::AgentEvent::ChangeEnded) with this id reports its
-    /// end.
+    /// The change has started. An [event](crate::protocol::agent::AgentEvent::ChangeEnded) with
+    /// this id reports its end.
     Started(ChangeId, Change),
     /// The node has appointed new voters, which will now elect a leader.
     VotersAppointed,
-    /// An earlier change, which is `percent` done, must finish first. It no longer waits for `nodes`.
+    /// An earlier change, which is `percent` done, must finish first. It no longer waits for
+    /// `nodes`.
     GaveUp { nodes: BTreeSet<NodeId>, percent: u8 },
 }
 
 impl Admitted {
-    /// Returns the change, or why it has not started yet. For callers that will not repeat the command.
+    /// Returns the change, or why it has not started yet. For callers that will not repeat the
+    /// command.
     pub fn started(self) -> Result<(ChangeId, Change), Rejection> {
         match self {
             Admitted::Started(id, change) => Ok((id, change)),
@@ -100,7 +105,8 @@ pub enum Rejection {
     ChangeInProgress { percent: u8 },
     /// The joining node's name is not valid.
     InvalidName(LimitError),
-    /// The joining node's weight gives an invalid number of virtual nodes: zero, or more than [`MAX_VNODES`].
+    /// The joining node's weight gives an invalid number of virtual nodes: zero, or more than
+    /// [`MAX_VNODES`].
     InvalidWeight { vnodes: usize },
     /// No member is called `label`.
     UnknownNode { label: String, members: Vec<String> },
@@ -116,7 +122,8 @@ pub enum Rejection {
     Up(NodeId),
     /// The node is down, and the removal is not forced.
     Down(NodeId),
-    /// `node` would remain, but is down too. `leavers` lists every node that is down, including `node`.
+    /// `node` would remain, but is down too. `leavers` lists every node that is down, including
+    /// `node`.
     SurvivorDown { node: NodeId, leavers: BTreeSet<NodeId> },
     /// All members are down.
     AllDown(NodeId),
@@ -135,7 +142,8 @@ pub struct MemberHealth {
 
 impl MemberHealth {
     /// A member that answers and can vote.
-    pub(crate) const UP: MemberHealth = MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
+    pub(crate) const UP: MemberHealth =
+        MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
 }
 
 /// Like [`admission`], but validates the weight first.
@@ -151,14 +159,21 @@ pub fn vnodes_of_weight(topology: &Topology, weight: f64) -> Result<u16, Rejecti
     valid.ok_or(Rejection::InvalidWeight { vnodes })
 }
 
-/// Returns the member that a node called `label` becomes if it joins `topology` with `vnodes` tokens.
+/// Returns the member that a node called `label` becomes if it joins `topology` with `vnodes`
+/// tokens.
 ///
 /// # Errors
 /// [`Rejection::NameTaken`], [`Rejection::InvalidName`] or [`Rejection::RingFull`].
-pub(crate) fn admission(topology: &Topology, label: &str, vnodes: u16) -> Result<Member, Rejection> {
+pub(crate) fn admission(
+    topology: &Topology,
+    label: &str,
+    vnodes: u16,
+) -> Result<Member, Rejection> {
     let record = topology.record();
     // Labels are directory names, and some file systems ignore case.
-    if let Some(namesake) = record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label)) {
+    if let Some(namesake) =
+        record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label))
+    {
         return Err(Rejection::NameTaken(namesake.id));
     }
     check_new_label(label).map_err(Rejection::InvalidName)?;
@@ -168,8 +183,8 @@ pub(crate) fn admission(topology: &Topology, label: &str, vnodes: u16) -> Result
     Ok(Member { id: record.next_node, label: Arc::from(label), vnodes })
 }
 
-/// Returns the change that removes `leavers` from `topology`: one node that is up, or if `forced` any number that are
-/// down. `keys` counts the keys of the last member.
+/// Returns the change that removes `leavers` from `topology`: one node that is up, or if `forced`
+/// any number that are down. `keys` counts the keys of the last member.
 ///
 /// # Errors
 /// Rejects any other removal, and any that would lose the last voter or the last copy of the data.
@@ -180,7 +195,8 @@ pub fn removal(
     health: &dyn Fn(NodeId) -> MemberHealth,
     keys: impl FnOnce() -> u64,
 ) -> Result<Change, Rejection> {
-    let staying: Vec<NodeId> = topology.record().survivors(leavers).iter().map(|member| member.id).collect();
+    let staying: Vec<NodeId> =
+        topology.record().survivors(leavers).iter().map(|member| member.id).collect();
     if !staying.is_empty() && staying.iter().all(|node| health(*node).has_lost_vote) {
         return Err(Rejection::NoVoterStays(staying));
     }
@@ -216,15 +232,17 @@ pub fn removal(
 
 /// Returns the voters that cannot vote, or an empty set if the rest still form a majority.
 pub fn missing_voters(voters: &[NodeId], can_vote: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
-    let missing: BTreeSet<NodeId> = voters.iter().copied().filter(|voter| !can_vote(*voter)).collect();
+    let missing: BTreeSet<NodeId> =
+        voters.iter().copied().filter(|voter| !can_vote(*voter)).collect();
     if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
 }
 
-/// Chooses voters to replace a permanently lost majority: the first members outside `gone` that can still vote. If a
-/// running change can no longer abort, they come from its new ring, provided that ring has a survivor.
+/// Chooses voters to replace a permanently lost majority: the first members outside `gone` that can
+/// still vote. If a running change can no longer abort, they come from its new ring, provided that
+/// ring has a survivor.
 ///
-/// This bypasses the old voters, which is safe only if they never return. Every dead member must therefore be in
-/// `gone`.
+/// This bypasses the old voters, which is safe only if they never return. Every dead member must
+/// therefore be in `gone`.
 ///
 /// # Errors
 /// [`Rejection::SurvivorDown`] or [`Rejection::NoVoterStays`].
@@ -237,13 +255,17 @@ pub fn appointment(
     let mut survivors = record.survivors(gone);
     let down = || survivors.iter().map(|member| member.id).filter(|node| !health(*node).is_up);
     if let Some(node) = down().next() {
-        return Err(Rejection::SurvivorDown { node, leavers: gone.iter().copied().chain(down()).collect() });
+        return Err(Rejection::SurvivorDown {
+            node,
+            leavers: gone.iter().copied().chain(down()).collect(),
+        });
     }
 
     if !record.can_abort() && !record.loses_next_ring(gone) {
         survivors.retain(|member| record.next_members().contains(member));
     }
-    let candidates: Vec<Member> = survivors.iter().filter(|member| !health(member.id).has_lost_vote).cloned().collect();
+    let candidates: Vec<Member> =
+        survivors.iter().filter(|member| !health(member.id).has_lost_vote).cloned().collect();
     if candidates.is_empty() && !survivors.is_empty() {
         return Err(Rejection::NoVoterStays(survivors.iter().map(|member| member.id).collect()));
     }
@@ -261,16 +283,22 @@ pub(super) enum Decision {
     GiveUpOn(BTreeSet<NodeId>),
 }
 
-/// Applies the rules above to what one node knows from gossip and elections. Read-only, so a rejected command cannot
-/// affect the cluster.
+/// Applies the rules above to what one node knows from gossip and elections. Read-only, so a
+/// rejected command cannot affect the cluster.
 #[derive(Debug)]
 pub struct ClusterView<'a> {
     pub(super) agent: &'a Agent,
 }
 
 impl ClusterView<'_> {
-    /// Decides what to do about `command`. `local` is mutable only because a clear takes a version from the clock.
-    pub(super) fn decide(&self, now: &Now, local: &mut Local, command: &AdminCommand) -> Result<Decision, Rejection> {
+    /// Decides what to do about `command`. `local` is mutable only because a clear takes a version
+    /// from the clock.
+    pub(super) fn decide(
+        &self,
+        now: &Now,
+        local: &mut Local,
+        command: &AdminCommand,
+    ) -> Result<Decision, Rejection> {
         let election = self.agent.election();
         if !election.is_leader() {
             return self.decide_as_follower(now, &local.replica, command);
@@ -278,7 +306,9 @@ impl ClusterView<'_> {
 
         let committed = election.committed();
         let change = match command {
-            AdminCommand::AddNode { label, weight, .. } => Change::Add(joiner(committed, label, *weight)?),
+            AdminCommand::AddNode { label, weight, .. } => {
+                Change::Add(joiner(committed, label, *weight)?)
+            }
             AdminCommand::RemoveNodes { labels, force } => {
                 self.removal(now, &local.replica, &self.members_named(labels)?, *force)?
             }
@@ -290,22 +320,33 @@ impl ClusterView<'_> {
             && !committed.record().can_abort()
         {
             if committed.record().loses_next_ring(dead) {
-                // This node is the only survivor, and only an appointment can take it back to the old ring.
+                // This node is the only survivor, and only an appointment can take it back to the
+                // old ring.
                 return self.appointment(now, &local.replica, dead).map(Decision::Appoint);
             }
             return Ok(Decision::GiveUpOn(dead.clone()));
         }
 
-        if self.agent.change().is_some() || !election.is_ready_to_propose() || committed.stage().is_some() {
+        if self.agent.change().is_some()
+            || !election.is_ready_to_propose()
+            || committed.stage().is_some()
+        {
             return Err(Rejection::ChangeInProgress { percent: self.percent_done() });
         }
         Ok(Decision::Start(change))
     }
 
-    /// A follower rejects every command, except a forced removal that has to restore a majority first.
-    fn decide_as_follower(&self, now: &Now, replica: &Replica, command: &AdminCommand) -> Result<Decision, Rejection> {
+    /// A follower rejects every command, except a forced removal that has to restore a majority
+    /// first.
+    fn decide_as_follower(
+        &self,
+        now: &Now,
+        replica: &Replica,
+        command: &AdminCommand,
+    ) -> Result<Decision, Rejection> {
         let has_majority = self.missing_voters().is_empty();
-        // A non-voter's gossip may still name a leader that has stepped down for lack of a majority.
+        // A non-voter's gossip may still name a leader that has stepped down for lack of a
+        // majority.
         if has_majority && let Some(leader) = self.leader() {
             return Err(Rejection::NotLeader(Some(leader)));
         }
@@ -314,18 +355,20 @@ impl ClusterView<'_> {
             AdminCommand::RemoveNodes { labels, force: true } => {
                 self.appointment(now, replica, &self.members_named(labels)?).map(Decision::Appoint)
             }
-            // An election is under way, or this node has just started and has not heard from the leader yet.
+            // An election is under way, or this node has just started and has not heard from the
+            // leader yet.
             _ if has_majority => Err(Rejection::Electing),
             _ => Err(Rejection::NotLeader(None)),
         }
     }
 
-    /// Returns the voters that this node should propose, so that the survivors can elect a leader to remove `leavers`.
+    /// Returns the voters that this node should propose, so that the survivors can elect a leader
+    /// to remove `leavers`.
     ///
     /// # Errors
     /// - Those of [`removal`] and [`appointment`].
-    /// - [`Rejection::Electing`] if no appointment is needed, or while a survivor is suspected or at another epoch: it
-    ///   may be dead, or know a newer topology.
+    /// - [`Rejection::Electing`] if no appointment is needed, or while a survivor is suspected or
+    ///   at another epoch: it may be dead, or know a newer topology.
     /// - [`Rejection::NotLeader`] if another survivor must make the appointment.
     pub(super) fn appointment(
         &self,
@@ -334,21 +377,26 @@ impl ClusterView<'_> {
         leavers: &BTreeSet<NodeId>,
     ) -> Result<Vec<NodeId>, Rejection> {
         let committed = self.agent.election().committed();
-        let is_forced = matches!(self.removal(now, replica, leavers, true)?, Change::ForceRemove(_));
-        let has_voters = self.missing_voters().is_empty() && !committed.record().loses_next_ring(leavers);
+        let is_forced =
+            matches!(self.removal(now, replica, leavers, true)?, Change::ForceRemove(_));
+        let has_voters =
+            self.missing_voters().is_empty() && !committed.record().loses_next_ring(leavers);
         if !is_forced || has_voters {
             return Err(Rejection::Electing);
         }
 
         let health = |node| self.health_of(now, node);
         let voters = appointment(committed, leavers, &health)?;
-        let is_in_step =
-            |node| !health(node).is_suspect && self.agent.membership().self_report(node).epoch == committed.epoch();
+        let is_in_step = |node| {
+            !health(node).is_suspect
+                && self.agent.membership().self_report(node).epoch == committed.epoch()
+        };
         if !committed.record().survivors(leavers).iter().all(|member| is_in_step(member.id)) {
             return Err(Rejection::Electing);
         }
 
-        // The same survivor appoints no matter which is asked. Otherwise two could commit different topologies.
+        // The same survivor appoints no matter which is asked. Otherwise two could commit different
+        // topologies.
         if voters.first() != Some(&replica.id()) {
             return Err(Rejection::NotLeader(voters.first().copied()));
         }
@@ -367,7 +415,8 @@ impl ClusterView<'_> {
         let health = |node| self.health_of(now, node);
         // The store's own count includes values that have expired.
         let keys = || {
-            let (keys, _) = list_page(replica.store(), committed, TokenRange::ALL, None, usize::MAX, now.wall);
+            let (keys, _) =
+                list_page(replica.store(), committed, TokenRange::ALL, None, usize::MAX, now.wall);
             keys.iter().filter(|key| key.visible).count() as u64
         };
         removal(committed, leavers, forced, &health, keys)
@@ -402,12 +451,15 @@ impl ClusterView<'_> {
 
     /// Like [`missing_voters`], as far as this node knows from gossip.
     pub fn missing_voters(&self) -> BTreeSet<NodeId> {
-        let can_vote = |node| self.agent.membership().is_up(node) && !self.agent.has_lost_vote(node);
+        let can_vote =
+            |node| self.agent.membership().is_up(node) && !self.agent.has_lost_vote(node);
         let election = self.agent.election();
         let missing = missing_voters(&election.committed().record().voters, can_vote);
         // An uncommitted proposal needs a majority of its own voters too.
         match election.uncommitted() {
-            Some(open) if missing.is_empty() => missing_voters(&open.topology.record().voters, can_vote),
+            Some(open) if missing.is_empty() => {
+                missing_voters(&open.topology.record().voters, can_vote)
+            }
             _ => missing,
         }
     }

@@ -1,8 +1,8 @@
-//! Group commit: everything staged while one commit is running shares the next, so one fsync serves many writes.
-//! Commits also schedule the store's maintenance.
+//! Group commit: everything staged while one commit is running shares the next, so one fsync serves
+//! many writes. Commits also schedule the store's maintenance.
 //!
 //! ```text
-//! add --> next group --begin--> running group --WAL write or fsync--> deferred effects are released
+//! add --> next group --begin--> running group --WAL write or fsync--> release deferred effects
 //! ```
 
 use super::{Durability, Now};
@@ -13,7 +13,8 @@ use crate::storage::store::Store;
 use crate::storage::wal::SYNC_INTERVAL;
 use crate::types::{Duration, ErrorCode, NodeId, Time};
 
-/// The pause between compaction steps: short enough to keep up with writers, while letting requests run in between.
+/// The pause between compaction steps: short enough to keep up with writers, while letting requests
+/// run in between.
 const COMPACT_EVERY: Duration = Duration::from_millis(5);
 /// The retry delay for background work after a non-fatal disk error.
 pub(super) const DISK_RETRY_AFTER: Duration = Duration::SECOND;
@@ -44,17 +45,23 @@ struct CommitGroup {
     deferred: Vec<Deferred>,
     /// The strongest durability requested; `None` if nothing is waiting.
     wanted: Option<Durability>,
-    /// The strongest request below [`Durability::Synced`]: the commit covers the WAL up to this position.
+    /// The strongest request below [`Durability::Synced`]: the commit covers the WAL up to this
+    /// position.
     covered: Option<Durability>,
 }
 
 impl GroupCommit {
     pub(super) fn new() -> GroupCommit {
-        GroupCommit { running: None, next: CommitGroup::default(), sync_at: None, maintenance_at: Time::NEVER }
+        GroupCommit {
+            running: None,
+            next: CommitGroup::default(),
+            sync_at: None,
+            maintenance_at: Time::NEVER,
+        }
     }
 
-    /// Requests a commit with `durability`, and defers an effect until it completes. Joins the running commit if that
-    /// already covers the WAL position.
+    /// Requests a commit with `durability`, and defers an effect until it completes. Joins the
+    /// running commit if that already covers the WAL position.
     pub(super) fn add(&mut self, durability: Durability, deferred: Option<Deferred>) {
         // `Synced` has no position to compare, so it always waits for the next commit.
         let position = matches!(durability, Durability::Policy(_)).then_some(durability);
@@ -70,7 +77,8 @@ impl GroupCommit {
         }
     }
 
-    /// Starts the next commit and returns its durability, unless a commit is running or none is needed.
+    /// Starts the next commit and returns its durability, unless a commit is running or none is
+    /// needed.
     pub(super) fn begin(&mut self) -> Option<Durability> {
         if self.running.is_some() {
             return None;
@@ -86,13 +94,15 @@ impl GroupCommit {
         Some((group.wanted?, group.deferred))
     }
 
-    /// Schedules maintenance after a commit. Reuses the commit's `drained` buffer, which saves an allocation.
+    /// Schedules maintenance after a commit. Reuses the commit's `drained` buffer, which saves an
+    /// allocation.
     pub(super) fn finish(&mut self, now: &Now, drained: Vec<Deferred>) {
         if self.next.deferred.is_empty() {
             self.next.deferred = drained;
         }
 
-        // The interval counts from the oldest unsynced commit, so later commits do not postpone the fsync.
+        // The interval counts from the oldest unsynced commit, so later commits do not postpone the
+        // fsync.
         let sync_at = self.sync_at.get_or_insert(now.monotonic.plus(SYNC_INTERVAL));
         self.maintenance_at = self.maintenance_at.min(*sync_at);
     }
@@ -101,18 +111,25 @@ impl GroupCommit {
         self.maintenance_at
     }
 
-    /// Runs one maintenance step (periodic fsync, compaction) and schedules the next. Returns `false` on error.
+    /// Runs one maintenance step (periodic fsync, compaction) and schedules the next. Returns
+    /// `false` on error.
     pub(super) fn maintain(&mut self, now: &Now, store: &Store) -> bool {
         let was_compacting = store.is_compacting();
         let is_sync_due = self.sync_at.take_if(|at| *at <= now.monotonic).is_some();
         let maintained = store.maintain_by_timer(is_sync_due);
         let is_done = maintained.is_ok();
 
-        let compact_at =
-            if was_compacting || store.is_compacting() { now.monotonic.plus(COMPACT_EVERY) } else { Time::NEVER };
+        let compact_at = if was_compacting || store.is_compacting() {
+            now.monotonic.plus(COMPACT_EVERY)
+        } else {
+            Time::NEVER
+        };
         self.maintenance_at = compact_at.min(self.sync_at.unwrap_or(Time::NEVER));
-        // Retry only transient errors. A failed WAL stays failed, and a retry on a full disk would only fill it again.
-        if maintained.is_err_and(|error| error.code() != ErrorCode::DiskFull) && store.failure().is_none() {
+        // Retry only transient errors. A failed WAL stays failed, and a retry on a full disk would
+        // only fill it again.
+        if maintained.is_err_and(|error| error.code() != ErrorCode::DiskFull)
+            && store.failure().is_none()
+        {
             store.retry_compaction();
             self.maintenance_at = self.sync_at.unwrap_or(now.monotonic.plus(DISK_RETRY_AFTER));
         }

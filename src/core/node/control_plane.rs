@@ -1,12 +1,13 @@
-//! The control plane: runs the [`Agent`] (gossip, leader election, ring changes), installs the topologies that it
-//! commits, and decides which peers to ignore.
+//! The control plane: runs the [`Agent`] (gossip, leader election, ring changes), installs the
+//! topologies that it commits, and decides which peers to ignore.
 //!
 //! Two kinds of peer are ignored:
-//! - A *rolled-back* node has lost synced WAL records without noticing, for example in a restore from backup. Every
-//!   node acts as a [`Witness`]: it remembers how far each peer's WAL was synced, and notices if that goes backwards.
-//! - A *removed* node that is restarted may form a second cluster with a higher epoch, whose topology would replace
-//!   ours and could clear all keys. A node that has just left gets a grace period, because it still has clients to
-//!   serve and may be leading its own removal.
+//! - A *rolled-back* node has lost synced WAL records without noticing, for example in a restore
+//!   from backup. Every node acts as a [`Witness`]: it remembers how far each peer's WAL was
+//!   synced, and notices if that goes backwards.
+//! - A *removed* node that is restarted may form a second cluster with a higher epoch, whose
+//!   topology would replace ours and could clear all keys. A node that has just left gets a grace
+//!   period, because it still has clients to serve and may be leading its own removal.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +26,8 @@ use crate::types::{Duration, Limits, NodeId, Time};
 
 /// How long a node that has left the ring may take to finish its work.
 pub const MAX_LINGER: Duration = Duration::from_secs(15);
-/// Limits how many missed joins get a grace period. Older ones are unlikely to have ended within [`MAX_LINGER`].
+/// Limits how many missed joins get a grace period. Older ones are unlikely to have ended within
+/// [`MAX_LINGER`].
 const MAX_MISSED_JOINS: usize = 8;
 
 /// A node's view of the cluster.
@@ -35,7 +37,8 @@ pub(super) struct ControlPlane {
     /// Caches the agent's next timer.
     wake_at: Time,
     pub witness: Witness,
-    /// Nodes that have just left the ring, each with the monotonic time at which its grace period ends.
+    /// Nodes that have just left the ring, each with the monotonic time at which its grace period
+    /// ends.
     lingering: BTreeMap<NodeId, Time>,
 }
 
@@ -64,7 +67,9 @@ impl ControlPlane {
         if local.takes_rare_branch(50) && !self.agent.election().is_leader() {
             self.agent.campaign_soon(now.monotonic);
         }
-        self.with_agent(now, local, handoff, |agent, now, random, out| agent.on_time(now, random, out));
+        self.with_agent(now, local, handoff, |agent, now, random, out| {
+            agent.on_time(now, random, out)
+        });
     }
 
     /// Reports the latency of a client request, by which a running ring change paces itself.
@@ -86,10 +91,15 @@ impl ControlPlane {
 
         for write in out.writes {
             let logged = match &write {
-                DurableWrite::Ballot { ballot, .. } => local.replica.store().log_ballot(&ballot.encode()),
-                DurableWrite::Incarnation(incarnation) => local.replica.store().log_incarnation(*incarnation),
+                DurableWrite::Ballot { ballot, .. } => {
+                    local.replica.store().log_ballot(&ballot.encode())
+                }
+                DurableWrite::Incarnation(incarnation) => {
+                    local.replica.store().log_incarnation(*incarnation)
+                }
             };
-            // Fsync under every policy before the agent acts on the write. For incarnations, see `Node::commit`.
+            // Fsync under every policy before the agent acts on the write. For incarnations, see
+            // `Node::commit`.
             if logged.is_ok() || matches!(write, DurableWrite::Incarnation(_)) {
                 local.commits.add(Durability::Synced, Some(Deferred::Agent(write)));
             }
@@ -112,11 +122,16 @@ impl ControlPlane {
         }
 
         for ChangeRequest { to, receiver, change, id, request } in out.requests {
-            local.send(to, RequestId::Change { run: local.run(), change, id, receiver }, Body::Request(request));
+            local.send(
+                to,
+                RequestId::Change { run: local.run(), change, id, receiver },
+                Body::Request(request),
+            );
         }
     }
 
-    /// Installs a committed topology in the replica, unless it already has that epoch or a newer one.
+    /// Installs a committed topology in the replica, unless it already has that epoch or a newer
+    /// one.
     pub(super) fn adopt(
         &mut self,
         now: &Now,
@@ -127,8 +142,13 @@ impl ControlPlane {
         // A new version at or below the last clear would count as deleted.
         local.clock.observe(now.wall, topology.record().cleared_before);
         if topology.epoch() > local.replica.topology_epoch() {
-            // The replica refuses if its WAL has failed, but operations are still planned with the new topology.
-            if local.replica.stage(now.wall, &Request::Fence { topology: Arc::clone(topology) }).is_ok() {
+            // The replica refuses if its WAL has failed, but operations are still planned with the
+            // new topology.
+            if local
+                .replica
+                .stage(now.wall, &Request::Fence { topology: Arc::clone(topology) })
+                .is_ok()
+            {
                 local.commits.add(Durability::Synced, None);
             }
             self.on_adopted(now, local, handoff);
@@ -140,7 +160,9 @@ impl ControlPlane {
         local.emit(NodeEvent::Adopted);
         let topology = local.replica.topology();
         self.note_leavers(now, &topology);
-        self.with_agent(now, local, handoff, |agent, now, random, out| agent.on_adopted(now, &topology, random, out));
+        self.with_agent(now, local, handoff, |agent, now, random, out| {
+            agent.on_adopted(now, &topology, random, out)
+        });
         self.witness.retain(|node| !self.agent.membership().is_removed(node));
         handoff.redirect(local);
         self.report_health(local);
@@ -151,7 +173,8 @@ impl ControlPlane {
         self.agent.set_condition(local.replica.condition());
     }
 
-    /// Returns `true` if the sender has lost synced records and does not know it. Its messages are ignored.
+    /// Returns `true` if the sender has lost synced records and does not know it. Its messages are
+    /// ignored.
     pub(super) fn distrusts(&self, me: NodeId, envelope: &Envelope) -> bool {
         let is_disproved = |claim| self.witness.disproves(envelope.from, envelope.run, claim);
         envelope.from != me && envelope.wal.as_ref().is_some_and(is_disproved)
@@ -164,7 +187,8 @@ impl ControlPlane {
             && self.lingering.get(&node).is_none_or(|until| now.monotonic >= *until)
     }
 
-    /// Starts the grace period of the nodes that `next` removes. Must run before the agent adopts `next`.
+    /// Starts the grace period of the nodes that `next` removes. Must run before the agent adopts
+    /// `next`.
     fn note_leavers(&mut self, now: &Now, next: &Topology) {
         let last = self.agent.adopted();
         if next.epoch() <= last.epoch() {
@@ -172,9 +196,12 @@ impl ControlPlane {
         }
 
         self.lingering.retain(|_, until| now.monotonic < *until);
-        // While it was down, this node may have missed an entire aborted join. That joiner has clients too.
-        let first_missed = if last.nodes().is_empty() { next.record().next_node } else { last.record().next_node };
-        let missed = (first_missed.0..next.record().next_node.0).rev().take(MAX_MISSED_JOINS).map(NodeId);
+        // While it was down, this node may have missed an entire aborted join. That joiner has
+        // clients too.
+        let first_missed =
+            if last.nodes().is_empty() { next.record().next_node } else { last.record().next_node };
+        let missed =
+            (first_missed.0..next.record().next_node.0).rev().take(MAX_MISSED_JOINS).map(NodeId);
         let nodes = last.nodes().into_iter().map(|member| member.id).chain(missed);
         let leavers = nodes.filter(|node| next.has_removed(*node));
         self.lingering.extend(leavers.map(|node| (node, now.monotonic.plus(MAX_LINGER))));

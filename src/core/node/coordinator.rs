@@ -1,7 +1,8 @@
-//! The coordinator: turns a client request into an [`Operation`], and carries out the operation's steps.
+//! The coordinator: turns a client request into an [`Operation`], and carries out the operation's
+//! steps.
 //!
-//! If too few replicas are believed alive, the coordinator fails the request without sending anything, because no node
-//! may hold a write that was reported as failed (KV-6).
+//! If too few replicas are believed alive, the coordinator fails the request without sending
+//! anything, because no node may hold a write that was reported as failed (KV-6).
 //!
 //! Each operation runs as a [`Task`]. A plain get or put only takes the top row:
 //!
@@ -15,8 +16,9 @@
 //!    +---update---> queued --first for its key--> updating -+
 //! ```
 //!
-//! A task can time out in any state. Once answered, it stays to collect late replies and leave hints. See [`updates`],
-//! [`shared_reads`] and [`transactions`] for everything beyond plain gets and puts.
+//! A task can time out in any state. Once answered, it stays to collect late replies and leave
+//! hints. See [`updates`], [`shared_reads`] and [`transactions`] for everything beyond plain gets
+//! and puts.
 
 mod request;
 mod shared_reads;
@@ -35,7 +37,8 @@ use super::{NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::message::{Refusal, Reply};
 use crate::protocol::operation::{
-    Effect, Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, Unavailable, believed_dead,
+    Effect, Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, Unavailable,
+    believed_dead,
 };
 use crate::protocol::quorum::{Tally, VoteResult};
 use crate::protocol::resends::ResendBudget;
@@ -84,11 +87,22 @@ impl Coordinator {
     }
 
     /// Starts a client request.
-    pub(super) fn request(&mut self, cx: &mut Context<'_>, operation: OperationId, request: ClientRequest) {
+    pub(super) fn request(
+        &mut self,
+        cx: &mut Context<'_>,
+        operation: OperationId,
+        request: ClientRequest,
+    ) {
         cx.local.watch_clock(cx.now);
         match &request.op {
             ClientOp::Transaction(transaction) => {
-                self.procedures.add_transaction(cx.now, cx.local, operation, Arc::clone(transaction), &request);
+                self.procedures.add_transaction(
+                    cx.now,
+                    cx.local,
+                    operation,
+                    Arc::clone(transaction),
+                    &request,
+                );
                 self.resume_procedure(cx, ProcedureId::Client(operation));
             }
             _ => _ = self.start_task(cx, operation, request, TaskOwner::Client, None),
@@ -106,17 +120,28 @@ impl Coordinator {
     ) {
         self.resends.on_answer(cx.now.monotonic, from, sent);
         // `drive` puts the task back, unless this reply completes it.
-        let Some((mut task, mut operation)) = self.tasks.take_if(id, |task| task.attempt == attempt) else { return };
+        let Some((mut task, mut operation)) =
+            self.tasks.take_if(id, |task| task.attempt == attempt)
+        else {
+            return;
+        };
         if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
             task.confirmed.push(from);
         }
         if task.written.is_some() && !task.is_update {
             let wall = cx.now.wall;
-            operation.set_horizon(if cx.local.clock_watch.is_shared { wall } else { cx.local.clock.horizon(wall) });
+            operation.set_horizon(if cx.local.clock_watch.is_shared {
+                wall
+            } else {
+                cx.local.clock.horizon(wall)
+            });
         }
-        // After a process pause, replies arrive before the timer fires. A late delete must not write its tombstone with
-        // a new version, or it would delete values written after its client gave up.
-        if matches!(task.request.op, ClientOp::Delete) && !task.is_answered && cx.now.monotonic > task.request.deadline
+        // After a process pause, replies arrive before the timer fires. A late delete must not
+        // write its tombstone with a new version, or it would delete values written after its
+        // client gave up.
+        if matches!(task.request.op, ClientOp::Delete)
+            && !task.is_answered
+            && cx.now.monotonic > task.request.deadline
         {
             operation.on_time(cx.now.monotonic);
         } else {
@@ -132,8 +157,10 @@ impl Coordinator {
     /// Runs the timers that are due.
     pub(super) fn on_time(&mut self, cx: &mut Context<'_>) {
         while let Some((mut task, mut operation)) = self.tasks.take_due(cx.now) {
-            // The task's replicas may have left in an aborted ring change, so no refusal would trigger a replan.
-            let is_outdated = !task.is_answered && task.planned.epoch < cx.local.replica.topology_epoch();
+            // The task's replicas may have left in an aborted ring change, so no refusal would
+            // trigger a replan.
+            let is_outdated =
+                !task.is_answered && task.planned.epoch < cx.local.replica.topology_epoch();
             if is_outdated {
                 cx.adopt(&cx.local.replica.topology());
                 task.replan(cx.local, &mut operation);
@@ -143,7 +170,9 @@ impl Coordinator {
             self.drive(cx, task, operation, is_retry);
         }
 
-        while let Some((operation, get)) = self.shared_reads.take_due(cx.now, &self.tasks, TaskId(self.next_task)) {
+        while let Some((operation, get)) =
+            self.shared_reads.take_due(cx.now, &self.tasks, TaskId(self.next_task))
+        {
             self.start_task(cx, operation, get, TaskOwner::SharedRead, None);
         }
         while let Some(id) = self.procedures.take_due(cx.now) {
@@ -176,13 +205,17 @@ impl Coordinator {
     }
 
     pub(super) fn operations(&self) -> impl Iterator<Item = OperationId> {
-        let of_task = |task: &Task| if task.is_clean_up() { OperationId::BACKGROUND } else { task.operation() };
+        let of_task = |task: &Task| {
+            if task.is_clean_up() { OperationId::BACKGROUND } else { task.operation() }
+        };
         self.tasks().map(of_task).chain(self.procedures.operations())
     }
 
     pub(super) fn owes_answer(&self, operation: OperationId) -> bool {
         self.procedures.serves(operation)
-            || self.tasks().any(|task| task.operation() == operation && !task.is_answered() && !task.is_clean_up())
+            || self.tasks().any(|task| {
+                task.operation() == operation && !task.is_answered() && !task.is_clean_up()
+            })
     }
 
     #[cfg(test)]
@@ -195,7 +228,8 @@ impl Coordinator {
         !self.updates.is_empty()
     }
 
-    /// Starts a task. A `goal` makes it an update regardless of the request. Returns `None` if planning fails.
+    /// Starts a task. A `goal` makes it an update regardless of the request. Returns `None` if
+    /// planning fails.
     fn start_task(
         &mut self,
         cx: &mut Context<'_>,
@@ -226,7 +260,11 @@ impl Coordinator {
     }
 
     /// Plans the task with this node's topology, and creates its operation.
-    fn plan(&mut self, cx: &mut Context<'_>, task: &mut Task) -> Result<Box<Operation>, Unavailable> {
+    fn plan(
+        &mut self,
+        cx: &mut Context<'_>,
+        task: &mut Task,
+    ) -> Result<Box<Operation>, Unavailable> {
         let ClientRequest { key, op, level, cache, deadline } = task.request.clone();
         let topology = cx.local.replica.topology();
         task.is_in_ring_change = topology.stage().is_some();
@@ -239,8 +277,21 @@ impl Coordinator {
             let absent = cx.absent(&plan.current, plan.next.as_ref())?;
             task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
             // A version at or below the last clear would count as deleted.
-            let entry = task.assign_version(cx.now, cx.local, value, expires, topology.record().cleared_before);
-            return Ok(Box::new(Operation::put(plan, key, entry, absent, cx.now.monotonic, deadline)));
+            let entry = task.assign_version(
+                cx.now,
+                cx.local,
+                value,
+                expires,
+                topology.record().cleared_before,
+            );
+            return Ok(Box::new(Operation::put(
+                plan,
+                key,
+                entry,
+                absent,
+                cx.now.monotonic,
+                deadline,
+            )));
         }
 
         // A delete begins as a read too. `on_outcome` then starts its write.
@@ -248,13 +299,19 @@ impl Coordinator {
         let (plan, repair) = topology.read_and_repair_plans(key.token(), level)?;
         let absent = cx.absent(&plan.current, plan.next.as_ref())?;
         task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
-        let mut get = Box::new(Operation::get(plan, repair, key, cache, absent, cx.now.monotonic, deadline));
+        let mut get =
+            Box::new(Operation::get(plan, repair, key, cache, absent, cx.now.monotonic, deadline));
         get.hedge_after(cx.now.monotonic, self.hedge);
         Ok(get)
     }
 
     /// Plans an update, and queues it behind other updates of the key.
-    fn plan_update(&mut self, cx: &mut Context<'_>, task: &mut Task, goal: Goal) -> Result<Operation, Unavailable> {
+    fn plan_update(
+        &mut self,
+        cx: &mut Context<'_>,
+        task: &mut Task,
+        goal: Goal,
+    ) -> Result<Operation, Unavailable> {
         // This fails if there are no nodes, or too few for the level.
         cx.local.replica.topology().write_plan(task.key().token(), task.request.level)?;
         let plan = task.majority_plan(cx.local);
@@ -264,17 +321,31 @@ impl Coordinator {
 
     /// Carries out the operation's steps until it finishes or has to wait.
     ///
-    /// `is_retry` means that a timer fired because a reply is missing. Resends are then subject to the retry budget.
-    fn drive(&mut self, cx: &mut Context<'_>, mut task: Box<Task>, mut operation: Box<Operation>, mut is_retry: bool) {
+    /// `is_retry` means that a timer fired because a reply is missing. Resends are then subject to
+    /// the retry budget.
+    fn drive(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut task: Box<Task>,
+        mut operation: Box<Operation>,
+        mut is_retry: bool,
+    ) {
         loop {
             // A step may have replaced the operation.
             operation.set_clocks(cx.now.monotonic, cx.now.wall);
             let run = cx.local.run();
             let sent = cx.now.monotonic;
-            let id = RequestId::Task { run, task: task.id, operation: task.operation(), attempt: task.attempt, sent };
+            let id = RequestId::Task {
+                run,
+                task: task.id,
+                operation: task.operation(),
+                attempt: task.attempt,
+                sent,
+            };
             let step = operation.poll();
             // Any other step starts a new round, whose requests are not retries.
-            is_retry &= matches!(step, Step::Send { .. } | Step::SendTopology { .. } | Step::Hint { .. });
+            is_retry &=
+                matches!(step, Step::Send { .. } | Step::SendTopology { .. } | Step::Hint { .. });
             match step {
                 Step::Send { to, request } => {
                     if self.resends.admit(cx.now.monotonic, &mut task.sent, to, request, is_retry) {
@@ -290,7 +361,8 @@ impl Coordinator {
                 }
                 Step::NewVersion { above } => {
                     let Some(Entry { value, expires, .. }) = task.written.take() else { continue };
-                    let version = task.assign_version(cx.now, cx.local, value, expires, above).version;
+                    let version =
+                        task.assign_version(cx.now, cx.local, value, expires, above).version;
                     operation.set_version(version);
                     // A late reply about the old version must not count for the new one.
                     task.next_attempt();
@@ -309,7 +381,9 @@ impl Coordinator {
                 {
                     return self.tasks.remove(&task);
                 }
-                Step::Outvoted(goal) => *operation = self.updates.continue_as_update(cx.local, &mut task, goal),
+                Step::Outvoted(goal) => {
+                    *operation = self.updates.continue_as_update(cx.local, &mut task, goal)
+                }
                 Step::NewBallot { above } => task.prepare(cx.now, cx.local, &mut operation, above),
                 Step::Propose(entry) => task.note_entry(cx.local, entry),
                 Step::Answer(outcome) => self.on_outcome(cx, &mut task, outcome, &operation),
@@ -326,8 +400,15 @@ impl Coordinator {
         self.tasks.park(cx.now, (task, operation), wanted);
     }
 
-    /// Delivers a task's outcome, unless the request has more to do: wait for an intent, or write a delete's tombstone.
-    fn on_outcome(&mut self, cx: &mut Context<'_>, task: &mut Task, mut outcome: Outcome, operation: &Operation) {
+    /// Delivers a task's outcome, unless the request has more to do: wait for an intent, or write a
+    /// delete's tombstone.
+    fn on_outcome(
+        &mut self,
+        cx: &mut Context<'_>,
+        task: &mut Task,
+        mut outcome: Outcome,
+        operation: &Operation,
+    ) {
         task.is_answered = true;
         if task.is_update {
             if let Some(next) = self.updates.dequeue(task) {
@@ -340,13 +421,21 @@ impl Coordinator {
             }
             match outcome {
                 Outcome::Stored { acks, .. } if operation.effect() == Some(&Effect::Read) => {
-                    outcome = Outcome::Found { entry: task.written.clone(), acks, repaired: NodeList::NONE };
+                    outcome = Outcome::Found {
+                        entry: task.written.clone(),
+                        acks,
+                        repaired: NodeList::NONE,
+                    };
                 }
                 Outcome::Contended { .. } if task.is_waiting => {
-                    outcome = self.stall_of_shared_read(cx.now, task).map_or(outcome, Outcome::Indeterminate);
+                    outcome = self
+                        .stall_of_shared_read(cx.now, task)
+                        .map_or(outcome, Outcome::Indeterminate);
                 }
                 // Any entries that the update sent only repeated other clients' writes.
-                Outcome::Failed(_) | Outcome::Contended { may_have_written: false } => task.written = None,
+                Outcome::Failed(_) | Outcome::Contended { may_have_written: false } => {
+                    task.written = None
+                }
                 _ => {}
             }
         }
@@ -355,24 +444,35 @@ impl Coordinator {
             return self.share_outcome(cx, task, &outcome, operation);
         }
 
-        // A read below a majority guarantees no ordering, so it ignores the intent and returns the old value.
+        // A read below a majority guarantees no ordering, so it ignores the intent and returns the
+        // old value.
         if let Outcome::Found { entry: Some(entry), .. } = &outcome
             && let Some(intent) = entry.intent()
             && task.owner == TaskOwner::Client
             && 2 * usize::from(task.planned.needed) > task.planned.replicas.len()
         {
-            return self.procedures.unblock(cx.now, cx.local, task.operation(), &task.request, intent.transaction);
+            return self.procedures.unblock(
+                cx.now,
+                cx.local,
+                task.operation(),
+                &task.request,
+                intent.transaction,
+            );
         }
 
         if let (ClientOp::Delete, Outcome::Found { entry, .. }) = (&task.request.op, &outcome) {
             let existed = entry.as_ref().is_some_and(|entry| entry.visible(cx.now.wall).is_some());
-            let tombstone = ClientRequest { op: ClientOp::Put { value: None, expires: None }, ..task.request.clone() };
+            let tombstone = ClientRequest {
+                op: ClientOp::Put { value: None, expires: None },
+                ..task.request.clone()
+            };
             // The new task answers the client. It keeps the request's level and deadline.
             let owner = if existed { TaskOwner::ClientOfExisting } else { TaskOwner::Client };
             self.start_task(cx, task.operation(), tombstone, owner, None);
             return;
         }
-        let answer = task.answer(Ok(outcome), operation.effect().cloned(), operation.versions_seen());
+        let answer =
+            task.answer(Ok(outcome), operation.effect().cloned(), operation.versions_seen());
         self.deliver(cx, &task.owner, answer, operation.floor());
     }
 
@@ -384,18 +484,31 @@ impl Coordinator {
         self.deliver(cx, &task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO);
     }
 
-    /// Delivers a task's response to its owner. A step sees a missing key as a tombstone at `floor`, the version up to
-    /// which tombstones may have been purged.
-    fn deliver(&mut self, cx: &mut Context<'_>, owner: &TaskOwner, answer: Box<ClientAnswer>, floor: Version) {
-        let TaskOwner::Step(step) = owner else { return cx.local.output(NodeOutput::Answer(answer)) };
-        let or_missing = |entry: &Option<Entry>| entry.clone().unwrap_or(Entry::new(None, floor, None));
+    /// Delivers a task's response to its owner. A step sees a missing key as a tombstone at
+    /// `floor`, the version up to which tombstones may have been purged.
+    fn deliver(
+        &mut self,
+        cx: &mut Context<'_>,
+        owner: &TaskOwner,
+        answer: Box<ClientAnswer>,
+        floor: Version,
+    ) {
+        let TaskOwner::Step(step) = owner else {
+            return cx.local.output(NodeOutput::Answer(answer));
+        };
+        let or_missing =
+            |entry: &Option<Entry>| entry.clone().unwrap_or(Entry::new(None, floor, None));
         let result = match &answer.outcome {
-            Ok(Outcome::Found { entry, .. }) => Ok(StepSuccess { entry: or_missing(entry), has_written: false }),
+            Ok(Outcome::Found { entry, .. }) => {
+                Ok(StepSuccess { entry: or_missing(entry), has_written: false })
+            }
             Ok(Outcome::Stored { .. }) => {
                 let has_written = !matches!(answer.effect, Some(Effect::Unchanged(_)));
                 Ok(StepSuccess { entry: or_missing(&answer.written), has_written })
             }
-            outcome => Err(Box::new(StepFailure { key: answer.key.clone(), outcome: outcome.clone() })),
+            outcome => {
+                Err(Box::new(StepFailure { key: answer.key.clone(), outcome: outcome.clone() }))
+            }
         };
 
         let is_new_value = answer.written.as_ref().is_some_and(|entry| entry.id() == entry.version);
@@ -422,12 +535,20 @@ impl Coordinator {
         }
     }
 
-    /// Passes the `outcome` of a shared read's `task` to the requests that arrived before it started.
-    fn share_outcome(&mut self, cx: &mut Context<'_>, task: &Task, outcome: &Outcome, operation: &Operation) {
+    /// Passes the `outcome` of a shared read's `task` to the requests that arrived before it
+    /// started.
+    fn share_outcome(
+        &mut self,
+        cx: &mut Context<'_>,
+        task: &Task,
+        outcome: &Outcome,
+        operation: &Operation,
+    ) {
         for id in self.shared_reads.on_outcome(cx.now, task, outcome) {
             let Some((mut waiting, idle)) = self.take_waiting(cx.now, id) else { continue };
             if waiting.write().is_some() {
-                let found = if let Outcome::Found { entry, .. } = outcome { entry.as_ref() } else { None };
+                let found =
+                    if let Outcome::Found { entry, .. } = outcome { entry.as_ref() } else { None };
                 self.resume_put(cx, (waiting, idle), found);
             } else {
                 self.tasks.remove(&waiting);
@@ -453,14 +574,20 @@ impl Coordinator {
         self.shared_reads.end_or_repeat(cx.now, &self.tasks, task);
     }
 
-    /// Takes a waiting task, unless it has timed out: a delete must not write its tombstone after its deadline.
+    /// Takes a waiting task, unless it has timed out: a delete must not write its tombstone after
+    /// its deadline.
     fn take_waiting(&mut self, now: &Now, id: TaskId) -> Option<RunningTask> {
         self.tasks.take_if(id, |task| task.request.deadline > now.monotonic)
     }
 
-    /// Acknowledges a put if the shared read `found` it, or a plain put that overwrote it. Otherwise retries it as an
-    /// update.
-    fn resume_put(&mut self, cx: &mut Context<'_>, (mut task, mut operation): RunningTask, found: Option<&Entry>) {
+    /// Acknowledges a put if the shared read `found` it, or a plain put that overwrote it.
+    /// Otherwise retries it as an update.
+    fn resume_put(
+        &mut self,
+        cx: &mut Context<'_>,
+        (mut task, mut operation): RunningTask,
+        found: Option<&Entry>,
+    ) {
         task.is_waiting = false;
         let plan = task.current_plan(cx.local);
         let mut holders = Tally::joint(&plan.current, plan.next.as_ref());
@@ -469,7 +596,8 @@ impl Coordinator {
         }
 
         if let Some((_, version)) = task.write()
-            && let Some(found) = found.filter(|found| found.lineage.is_none() && found.version >= version)
+            && let Some(found) =
+                found.filter(|found| found.lineage.is_none() && found.version >= version)
             && found.version.time <= cx.local.clock.horizon(cx.now.wall)
             && holders.verdict() == VoteResult::Won
         {
@@ -484,13 +612,15 @@ impl Coordinator {
         self.drive(cx, task, operation, false);
     }
 
-    /// Returns a task's key and its missing replicas, if the task has been waiting for at least a retry interval.
+    /// Returns a task's key and its missing replicas, if the task has been waiting for at least a
+    /// retry interval.
     fn stall_of(&self, now: &Now, id: TaskId) -> Option<(&Key, MissingReplicas)> {
         let (task, operation) = self.tasks.get(id)?;
         if task.is_waiting {
             return Some((task.key(), self.stall_of_shared_read(now, task)?));
         }
-        let missing = operation.missing().filter(|_| now.monotonic.since(task.started) >= RETRY_EVERY)?;
+        let missing =
+            operation.missing().filter(|_| now.monotonic.since(task.started) >= RETRY_EVERY)?;
         Some((task.key(), missing))
     }
 
@@ -506,9 +636,11 @@ impl Context<'_> {
         self.control.adopt(self.now, self.local, self.handoff, topology);
     }
 
-    /// Returns the replicas that are believed dead. A suspect counts as alive, because it may still refute.
+    /// Returns the replicas that are believed dead. A suspect counts as alive, because it may still
+    /// refute.
     fn absent(&mut self, current: &Need, next: Option<&Need>) -> Result<NodeList, Unavailable> {
-        let mut absent = believed_dead(current, next, |node| self.control.agent().membership().is_up(node))?;
+        let mut absent =
+            believed_dead(current, next, |node| self.control.agent().membership().is_up(node))?;
         for &node in current.replicas.as_slice() {
             if self.local.takes_rare_branch(20) {
                 absent.push(node);

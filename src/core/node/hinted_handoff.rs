@@ -1,4 +1,5 @@
-//! Hinted handoff: stores the writes that a replica missed, and delivers them when the replica is back.
+//! Hinted handoff: stores the writes that a replica missed, and delivers them when the replica is
+//! back.
 
 use super::local::Local;
 use super::{NodeEvent, Now};
@@ -69,13 +70,22 @@ impl HintedHandoff {
             if !local.replica.topology().is_replica(target, key.token()) {
                 continue;
             }
-            let request = Request::Put { epoch: local.replica.topology_epoch(), key, entry, origin: Origin::Hint };
-            local.send(target, RequestId::Hint { run: local.run(), id, sent: now.monotonic }, Body::Request(request));
+            let request = Request::Put {
+                epoch: local.replica.topology_epoch(),
+                key,
+                entry,
+                origin: Origin::Hint,
+            };
+            local.send(
+                target,
+                RequestId::Hint { run: local.run(), id, sent: now.monotonic },
+                Body::Request(request),
+            );
         }
     }
 
-    /// Handles the reply to a hint. If the target has a newer topology, returns it: the caller adopts that topology,
-    /// then [delivers](Self::deliver) again.
+    /// Handles the reply to a hint. If the target has a newer topology, returns it: the caller
+    /// adopts that topology, then [delivers](Self::deliver) again.
     pub(super) fn on_reply(
         &mut self,
         now: &Now,
@@ -103,9 +113,8 @@ impl HintedHandoff {
                 self.hints.retry(id);
                 return Some(topology);
             }
-            Err(Refusal::Behind { .. }) => {
-                local.send_topology(from, RequestId::Hint { run: local.run(), id, sent: now.monotonic })
-            }
+            Err(Refusal::Behind { .. }) => local
+                .send_topology(from, RequestId::Hint { run: local.run(), id, sent: now.monotonic }),
             // Keep the hint for later. An immediate retry would get the same refusal.
             Err(_) => return None,
         }

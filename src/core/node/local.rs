@@ -25,13 +25,20 @@ pub(super) struct Local {
     pub takes_rare_branches: bool,
     /// Identifies this run of the node, from start to stop. Every outgoing message carries it.
     run: RunId,
-    /// How far the WAL is synced. Every outgoing message carries it, so that peers can detect a rollback.
+    /// How far the WAL is synced. Every outgoing message carries it, so that peers can detect a
+    /// rollback.
     claim: Option<WalClaim>,
     outputs: Vec<NodeOutput>,
 }
 
 impl Local {
-    pub(super) fn new(now: &Now, run: RunId, replica: Replica, clock: HybridClock, rng: Rng) -> Local {
+    pub(super) fn new(
+        now: &Now,
+        run: RunId,
+        replica: Replica,
+        clock: HybridClock,
+        rng: Rng,
+    ) -> Local {
         Local {
             replica,
             commits: GroupCommit::new(),
@@ -66,12 +73,21 @@ impl Local {
         })));
     }
 
-    pub(super) fn reply(&mut self, to: NodeId, request_id: RequestId, answer: Result<Reply, Refusal>) {
+    pub(super) fn reply(
+        &mut self,
+        to: NodeId,
+        request_id: RequestId,
+        answer: Result<Reply, Refusal>,
+    ) {
         self.send(to, request_id, Body::Answer(answer));
     }
 
     pub(super) fn send_topology(&mut self, to: NodeId, request_id: RequestId) {
-        self.send(to, request_id, Body::Request(Request::Fence { topology: self.replica.topology() }));
+        self.send(
+            to,
+            request_id,
+            Body::Request(Request::Fence { topology: self.replica.topology() }),
+        );
     }
 
     pub(super) fn emit(&mut self, event: NodeEvent) {
@@ -91,7 +107,8 @@ impl Local {
         let Some(synced) = self.replica.mark() else { return };
         match &mut self.claim {
             Some(claim) => claim.synced = synced,
-            // Until a ring includes this node, its id may be reassigned to a node with a different WAL.
+            // Until a ring includes this node, its id may be reassigned to a node with a different
+            // WAL.
             None if adopted.label(self.replica.id()).is_none() => {}
             None => self.claim = Some(WalClaim { first: synced, synced }),
         }
@@ -99,12 +116,13 @@ impl Local {
 
     /// Records that the WAL has lost synced records, and starts a new run.
     pub(super) fn mark_rolled_back(&mut self) {
-        // With a new run id, replies to earlier requests are dropped, and the leader resends what this node had
-        // confirmed.
+        // With a new run id, replies to earlier requests are dropped, and the leader resends what
+        // this node had confirmed.
         self.run = RunId(self.rng.next_u64());
         self.claim = None;
 
-        // If the WAL fails here, the node serves nothing anyway, and the witness will tell the next run again.
+        // If the WAL fails here, the node serves nothing anyway, and the witness will tell the next
+        // run again.
         if self.replica.mark_rolled_back().is_ok() {
             self.commits.add(Durability::Synced, None);
         }
@@ -115,14 +133,18 @@ impl Local {
         self.clock_watch.check(now, &mut self.clock, self.replica.store(), &mut self.commits);
     }
 
-    /// Issues the version for a clear. It exceeds every version that the node has issued or seen, even future ones.
+    /// Issues the version for a clear. It exceeds every version that the node has issued or seen,
+    /// even future ones.
     pub(super) fn clear_version(&mut self, now: &Now) -> Version {
         self.watch_clock(now);
 
-        // After a backward clock step, this makes the clock notice that its last version lies in the future.
+        // After a backward clock step, this makes the clock notice that its last version lies in
+        // the future.
         self.clock.observe(now.wall, Version::ZERO);
-        // Leave a margin, because other coordinators may have just issued versions above the latest future one.
-        let above = self.clock.future().map(|time| Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
+        // Leave a margin, because other coordinators may have just issued versions above the latest
+        // future one.
+        let above =
+            self.clock.future().map(|time| Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
         self.clock.next_above(now.wall, above.unwrap_or(Version::ZERO))
     }
 

@@ -1,6 +1,8 @@
-//! Merges the key listings of several replicas into one. The newest version of a key decides whether it has a value.
+//! Merges the key listings of several replicas into one. The newest version of a key decides
+//! whether it has a value.
 //!
-//! The caller reads the pages, because only it knows which replicas are up, and whether the ring may change meanwhile.
+//! The caller reads the pages, because only it knows which replicas are up, and whether the ring
+//! may change meanwhile.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -13,8 +15,8 @@ use crate::types::{Key, Time, TokenRange};
 
 /// Yields each key once, with its newest version across replicas, in (token, key) order.
 ///
-/// The replicas are numbered from 0. Before each key, [add](MergedScan::add_page) every page that the scan
-/// [needs](MergedScan::needs_page_of).
+/// The replicas are numbered from 0. Before each key, [add](MergedScan::add_page) every page that
+/// the scan [needs](MergedScan::needs_page_of).
 #[derive(Debug)]
 pub struct MergedScan {
     pages: Vec<Page>,
@@ -57,7 +59,9 @@ impl MergedScan {
 
     /// Adds a page from the replica that [`MergedScan::needs_page_of`] returned.
     pub(crate) fn add_page(&mut self, page: Vec<KeyListing>, has_more: bool) {
-        let Some(replica) = self.needed.pop() else { unreachable!("a page is added only if one is needed") };
+        let Some(replica) = self.needed.pop() else {
+            unreachable!("a page is added only if one is needed")
+        };
         let mut rest = page.into_iter();
         match rest.next() {
             Some(first) => self.fronts.push(Reverse((first, replica))),
@@ -89,7 +93,10 @@ impl Iterator for MergedScan {
     type Item = KeyListing;
 
     fn next(&mut self) -> Option<KeyListing> {
-        assert!(self.needed.is_empty(), "a missing page may hold a smaller key, or a newer version");
+        assert!(
+            self.needed.is_empty(),
+            "a missing page may hold a smaller key, or a newer version"
+        );
 
         // A key's listings are ordered by version, so the last is the newest.
         let mut newest = self.take_front()?;
@@ -144,7 +151,10 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig {
+            failure_persistence: None,
+            ..ProptestConfig::default()
+        })]
 
         #[test]
         fn paged_scan_matches_model(
@@ -164,7 +174,8 @@ mod tests {
             let mut last: Option<Key> = None;
             loop {
                 while let Some(replica) = scan.needs_page_of() {
-                    let mut rest = listings[replica].iter().filter(|listed| Some(&listed.key) > last.as_ref());
+                    let mut rest =
+                        listings[replica].iter().filter(|listed| Some(&listed.key) > last.as_ref());
                     let page = rest.by_ref().take(page_size).cloned().collect();
                     scan.add_page(page, rest.next().is_some());
                 }

@@ -1,4 +1,5 @@
-//! Reasons why a running node cannot serve clients, as printed by `kvsim node` and reported by `/healthz`.
+//! Reasons why a running node cannot serve clients, as printed by `kvsim node` and reported by
+//! `/healthz`.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,8 @@ pub enum NodeOutage {
     Wal(StorageError),
     /// The node's join has not begun, or can still be aborted.
     Joining,
-    /// The node may have lost unsynced writes. Until it is restored, its replica accepts writes but refuses reads.
+    /// The node may have lost unsynced writes. Until it is restored, its replica accepts writes but
+    /// refuses reads.
     Recovering(RestoreWait),
     /// The node has lost synced records, and has not been restored yet.
     RolledBack(RestoreWait),
@@ -52,26 +54,37 @@ impl NodeOutage {
             Self::Joining => error("the node is not in the ring yet".to_owned())
                 .hint("wait until it has joined, or ask another node"),
             Self::Recovering(wait) => {
-                let message = "the node may have lost writes when its machine went down, and its replica answers no \
-                               reads until it is restored";
+                let message = "the node may have lost writes when its machine went down, and its \
+                               replica answers no reads until it is restored";
                 error(message.to_owned()).hint(wait.remedy())
             }
             Self::RolledBack(wait) => {
-                let message = "the node has lost part of its log, and is waiting for the other nodes to restore it";
+                let message = "the node has lost part of its log, and is waiting for the other \
+                               nodes to restore it";
                 // The WAL may have lost the ring too, and with it the other members' names.
-                let unnamed = "start the nodes that are down, remove permanently lost ones with removenode --force, or \
-                               use --recover alone if this is the only member (if all are up, POST /repair on another \
-                               node shows what is missing)";
-                error(message.to_owned()).hint(if wait.nodes.is_empty() { unnamed.to_owned() } else { wait.remedy() })
+                let unnamed = "start the nodes that are down, remove permanently lost ones with \
+                               removenode --force, or use --recover alone if this is the only \
+                               member (if all are up, POST /repair on another node shows what is \
+                               missing)";
+                error(message.to_owned()).hint(if wait.nodes.is_empty() {
+                    unnamed.to_owned()
+                } else {
+                    wait.remedy()
+                })
             }
-            Self::Removed => error("the node is no longer in the ring".to_owned()).hint("ask another node"),
-            Self::ShuttingDown => error("the node is shutting down".to_owned()).hint("ask another node"),
+            Self::Removed => {
+                error("the node is no longer in the ring".to_owned()).hint("ask another node")
+            }
+            Self::ShuttingDown => {
+                error("the node is shutting down".to_owned()).hint("ask another node")
+            }
         }
     }
 }
 
 impl RestoreWait {
-    /// Finds what the `recovering` nodes wait for. `health` is `None` for a node that does not answer. O(ranges).
+    /// Finds what the `recovering` nodes wait for. `health` is `None` for a node that does not
+    /// answer. O(ranges).
     #[doc(hidden)]
     pub fn new(
         topology: &Topology,
@@ -89,14 +102,20 @@ impl RestoreWait {
         let is_recovering = |node| unsound.contains(&node);
         let can_vote = |node| health(node).is_some_and(|health| !health.lost_vote);
 
-        let donors = recovering.iter().flat_map(|node| awaited_by(topology, *node, is_up, is_recovering));
+        let donors =
+            recovering.iter().flat_map(|node| awaited_by(topology, *node, is_up, is_recovering));
         // Only a leader restores a node.
-        let voters = missing_voters(&record.voters, can_vote).into_iter().filter(|voter| !is_up(*voter));
+        let voters =
+            missing_voters(&record.voters, can_vote).into_iter().filter(|voter| !is_up(*voter));
         let awaited: BTreeSet<NodeId> = donors.chain(voters).collect();
         RestoreWait {
-            nodes: awaited.iter().filter_map(|node| Some(topology.label(*node)?.to_string())).collect(),
+            nodes: awaited
+                .iter()
+                .filter_map(|node| Some(topology.label(*node)?.to_string()))
+                .collect(),
             // A removal cannot begin during another change, and has to leave a voter.
-            can_remove: record.change.is_none() && record.members.iter().any(|member| can_vote(member.id)),
+            can_remove: record.change.is_none()
+                && record.members.iter().any(|member| can_vote(member.id)),
         }
     }
 
@@ -105,17 +124,22 @@ impl RestoreWait {
     pub fn remedy(&self) -> String {
         let (noun, they_are) = match self.nodes.len() {
             0 => {
-                return "wait until the leader has finished the restore (if it does not, POST /repair shows why)"
+                return "wait until the leader has finished the restore (if it does not, POST \
+                        /repair shows why)"
                     .into();
             }
             1 => ("node", "it is"),
             _ => ("nodes", "they are"),
         };
-        let start = format!("start {noun} {}, which the restore waits for", self.nodes.join(" and "));
+        let start =
+            format!("start {noun} {}, which the restore waits for", self.nodes.join(" and "));
         if !self.can_remove {
             return start;
         }
-        format!("{start} (if {they_are} permanently lost: removenode {} --force in kvsim client)", self.nodes.join(" "))
+        format!(
+            "{start} (if {they_are} permanently lost: removenode {} --force in kvsim client)",
+            self.nodes.join(" ")
+        )
     }
 }
 
@@ -149,7 +173,9 @@ pub(super) fn restore_wait(me: NodeId, agent: &Agent, recovering: &[NodeId]) -> 
 
 fn is_removed(replica: &Replica, agent: &Agent) -> bool {
     let topology = replica.topology();
-    // A ring that has not assigned this id yet predates the node's join, so it does not imply a removal.
-    let is_out = replica.id() < topology.record().next_node && topology.label(replica.id()).is_none();
+    // A ring that has not assigned this id yet predates the node's join, so it does not imply a
+    // removal.
+    let is_out =
+        replica.id() < topology.record().next_node && topology.label(replica.id()).is_none();
     is_out || agent.membership().is_removed(replica.id())
 }

@@ -1,13 +1,15 @@
 //! A replica: serves requests from its store. It is thread-safe, and never waits for another node.
 //!
-//! A request takes two steps. [`Replica::stage`] checks the epoch, applies the request and buffers its WAL records. It
-//! returns the reply and the durability that the reply requires, which [`Replica::commit`] then provides. This lets a
-//! caller stage many requests and commit each WAL once.
+//! A request takes two steps. [`Replica::stage`] checks the epoch, applies the request and buffers
+//! its WAL records. It returns the reply and the durability that the reply requires, which
+//! [`Replica::commit`] then provides. This lets a caller stage many requests and commit each WAL
+//! once.
 //!
-//! To *fence* a replica is to raise its epoch, so that it refuses requests planned with an older ring. The epoch is
-//! checked twice: against the topology, which a refusal can pass on to the sender, and in the store under the shard
-//! lock, which closes the race with a fence. Adoption updates the two in the same order, so a stale sender always gets
-//! a newer topology. Until a new epoch is fsynced, every reply waits for that fsync.
+//! To *fence* a replica is to raise its epoch, so that it refuses requests planned with an older
+//! ring. The epoch is checked twice: against the topology, which a refusal can pass on to the
+//! sender, and in the store under the shard lock, which closes the race with a fence. Adoption
+//! updates the two in the same order, so a stale sender always gets a newer topology. Until a new
+//! epoch is fsynced, every reply waits for that fsync.
 //!
 //! A replica that may have lost acknowledged writes is restricted until the leader has restored it:
 //!
@@ -72,8 +74,9 @@ pub struct Replica {
     topology: ArcSwap<Topology>,
     /// Ensures that one topology is adopted at a time.
     adopting: Mutex<()>,
-    /// Twice the epoch being adopted, plus one once its record is staged; 0 if the epoch is synced. An fsync clears
-    /// only an odd value that it read beforehand, because it may miss a record that is staged later.
+    /// Twice the epoch being adopted, plus one once its record is staged; 0 if the epoch is synced.
+    /// An fsync clears only an odd value that it read beforehand, because it may miss a record that
+    /// is staged later.
     unsynced_raise: AtomicU64,
     recovering: AtomicBool,
     has_foreign_data: AtomicBool,
@@ -81,8 +84,8 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Opens the WAL in the directory `label`. Adopts its latest topology, or `topology` if that is newer.
-    /// Replicas that share `cache` share one copy of each topology.
+    /// Opens the WAL in the directory `label`. Adopts its latest topology, or `topology` if that is
+    /// newer. Replicas that share `cache` share one copy of each topology.
     ///
     /// # Errors
     /// Fails if WAL recovery fails, or the newer topology cannot be written.
@@ -107,7 +110,8 @@ impl Replica {
         cache: &mut TopologyCache,
     ) -> Result<(Replica, RecoveredState), StorageError> {
         let logged = recovered.topology.as_deref().and_then(|bytes| cache.decode(bytes));
-        let empty = || Arc::new(Topology::empty(topology.record().copies, topology.record().vnodes));
+        let empty =
+            || Arc::new(Topology::empty(topology.record().copies, topology.record().vnodes));
         let replica = Replica {
             id,
             store,
@@ -132,9 +136,13 @@ impl Replica {
         self.sync_wal()
     }
 
-    /// Lets a node that has lost its vote take part in elections again, after `term`. Safe only if none of its votes
-    /// can be in flight, and it has voted in no later term.
-    pub(crate) fn replace_lost_vote(&self, recovered: &mut RecoveredState, term: u64) -> Result<(), StorageError> {
+    /// Lets a node that has lost its vote take part in elections again, after `term`. Safe only if
+    /// none of its votes can be in flight, and it has voted in no later term.
+    pub(crate) fn replace_lost_vote(
+        &self,
+        recovered: &mut RecoveredState,
+        term: u64,
+    ) -> Result<(), StorageError> {
         if recovered.ballot.as_deref() == Some(LOST_VOTE) {
             let hard_state = HardState { term, vote: Some(self.id), accepted: None }.encode();
             self.store.log_ballot(&hard_state).map_err(storage_error)?;
@@ -182,21 +190,24 @@ impl Replica {
         self.recovering.load(Ordering::Acquire)
     }
 
-    /// Records durably that acknowledged data may be lost. The replica answers no reads until it is rebuilt.
+    /// Records durably that acknowledged data may be lost. The replica answers no reads until it is
+    /// rebuilt.
     pub fn mark_recovering(&self) -> Result<(), StorageError> {
         self.recovering.store(true, Ordering::Release);
         self.store.set_recovering(true).map_err(storage_error)?;
         self.store.sync()
     }
 
-    /// Returns how far the WAL is synced; `None` while the replica is recovering or its topology is unsynced.
+    /// Returns how far the WAL is synced; `None` while the replica is recovering or its topology is
+    /// unsynced.
     pub fn mark(&self) -> Option<WalMark> {
         let is_sound = !self.is_recovering() && self.has_synced_epoch();
-        is_sound.then(|| WalMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
+        is_sound
+            .then(|| WalMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
     }
 
-    /// Fsyncs the WAL and returns its state, which the data directory records on close. Returns `None` if the WAL has
-    /// failed, because its end is then unknown.
+    /// Fsyncs the WAL and returns its state, which the data directory records on close. Returns
+    /// `None` if the WAL has failed, because its end is then unknown.
     pub fn synced_state(&self) -> Option<WalState> {
         let store = self.store();
         let topology = self.topology();
@@ -206,23 +217,28 @@ impl Replica {
         Some(WalState::new(topology.epoch(), &topology.encode(), store.synced_sequence()))
     }
 
-    /// Detects a rollback at startup. If the WAL ends before the position that `witness` remembers, records the loss on
-    /// disk and in `recovered`.
-    pub(crate) fn check_mark(&self, witness: &Witness, recovered: &mut RecoveredState) -> Result<(), StorageError> {
+    /// Detects a rollback at startup. If the WAL ends before the position that `witness` remembers,
+    /// records the loss on disk and in `recovered`.
+    pub(crate) fn check_mark(
+        &self,
+        witness: &Witness,
+        recovered: &mut RecoveredState,
+    ) -> Result<(), StorageError> {
         let Some(own) = self.mark() else { return Ok(()) };
         if witness.mark(self.id).is_none_or(|seen| own >= seen) {
             return Ok(());
         }
 
         recovered.is_rolled_back = true;
-        // The lost records may have held a vote. If the node voted again, it could vote twice in one term.
+        // The lost records may have held a vote. If the node voted again, it could vote twice in
+        // one term.
         recovered.ballot = Some(LOST_VOTE.to_vec());
         self.mark_rolled_back()?;
         self.store.sync()
     }
 
-    /// Marks the WAL as having lost synced records. The replica refuses reads and puts until it is restored. The caller
-    /// must fsync.
+    /// Marks the WAL as having lost synced records. The replica refuses reads and puts until it is
+    /// restored. The caller must fsync.
     pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
         self.recovering.store(true, Ordering::Release);
         self.store.set_rolled_back().map_err(storage_error)?;
@@ -230,13 +246,15 @@ impl Replica {
         Ok(())
     }
 
-    /// Records the machine's `boot` id durably if this run acknowledges `unsynced` writes. A clean stop erases it.
+    /// Records the machine's `boot` id durably if this run acknowledges `unsynced` writes. A clean
+    /// stop erases it.
     ///
-    /// A different boot id in the WAL means that the machine went down with unsynced writes, so the replica needs a
-    /// restore.
+    /// A different boot id in the WAL means that the machine went down with unsynced writes, so the
+    /// replica needs a restore.
     pub(crate) fn begin_boot(&self, boot: u128, unsynced: bool) -> Result<(), StorageError> {
         let logged = self.store.boot();
-        // This comes first: once the old boot id is replaced, nothing else shows that writes may be lost.
+        // This comes first: once the old boot id is replaced, nothing else shows that writes may be
+        // lost.
         if logged.is_some_and(|logged| logged != boot) {
             self.mark_recovering()?;
         }
@@ -251,8 +269,8 @@ impl Replica {
 
     /// Changes the sync policy. After an error the WAL has failed, and acknowledges no more writes.
     pub(super) fn set_sync(&mut self, policy: SyncPolicy, boot: u128) -> Result<(), StorageError> {
-        // Fsync acknowledged writes before erasing the boot id. Otherwise a power loss could persist the erasure but
-        // lose a write, and the node would never know.
+        // Fsync acknowledged writes before erasing the boot id. Otherwise a power loss could
+        // persist the erasure but lose a write, and the node would never know.
         self.store.sync()?;
         self.begin_boot(boot, policy != SyncPolicy::Always)?;
         self.store.set_sync(policy);
@@ -267,22 +285,26 @@ impl Replica {
     pub fn is_member(&self) -> bool {
         let topology = self.topology();
         let me = self.id();
-        // A joiner becomes a member only when the change ends, but from these stages on the change cannot abort.
+        // A joiner becomes a member only when the change ends, but from these stages on the change
+        // cannot abort.
         let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
-        topology.record().members.iter().any(|member| member.id == me) || (is_late && topology.label(me).is_some())
+        topology.record().members.iter().any(|member| member.id == me)
+            || (is_late && topology.label(me).is_some())
     }
 
-    /// Returns `true` if the replica may hold *foreign data*: entries outside its ranges that it has not handed over.
-    /// These may be the only copies, so the replica drops nothing unless told to.
+    /// Returns `true` if the replica may hold *foreign data*: entries outside its ranges that it
+    /// has not handed over. These may be the only copies, so the replica drops nothing unless told
+    /// to.
     pub fn has_foreign_data(&self) -> bool {
         self.has_foreign_data.load(Ordering::Acquire)
     }
 
-    /// Updates [`Replica::has_foreign_data`]. During a ring change it assumes the worst, because old data may lie in a
-    /// range that the node gains. O(keys).
+    /// Updates [`Replica::has_foreign_data`]. During a ring change it assumes the worst, because
+    /// old data may lie in a range that the node gains. O(keys).
     fn look_for_foreign_data(&self) {
         let topology = self.topology.load();
-        // A floor counts too: if the node gains the range again, that floor would refuse the owners' entries.
+        // A floor counts too: if the node gains the range again, that floor would refuse the
+        // owners' entries.
         let holds_any = || self.store.holds_any(|range| !topology.ring().owns_all(self.id, range));
         let has_foreign_data = topology.stage().is_some() || holds_any();
         self.has_foreign_data.store(has_foreign_data, Ordering::Release);
@@ -291,20 +313,26 @@ impl Replica {
     /// Returns the health of the replica's data, which the leader must know.
     pub fn condition(&self) -> DataHealth {
         let lost_vote = self.store.is_ballot_lost();
-        DataHealth { has_foreign_data: self.has_foreign_data(), recovering: self.is_recovering(), lost_vote }
+        DataHealth {
+            has_foreign_data: self.has_foreign_data(),
+            recovering: self.is_recovering(),
+            lost_vote,
+        }
     }
 
-    /// Applies `request` and buffers its WAL records, without committing them. May block on disk I/O. `now` is the
-    /// wall-clock time, used for expiry.
+    /// Applies `request` and buffers its WAL records, without committing them. May block on disk
+    /// I/O. `now` is the wall-clock time, used for expiry.
     ///
     /// # Errors
     /// The [`Refusal`] for the sender.
     pub fn stage(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         match self.apply(now, request) {
             Ok(staged) if self.has_synced_epoch() => Ok(staged),
-            // A crash could still undo the new epoch, and the replica would accept stale senders again.
+            // A crash could still undo the new epoch, and the replica would accept stale senders
+            // again.
             Ok(Staged { reply, .. }) => Ok(Staged { reply, durability: Durability::Synced }),
-            // The checks report every epoch mismatch as `Behind`, even if the sender is the stale one.
+            // The checks report every epoch mismatch as `Behind`, even if the sender is the stale
+            // one.
             Err(Refusal::Behind { epoch }) if request.epoch() < epoch => {
                 Err(Refusal::Stale { topology: self.topology() })
             }
@@ -312,7 +340,8 @@ impl Replica {
         }
     }
 
-    /// Provides the durability that a staged reply needs. The reply must not leave before this returns.
+    /// Provides the durability that a staged reply needs. The reply must not leave before this
+    /// returns.
     ///
     /// # Errors
     /// [`Refusal::ReadOnly`] or [`Refusal::Stopped`], to be sent in place of the reply.
@@ -333,10 +362,16 @@ impl Replica {
     fn sync_wal(&self) -> Result<(), StorageError> {
         let raised = self.unsynced_raise.load(Ordering::Acquire);
         self.store.sync()?;
-        // An even value means that the epoch record was not staged yet, so this fsync may have missed it.
+        // An even value means that the epoch record was not staged yet, so this fsync may have
+        // missed it.
         if raised % 2 == 1 {
             // The exchange fails if another adoption has begun since, which needs its own fsync.
-            let _ = self.unsynced_raise.compare_exchange(raised, 0, Ordering::AcqRel, Ordering::Acquire);
+            let _ = self.unsynced_raise.compare_exchange(
+                raised,
+                0,
+                Ordering::AcqRel,
+                Ordering::Acquire,
+            );
         }
         Ok(())
     }
@@ -348,28 +383,41 @@ impl Replica {
                 self.check_readable(*epoch, key)?;
                 let Lookup { found, floor, staged } = self.store.get(*epoch, key, *cache)?;
                 let ballot = self.store.key_ballot(key);
-                Ok(Staged::after(staged, Reply::Value { token: key.token(), entry: found, floor, ballot }))
+                Ok(Staged::after(
+                    staged,
+                    Reply::Value { token: key.token(), entry: found, floor, ballot },
+                ))
             }
             Request::Prepare { epoch, key, ballot } => {
                 self.check_readable(*epoch, key)?;
                 let Lookup { found, floor, .. } = self.store.prepare(*epoch, key, *ballot)?;
-                let reply =
-                    Reply::Value { token: key.token(), entry: found, floor, ballot: self.store.key_ballot(key) };
-                // Always fsync a ballot. After a power loss the replica accepts puts before it is restored, and must
-                // not vote for one below a forgotten ballot.
+                let reply = Reply::Value {
+                    token: key.token(),
+                    entry: found,
+                    floor,
+                    ballot: self.store.key_ballot(key),
+                };
+                // Always fsync a ballot. After a power loss the replica accepts puts before it is
+                // restored, and must not vote for one below a forgotten ballot.
                 Ok(Staged { reply, durability: Durability::Synced })
             }
             Request::Version { epoch, key } => {
                 self.check_readable(*epoch, key)?;
                 let Lookup { found, floor, staged } = self.store.version(*epoch, key)?;
                 let ballot = self.store.key_ballot(key);
-                Ok(Staged::after(staged, Reply::Version { token: key.token(), version: found, floor, ballot }))
+                Ok(Staged::after(
+                    staged,
+                    Reply::Version { token: key.token(), version: found, floor, ballot },
+                ))
             }
             Request::Fence { topology } => {
                 self.adopt(topology)?;
                 // A replica has no clock. Its node fills in the newest version.
                 let (epoch, newest) = (self.store.epoch(), Version::ZERO);
-                Ok(Staged::after(None, Reply::Fenced { epoch, condition: self.condition(), newest }))
+                Ok(Staged::after(
+                    None,
+                    Reply::Fenced { epoch, condition: self.condition(), newest },
+                ))
             }
             Request::Absorb { epoch, floors, entries } => self.absorb(*epoch, floors, entries),
             Request::Confirm { epoch, versions } => self.confirm(*epoch, versions),
@@ -377,13 +425,21 @@ impl Replica {
         }
     }
 
-    fn put(&self, epoch: Epoch, key: &Key, entry: &Entry, origin: Origin) -> Result<Staged, Refusal> {
+    fn put(
+        &self,
+        epoch: Epoch,
+        key: &Key,
+        entry: &Entry,
+        origin: Origin,
+    ) -> Result<Staged, Refusal> {
         self.check_replica(epoch, key)?;
-        // The lost records may include a newer topology, in which this write belongs on other replicas.
+        // The lost records may include a newer topology, in which this write belongs on other
+        // replicas.
         if self.is_recovering() && self.store.is_ballot_lost() {
             return Err(Refusal::Recovering);
         }
-        // A failed WAL could not have recorded such a loss, yet would still acknowledge versions that it holds.
+        // A failed WAL could not have recorded such a loss, yet would still acknowledge versions
+        // that it holds.
         if self.is_recovering()
             && let Some(failure) = self.store.failure()
         {
@@ -402,21 +458,26 @@ impl Replica {
         };
         let (position, newer) = match result {
             PutResult::Applied { position, .. } => (Some(position), None),
-            PutResult::Superseded { held, staged } => (staged, (held > entry.version).then_some(held)),
+            PutResult::Superseded { held, staged } => {
+                (staged, (held > entry.version).then_some(held))
+            }
         };
 
         let mut ballot = self.store.key_ballot(key);
-        // A competing update may have won without a trace, if a plain put replaced its entry and its ballot was purged.
+        // A competing update may have won without a trace, if a plain put replaced its entry and
+        // its ballot was purged.
         if entry.lineage.is_some()
             && newer.is_some()
-            && let Err(StoreRefusal::BelowFloor(promised)) = self.store.check_promise(epoch, key, entry.version)
+            && let Err(StoreRefusal::BelowFloor(promised)) =
+                self.store.check_promise(epoch, key, entry.version)
         {
             ballot = ballot.max(promised);
         }
         Ok(Staged::after(position, Reply::Stored { token: key.token(), newer, ballot }))
     }
 
-    /// Returns a tombstone if `entry` is a cleared value that an update has rewritten with a version above the clear.
+    /// Returns a tombstone if `entry` is a cleared value that an update has rewritten with a
+    /// version above the clear.
     #[inline]
     fn as_cleared(&self, entry: &Entry) -> Option<Entry> {
         entry.lineage.as_ref()?;
@@ -433,19 +494,26 @@ impl Replica {
         let known = self.topology.load();
         let had_foreign_data = self.has_foreign_data();
         // Foreign data may be the only copy, so a replica that has some discards nothing.
-        let discard = if had_foreign_data { Vec::new() } else { dropped_ranges(self.id, &known, topology) };
+        let discard =
+            if had_foreign_data { Vec::new() } else { dropped_ranges(self.id, &known, topology) };
         let may_have_foreign_data = had_foreign_data || has_missed(&known, topology);
         self.has_foreign_data.store(may_have_foreign_data, Ordering::Release);
 
-        // Order matters. Mark the epoch as unsynced first, so that no reply in the new epoch is sent before the fsync.
-        // Publish the topology before the store's epoch, so that a sender refused by the store gets the new topology.
+        // Order matters. Mark the epoch as unsynced first, so that no reply in the new epoch is
+        // sent before the fsync. Publish the topology before the store's epoch, so that a sender
+        // refused by the store gets the new topology.
         let raise = topology.epoch().0 * 2;
         self.unsynced_raise.store(raise, Ordering::Release);
         self.topology.store(Arc::clone(topology));
         if topology.record().cleared_before > known.record().cleared_before {
             self.store.clear_rewritten(topology.record().cleared_before)?;
         }
-        self.store.raise_epoch(topology.epoch(), &topology.encode(), &discard, topology.record().cleared_before)?;
+        self.store.raise_epoch(
+            topology.epoch(),
+            &topology.encode(),
+            &discard,
+            topology.record().cleared_before,
+        )?;
         self.unsynced_raise.store(raise + 1, Ordering::Release);
 
         if may_have_foreign_data && topology.stage().is_none() {
@@ -471,7 +539,8 @@ fn check_epoch(requested: Epoch, own: Epoch) -> Result<(), Refusal> {
 }
 
 impl From<StoreRefusal> for Refusal {
-    /// Maps an epoch mismatch to [`Refusal::Behind`]. [`Replica::stage`] corrects that if the sender is the stale one.
+    /// Maps an epoch mismatch to [`Refusal::Behind`]. [`Replica::stage`] corrects that if the
+    /// sender is the stale one.
     fn from(refusal: StoreRefusal) -> Refusal {
         match refusal {
             StoreRefusal::Epoch(epoch) => Refusal::Behind { epoch },
@@ -488,7 +557,9 @@ impl From<StorageError> for Refusal {
 }
 
 fn storage_error(refusal: StoreRefusal) -> StorageError {
-    let StoreRefusal::Wal(error) = refusal else { unreachable!("control records have no epoch and no floor") };
+    let StoreRefusal::Wal(error) = refusal else {
+        unreachable!("control records have no epoch and no floor")
+    };
     error
 }
 

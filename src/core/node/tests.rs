@@ -103,17 +103,26 @@ impl Net {
     /// Starts a process on its disk.
     fn start(&mut self, id: u32, topology: Arc<Topology>, contact: Option<u32>) {
         let is_first = !self.disks.contains_key(&NodeId(id));
-        let disk = Arc::new(FaultyDisk::new(Arc::new(self.disks.entry(NodeId(id)).or_default().clone())));
+        let disk =
+            Arc::new(FaultyDisk::new(Arc::new(self.disks.entry(NodeId(id)).or_default().clone())));
         self.process_disks.insert(NodeId(id), Arc::clone(&disk));
         disk.set_room(self.full.contains(&NodeId(id)).then_some(0));
-        let start = NodeConfig { contact: contact.map(NodeId), is_first, ..self.config(id, disk, topology) };
+        let start = NodeConfig {
+            contact: contact.map(NodeId),
+            is_first,
+            ..self.config(id, disk, topology)
+        };
         let (node, _) = Node::open(start, &self.now(), &mut TopologyCache::default()).unwrap();
         self.nodes.insert(NodeId(id), node);
     }
 
     /// Returns the settings of a first start.
     fn config(&mut self, id: u32, disk: Arc<dyn Disk>, topology: Arc<Topology>) -> NodeConfig {
-        let wal = WalOptions { sync: SyncPolicy::Interval, segment_bytes: SEGMENT, ..WalOptions::default() };
+        let wal = WalOptions {
+            sync: SyncPolicy::Interval,
+            segment_bytes: SEGMENT,
+            ..WalOptions::default()
+        };
         NodeConfig {
             disk,
             id: NodeId(id),
@@ -156,7 +165,9 @@ impl Net {
                             self.answers.insert(answer.operation, answer.outcome);
                             continue;
                         }
-                        NodeOutput::Conclusion(..) => unreachable!("these tests run no transactions"),
+                        NodeOutput::Conclusion(..) => {
+                            unreachable!("these tests run no transactions")
+                        }
                         NodeOutput::Event(event) => {
                             if let NodeEvent::Agent(AgentEvent::ChangeEnded { ended, .. }) = event {
                                 self.ended.push(ended);
@@ -173,7 +184,8 @@ impl Net {
                             continue;
                         }
                         self.sent += 1;
-                        let arrives = self.monotonic.plus(Duration::from_micros(200 + self.rng.below(800)));
+                        let arrives =
+                            self.monotonic.plus(Duration::from_micros(200 + self.rng.below(800)));
                         self.under_way.insert((arrives, self.sent), envelope.clone());
                     }
                 }
@@ -224,13 +236,24 @@ impl Net {
         self.node(via).request(
             &now,
             operation,
-            ClientRequest { key: Key::new(key).unwrap(), op, level, cache: CacheMode::Fill, deadline },
+            ClientRequest {
+                key: Key::new(key).unwrap(),
+                op,
+                level,
+                cache: CacheMode::Fill,
+                deadline,
+            },
         );
         operation
     }
 
     fn begin_put(&mut self, via: u32, key: &str, value: &str, level: Level) -> OperationId {
-        self.begin(via, key, ClientOp::Put { value: Some(value.as_bytes().into()), expires: None }, level)
+        self.begin(
+            via,
+            key,
+            ClientOp::Put { value: Some(value.as_bytes().into()), expires: None },
+            level,
+        )
     }
 
     fn begin_get(&mut self, via: u32, key: &str, level: Level) -> OperationId {
@@ -257,9 +280,15 @@ impl Net {
     fn take_answers_to(&mut self, node: u32) -> Vec<Envelope> {
         let is_answer = |envelope: &Envelope| {
             envelope.to == NodeId(node)
-                && matches!((&envelope.body, envelope.request_id), (Body::Answer(_), RequestId::Task { .. }))
+                && matches!(
+                    (&envelope.body, envelope.request_id),
+                    (Body::Answer(_), RequestId::Task { .. })
+                )
         };
-        self.under_way.extract_if(.., |_, envelope| is_answer(envelope)).map(|(_, envelope)| *envelope).collect()
+        self.under_way
+            .extract_if(.., |_, envelope| is_answer(envelope))
+            .map(|(_, envelope)| *envelope)
+            .collect()
     }
 
     fn get(&mut self, via: u32, key: &str, level: Level) -> Option<String> {
@@ -290,8 +319,8 @@ impl Net {
     }
 }
 
-/// The second write reaches the other replicas, but its coordinator loses it. If the third write reused that version,
-/// the replicas would differ undetected.
+/// The second write reaches the other replicas, but its coordinator loses it. If the third write
+/// reused that version, the replicas would differ undetected.
 #[test]
 fn restart_never_reuses_version() {
     let mut net = Net::of(3, 1);
@@ -342,7 +371,9 @@ fn merging_keeps_up_with_writers() {
         }
         net.advance(Duration::from_millis(3));
     }
-    let bytes = |net: &Net| net.nodes.values().map(|node| node.replica().store().stats().log_bytes).max().unwrap();
+    let bytes = |net: &Net| {
+        net.nodes.values().map(|node| node.replica().store().stats().log_bytes).max().unwrap()
+    };
     assert!(bytes(&net) > 6 * u64::from(SEGMENT), "{}", bytes(&net));
     net.advance(Duration::from_millis(500));
     assert!(bytes(&net) < 3 * u64::from(SEGMENT), "{}", bytes(&net));
@@ -363,7 +394,8 @@ fn expired_and_deleted_keys_are_purged() {
     for key in 0..2_000 {
         net.begin(1 + key % 3, &format!("deleted{key}"), ClientOp::Delete, Level::Quorum);
     }
-    let held = |net: &Net| net.nodes.values().map(|node| node.replica().store().gc_counts().0).max();
+    let held =
+        |net: &Net| net.nodes.values().map(|node| node.replica().store().gc_counts().0).max();
     net.advance(Duration::SECOND);
     assert_eq!(held(&net), Some(4_001));
     net.advance(Duration::from_secs(180));
@@ -371,8 +403,8 @@ fn expired_and_deleted_keys_are_purged() {
     assert_eq!(net.get(2, "user", Level::All).as_deref(), Some("here"));
 }
 
-/// Quorum operations continue while a node is down. After its restart, the node has its acknowledged writes and
-/// receives the rest as hints.
+/// Quorum operations continue while a node is down. After its restart, the node has its
+/// acknowledged writes and receives the rest as hints.
 #[test]
 fn restarted_node_receives_missed_writes() {
     let mut net = Net::of(3, 2);
@@ -389,11 +421,17 @@ fn restarted_node_receives_missed_writes() {
     let nothing = Arc::new(Topology::empty(3, 16));
     net.start(2, nothing, None);
     net.advance(Duration::from_secs(5));
-    assert_eq!(["early", "late", "later"].map(|key| net.value(2, key)), ["1", "2", "4"].map(|v| Some(v.to_owned())));
-    assert!(net.nodes.values().all(|node| node.hints().is_empty() && !node.coordinator.has_tasks()));
+    assert_eq!(
+        ["early", "late", "later"].map(|key| net.value(2, key)),
+        ["1", "2", "4"].map(|v| Some(v.to_owned()))
+    );
+    assert!(
+        net.nodes.values().all(|node| node.hints().is_empty() && !node.coordinator.has_tasks())
+    );
 }
 
-/// The node gossips an incarnation that is not on its disk. It does not vote, because a vote must be durable first.
+/// The node gossips an incarnation that is not on its disk. It does not vote, because a vote must
+/// be durable first.
 #[test]
 fn full_disk_node_reads_but_cannot_vote() {
     let mut net = Net::of(3, 7);
@@ -411,7 +449,10 @@ fn full_disk_node_reads_but_cannot_vote() {
 
     net.kill(1);
     net.advance(Duration::from_secs(20));
-    assert!(!net.nodes.values().any(|node| node.agent().election().is_leader()), "one vote of three");
+    assert!(
+        !net.nodes.values().any(|node| node.agent().election().is_leader()),
+        "one vote of three"
+    );
     net.kill(2);
     net.full.clear();
     net.start(2, nothing, None);
@@ -420,8 +461,8 @@ fn full_disk_node_reads_but_cannot_vote() {
     assert_eq!(net.get(2, "pear", Level::Quorum).as_deref(), Some("2"));
 }
 
-/// A new boot without a clean shutdown means that unsynced writes may be lost. The node serves no reads until it is
-/// restored.
+/// A new boot without a clean shutdown means that unsynced writes may be lost. The node serves no
+/// reads until it is restored.
 #[test]
 fn power_loss_puts_node_in_recovery() {
     for is_full in [false, true] {
@@ -438,13 +479,16 @@ fn power_loss_puts_node_in_recovery() {
     }
 }
 
-/// A restarted node numbers its operations from 0 again, while some replicas still answer its previous run.
+/// A restarted node numbers its operations from 0 again, while some replicas still answer its
+/// previous run.
 #[test]
 fn reply_to_previous_run_is_dropped() {
     let mut net = Net::of(3, 4);
     let topology = net.node(1).replica().topology();
-    let first_replica = |key: &String| topology.replicas(Key::new(key).unwrap().token()).as_slice()[0];
-    let mut keys = (0..).map(|number| format!("key{number}")).filter(|key| first_replica(key) == NodeId(2));
+    let first_replica =
+        |key: &String| topology.replicas(Key::new(key).unwrap().token()).as_slice()[0];
+    let mut keys =
+        (0..).map(|number| format!("key{number}")).filter(|key| first_replica(key) == NodeId(2));
     let [wanted, other] = [keys.next().unwrap(), keys.next().unwrap()];
     assert!(net.put(3, &wanted, "wanted", Level::All));
     assert!(net.put(3, &other, "other, and newer", Level::All));
@@ -463,10 +507,15 @@ fn reply_to_previous_run_is_dropped() {
     let answers = late.len() as u64;
     late.into_iter().for_each(|envelope| net.node(1).receive(&now, Box::new(envelope)));
     assert_eq!(net.node(1).late_answers(), answers);
-    let Ok(Outcome::Found { entry: Some(entry), .. }) = net.await_answer(get) else { panic!("not found") };
+    let Ok(Outcome::Found { entry: Some(entry), .. }) = net.await_answer(get) else {
+        panic!("not found")
+    };
     assert_eq!(entry.value.as_deref(), Some(b"wanted".as_slice()));
     net.advance(Duration::SECOND);
-    assert_eq!([1, 2, 3].map(|node| net.value(node, &wanted)), [(); 3].map(|()| Some("wanted".to_owned())));
+    assert_eq!(
+        [1, 2, 3].map(|node| net.value(node, &wanted)),
+        [(); 3].map(|()| Some("wanted".to_owned()))
+    );
 }
 
 #[test]
@@ -492,7 +541,11 @@ fn removal_needs_voter_or_empty_last_node() {
     let remove = |members: u32, leaver: u32, keys: u64| {
         let mut record = Topology::empty(3, 16).record().clone();
         record.members = (1..=members).map(member).collect();
-        let facts = |node| MemberHealth { is_up: true, is_suspect: false, has_lost_vote: node == NodeId(2) };
+        let facts = |node| MemberHealth {
+            is_up: true,
+            is_suspect: false,
+            has_lost_vote: node == NodeId(2),
+        };
         removal(&Topology::new(record), &[NodeId(leaver)].into(), false, &facts, || keys).err()
     };
     assert_eq!(remove(2, 1, 0), Some(Rejection::NoVoterStays(vec![NodeId(2)])));
@@ -516,9 +569,13 @@ fn task_lookup_matches_run_and_attempt() {
     let operation = net.begin_put(1, "apple", "1", Level::Quorum);
     let node = net.node(1);
     let find = |run, attempt| {
-        node.task_of(&RequestId::Task { run, task: TaskId(0), operation, attempt, sent: Time(0) }).map(Task::operation)
+        node.task_of(&RequestId::Task { run, task: TaskId(0), operation, attempt, sent: Time(0) })
+            .map(Task::operation)
     };
-    assert_eq!([find(node.run(), 0), find(node.run(), 1), find(RunId(0), 0)], [Some(operation), None, None]);
+    assert_eq!(
+        [find(node.run(), 0), find(node.run(), 1), find(RunId(0), 0)],
+        [Some(operation), None, None]
+    );
 }
 
 #[test]
@@ -539,7 +596,8 @@ fn wake_coordinator(node: &mut Node, now: &Now) {
 
 /// Returns the outgoing messages of `node`, and drops its other outputs.
 fn take_messages(node: &mut Node) -> Vec<Envelope> {
-    let message = |output| if let NodeOutput::Send(envelope) = output { Some(*envelope) } else { None };
+    let message =
+        |output| if let NodeOutput::Send(envelope) = output { Some(*envelope) } else { None };
     let mut outputs = Vec::new();
     node.swap_outputs(&mut outputs);
     outputs.into_iter().filter_map(message).collect()
@@ -548,13 +606,29 @@ fn take_messages(node: &mut Node) -> Vec<Envelope> {
 #[test]
 fn lagging_clock_still_exceeds_floor() {
     let mut net = Net::of(3, 1);
-    let (slow, (key, Entry { value, version: floor, .. })) = (Now::new(net.monotonic, BEGINNING), net.apple());
+    let (slow, (key, Entry { value, version: floor, .. })) =
+        (Now::new(net.monotonic, BEGINNING), net.apple());
     let (node, op) = (net.node(1), ClientOp::Put { value, expires: None });
     let deadline = slow.monotonic.plus(Duration::SECOND);
-    node.request(&slow, OperationId(1), ClientRequest { key, op, level: Level::All, cache: CacheMode::Fill, deadline });
+    node.request(
+        &slow,
+        OperationId(1),
+        ClientRequest { key, op, level: Level::All, cache: CacheMode::Fill, deadline },
+    );
     for Envelope { from, run, to, request_id, .. } in take_messages(node) {
         let body = Body::Answer(Err(Refusal::BelowFloor { floor }));
-        node.receive(&slow, Box::new(Envelope { from: to, run, wal: None, future: None, to: from, request_id, body }));
+        node.receive(
+            &slow,
+            Box::new(Envelope {
+                from: to,
+                run,
+                wal: None,
+                future: None,
+                to: from,
+                request_id,
+                body,
+            }),
+        );
     }
     assert!(node.tasks().find_map(Task::write).is_some_and(|(_, version)| version > floor));
 }
@@ -569,7 +643,8 @@ fn put_retry_uses_newest_epoch() {
     node.adopt(&now, &Arc::new(Topology::new(record)));
     take_messages(node);
     wake_coordinator(node, &Now { monotonic: now.monotonic.plus(RETRY_EVERY), ..now });
-    let is_new = |sent: &Envelope| matches!(sent.body, Body::Request(Request::Put { epoch: Epoch(2), .. }));
+    let is_new =
+        |sent: &Envelope| matches!(sent.body, Body::Request(Request::Put { epoch: Epoch(2), .. }));
     assert!(take_messages(node).iter().any(is_new));
 }
 
@@ -585,7 +660,10 @@ fn silent_replica_gets_few_resends() {
     take_messages(node);
     let mut resends = 0;
     for round in 1..20 {
-        wake_coordinator(node, &Now { monotonic: now.monotonic.plus(RETRY_EVERY.times(round)), ..now });
+        wake_coordinator(
+            node,
+            &Now { monotonic: now.monotonic.plus(RETRY_EVERY.times(round)), ..now },
+        );
         resends += take_messages(node).iter().filter(|sent| sent.to == NodeId(2)).count();
     }
     assert_eq!(resends, 10 + 19, "the tokens, and a probe in each round");
@@ -644,7 +722,14 @@ fn periodic_hint_delivery_survives_epoch_change() {
     let mut net = Net::of(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     let node = net.node(1);
-    node.handoff.keep(&now, &mut node.local, (OperationId(1), (TaskId(1), 0)), NodeId(2), key, entry);
+    node.handoff.keep(
+        &now,
+        &mut node.local,
+        (OperationId(1), (TaskId(1), 0)),
+        NodeId(2),
+        key,
+        entry,
+    );
     net.advance(Hints::CHECK_EVERY.minus(Duration::from_micros(1)));
     let (now, mut record) = (net.now(), net.node(2).replica().topology().record().clone());
     record.epoch = Epoch(2);
@@ -670,10 +755,14 @@ impl Net {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 12, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 12,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
-    /// The network drops and duplicates 20% of messages, and nodes are killed and restarted. A read returns the last
-    /// write that a quorum acknowledged, or a later one.
+    /// The network drops and duplicates 20% of messages, and nodes are killed and restarted. A read
+    /// returns the last write that a quorum acknowledged, or a later one.
     #[test]
     fn acked_writes_survive_faults(seed in any::<u64>()) {
         let mut net = Net::of(3, seed);
@@ -688,7 +777,8 @@ proptest! {
             for put in 0..5 {
                 let alive: Vec<u32> = net.nodes.keys().map(|node| node.0).collect();
                 let via = alive[(net.rng.next_u64() as usize) % alive.len()];
-                let (key, value) = (format!("key{}", net.rng.next_u64() % 4), format!("{round}.{put}"));
+                let (key, value) =
+                    (format!("key{}", net.rng.next_u64() % 4), format!("{round}.{put}"));
                 let stored = net.put(via, &key, &value, Level::Quorum);
                 written.entry(key).or_default().push((value, stored));
             }
@@ -701,7 +791,13 @@ proptest! {
         for (key, puts) in written {
             let Some(last) = puts.iter().rposition(|(_, stored)| *stored) else { continue };
             let read = net.get(1, &key, Level::Quorum).unwrap();
-            prop_assert!(puts[last..].iter().any(|(value, _)| *value == read), "{}: {} of {:?}", key, read, puts);
+            prop_assert!(
+                puts[last..].iter().any(|(value, _)| *value == read),
+                "{}: {} of {:?}",
+                key,
+                read,
+                puts
+            );
         }
     }
 }
@@ -710,11 +806,15 @@ proptest! {
 fn repair_uses_configured_digest_limit() {
     let digests = |digest_ranges| {
         let mut net = Net::of(5, 1);
-        net.nodes.values_mut().for_each(|node| node.set_limits(Limits { digest_ranges, ..Limits::DEFAULT }));
+        net.nodes
+            .values_mut()
+            .for_each(|node| node.set_limits(Limits { digest_ranges, ..Limits::DEFAULT }));
         let (leader, now) = (net.leader(), net.now());
         net.node(leader).lead(&now, Change::Repair);
         net.advance(Duration::SECOND);
-        let Some(ChangeOutcome::Complete(moved)) = net.ended.pop() else { panic!("the repair has not ended") };
+        let Some(ChangeOutcome::Complete(moved)) = net.ended.pop() else {
+            panic!("the repair has not ended")
+        };
         moved.compared.digests
     };
     assert!(digests(1) > digests(1_000));

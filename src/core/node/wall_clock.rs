@@ -1,15 +1,19 @@
 //! Enforces TTLs when the wall clock has been set back, or the writer's clock was ahead.
 //!
-//! Expiry times are wall-clock times, so setting the clock back an hour would extend every TTL by an hour. The node
-//! gives each affected value a monotonic deadline, at which it becomes a tombstone with the same version.
+//! Expiry times are wall-clock times, so setting the clock back an hour would extend every TTL by
+//! an hour. The node gives each affected value a monotonic deadline, at which it becomes a
+//! tombstone with the same version.
 //!
-//! A deadline must never be early, because expiry destroys the value. A value's age is known only if all nodes [share a
-//! clock](super::Node::share_clock) that did not jump between the write and the step. For any other value with a future
-//! version, the full TTL restarts when the node sees it.
+//! A deadline must never be early, because expiry destroys the value. A value's age is known only
+//! if all nodes [share a clock](super::Node::share_clock) that did not jump between the write and
+//! the step. For any other value with a future version, the full TTL restarts when the node sees
+//! it.
 //!
 //! # Caveats
-//! - When a TTL restarts, an expired value can become readable again, and its replicas expire it at different times.
-//! - A write whose version was bumped past a future version gets no deadline, because its TTL cannot be derived.
+//! - When a TTL restarts, an expired value can become readable again, and its replicas expire it at
+//!   different times.
+//! - A write whose version was bumped past a future version gets no deadline, because its TTL
+//!   cannot be derived.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,8 +54,15 @@ impl ClockWatch {
         self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
     }
 
-    /// Detects a jump by comparing the wall clock with the monotonic clock. O(keys) after a backward jump.
-    pub(super) fn check(&mut self, now: &Now, clock: &mut HybridClock, store: &Store, commits: &mut GroupCommit) {
+    /// Detects a jump by comparing the wall clock with the monotonic clock. O(keys) after a
+    /// backward jump.
+    pub(super) fn check(
+        &mut self,
+        now: &Now,
+        clock: &mut HybridClock,
+        store: &Store,
+        commits: &mut GroupCommit,
+    ) {
         let ClockWatch { last, steady_since, .. } = *self;
         self.last = *now;
 
@@ -69,8 +80,9 @@ impl ClockWatch {
         // Other coordinators may have issued versions up to that time.
         clock.observe_time(now.wall, expected);
         for (key, version, expires) in store.expiring() {
-            let is_age_known =
-                self.is_shared && (steady_since..=expected).contains(&version.time) && !is_above_future(version);
+            let is_age_known = self.is_shared
+                && (steady_since..=expected).contains(&version.time)
+                && !is_above_future(version);
             if is_age_known {
                 self.set_deadline(&key, version, now.monotonic.plus(expires.since(expected)));
             } else {
@@ -122,7 +134,8 @@ impl ClockWatch {
         }
     }
 
-    /// Sets a value's deadline. Keeps an existing deadline that is earlier or belongs to a newer version.
+    /// Sets a value's deadline. Keeps an existing deadline that is earlier or belongs to a newer
+    /// version.
     fn set_deadline(&mut self, key: &Key, version: Version, at: Time) {
         if let Some(&(known, known_at)) = self.deadlines.get(key) {
             if known > version || (known == version && known_at <= at) {

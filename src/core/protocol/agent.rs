@@ -1,7 +1,7 @@
 //! One node's control plane: which nodes are alive, who leads, and which topology is in force.
 //!
-//! An [`Agent`] connects three independent state machines: [`Membership`], [`Election`] and, on the leader,
-//! [`RingChange`](super::ring_change::RingChange). `leader.rs` shows the leader's states.
+//! An [`Agent`] connects three independent state machines: [`Membership`], [`Election`] and, on the
+//! leader, [`RingChange`](super::ring_change::RingChange). `leader.rs` shows the leader's states.
 //!
 //! ```text
 //! Membership --who is up, who lost data--> RingChange --proposed topology--> Election
@@ -9,17 +9,19 @@
 //!     +--------members and epoch---------------+-------committed topology-------+
 //! ```
 //!
-//! The voters elect the leader, and the other nodes learn of it through gossip. The leader distributes each committed
-//! topology in a [fence](super#terms). A node that missed it sees the newer epoch in gossip, and fetches the topology.
+//! The voters elect the leader, and the other nodes learn of it through gossip. The leader
+//! distributes each committed topology in a [fence](super#terms). A node that missed it sees the
+//! newer epoch in gossip, and fetches the topology.
 //!
-//! The agent does no I/O. Time and randomness are arguments, effects go into an [`AgentOutbox`], and whatever depends
-//! on the disk waits for [`Agent::on_durable`].
+//! The agent does no I/O. Time and randomness are arguments, effects go into an [`AgentOutbox`],
+//! and whatever depends on the disk waits for [`Agent::on_durable`].
 //!
-//! Caveat: only the topology defines membership; gossip merely says who is up. A node outside the topology has either
-//! not joined yet or been removed. Node ids only increase, so its id tells which.
+//! Caveat: only the topology defines membership; gossip merely says who is up. A node outside the
+//! topology has either not joined yet or been removed. Node ids only increase, so its id tells
+//! which.
 //!
-//! Tests: `agent/tests.rs` runs several agents against each other; `agent/tests/leader_tasks.rs` covers the leader's
-//! tasks.
+//! Tests: `agent/tests.rs` runs several agents against each other; `agent/tests/leader_tasks.rs`
+//! covers the leader's tasks.
 
 mod leader;
 
@@ -31,8 +33,12 @@ use serde::{Deserialize, Serialize};
 pub(crate) use leader::ChangeRequest;
 pub use leader::{ChangeId, LeaderTask, awaited_by};
 
-use super::election::{Election, ElectionEvent, ElectionMessage, ElectionOptions, ElectionOutbox, HardState};
-use super::membership::{DataHealth, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox};
+use super::election::{
+    Election, ElectionEvent, ElectionMessage, ElectionOptions, ElectionOutbox, HardState,
+};
+use super::membership::{
+    DataHealth, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox,
+};
 use super::ring_change::{ChangeOutcome, SILENCE_TIMEOUT, TransferStats};
 use crate::ring::topology::Topology;
 use crate::types::{Duration, Limits, NodeId, Time};
@@ -40,23 +46,24 @@ use crate::types::{Duration, Limits, NodeId, Time};
 /// A message between agents. Each may be lost, late, repeated or reordered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum AgentMessage {
-    /// Sent to a random peer every round, and in reply: the sender's view of who is up. If it is lost, the next round
-    /// repeats it.
+    /// Sent to a random peer every round, and in reply: the sender's view of who is up. If it is
+    /// lost, the next round repeats it.
     ///
-    /// `bytes` is encoded, with a checksum. `leader` is the newest term and leader that the sender knows: this is how
-    /// nodes without a vote learn them.
+    /// `bytes` is encoded, with a checksum. `leader` is the newest term and leader that the sender
+    /// knows: this is how nodes without a vote learn them.
     Gossip { bytes: Arc<[u8]>, leader: Option<(u64, NodeId)> },
     /// A message between voters.
     Election(ElectionMessage),
-    /// Requests the topology of a peer that has gossiped a newer epoch. If it is lost, the node asks again after the
-    /// next gossip round.
+    /// Requests the topology of a peer that has gossiped a newer epoch. If it is lost, the node
+    /// asks again after the next gossip round.
     Fetch,
-    /// The reply to `Fetch`: the committed topology that the sender has adopted. If it is lost, the `Fetch` is
-    /// repeated.
+    /// The reply to `Fetch`: the committed topology that the sender has adopted. If it is lost, the
+    /// `Fetch` is repeated.
     Topology(Arc<Topology>),
 }
 
-/// A record that the node must fsync, whatever the sync policy, and then confirm with [`Agent::on_durable`].
+/// A record that the node must fsync, whatever the sync policy, and then confirm with
+/// [`Agent::on_durable`].
 #[derive(Clone, Debug)]
 pub(crate) enum DurableWrite {
     /// The node's term, vote and accepted topology. `serial` numbers these writes.
@@ -72,8 +79,8 @@ pub enum AgentEvent {
     Membership(MembershipEvent),
     /// The node has won the election of `term`. It may not propose yet.
     Elected { term: u64 },
-    /// The node leads `term` and may propose, because earlier proposals are committed. `resumed` is the unfinished
-    /// change that it takes over.
+    /// The node leads `term` and may propose, because earlier proposals are committed. `resumed` is
+    /// the unfinished change that it takes over.
     Leads { term: u64, resumed: Option<ChangeId> },
     /// The node no longer leads `term`.
     Deposed { term: u64 },
@@ -96,12 +103,13 @@ pub(crate) struct AgentOutbox {
     pub writes: Vec<DurableWrite>,
     /// Events, in order.
     pub events: Vec<AgentEvent>,
-    /// Requests of the running change. Send them after handling the events: the leader's own replica must adopt a
-    /// topology before the others hear of it.
+    /// Requests of the running change. Send them after handling the events: the leader's own
+    /// replica must adopt a topology before the others hear of it.
     pub requests: Vec<ChangeRequest>,
 }
 
-/// The intervals and timeouts of a node's agent, which runs gossip, elections, ring changes and repairs.
+/// The intervals and timeouts of a node's agent, which runs gossip, elections, ring changes and
+/// repairs.
 #[derive(Clone, Debug)]
 pub struct AgentOptions {
     /// Gossip and failure detection.
@@ -126,9 +134,11 @@ impl Default for AgentOptions {
 }
 
 impl AgentOptions {
-    /// Returns true if gossip and elections have their default timing, for which the documented bounds hold.
+    /// Returns true if gossip and elections have their default timing, for which the documented
+    /// bounds hold.
     pub fn is_default(&self) -> bool {
-        self.membership == MembershipOptions::default() && self.election == ElectionOptions::default()
+        self.membership == MembershipOptions::default()
+            && self.election == ElectionOptions::default()
     }
 }
 
@@ -159,7 +169,8 @@ pub struct Agent {
     changes_led: u64,
     /// The newest term in which this node was ready to propose.
     ready_term: Option<u64>,
-    /// Tasks that ran recently: the incarnation of the node they served, and the earliest time for the next try.
+    /// Tasks that ran recently: the incarnation of the node they served, and the earliest time for
+    /// the next try.
     backoffs: BTreeMap<LeaderTask, (u64, Time)>,
     /// The time of the leader's next repair.
     repair_at: Time,
@@ -168,7 +179,8 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Creates the agent of `me`. At first it knows the members of `adopted`, and the `contact` that it joins through.
+    /// Creates the agent of `me`. At first it knows the members of `adopted`, and the `contact`
+    /// that it joins through.
     #[expect(clippy::too_many_arguments, reason = "what a node starts with")]
     pub fn new(
         me: NodeId,
@@ -182,12 +194,20 @@ impl Agent {
     ) -> Agent {
         let known = adopted.nodes().into_iter().map(|member| (member.id, Some(member.label)));
         let known = known.chain(contact.map(|node| (node, None)));
-        let mut membership = Membership::new(me, label, durable.incarnation, known, options.membership, now);
+        let mut membership =
+            Membership::new(me, label, durable.incarnation, known, options.membership, now);
         membership.set_epoch(adopted.epoch());
         Agent {
             me,
             membership,
-            election: Election::new(me, durable.ballot, Arc::clone(&adopted), options.election, now, rng),
+            election: Election::new(
+                me,
+                durable.ballot,
+                Arc::clone(&adopted),
+                options.election,
+                now,
+                rng,
+            ),
             adopted,
             fetch_at: now,
             active: None,
@@ -227,36 +247,55 @@ impl Agent {
         match msg {
             AgentMessage::Gossip { bytes, leader } => {
                 let dropped = self.membership.dropped();
-                self.gossip(out, |membership, gossip| membership.on_gossip(now, from, &bytes, gossip));
+                self.gossip(out, |membership, gossip| {
+                    membership.on_gossip(now, from, &bytes, gossip)
+                });
                 self.reject_removed_nodes(now, out);
 
                 // Corrupt gossip is dropped entirely (MEM-5), including the leader that it names.
                 let is_intact = self.membership.dropped() == dropped;
                 if is_intact && let Some((term, leader)) = leader {
-                    self.elect(now, out, |election, votes| election.learn_leader(term, leader, votes));
+                    self.elect(now, out, |election, votes| {
+                        election.learn_leader(term, leader, votes)
+                    });
                     if leader == from {
-                        self.elect(now, out, |election, votes| election.correct_leader(term, leader, votes));
+                        self.elect(now, out, |election, votes| {
+                            election.correct_leader(term, leader, votes)
+                        });
                     }
                 }
             }
             AgentMessage::Election(message) => {
-                self.elect(now, out, |election, votes| election.on_message(now, from, message, rng, votes));
+                self.elect(now, out, |election, votes| {
+                    election.on_message(now, from, message, rng, votes)
+                });
             }
-            AgentMessage::Fetch => out.messages.push((from, AgentMessage::Topology(Arc::clone(&self.adopted)))),
+            AgentMessage::Fetch => {
+                out.messages.push((from, AgentMessage::Topology(Arc::clone(&self.adopted))))
+            }
             AgentMessage::Topology(topology) if topology.epoch() <= self.adopted.epoch() => {}
             AgentMessage::Topology(topology) => out.events.push(AgentEvent::Committed(topology)),
         }
     }
 
-    /// Handles a message from a removed node without trusting it. The replies tell that node of its removal.
-    pub(crate) fn turn_away(&mut self, now: Time, from: NodeId, msg: AgentMessage, out: &mut AgentOutbox) {
+    /// Handles a message from a removed node without trusting it. The replies tell that node of its
+    /// removal.
+    pub(crate) fn turn_away(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        msg: AgentMessage,
+        out: &mut AgentOutbox,
+    ) {
         match msg {
             AgentMessage::Gossip { bytes, .. } => self.gossip(out, |membership, gossip| {
                 // After a restart only the topology knows of the removal.
                 membership.remove(from, now, gossip);
                 membership.on_gossip(now, from, &bytes, gossip);
             }),
-            AgentMessage::Fetch => out.messages.push((from, AgentMessage::Topology(Arc::clone(&self.adopted)))),
+            AgentMessage::Fetch => {
+                out.messages.push((from, AgentMessage::Topology(Arc::clone(&self.adopted))))
+            }
             AgentMessage::Election(_) | AgentMessage::Topology(_) => {}
         }
     }
@@ -267,12 +306,21 @@ impl Agent {
             DurableWrite::Ballot { serial, .. } => {
                 self.elect(now, out, |election, votes| election.on_durable(now, serial, votes));
             }
-            DurableWrite::Incarnation(incarnation) => self.membership.on_incarnation_durable(incarnation),
+            DurableWrite::Incarnation(incarnation) => {
+                self.membership.on_incarnation_durable(incarnation)
+            }
         }
     }
 
-    /// Reports that the node's replica has adopted the committed `topology`. Removes departed nodes from gossip.
-    pub(crate) fn on_adopted(&mut self, now: Time, topology: &Arc<Topology>, rng: RandomBits, out: &mut AgentOutbox) {
+    /// Reports that the node's replica has adopted the committed `topology`. Removes departed nodes
+    /// from gossip.
+    pub(crate) fn on_adopted(
+        &mut self,
+        now: Time,
+        topology: &Arc<Topology>,
+        rng: RandomBits,
+        out: &mut AgentOutbox,
+    ) {
         if topology.epoch() <= self.adopted.epoch() {
             return;
         }
@@ -282,11 +330,14 @@ impl Agent {
         for member in topology.nodes() {
             self.membership.meet(member.id, Some(member.label), now);
         }
-        for member in self.view(now).into_iter().filter(|member| topology.has_removed(member.node)) {
+        for member in self.view(now).into_iter().filter(|member| topology.has_removed(member.node))
+        {
             self.gossip(out, |membership, gossip| membership.remove(member.node, now, gossip));
         }
 
-        self.elect(now, out, |election, votes| election.learn(now, Arc::clone(topology), rng, votes));
+        self.elect(now, out, |election, votes| {
+            election.learn(now, Arc::clone(topology), rng, votes)
+        });
     }
 
     /// Sets what the node gossips about its own data.
@@ -300,7 +351,13 @@ impl Agent {
     }
 
     /// Reports that the leader of `term` has restored the node. See [`Election::regain_vote`].
-    pub(crate) fn on_restored(&mut self, now: Time, term: u64, rng: RandomBits, out: &mut AgentOutbox) {
+    pub(crate) fn on_restored(
+        &mut self,
+        now: Time,
+        term: u64,
+        rng: RandomBits,
+        out: &mut AgentOutbox,
+    ) {
         self.elect(now, out, |election, votes| election.regain_vote(now, term, rng, votes));
     }
 
@@ -310,7 +367,13 @@ impl Agent {
     }
 
     /// Appoints other voters. See [`Election::appoint`].
-    pub(crate) fn appoint(&mut self, now: Time, voters: Vec<NodeId>, rng: RandomBits, out: &mut AgentOutbox) {
+    pub(crate) fn appoint(
+        &mut self,
+        now: Time,
+        voters: Vec<NodeId>,
+        rng: RandomBits,
+        out: &mut AgentOutbox,
+    ) {
         self.elect(now, out, |election, votes| election.appoint(now, voters, rng, votes));
     }
 
@@ -339,16 +402,20 @@ impl Agent {
         &self.election
     }
 
-    /// Returns the leader known to this node, unless it is believed dead. Non-voters know the leader only from gossip,
-    /// which keeps circulating after a crash.
+    /// Returns the leader known to this node, unless it is believed dead. Non-voters know the
+    /// leader only from gossip, which keeps circulating after a crash.
     pub fn leader(&self) -> Option<NodeId> {
         let leader = self.election.leader()?;
-        let is_alive = if leader == self.me { self.election.is_leader() } else { self.membership.is_up(leader) };
+        let is_alive = if leader == self.me {
+            self.election.is_leader()
+        } else {
+            self.membership.is_up(leader)
+        };
         is_alive.then_some(leader)
     }
 
-    /// Keeps removed nodes out of the view (MEM-4). Peers that missed a removal still gossip about the node, and a
-    /// recently started agent would mistake it for a new member.
+    /// Keeps removed nodes out of the view (MEM-4). Peers that missed a removal still gossip about
+    /// the node, and a recently started agent would mistake it for a new member.
     fn reject_removed_nodes(&mut self, now: Time, out: &mut AgentOutbox) {
         use MembershipEvent::{Died, Joined, Left};
         let mut removed = Vec::new();
@@ -379,7 +446,11 @@ impl Agent {
     }
 
     /// Calls the membership and moves its effects to `out`.
-    fn gossip(&mut self, out: &mut AgentOutbox, call: impl FnOnce(&mut Membership, &mut MembershipOutbox)) {
+    fn gossip(
+        &mut self,
+        out: &mut AgentOutbox,
+        call: impl FnOnce(&mut Membership, &mut MembershipOutbox),
+    ) {
         let mut gossip = MembershipOutbox::default();
         let reborn = self.membership.reborn();
         call(&mut self.membership, &mut gossip);
@@ -401,8 +472,14 @@ impl Agent {
         }
     }
 
-    /// Calls the election, moves its effects to `out`, and reacts to commits and leadership changes.
-    fn elect(&mut self, now: Time, out: &mut AgentOutbox, call: impl FnOnce(&mut Election, &mut ElectionOutbox)) {
+    /// Calls the election, moves its effects to `out`, and reacts to commits and leadership
+    /// changes.
+    fn elect(
+        &mut self,
+        now: Time,
+        out: &mut AgentOutbox,
+        call: impl FnOnce(&mut Election, &mut ElectionOutbox),
+    ) {
         let mut votes = ElectionOutbox::default();
         call(&mut self.election, &mut votes);
         let first_new = out.events.len();
@@ -413,7 +490,9 @@ impl Agent {
 
 impl AgentOutbox {
     fn append(&mut self, votes: ElectionOutbox) {
-        self.messages.extend(votes.messages.into_iter().map(|(to, message)| (to, AgentMessage::Election(message))));
+        self.messages.extend(
+            votes.messages.into_iter().map(|(to, message)| (to, AgentMessage::Election(message))),
+        );
         if let Some((serial, ballot)) = votes.persist {
             self.writes.push(DurableWrite::Ballot { serial, ballot });
         }

@@ -1,12 +1,15 @@
-//! The phi accrual failure detector: estimates from a peer's silence how likely it is that the peer has failed.
+//! The phi accrual failure detector: estimates from a peer's silence how likely it is that the peer
+//! has failed.
 //!
-//! An observer keeps a moving average of the intervals between a peer's heartbeats. If they follow an exponential
-//! distribution, a live peer stays silent for a time `t` with probability `exp(-t / mean)`. Phi is the negative decimal
-//! logarithm of that: `t / (mean * ln 10)`. So a conviction at phi 1 is wrong once in ten times, and at phi 8 once in a
-//! hundred million. Phi 8 is reached 18.42 mean intervals after the last heartbeat (Hayashibara et al., "The phi
-//! Accrual Failure Detector", 2004, with Cassandra's distribution).
+//! An observer keeps a moving average of the intervals between a peer's heartbeats. If they follow
+//! an exponential distribution, a live peer stays silent for a time `t` with probability
+//! `exp(-t / mean)`. Phi is the negative decimal logarithm of that: `t / (mean * ln 10)`. So a
+//! conviction at phi 1 is wrong once in ten times, and at phi 8 once in a hundred million. Phi 8 is
+//! reached 18.42 mean intervals after the last heartbeat (Hayashibara et al., "The phi Accrual
+//! Failure Detector", 2004, with Cassandra's distribution).
 //!
-//! The detector trusts its caller's clock. An observer that was paused must call [`Arrivals::forgive`].
+//! The detector trusts its caller's clock. An observer that was paused must call
+//! [`Arrivals::forgive`].
 
 use std::f64::consts::LN_10;
 
@@ -15,8 +18,8 @@ use crate::types::{Duration, Time};
 #[cfg(test)]
 mod tests;
 
-/// The time constant of the moving average, in heartbeats. At ten heartbeats per second, the mean covers two thirds of
-/// the way to a new rate in about seven seconds.
+/// The time constant of the moving average, in heartbeats. At ten heartbeats per second, the mean
+/// covers two thirds of the way to a new rate in about seven seconds.
 const TIME_CONSTANT: u32 = 64;
 
 /// The settings of the failure detector.
@@ -26,11 +29,11 @@ pub struct DetectorOptions {
     pub convict_at: f64,
     /// The mean interval that is assumed for a peer that has been heard only once.
     pub first_interval: Duration,
-    /// The lower bound of the mean, about the heartbeat interval. Without it, an ordinary pause after a burst of
-    /// relayed heartbeats would convict the peer.
+    /// The lower bound of the mean, about the heartbeat interval. Without it, an ordinary pause
+    /// after a burst of relayed heartbeats would convict the peer.
     pub least_mean: Duration,
-    /// The upper bound of the mean. Without it, a peer whose only interval was a long one would stay unsuspected for
-    /// 18 such intervals after its death.
+    /// The upper bound of the mean. Without it, a peer whose only interval was a long one would
+    /// stay unsuspected for 18 such intervals after its death.
     pub most_mean: Duration,
     /// The upper bound of one interval, so that a partition does not distort the mean.
     pub longest_interval: Duration,
@@ -52,7 +55,9 @@ impl Default for DetectorOptions {
 impl DetectorOptions {
     /// Returns how long a peer with heartbeat interval `mean` may be silent before it is convicted.
     pub(crate) fn conviction_after(&self, mean: Duration) -> Duration {
-        Duration::from_micros((self.convict_at * LN_10 * self.bounded(mean.as_micros() as f64)) as u64)
+        Duration::from_micros(
+            (self.convict_at * LN_10 * self.bounded(mean.as_micros() as f64)) as u64,
+        )
     }
 
     /// Clamps a mean interval, in microseconds.
@@ -61,7 +66,8 @@ impl DetectorOptions {
     }
 }
 
-/// The arrival times of one peer's heartbeats. Every node has one for every other node, so it keeps no samples.
+/// The arrival times of one peer's heartbeats. Every node has one for every other node, so it keeps
+/// no samples.
 #[derive(Clone, Debug)]
 pub(crate) struct Arrivals {
     last: Time,
@@ -82,13 +88,14 @@ impl Arrivals {
         let interval = now.since(self.last).min(options.longest_interval);
         self.last = self.last.max(now);
 
-        // The first intervals have equal weights, so a new peer's rate is learned quickly. Once the count stops
-        // growing, each heartbeat reduces the weight of all earlier ones.
+        // The first intervals have equal weights, so a new peer's rate is learned quickly. Once the
+        // count stops growing, each heartbeat reduces the weight of all earlier ones.
         self.count = (self.count + 1).min(TIME_CONSTANT);
         self.mean += (interval.as_micros() as f64 - self.mean) / f64::from(self.count);
     }
 
-    /// Returns phi for the silence until `now`. The higher it is, the more likely the peer has failed.
+    /// Returns phi for the silence until `now`. The higher it is, the more likely the peer has
+    /// failed.
     pub(crate) fn phi(&self, now: Time, options: &DetectorOptions) -> f64 {
         let mean = match self.count {
             0 => options.first_interval.as_micros() as f64,
@@ -97,7 +104,8 @@ impl Arrivals {
         now.since(self.last).as_micros() as f64 / (mean * LN_10)
     }
 
-    /// Shortens the current silence by `pause`, a time in which the observer itself could not listen.
+    /// Shortens the current silence by `pause`, a time in which the observer itself could not
+    /// listen.
     pub(crate) fn forgive(&mut self, pause: Duration, now: Time) {
         self.last = self.last.plus(pause).min(now).max(self.last);
     }

@@ -1,61 +1,73 @@
-//! Leader election, and agreement on the topology: Raft (Ongaro and Ousterhout, 2014) with a register instead of a log.
+//! Leader election, and agreement on the topology: Raft (Ongaro and Ousterhout, 2014) with a
+//! register instead of a log.
 //!
 //! ```text
-//! Follower --timeout--> PreCandidate --majority of pre-votes--> Candidate --majority of votes--> Leader
-//!    ^                     |    ^-------------timeout-------------+ |                              |
-//!    +---------------------+----------------------------------------+------------------------------+
-//!      a higher term or another leader; a lost election; a leader without a majority, or no longer a voter
+//!                                     majority of               majority
+//!                                     pre-votes                 of votes
+//! Follower --timeout--> PreCandidate -------------> Candidate ------------> Leader
+//!    ^                     |    ^-------timeout-------+ |                     |
+//!    +---------------------+----------------------------+---------------------+
+//!      a higher term or another leader; a lost election;
+//!      a leader without a majority, or no longer a voter
 //! ```
 //!
 //! # Guarantees
 //! - Each term has at most one leader, and each voter votes at most once per term (ELECT-1).
-//! - A topology is committed once a majority of the voters has durably accepted it. Every later leader proposes it or
-//!   one of its successors, so the committed topologies form one chain.
+//! - A topology is committed once a majority of the voters has durably accepted it. Every later
+//!   leader proposes it or one of its successors, so the committed topologies form one chain.
 //! - A message from an older term changes nothing (ELECT-2).
-//! - A connected majority almost always has a leader within [`ELECTION_BOUND`] (ELECT-3). A node that is cut off, even
-//!   in one direction only, does not raise the term of the others.
+//! - A connected majority almost always has a leader within [`ELECTION_BOUND`] (ELECT-3). A node
+//!   that is cut off, even in one direction only, does not raise the term of the others.
 //!
 //! # How it works
-//! A voter's [`HardState`] has its term, its vote, and the newest topology that it has accepted. A voter refuses a
-//! candidate whose newest topology is behind its own by [`TopologyOrder`] (`voting.rs`).
+//! A voter's [`HardState`] has its term, its vote, and the newest topology that it has accepted. A
+//! voter refuses a candidate whose newest topology is behind its own by [`TopologyOrder`]
+//! (`voting.rs`).
 //!
-//! A new leader re-proposes its newest topology in its own term, and waits for that commit. It then takes proposals one
-//! at a time, each with the next epoch. Heartbeats announce commits, replies report each voter's progress, and a
-//! lagging voter gets the proposal again, so any message may be lost (`replication.rs`).
+//! A new leader re-proposes its newest topology in its own term, and waits for that commit. It then
+//! takes proposals one at a time, each with the next epoch. Heartbeats announce commits, replies
+//! report each voter's progress, and a lagging voter gets the proposal again, so any message may be
+//! lost (`replication.rs`).
 //!
-//! - **Pre-vote** (Ongaro's thesis, 9.6): a node raises its term only if a majority would vote for it. A voter that
-//!   hears a live leader would not.
-//! - **Check-quorum** (thesis, 6.2): a leader steps down if no majority answers for the shortest election timeout.
-//! - **Joint consensus** (paper, section 6): the voters are part of the topology. A topology that changes them needs a
-//!   majority of both the old and the new voters. So does a candidate that has accepted such a topology and does not
-//!   know that it is committed.
+//! - **Pre-vote** (Ongaro's thesis, 9.6): a node raises its term only if a majority would vote for
+//!   it. A voter that hears a live leader would not.
+//! - **Check-quorum** (thesis, 6.2): a leader steps down if no majority answers for the shortest
+//!   election timeout.
+//! - **Joint consensus** (paper, section 6): the voters are part of the topology. A topology that
+//!   changes them needs a majority of both the old and the new voters. So does a candidate that has
+//!   accepted such a topology and does not know that it is committed.
 //!
-//! Time and randomness are arguments, and effects go to an [`ElectionOutbox`]. The driver fsyncs every new hard state,
-//! whatever the sync policy. Messages that depend on it are held back until [`Election::on_durable`].
+//! Time and randomness are arguments, and effects go to an [`ElectionOutbox`]. The driver fsyncs
+//! every new hard state, whatever the sync policy. Messages that depend on it are held back until
+//! [`Election::on_durable`].
 //!
 //! # A lost vote
-//! A node that has lost synced records may have lost its hard state, and could then vote twice in a term or elect a
-//! leader that lacks a committed topology. Its topology may be stale too, so it cannot even trust that it is the sole
-//! voter. Asking peers does not help, because its vote may still be in flight to a candidate that nobody has heard of.
-//! So the node does not vote, campaign or accept proposals, and learns the leader from gossip.
+//! A node that has lost synced records may have lost its hard state, and could then vote twice in a
+//! term or elect a leader that lacks a committed topology. Its topology may be stale too, so it
+//! cannot even trust that it is the sole voter. Asking peers does not help, because its vote may
+//! still be in flight to a candidate that nobody has heard of. So the node does not vote, campaign
+//! or accept proposals, and learns the leader from gossip.
 //!
-//! The node votes again once the others have committed a topology without its help, which happens when the leader
-//! restores it. Every earlier candidate lacks that topology and is refused by a majority, so the lost votes can elect
-//! nobody. If the others are not a majority, there is no leader until an operator appoints new voters, or confirms that
-//! no vote is in flight.
+//! The node votes again once the others have committed a topology without its help, which happens
+//! when the leader restores it. Every earlier candidate lacks that topology and is refused by a
+//! majority, so the lost votes can elect nobody. If the others are not a majority, there is no
+//! leader until an operator appoints new voters, or confirms that no vote is in flight.
 //!
 //! # An appointment
-//! If most voters are permanently lost, the operator makes one survivor [appoint](Election::appoint) new ones. An
-//! appointment is a proposal that the former voters need not accept. It is persisted before any other node hears of it,
-//! and takes effect once a majority of the new voters has committed it.
+//! If most voters are permanently lost, the operator makes one survivor
+//! [appoint](Election::appoint) new ones. An appointment is a proposal that the former voters need
+//! not accept. It is persisted before any other node hears of it, and takes effect once a majority
+//! of the new voters has committed it.
 //!
-//! The former voters may have reached terms and epochs that no survivor knows, and their messages may still be in
-//! flight. So an appointment skips [many](APPOINTMENT_GAP) of both, like MongoDB's forced reconfiguration. Nothing
-//! prevents the former voters from electing their own leader, so they must never run again.
+//! The former voters may have reached terms and epochs that no survivor knows, and their messages
+//! may still be in flight. So an appointment skips [many](APPOINTMENT_GAP) of both, like MongoDB's
+//! forced reconfiguration. Nothing prevents the former voters from electing their own leader, so
+//! they must never run again.
 //!
 //! # Caveats
-//! `now` must not run backwards on a node; skew between nodes does no harm. Nodes are trusted. Non-voters learn
-//! topologies and the leader from gossip, through [`Election::learn`] and [`Election::learn_leader`].
+//! `now` must not run backwards on a node; skew between nodes does no harm. Nodes are trusted.
+//! Non-voters learn topologies and the leader from gossip, through [`Election::learn`] and
+//! [`Election::learn_leader`].
 
 mod hard_state;
 mod message;
@@ -66,7 +78,9 @@ mod voting;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use self::ElectionMessage::{Heartbeat, PreVoteAnswer, PreVoteRequest, Progress, Propose, VoteAnswer, VoteRequest};
+use self::ElectionMessage::{
+    Heartbeat, PreVoteAnswer, PreVoteRequest, Progress, Propose, VoteAnswer, VoteRequest,
+};
 use super::quorum::Tally;
 use crate::ring::topology::{Topology, TopologyRecord};
 use crate::types::{Duration, Epoch, NodeId, Time};
@@ -82,11 +96,11 @@ pub(crate) use message::{ElectionEvent, ElectionOutbox};
 pub struct ElectionOptions {
     /// The time between two heartbeats of a leader.
     pub heartbeat: Duration,
-    /// The minimum election timeout. It spans several heartbeats, so that one lost heartbeat triggers no election. A
-    /// leader also steps down after this long without a majority.
+    /// The minimum election timeout. It spans several heartbeats, so that one lost heartbeat
+    /// triggers no election. A leader also steps down after this long without a majority.
     pub shortest_timeout: Duration,
-    /// The longest election timeout. Each timeout is drawn between the two, so that voters seldom campaign at once. The
-    /// difference must exceed a round trip plus an fsync.
+    /// The longest election timeout. Each timeout is drawn between the two, so that voters seldom
+    /// campaign at once. The difference must exceed a round trip plus an fsync.
     pub longest_timeout: Duration,
 }
 
@@ -100,16 +114,18 @@ impl Default for ElectionOptions {
     }
 }
 
-/// The time in which a connected majority of voters has a leader that is ready to propose (ELECT-3).
+/// The time in which a connected majority of voters has a leader that is ready to propose
+/// (ELECT-3).
 ///
-/// It assumes the default options, messages and syncs of at most 50 ms, and one lost message in twenty. It held in
-/// 999 of 1,000 seeds. An old leader without answers steps down after the shortest timeout, and the others campaign
-/// within the longest. A split vote, a lost request, or the campaign of a lagging node each cost another longest
-/// timeout. The bound allows for three of these. More are rare, but possible.
+/// It assumes the default options, messages and syncs of at most 50 ms, and one lost message in
+/// twenty. It held in 999 of 1,000 seeds. An old leader without answers steps down after the
+/// shortest timeout, and the others campaign within the longest. A split vote, a lost request, or
+/// the campaign of a lagging node each cost another longest timeout. The bound allows for three of
+/// these. More are rare, but possible.
 pub const ELECTION_BOUND: Duration = Duration::from_secs(5);
 
-/// The minimum number of terms and epochs that [an appointment](self#an-appointment) skips: far more than a cluster
-/// uses while some of its nodes are down.
+/// The minimum number of terms and epochs that [an appointment](self#an-appointment) skips: far
+/// more than a cluster uses while some of its nodes are down.
 pub const APPOINTMENT_GAP: u64 = 10_000;
 
 /// The reason why a proposal was rejected. Nothing was changed or sent.
@@ -170,8 +186,9 @@ struct Leadership {
 }
 
 impl Election {
-    /// Starts or restarts the election state of `me`. `state` comes from [`HardState::from_wal`]. `committed` is the
-    /// newest topology that the node knows to be committed. `rng` returns 64 random bits per call.
+    /// Starts or restarts the election state of `me`. `state` comes from [`HardState::from_wal`].
+    /// `committed` is the newest topology that the node knows to be committed. `rng` returns 64
+    /// random bits per call.
     pub fn new(
         me: NodeId,
         state: Option<HardState>,
@@ -213,7 +230,8 @@ impl Election {
         }
 
         if message.term() > self.state.term {
-            // A leader's election timer does not run, so its old deadline would start a campaign at once.
+            // A leader's election timer does not run, so its old deadline would start a campaign at
+            // once.
             if self.is_leader() {
                 self.reset_timer(now, rng);
             }
@@ -226,13 +244,16 @@ impl Election {
         match message {
             PreVoteRequest { prospective, newest, .. } => {
                 // A pre-vote binds nobody, so nothing is persisted before the answer.
-                let granted = prospective > term && newest >= self.newest() && !self.hears_leader(now);
+                let granted =
+                    prospective > term && newest >= self.newest() && !self.hears_leader(now);
                 out.messages.push((from, PreVoteAnswer { term, prospective, granted }));
             }
             PreVoteAnswer { prospective, granted: true, .. } if prospective == self.next_term() => {
                 self.on_pre_vote(now, from, rng, out);
             }
-            VoteRequest { newest, .. } if is_current && self.may_vote(from, newest) => self.vote(now, from, rng, out),
+            VoteRequest { newest, .. } if is_current && self.may_vote(from, newest) => {
+                self.vote(now, from, rng, out)
+            }
             VoteRequest { .. } => out.messages.push((from, VoteAnswer { term, granted: false })),
             VoteAnswer { granted, .. } if is_current => self.on_vote(now, from, granted, out),
             Heartbeat { committed, .. } if is_current => {
@@ -251,7 +272,12 @@ impl Election {
     }
 
     /// Sends heartbeats or starts a campaign, if one is due.
-    pub(crate) fn on_time(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    pub(crate) fn on_time(
+        &mut self,
+        now: Time,
+        rng: &mut dyn FnMut() -> u64,
+        out: &mut ElectionOutbox,
+    ) {
         if now < self.wake_at() {
             return;
         }
@@ -261,12 +287,14 @@ impl Election {
         } else if self.sync.is_idle() {
             self.pre_campaign(now, rng, out);
         } else {
-            // The previous hard state is still unsynced, so a new term would only add to the disk's backlog.
+            // The previous hard state is still unsynced, so a new term would only add to the disk's
+            // backlog.
             self.reset_timer(now, rng);
         }
     }
 
-    /// Returns the time at which [`Election::on_time`] is due; never, for a node that neither leads nor votes.
+    /// Returns the time at which [`Election::on_time`] is due; never, for a node that neither leads
+    /// nor votes.
     pub(crate) fn wake_at(&self) -> Time {
         match &self.role {
             Role::Leader(leadership) => leadership.next_heartbeat,
@@ -286,8 +314,8 @@ impl Election {
         }
     }
 
-    /// Proposes `topology`, the successor of [`Election::committed`]. [`ElectionEvent::Committed`] reports success. If
-    /// this node is deposed first, the next leader may or may not commit it.
+    /// Proposes `topology`, the successor of [`Election::committed`]. [`ElectionEvent::Committed`]
+    /// reports success. If this node is deposed first, the next leader may or may not commit it.
     ///
     /// # Errors
     /// See [`NotReady`].
@@ -309,17 +337,18 @@ impl Election {
             return Err(NotReady::Voters);
         }
 
-        // If the voters change, the old ones must agree too. Otherwise each set could commit a topology of its own.
+        // If the voters change, the old ones must agree too. Otherwise each set could commit a
+        // topology of its own.
         let former = if old == new { Vec::new() } else { old.clone() };
         self.replicate(now, topology, former, out);
         Ok(())
     }
 
-    /// Makes [an appointment](self#an-appointment): the committed topology with these `voters`, this node among them.
-    /// The node then campaigns as usual. Repeating the call changes nothing.
+    /// Makes [an appointment](self#an-appointment): the committed topology with these `voters`,
+    /// this node among them. The node then campaigns as usual. Repeating the call changes nothing.
     ///
-    /// A ring change in progress is aborted if possible. Otherwise it continues, unless all voters are outside its next
-    /// ring, which happens only if no node of that ring has survived.
+    /// A ring change in progress is aborted if possible. Otherwise it continues, unless all voters
+    /// are outside its next ring, which happens only if no node of that ring has survived.
     pub(crate) fn appoint(
         &mut self,
         now: Time,
@@ -327,16 +356,21 @@ impl Election {
         rng: &mut dyn FnMut() -> u64,
         out: &mut ElectionOutbox,
     ) {
-        if self.has_lost_vote || self.appointment().is_some_and(|open| open.record().voters == voters) {
+        if self.has_lost_vote
+            || self.appointment().is_some_and(|open| open.record().voters == voters)
+        {
             return;
         }
 
-        // This node may fail too, and another appoint in its place. Scaling by node id keeps their terms apart.
+        // This node may fail too, and another appoint in its place. Scaling by node id keeps their
+        // terms apart.
         let gap = APPOINTMENT_GAP * u64::from(self.me.0);
         let term = self.term() + gap;
         let epoch = Epoch(self.newest().epoch.max(self.committed.epoch()).0 + gap);
         let mut record = TopologyRecord { epoch, voters, ..self.committed.record().clone() };
-        if record.can_abort() || !record.next_members().iter().any(|member| record.voters.contains(&member.id)) {
+        if record.can_abort()
+            || !record.next_members().iter().any(|member| record.voters.contains(&member.id))
+        {
             record.change = None;
             record.dead.clear();
         }
@@ -371,9 +405,10 @@ impl Election {
 
     /// Records a leader that is known from gossip.
     ///
-    /// A non-voter enters its term durably: if it later becomes a voter, it must not campaign in a term that had a
-    /// leader. For a voter only [`Election::leader`] and [`Election::term`] change. It learns terms from the
-    /// other voters, and forgets the gossip when its own election timer fires.
+    /// A non-voter enters its term durably: if it later becomes a voter, it must not campaign in a
+    /// term that had a leader. For a voter only [`Election::leader`] and [`Election::term`] change.
+    /// It learns terms from the other voters, and forgets the gossip when its own election timer
+    /// fires.
     pub(crate) fn learn_leader(&mut self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
         self.gossiped_leader = self.gossiped_leader.max(Some((term, leader)));
         if term > self.state.term && !self.has_lost_vote && !self.voters().contains(self.me) {
@@ -383,8 +418,9 @@ impl Election {
 
     /// Notifies `leader` if the `term` that it claims in its own gossip is over.
     ///
-    /// Voters do this in heartbeat replies, but non-voters get no heartbeats. A sole voter whose disk was rolled back
-    /// has forgotten its latest terms, and nodes that remember them would otherwise never follow it.
+    /// Voters do this in heartbeat replies, but non-voters get no heartbeats. A sole voter whose
+    /// disk was rolled back has forgotten its latest terms, and nodes that remember them would
+    /// otherwise never follow it.
     pub(crate) fn correct_leader(&self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
         if term < self.state.term && !self.has_lost_vote && !self.voters().contains(self.me) {
             self.report_progress(leader, out);
@@ -401,14 +437,21 @@ impl Election {
         self.sync.newest = TopologyOrder { term: 0, epoch: self.committed.epoch() };
     }
 
-    /// Restores a lost vote for the terms after `term`. The leader of `term` must have proposed [`Election::committed`]
-    /// after the loss.
-    pub(crate) fn regain_vote(&mut self, now: Time, term: u64, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    /// Restores a lost vote for the terms after `term`. The leader of `term` must have proposed
+    /// [`Election::committed`] after the loss.
+    pub(crate) fn regain_vote(
+        &mut self,
+        now: Time,
+        term: u64,
+        rng: &mut dyn FnMut() -> u64,
+        out: &mut ElectionOutbox,
+    ) {
         if !self.has_lost_vote {
             return;
         }
 
-        let accepted = AcceptedTopology { term, topology: Arc::clone(&self.committed), former: Vec::new() };
+        let accepted =
+            AcceptedTopology { term, topology: Arc::clone(&self.committed), former: Vec::new() };
         // It may have voted in this term. A vote for itself keeps it from voting again.
         self.state = HardState { term, vote: Some(self.me), accepted: Some(accepted) };
         self.has_lost_vote = false;
@@ -487,7 +530,9 @@ impl Election {
     }
 
     fn hears_leader(&self, now: Time) -> bool {
-        self.leader.is_some_and(|(_, heard)| self.is_leader() || now.since(heard) < self.options.shortest_timeout)
+        self.leader.is_some_and(|(_, heard)| {
+            self.is_leader() || now.since(heard) < self.options.shortest_timeout
+        })
     }
 
     /// Starts the election timer. A sole voter does not wait.
@@ -511,13 +556,19 @@ impl Election {
 
     /// Returns the accepted topology, if it is newer than the committed one.
     pub fn uncommitted(&self) -> Option<&AcceptedTopology> {
-        self.state.accepted.as_ref().filter(|accepted| accepted.topology.epoch() > self.committed.epoch())
+        self.state
+            .accepted
+            .as_ref()
+            .filter(|accepted| accepted.topology.epoch() > self.committed.epoch())
     }
 
-    /// Returns the voters whose majorities elect a leader and commit a proposal, as far as this node knows.
+    /// Returns the voters whose majorities elect a leader and commit a proposal, as far as this
+    /// node knows.
     fn voters(&self) -> JointVoters<'_> {
         match self.uncommitted() {
-            Some(accepted) => JointVoters { voters: &accepted.topology.record().voters, former: &accepted.former },
+            Some(accepted) => {
+                JointVoters { voters: &accepted.topology.record().voters, former: &accepted.former }
+            }
             None => JointVoters { voters: &self.committed.record().voters, former: &[] },
         }
     }

@@ -1,7 +1,8 @@
-//! A message between two nodes, with its sender, its receiver and the id that matches a reply to its request.
+//! A message between two nodes, with its sender, its receiver and the id that matches a reply to
+//! its request.
 //!
-//! The simulated cluster passes an envelope on as it is; `kvsim node` sends it as bytes. A reply whose request is no
-//! longer awaited is ignored.
+//! The simulated cluster passes an envelope on as it is; `kvsim node` sends it as bytes. A reply
+//! whose request is no longer awaited is ignored.
 
 mod kind;
 
@@ -38,37 +39,50 @@ pub enum Body {
     Answer(Result<Reply, Refusal>),
     /// Gossip, elections and topologies.
     Agent(AgentMessage),
-    /// A [witness](super::witness)'s only reply to a message from `run`: your WAL has lost synced records. If this
-    /// reply is lost, the next message triggers it again.
+    /// A [witness](super::witness)'s only reply to a message from `run`: your WAL has lost synced
+    /// records. If this reply is lost, the next message triggers it again.
     RolledBack { run: RunId },
 }
 
 impl Body {
     /// Returns `true` if this is a request or a refusal that carries a topology.
     pub fn is_topology(&self) -> bool {
-        matches!(self, Body::Request(Request::Fence { .. }) | Body::Answer(Err(Refusal::Stale { .. })))
+        matches!(
+            self,
+            Body::Request(Request::Fence { .. }) | Body::Answer(Err(Refusal::Stale { .. }))
+        )
     }
 
-    /// Returns the bytes of the keys and values in the message: see [`frame_bytes`](crate::types::Limits::frame_bytes).
+    /// Returns the bytes of the keys and values in the message: see
+    /// [`frame_bytes`](crate::types::Limits::frame_bytes).
     pub fn data_bytes(&self) -> usize {
         let of_key = |key: &Key| key.bytes().len();
-        let of_versions = |versions: &[(Key, Version)]| versions.iter().map(|(key, _)| of_key(key)).sum::<usize>();
+        let of_versions = |versions: &[(Key, Version)]| {
+            versions.iter().map(|(key, _)| of_key(key)).sum::<usize>()
+        };
         match self {
             Body::Request(Request::Put { key, entry, .. }) => of_key(key) + entry.data_bytes(),
-            Body::Request(Request::Get { key, .. } | Request::Version { key, .. } | Request::Prepare { key, .. }) => {
-                of_key(key)
-            }
+            Body::Request(
+                Request::Get { key, .. }
+                | Request::Version { key, .. }
+                | Request::Prepare { key, .. },
+            ) => of_key(key),
             Body::Request(Request::Page { after, .. }) => after.as_ref().map_or(0, of_key),
             Body::Request(Request::Entries { keys, .. }) => keys.iter().map(of_key).sum(),
-            Body::Request(Request::Absorb { entries, .. }) | Body::Answer(Ok(Reply::Page { entries, .. })) => {
+            Body::Request(Request::Absorb { entries, .. })
+            | Body::Answer(Ok(Reply::Page { entries, .. })) => {
                 entries.iter().map(|(key, entry)| of_key(key) + entry.data_bytes()).sum()
             }
-            Body::Request(Request::Confirm { versions, .. } | Request::Drop { deleted: versions, .. })
+            Body::Request(
+                Request::Confirm { versions, .. } | Request::Drop { deleted: versions, .. },
+            )
             | Body::Answer(Ok(Reply::Versions { versions, .. })) => of_versions(versions),
             Body::Answer(Ok(Reply::Missing { keys, deleted })) => {
                 keys.iter().map(of_key).sum::<usize>() + of_versions(deleted)
             }
-            Body::Answer(Ok(Reply::Value { entry, .. })) => entry.as_ref().map_or(0, Entry::data_bytes),
+            Body::Answer(Ok(Reply::Value { entry, .. })) => {
+                entry.as_ref().map_or(0, Entry::data_bytes)
+            }
             _ => 0,
         }
     }
@@ -79,9 +93,15 @@ impl Body {
             Body::Request(Request::Put { entry, .. }) => Some(entry.version),
             Body::Request(Request::Prepare { ballot, .. }) => Some(*ballot),
             Body::Request(Request::Fence { topology }) => Some(topology.record().cleared_before),
-            Body::Answer(Ok(Reply::Stored { newer: version, .. } | Reply::Version { version, .. })) => *version,
-            Body::Answer(Ok(Reply::Value { entry, .. })) => entry.as_ref().map(|entry| entry.version),
-            Body::Answer(Err(Refusal::Stale { topology })) => Some(topology.record().cleared_before),
+            Body::Answer(Ok(
+                Reply::Stored { newer: version, .. } | Reply::Version { version, .. },
+            )) => *version,
+            Body::Answer(Ok(Reply::Value { entry, .. })) => {
+                entry.as_ref().map(|entry| entry.version)
+            }
+            Body::Answer(Err(Refusal::Stale { topology })) => {
+                Some(topology.record().cleared_before)
+            }
             Body::Answer(Err(Refusal::BelowFloor { floor })) => Some(*floor),
             _ => None,
         }
@@ -91,14 +111,17 @@ impl Body {
 /// The correlation id of a request: it tells the sender which of its activities a reply is for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum RequestId {
-    /// A coordinator's `task` for a client's `operation`. `attempt` starts at 0, and rises whenever the replies so far
-    /// stop counting, as when a put takes a new version. `sent` is the coordinator's monotonic time, from which it
-    /// learns [how busy the replica is](super::resends).
+    /// A coordinator's `task` for a client's `operation`. `attempt` starts at 0, and rises whenever
+    /// the replies so far stop counting, as when a put takes a new version. `sent` is the
+    /// coordinator's monotonic time, from which it learns
+    /// [how busy the replica is](super::resends).
     Task { run: RunId, task: TaskId, operation: OperationId, attempt: u8, sent: Time },
-    /// The sender's hint number `id`. `sent` is its monotonic time, by which it [paces](super::pacing) its hints.
+    /// The sender's hint number `id`. `sent` is its monotonic time, by which it
+    /// [paces](super::pacing) its hints.
     Hint { run: RunId, id: u64, sent: Time },
-    /// Request number `id` of the leader's ring change. `receiver` is the run that has replied to this change before.
-    /// Any other run refuses, because a restart may have lost the data received so far.
+    /// Request number `id` of the leader's ring change. `receiver` is the run that has replied to
+    /// this change before. Any other run refuses, because a restart may have lost the data received
+    /// so far.
     Change { run: RunId, change: ChangeId, id: u64, receiver: Option<RunId> },
     /// A message between agents. It needs no run id, because terms and incarnations are durable.
     Agent,
@@ -108,7 +131,9 @@ impl RequestId {
     /// Returns the run that sent the request.
     pub fn run(&self) -> Option<RunId> {
         match self {
-            RequestId::Task { run, .. } | RequestId::Hint { run, .. } | RequestId::Change { run, .. } => Some(*run),
+            RequestId::Task { run, .. }
+            | RequestId::Hint { run, .. }
+            | RequestId::Change { run, .. } => Some(*run),
             RequestId::Agent => None,
         }
     }
@@ -123,6 +148,7 @@ impl OperationId {
     pub const BACKGROUND: OperationId = OperationId(1 << 63);
 }
 
-/// Identifies a put, get or update at its coordinator. A delete takes two tasks: a read, then a tombstone write.
+/// Identifies a put, get or update at its coordinator. A delete takes two tasks: a read, then a
+/// tombstone write.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct TaskId(pub u64);

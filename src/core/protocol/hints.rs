@@ -1,28 +1,29 @@
-//! Hints: entries that a coordinator keeps for replicas that missed them, and delivers when those are back (hinted
-//! handoff: DeCandia et al., "Dynamo", 2007, section 4.6).
+//! Hints: entries that a coordinator keeps for replicas that missed them, and delivers when those
+//! are back (hinted handoff: DeCandia et al., "Dynamo", 2007, section 4.6).
 //!
 //! ```text
-//! keep --> waiting --the replica is up, and the pace allows--> in flight --acknowledged--> Delivered
-//!             ^------------------no reply in time------------------+
+//! keep --> waiting --replica is up, and pace allows--> in flight --acknowledged--> Delivered
+//!             ^--------------no reply in time--------------+
 //!
 //! either state --> Expired, Superseded, Redirected, Lost or TooOld
 //! ```
 //!
 //! # Guarantees
-//! A hint never counts towards a quorum, and is never read. Every hint has exactly one [outcome](HintOutcome), which is
-//! counted (HINT-1). Hints are limited in number, in bytes and in age. Per replica and key, only the newest entry is
-//! kept.
+//! A hint never counts towards a quorum, and is never read. Every hint has exactly one
+//! [outcome](HintOutcome), which is counted (HINT-1). Hints are limited in number, in bytes and in
+//! age. Per replica and key, only the newest entry is kept.
 //!
-//! To avoid prolonging an overload, hints are [paced](super::pacing), and a late reply to the original put [cancels the
-//! hint](Hints::answered_by).
+//! To avoid prolonging an overload, hints are [paced](super::pacing), and a late reply to the
+//! original put [cancels the hint](Hints::answered_by).
 //!
 //! # Driving it
-//! Call [`Hints::keep`] when an operation asks for a hint. Call [`Hints::due`] when a member returns, after each reply,
-//! and at [`Hints::next_check`]. Pass each reply to [`Hints::on_answer`]. A hint is resent until [`Hints::end`].
+//! Call [`Hints::keep`] when an operation asks for a hint. Call [`Hints::due`] when a member
+//! returns, after each reply, and at [`Hints::next_check`]. Pass each reply to
+//! [`Hints::on_answer`]. A hint is resent until [`Hints::end`].
 //!
 //! # Caveats
-//! Unlike Dynamo, kvsim has no sloppy quorum. Hints live in memory and are lost when their node stops; anti-entropy
-//! then repairs the replica.
+//! Unlike Dynamo, kvsim has no sloppy quorum. Hints live in memory and are lost when their node
+//! stops; anti-entropy then repairs the replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,8 +46,8 @@ pub struct HintOptions {
 }
 
 impl Default for HintOptions {
-    /// 10,000 hints for ten minutes. Anti-entropy runs more often than that. One replica's share holds the largest
-    /// value.
+    /// 10,000 hints for ten minutes. Anti-entropy runs more often than that. One replica's share
+    /// holds the largest value.
     fn default() -> HintOptions {
         HintOptions {
             capacity: 10_000,
@@ -163,9 +164,23 @@ impl Hints {
         }
     }
 
-    /// Keeps the `entry` of `put` for `target`. Returns the hint's outcome if it ends at once. O(log hints + replicas).
-    pub fn keep(&mut self, target: NodeId, key: Key, entry: Entry, put: PutAttempt, now: Time) -> Option<HintOutcome> {
-        self.insert(Hint { target, key, entry, expires: now.plus(self.options.ttl), put: Some(put) })
+    /// Keeps the `entry` of `put` for `target`. Returns the hint's outcome if it ends at once.
+    /// O(log hints + replicas).
+    pub fn keep(
+        &mut self,
+        target: NodeId,
+        key: Key,
+        entry: Entry,
+        put: PutAttempt,
+        now: Time,
+    ) -> Option<HintOutcome> {
+        self.insert(Hint {
+            target,
+            key,
+            entry,
+            expires: now.plus(self.options.ttl),
+            put: Some(put),
+        })
     }
 
     fn insert(&mut self, hint: Hint) -> Option<HintOutcome> {
@@ -212,12 +227,14 @@ impl Hints {
         self.by_id.iter().filter(|(_, hint)| hint.expires <= now).map(|(id, _)| *id).collect()
     }
 
-    /// Returns the hints to send now, with their ids: each live replica's oldest hints, as many as pacing allows. A
-    /// hint without a reply for [`Hints::CHECK_EVERY`] is resent. O(replicas + hints in flight).
+    /// Returns the hints to send now, with their ids: each live replica's oldest hints, as many as
+    /// pacing allows. A hint without a reply for [`Hints::CHECK_EVERY`] is resent. O(replicas +
+    /// hints in flight).
     pub(crate) fn due(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<(u64, Hint)> {
         let mut due = Vec::new();
         for (_, queue) in self.queues.iter_mut().filter(|(target, _)| is_up(**target)) {
-            let lost = queue.in_flight.extract_if(.., |_, sent| now.since(*sent) >= Hints::CHECK_EVERY);
+            let lost =
+                queue.in_flight.extract_if(.., |_, sent| now.since(*sent) >= Hints::CHECK_EVERY);
             for (id, _) in lost {
                 queue.waiting.insert(id);
                 queue.pace.on_silence();
@@ -240,7 +257,8 @@ impl Hints {
 
     /// Returns the next time at which a timer can make hints due. O(replicas).
     pub(crate) fn next_check(&self, now: Time) -> Time {
-        let ends_of_pauses = self.queues.values().map(|queue| queue.pace.resume_at()).filter(|at| *at > now);
+        let ends_of_pauses =
+            self.queues.values().map(|queue| queue.pace.resume_at()).filter(|at| *at > now);
         ends_of_pauses.fold(now.plus(Hints::CHECK_EVERY), Time::min)
     }
 
@@ -251,19 +269,24 @@ impl Hints {
         }
     }
 
-    /// Returns the id of the hint that a reply to `request` acknowledges. The request is either the hint itself or the
-    /// original put to `from`; both carry the same entry.
+    /// Returns the id of the hint that a reply to `request` acknowledges. The request is either the
+    /// hint itself or the original put to `from`; both carry the same entry.
     pub fn answered_by(&self, from: NodeId, request: RequestId) -> Option<u64> {
         match request {
             RequestId::Hint { id, .. } => Some(id),
-            RequestId::Task { task, attempt, .. } => self.by_put.get(&(from, (task, attempt))).copied(),
+            RequestId::Task { task, attempt, .. } => {
+                self.by_put.get(&(from, (task, attempt))).copied()
+            }
             RequestId::Change { .. } | RequestId::Agent => None,
         }
     }
 
     /// Makes a hint that is in flight due again at once.
     pub(crate) fn retry(&mut self, id: u64) {
-        let Some(queue) = self.by_id.get(&id).and_then(|hint| self.queues.get_mut(&hint.target)) else { return };
+        let Some(queue) = self.by_id.get(&id).and_then(|hint| self.queues.get_mut(&hint.target))
+        else {
+            return;
+        };
         if queue.in_flight.remove(&id).is_some() {
             queue.waiting.insert(id);
         }
@@ -288,13 +311,16 @@ impl Hints {
         Some(hint)
     }
 
-    /// Replaces each hint whose target is no longer a replica of its key by hints for the current replicas. O(hints).
+    /// Replaces each hint whose target is no longer a replica of its key by hints for the current
+    /// replicas. O(hints).
     pub(crate) fn redirect(&mut self, topology: &Topology) {
         // If a key has no replicas at all, its hint stays: there is nobody to redirect it to.
         let is_misdirected = |(_, hint): &(&u64, &Hint)| {
-            !topology.replicas(hint.key.token()).is_empty() && !topology.is_replica(hint.target, hint.key.token())
+            !topology.replicas(hint.key.token()).is_empty()
+                && !topology.is_replica(hint.target, hint.key.token())
         };
-        let misdirected: Vec<u64> = self.by_id.iter().filter(is_misdirected).map(|(id, _)| *id).collect();
+        let misdirected: Vec<u64> =
+            self.by_id.iter().filter(is_misdirected).map(|(id, _)| *id).collect();
 
         for id in misdirected {
             let Some(hint) = self.end(id, HintOutcome::Redirected) else { continue };
@@ -331,9 +357,12 @@ impl Hints {
         self.by_id.is_empty()
     }
 
-    /// Returns each replica that has hints, with the running total of their bytes and a recount. O(replicas x hints).
+    /// Returns each replica that has hints, with the running total of their bytes and a recount.
+    /// O(replicas x hints).
     pub fn recount(&self) -> impl Iterator<Item = (NodeId, usize, usize)> {
-        let bytes_for = |target| self.by_id.values().filter(|hint| hint.target == target).map(Hint::bytes).sum();
+        let bytes_for = |target| {
+            self.by_id.values().filter(|hint| hint.target == target).map(Hint::bytes).sum()
+        };
         self.queues.iter().map(move |(target, queue)| (*target, queue.bytes, bytes_for(*target)))
     }
 

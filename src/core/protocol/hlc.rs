@@ -1,18 +1,19 @@
 //! Hybrid logical clocks: versions that follow physical time and respect causality.
 //!
-//! A new version normally carries the coordinator's physical time. If the clock has already issued or seen a version
-//! that high, it issues the next higher one instead (Kulkarni et al., "Logical Physical Clocks", 2014). So a write is
-//! newer than everything read before it.
+//! A new version normally carries the coordinator's physical time. If the clock has already issued
+//! or seen a version that high, it issues the next higher one instead (Kulkarni et al., "Logical
+//! Physical Clocks", 2014). So a write is newer than everything read before it.
 //!
 //! # Wrong clocks
-//! A version is *from the future* if it is more than [`MAX_AHEAD`] ahead of physical time, because its coordinator's
-//! clock was fast or the local clock was set back. Replicas store it normally. The clock never advances to such a
-//! version, even its own, or one wrong clock would drag all keys into the future. Only a write that encounters the
-//! version goes above it: see [`HybridClock::next_above`].
+//! A version is *from the future* if it is more than [`MAX_AHEAD`] ahead of physical time, because
+//! its coordinator's clock was fast or the local clock was set back. Replicas store it normally.
+//! The clock never advances to such a version, even its own, or one wrong clock would drag all keys
+//! into the future. Only a write that encounters the version goes above it: see
+//! [`HybridClock::next_above`].
 //!
 //! # Caveats
-//! Two coordinators that have not heard of each other order their writes by their physical clocks, if these differ by
-//! less than [`MAX_AHEAD`]. After 584,000 years versions stop rising.
+//! Two coordinators that have not heard of each other order their writes by their physical clocks,
+//! if these differ by less than [`MAX_AHEAD`]. After 584,000 years versions stop rising.
 
 use crate::types::{Duration, NodeId, Time, Version};
 
@@ -22,8 +23,8 @@ mod tests;
 /// The furthest that a clock follows a version ahead of physical time: 500 ms.
 pub const MAX_AHEAD: Duration = Duration::from_millis(500);
 
-/// The counter bit that marks versions issued above one from the future. Ordinary counters never have it, so the two
-/// kinds cannot collide when physical time catches up.
+/// The counter bit that marks versions issued above one from the future. Ordinary counters never
+/// have it, so the two kinds cannot collide when physical time catches up.
 const ABOVE_FUTURE: u32 = 1 << 31;
 
 /// One coordinator's clock.
@@ -62,8 +63,8 @@ impl HybridClock {
 
     /// Makes it unlikely that a restarted coordinator issues a version twice.
     ///
-    /// The WAL may have lost recent versions that other nodes still have, and the physical clock may be behind them. So
-    /// counters start at the random `salt`.
+    /// The WAL may have lost recent versions that other nodes still have, and the physical clock
+    /// may be behind them. So counters start at the random `salt`.
     pub fn restart(&mut self, salt: u16) {
         self.first_counter = u32::from(salt);
         self.above_future = u32::from(salt) << 15;
@@ -82,7 +83,8 @@ impl HybridClock {
         } else if self.has_issued_last {
             self.count_on(last.counter.checked_add(1))
         } else if last.coordinator == self.coordinator {
-            // This node issued `last` before a restart or a clock step, and perhaps later versions too. Skip the block.
+            // This node issued `last` before a restart or a clock step, and perhaps later versions
+            // too. Skip the block.
             let end_of_block = last.counter | u32::from(u16::MAX);
             self.count_on(end_of_block.checked_add(1 + self.first_counter))
         } else {
@@ -95,7 +97,8 @@ impl HybridClock {
         self.last
     }
 
-    /// Issues a version above `version`, even one from the future, without moving the clock into the future.
+    /// Issues a version above `version`, even one from the future, without moving the clock into
+    /// the future.
     pub(crate) fn next_above(&mut self, now: Time, version: Version) -> Version {
         self.observe(now, version);
         if !is_from_future(version, now) {
@@ -106,7 +109,11 @@ impl HybridClock {
         self.above_future = self.above_future.wrapping_add(1);
         let time = version.time.plus(Duration::from_micros(1));
         self.observe_time(now, time);
-        let above = Version { time, coordinator: self.coordinator, counter: self.above_future | ABOVE_FUTURE };
+        let above = Version {
+            time,
+            coordinator: self.coordinator,
+            counter: self.above_future | ABOVE_FUTURE,
+        };
         self.newest = self.newest.max(above);
         above
     }
@@ -142,8 +149,9 @@ impl HybridClock {
 
     /// Returns the time after which a version must not hide a write.
     ///
-    /// This normally tolerates a skew of [`MAX_AHEAD`]. While a version from the future is known there is no tolerance,
-    /// or that version would hide writes during the last 500 ms before its timestamp.
+    /// This normally tolerates a skew of [`MAX_AHEAD`]. While a version from the future is known
+    /// there is no tolerance, or that version would hide writes during the last 500 ms before its
+    /// timestamp.
     pub(crate) fn horizon(&self, now: Time) -> Time {
         if Some(now) < self.future { now } else { now.plus(MAX_AHEAD) }
     }
@@ -161,7 +169,8 @@ impl HybridClock {
         }
     }
 
-    /// Returns `last` with a new `counter`. Moves on to the next microsecond if `counter` is `None` or too large.
+    /// Returns `last` with a new `counter`. Moves on to the next microsecond if `counter` is `None`
+    /// or too large.
     fn count_on(&self, counter: Option<u32>) -> Version {
         match counter {
             Some(counter) if counter < ABOVE_FUTURE => Version { counter, ..self.last },
@@ -179,8 +188,8 @@ pub fn is_from_future(version: Version, now: Time) -> bool {
     version.time.since(now) > MAX_AHEAD
 }
 
-/// Returns `true` if the timestamp of `version` was derived from another version rather than from a clock: see
-/// [`HybridClock::next_above`].
+/// Returns `true` if the timestamp of `version` was derived from another version rather than from a
+/// clock: see [`HybridClock::next_above`].
 pub(crate) fn is_above_future(version: Version) -> bool {
     version.counter >= ABOVE_FUTURE
 }

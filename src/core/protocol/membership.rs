@@ -1,40 +1,47 @@
 //! One node's view of which nodes are up, and the gossip that makes all views agree.
 //!
 //! ```text
-//! Up --phi reaches the threshold--> Suspect --not refuted in time--> Down       any state --shutdown--> Left
-//! ^                                    |                              |                                  |
-//! +------------------------------------+--a higher incarnation--------+----------------------------------+
+//!     phi reaches                not refuted
+//!     the threshold              in time
+//! Up ---------------> Suspect ---------------> Down       any state --shutdown--> Left
+//! ^                      |                      |                                  |
+//! +----------------------+----------------------+-------a higher incarnation-------+
 //! ```
 //!
-//! An *incarnation* is a counter that a node raises when it starts or refutes a suspicion. Removal is final in any
-//! state.
+//! An *incarnation* is a counter that a node raises when it starts or refutes a suspicion. Removal
+//! is final in any state.
 //!
 //! # Guarantees
 //! - All connected nodes see a crash within [`MembershipOptions::detection_bound`] (MEM-1).
-//! - A running, reachable node is not declared dead. A paused or isolated observer accuses nobody (MEM-2).
+//! - A running, reachable node is not declared dead. A paused or isolated observer accuses nobody
+//!   (MEM-2).
 //! - Only a node itself raises its incarnation (MEM-3).
-//! - A removed node never returns. Views agree within [`MembershipOptions::healing_bound`] after a partition (MEM-4).
+//! - A removed node never returns. Views agree within [`MembershipOptions::healing_bound`] after a
+//!   partition (MEM-4).
 //! - A corrupt message is dropped entirely (MEM-5).
 //!
 //! # How it works
-//! Each round a node increments its heartbeat, and sends a digest of its view to one random member. Occasionally it
-//! also probes a silent member. The receiver replies with any newer records (`exchange.rs`). A higher incarnation wins;
-//! within one incarnation, the later heartbeat and the worse state win (`record.rs`).
+//! Each round a node increments its heartbeat, and sends a digest of its view to one random member.
+//! Occasionally it also probes a silent member. The receiver replies with any newer records
+//! (`exchange.rs`). A higher incarnation wins; within one incarnation, the later heartbeat and the
+//! worse state win (`record.rs`).
 //!
-//! Each node runs a [failure detector](super::detector) on every member's heartbeats, direct or relayed. A convicted
-//! member is gossiped as a suspect, and refutes by persisting a higher incarnation. If it does not, any observer that
-//! has convicted it declares it dead: after one suspicion timeout if a second observer agrees, otherwise after two
-//! (`member.rs`; Dadgar et al., "Lifeguard", 2018).
+//! Each node runs a [failure detector](super::detector) on every member's heartbeats, direct or
+//! relayed. A convicted member is gossiped as a suspect, and refutes by persisting a higher
+//! incarnation. If it does not, any observer that has convicted it declares it dead: after one
+//! suspicion timeout if a second observer agrees, otherwise after two (`member.rs`; Dadgar et al.,
+//! "Lifeguard", 2018).
 //!
-//! The observer may be the faulty one. If its timer fires late, it assumes that it was paused and discounts that time.
-//! While it hears from nobody, it acts on its verdicts but does not gossip them.
+//! The observer may be the faulty one. If its timer fires late, it assumes that it was paused and
+//! discounts that time. While it hears from nobody, it acts on its verdicts but does not gossip
+//! them.
 //!
 //! Gossip carries no ownership, only the epoch of each member's topology.
 //!
 //! # Caveats
-//! A node that starts without a contact discovers nobody. Messages are checksummed, but not authenticated. A departed
-//! node is eventually dropped from gossip; a member that was partitioned for longer is corrected when it mentions that
-//! node.
+//! A node that starts without a contact discovers nobody. Messages are checksummed, but not
+//! authenticated. A departed node is eventually dropped from gossip; a member that was partitioned
+//! for longer is corrected when it mentions that node.
 
 mod exchange;
 mod member;
@@ -52,24 +59,29 @@ pub use self::options::MembershipOptions;
 pub use self::record::{DataHealth, MemberState};
 pub use self::wire::MAX_MESSAGE_BYTES;
 
-/// The maximum number of members that a node tracks. Ids are never reused, so departed members accumulate.
+/// The maximum number of members that a node tracks. Ids are never reused, so departed members
+/// accumulate.
 const MAX_KNOWN: usize = 64 * MAX_NODES;
-/// The number of rounds in which a node with news about itself (a start, a refutation, a departure) gossips to several
-/// members.
+/// The number of rounds in which a node with news about itself (a start, a refutation, a departure)
+/// gossips to several members.
 const URGENT_ROUNDS: u8 = 3;
 
-/// The gossip state of one node. Time and randomness are arguments; effects go to a [`MembershipOutbox`].
+/// The gossip state of one node. Time and randomness are arguments; effects go to a
+/// [`MembershipOutbox`].
 #[derive(Clone, Debug)]
 pub struct Membership {
     me: NodeId,
     label: Arc<str>,
     options: MembershipOptions,
-    /// This node's record. Its incarnation is the durable one; while that is 0, the node sends nothing.
+    /// This node's record. Its incarnation is the durable one; while that is 0, the node sends
+    /// nothing.
     own: MemberRecord,
-    /// The incarnation that the node wants, and the last one that it has asked the driver to persist.
+    /// The incarnation that the node wants, and the last one that it has asked the driver to
+    /// persist.
     wanted_incarnation: u64,
     requested_incarnation: u64,
-    /// All other members, ascending by id. A sorted message is merged in one pass, without search or allocation.
+    /// All other members, ascending by id. A sorted message is merged in one pass, without search
+    /// or allocation.
     members: Vec<RemoteMember>,
     /// The gossip targets of the last round: the members that were heard recently, and the others.
     responsive: Vec<NodeId>,
@@ -95,8 +107,8 @@ pub struct MembershipOutbox {
     /// The messages to send. Losing one does no harm, because gossip repeats itself.
     pub messages: Vec<(NodeId, Vec<u8>)>,
     pub events: Vec<MembershipEvent>,
-    /// The node's next incarnation: sync it, then call [`Membership::on_incarnation_durable`]. A later one replaces an
-    /// earlier one.
+    /// The node's next incarnation: sync it, then call [`Membership::on_incarnation_durable`]. A
+    /// later one replaces an earlier one.
     pub persist_incarnation: Option<u64>,
 }
 
@@ -105,7 +117,8 @@ pub struct MembershipOutbox {
 pub enum MembershipEvent {
     /// A member was heard of for the first time.
     Joined { node: NodeId },
-    /// A member has become a suspect. `phi` is this node's own; it is low if another observer made the accusation.
+    /// A member has become a suspect. `phi` is this node's own; it is low if another observer made
+    /// the accusation.
     Suspected { node: NodeId, phi: f64 },
     /// A suspect has shown that it is alive.
     Refuted { node: NodeId, incarnation: u64 },
@@ -117,7 +130,8 @@ pub enum MembershipEvent {
     Left { node: NodeId },
     /// A member is removed permanently. If it is this node, it sends nothing more.
     Removed { node: NodeId },
-    /// This node raises its incarnation to refute gossip about itself. Others learn of it once it is durable.
+    /// This node raises its incarnation to refute gossip about itself. Others learn of it once it
+    /// is durable.
     Raised { incarnation: u64 },
 }
 
@@ -149,9 +163,10 @@ pub struct SelfReport {
 impl Membership {
     /// Starts the gossip of `me`.
     ///
-    /// `incarnation` is the one in its WAL, or 0 at the first start. The node takes the next one, and is silent until
-    /// that is durable. `known` are the initial members, with their labels if known; they count as up until they prove
-    /// silent. Only the first node of a cluster may start without any.
+    /// `incarnation` is the one in its WAL, or 0 at the first start. The node takes the next one,
+    /// and is silent until that is durable. `known` are the initial members, with their labels if
+    /// known; they count as up until they prove silent. Only the first node of a cluster may start
+    /// without any.
     pub fn new(
         me: NodeId,
         label: Arc<str>,
@@ -186,7 +201,8 @@ impl Membership {
         membership
     }
 
-    /// Adds a member that is not known from gossip: the contact for joining, or a member of the topology.
+    /// Adds a member that is not known from gossip: the contact for joining, or a member of the
+    /// topology.
     pub(crate) fn meet(&mut self, node: NodeId, label: Option<Arc<str>>, now: Time) {
         if let Some(member) = self.member_or_insert(node, now) {
             member.label = label.or(member.label.take());
@@ -208,10 +224,12 @@ impl Membership {
 
         // Jitter keeps nodes that started together from gossiping in lockstep.
         let jitter = self.options.interval.as_micros() / 4;
-        self.wake_at =
-            now.plus(Duration::from_micros(self.options.interval.as_micros() - jitter / 2 + rng() % jitter.max(1)));
+        self.wake_at = now.plus(Duration::from_micros(
+            self.options.interval.as_micros() - jitter / 2 + rng() % jitter.max(1),
+        ));
 
-        // The node is silent until its incarnation is durable. Otherwise a restart could use the same one again.
+        // The node is silent until its incarnation is durable. Otherwise a restart could use the
+        // same one again.
         if self.own.incarnation > 0 {
             self.own.heartbeat += 1;
             self.judge(now, out);
@@ -227,9 +245,14 @@ impl Membership {
         }
     }
 
-    /// Announces this node's departure: to several members immediately, then in every round until it stops. All members
-    /// know after [`MembershipOptions::dissemination`].
-    pub(crate) fn leave(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut MembershipOutbox) {
+    /// Announces this node's departure: to several members immediately, then in every round until
+    /// it stops. All members know after [`MembershipOptions::dissemination`].
+    pub(crate) fn leave(
+        &mut self,
+        now: Time,
+        rng: &mut dyn FnMut() -> u64,
+        out: &mut MembershipOutbox,
+    ) {
         self.own.state = MemberState::Left;
         self.urgent_rounds = URGENT_ROUNDS;
         self.own.heartbeat += 1;
@@ -238,7 +261,8 @@ impl Membership {
         }
     }
 
-    /// Removes `node` permanently, and gossips that. No incarnation brings it back, and its id is not reused.
+    /// Removes `node` permanently, and gossips that. No incarnation brings it back, and its id is
+    /// not reused.
     pub fn remove(&mut self, node: NodeId, now: Time, out: &mut MembershipOutbox) {
         if self.is_removed(node) {
             return;
@@ -271,20 +295,27 @@ impl Membership {
         }
     }
 
-    /// Returns the id, the incarnation and the state of each member in the [view](Membership::view). O(members).
+    /// Returns the id, the incarnation and the state of each member in the
+    /// [view](Membership::view). O(members).
     pub fn states(&self, now: Time) -> impl Iterator<Item = (NodeId, u64, MemberState)> {
-        let others = self.shown(now).map(|member| (member.node, member.record.incarnation, member.state()));
+        let others =
+            self.shown(now).map(|member| (member.node, member.record.incarnation, member.state()));
         let own = (!self.own.removed).then_some((self.me, self.own.incarnation, self.own.state));
         others.chain(own)
     }
 
-    /// Returns all members that are not removed or forgotten, ascending by id, this node included. O(members).
+    /// Returns all members that are not removed or forgotten, ascending by id, this node included.
+    /// O(members).
     pub fn view(&self, now: Time) -> Vec<MemberView> {
-        let mut view: Vec<MemberView> = self.shown(now).map(|member| member.view(now, &self.options)).collect();
+        let mut view: Vec<MemberView> =
+            self.shown(now).map(|member| member.view(now, &self.options)).collect();
         if let MemberRecord { state, incarnation, epoch, removed: false, .. } = self.own {
             let label = Some(Arc::clone(&self.label));
             let at = view.partition_point(|member| member.node < self.me);
-            view.insert(at, MemberView { node: self.me, label, state, phi: 0.0, incarnation, epoch });
+            view.insert(
+                at,
+                MemberView { node: self.me, label, state, phi: 0.0, incarnation, epoch },
+            );
         }
         view
     }
@@ -299,7 +330,8 @@ impl Membership {
         self.believed(node).is_some_and(|record| record.removed)
     }
 
-    /// Returns the newest epoch among the other members that are up, and a member that has it. O(members).
+    /// Returns the newest epoch among the other members that are up, and a member that has it.
+    /// O(members).
     pub(crate) fn newest_epoch(&self) -> Option<(Epoch, NodeId)> {
         let up = self.members.iter().filter(|member| member.believed().is_up());
         up.map(|member| (member.record.epoch, member.node)).max_by_key(|(epoch, _)| *epoch)
@@ -307,7 +339,8 @@ impl Membership {
 
     /// Returns the latest state that `node` has gossiped about itself. O(log members).
     pub fn self_report(&self, node: NodeId) -> SelfReport {
-        let MemberRecord { incarnation, epoch, condition, .. } = self.believed(node).unwrap_or_default();
+        let MemberRecord { incarnation, epoch, condition, .. } =
+            self.believed(node).unwrap_or_default();
         SelfReport { incarnation, epoch, condition }
     }
 
@@ -339,7 +372,8 @@ impl Membership {
         self.members.get(self.position(node).ok()?)
     }
 
-    /// Returns the member, after adding it if it is new. Returns `None` for this node, and if the list is full.
+    /// Returns the member, after adding it if it is new. Returns `None` for this node, and if the
+    /// list is full.
     fn member_or_insert(&mut self, node: NodeId, now: Time) -> Option<&mut RemoteMember> {
         match self.position(node) {
             Ok(at) => self.members.get_mut(at),
@@ -348,7 +382,8 @@ impl Membership {
         }
     }
 
-    /// Returns the record of `node`, which may be this node, with the state that this node believes.
+    /// Returns the record of `node`, which may be this node, with the state that this node
+    /// believes.
     fn believed(&self, node: NodeId) -> Option<MemberRecord> {
         if node == self.me { Some(self.own) } else { self.member(node).map(RemoteMember::believed) }
     }
@@ -356,7 +391,9 @@ impl Membership {
     /// Returns the other members that users see: those that are neither removed nor forgotten.
     fn shown(&self, now: Time) -> impl Iterator<Item = &RemoteMember> {
         let members = self.members.iter().filter(|member| !member.record.removed);
-        members.filter(move |member| member.record.incarnation == 0 || member.is_gossiped(now, &self.options))
+        members.filter(move |member| {
+            member.record.incarnation == 0 || member.is_gossiped(now, &self.options)
+        })
     }
 
     fn request_incarnation(&mut self, out: &mut MembershipOutbox) {
@@ -366,7 +403,8 @@ impl Membership {
         }
     }
 
-    /// If the timer is more than a round late, the node was paused. That time does not count against other members.
+    /// If the timer is more than a round late, the node was paused. That time does not count
+    /// against other members.
     fn notice_pause(&mut self, now: Time) {
         let late = now.since(self.wake_at);
         if late > self.options.interval {
@@ -394,10 +432,16 @@ impl Membership {
             }
             out.events.extend(event);
 
-            // A dead member stays a target for probes, so that the sides of a healed partition meet again.
+            // A dead member stays a target for probes, so that the sides of a healed partition meet
+            // again.
             if !member.record.has_ended() {
-                let is_doubtful = member.is_silent(now, &self.options) || member.state() != MemberState::Up;
-                if is_doubtful { self.doubtful.push(member.node) } else { self.responsive.push(member.node) }
+                let is_doubtful =
+                    member.is_silent(now, &self.options) || member.state() != MemberState::Up;
+                if is_doubtful {
+                    self.doubtful.push(member.node)
+                } else {
+                    self.responsive.push(member.node)
+                }
             }
         }
     }

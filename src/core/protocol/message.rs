@@ -1,7 +1,9 @@
-//! Requests to a replica, its replies, and its refusals. See the [terms](super#terms) for fence, floor and promise.
+//! Requests to a replica, its replies, and its refusals. See the [terms](super#terms) for fence,
+//! floor and promise.
 //!
-//! Requests are idempotent, so the sender repeats one until it gets a reply. A refused put has not been applied, except
-//! that after [`Refusal::Stopped`] or [`Refusal::ReadOnly`] it may have reached the disk.
+//! Requests are idempotent, so the sender repeats one until it gets a reply. A refused put has not
+//! been applied, except that after [`Refusal::Stopped`] or [`Refusal::ReadOnly`] it may have
+//! reached the disk.
 
 use std::sync::Arc;
 
@@ -9,66 +11,77 @@ use serde::{Deserialize, Serialize};
 
 use super::membership::DataHealth;
 use crate::ring::topology::Topology;
-use crate::types::{CacheMode, Entry, Epoch, Key, RangeDigest, RangeFloor, Time, Token, TokenRange, Version};
+use crate::types::{
+    CacheMode, Entry, Epoch, Key, RangeDigest, RangeFloor, Time, Token, TokenRange, Version,
+};
 
 /// A request to a replica.
 ///
-/// `epoch` is the epoch of the sender's topology, and must equal the replica's. Lists of ranges are ascending and
-/// disjoint. Lists of keys are at most one [page](crate::types::Limits::page_keys) long. A lost request is sent again;
-/// for a lost read, the coordinator also asks another replica.
+/// `epoch` is the epoch of the sender's topology, and must equal the replica's. Lists of ranges are
+/// ascending and disjoint. Lists of keys are at most one [page](crate::types::Limits::page_keys)
+/// long. A lost request is sent again; for a lost read, the coordinator also asks another replica.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
-    /// From a coordinator, for a client's put or delete, a read repair or a hint: store `entry`, which may be a
-    /// tombstone, unless you have a newer one.
+    /// From a coordinator, for a client's put or delete, a read repair or a hint: store `entry`,
+    /// which may be a tombstone, unless you have a newer one.
     Put { epoch: Epoch, key: Key, entry: Entry, origin: Origin },
     /// From a coordinator, for a read: return your entry for `key`, with its value.
     Get { epoch: Epoch, key: Key, cache: CacheMode },
-    /// From a coordinator that gets the value from another replica: return only the version of your entry.
+    /// From a coordinator that gets the value from another replica: return only the version of your
+    /// entry.
     Version { epoch: Epoch, key: Key },
-    /// From the leader at each stage of a ring change, and from a coordinator that got [`Refusal::Behind`]: persist
-    /// `topology` before you answer anything else, and refuse requests from older epochs from now on.
+    /// From the leader at each stage of a ring change, and from a coordinator that got
+    /// [`Refusal::Behind`]: persist `topology` before you answer anything else, and refuse requests
+    /// from older epochs from now on.
     Fence { topology: Arc<Topology> },
-    /// From the leader to a donor, to copy or compare `ranges`: return the page of entries that follows the key
-    /// `after`. Without `values`, return only their versions.
+    /// From the leader to a donor, to copy or compare `ranges`: return the page of entries that
+    /// follows the key `after`. Without `values`, return only their versions.
     Page { epoch: Epoch, ranges: Arc<[TokenRange]>, after: Option<Key>, values: bool },
-    /// From the leader to a donor: return the entries of `keys`, which a `Confirm` found missing elsewhere; as many as
-    /// fit into a page.
+    /// From the leader to a donor: return the entries of `keys`, which a `Confirm` found missing
+    /// elsewhere; as many as fit into a page.
     Entries { epoch: Epoch, keys: Vec<Key> },
-    /// From the leader to a replica that missed deletes: drop each key's value if it is at or below the given floor.
-    /// The floors come from a replica that has lost no synced records.
+    /// From the leader to a replica that missed deletes: drop each key's value if it is at or below
+    /// the given floor. The floors come from a replica that has lost no synced records.
     Drop { epoch: Epoch, deleted: Vec<(Key, Version)> },
-    /// From the leader to a replica that gains or lacks `entries`: merge them by version. The first page of a range
-    /// carries the donor's `floors` and promises; the receiver makes the same promises before it merges.
+    /// From the leader to a replica that gains or lacks `entries`: merge them by version. The first
+    /// page of a range carries the donor's `floors` and promises; the receiver makes the same
+    /// promises before it merges.
     Absorb { epoch: Epoch, floors: Vec<RangeFloor>, entries: Vec<(Key, Entry)> },
-    /// From the leader to a new owner, before an old owner discards its data: name the keys that you lack or have in
-    /// an older version.
+    /// From the leader to a new owner, before an old owner discards its data: name the keys that
+    /// you lack or have in an older version.
     Confirm { epoch: Epoch, versions: Vec<(Key, Version)> },
-    /// From the leader to a replica that has absorbed pages: make them durable, and take the donors' `floors` for the
-    /// ranges that are now complete. Raised earlier, these floors would have refused the donors' values.
+    /// From the leader to a replica that has absorbed pages: make them durable, and take the
+    /// donors' `floors` for the ranges that are now complete. Raised earlier, these floors would
+    /// have refused the donors' values.
     Sync { epoch: Epoch, floors: Vec<RangeFloor> },
-    /// From the leader to every owner, to compare them cheaply: return a digest for each group of ranges. The groups
-    /// do not overlap.
+    /// From the leader to every owner, to compare them cheaply: return a digest for each group of
+    /// ranges. The groups do not overlap.
     Digest { epoch: Epoch, groups: Vec<Arc<[TokenRange]>> },
-    /// From the leader to every owner, before it compares them to raise a floor: refuse puts and hints at or below
-    /// `version` from now on, unless they change nothing. If no floor follows, no harm is done: all clocks soon pass
-    /// `version`. The leader repeats it in place of `Sync`, because a replica that has lost data refuses it.
+    /// From the leader to every owner, before it compares them to raise a floor: refuse puts and
+    /// hints at or below `version` from now on, unless they change nothing. If no floor follows, no
+    /// harm is done: all clocks soon pass `version`. The leader repeats it in place of `Sync`,
+    /// because a replica that has lost data refuses it.
     Promise { epoch: Epoch, ranges: Arc<[TokenRange]>, version: Version },
-    /// From the leader to every owner, once all have promised, converged and fsynced: raise the floor to `version`. At
-    /// or below it a missing key counts as deleted, so tombstones can be purged. An owner that misses this gets the
-    /// next floor.
+    /// From the leader to every owner, once all have promised, converged and fsynced: raise the
+    /// floor to `version`. At or below it a missing key counts as deleted, so tombstones can be
+    /// purged. An owner that misses this gets the next floor.
     RaiseFloor { epoch: Epoch, ranges: Arc<[TokenRange]>, version: Version },
-    /// From the leader to a recovering replica whose ranges have been rebuilt: answer reads again, and vote again.
+    /// From the leader to a recovering replica whose ranges have been rebuilt: answer reads again,
+    /// and vote again.
     Restored { epoch: Epoch },
-    /// From the leader to a replica that has handed `ranges` over: drop their data. A late duplicate is harmless,
-    /// because its epoch no longer matches.
+    /// From the leader to a replica that has handed `ranges` over: drop their data. A late
+    /// duplicate is harmless, because its epoch no longer matches.
     Discard { epoch: Epoch, ranges: Arc<[TokenRange]> },
-    /// From the leader to every owner that answers, when a repair cannot raise floors: replace the values that have
-    /// expired `by` this time with tombstones of the same version. An owner that misses this gets the next one.
+    /// From the leader to every owner that answers, when a repair cannot raise floors: replace the
+    /// values that have expired `by` this time with tombstones of the same version. An owner that
+    /// misses this gets the next one.
     Expire { epoch: Epoch, by: Time },
-    /// From the leader to a donor that is recovering, and so sends no pages of values: return the floors and promises
-    /// of `ranges`. A donor that has lost synced records returns its floors as mere promises.
+    /// From the leader to a donor that is recovering, and so sends no pages of values: return the
+    /// floors and promises of `ranges`. A donor that has lost synced records returns its floors as
+    /// mere promises.
     Floors { epoch: Epoch, ranges: Arc<[TokenRange]> },
-    /// From the coordinator of an update: raise the ballot of `key` to `ballot` durably, and return your entry.
+    /// From the coordinator of an update: raise the ballot of `key` to `ballot` durably, and return
+    /// your entry.
     Prepare { epoch: Epoch, key: Key, ballot: Version },
 }
 
@@ -107,32 +120,36 @@ pub enum Origin {
     Hint,
     /// A read repair, which copies the entry from another replica.
     ReadRepair,
-    /// A client's write that a new owner may have taken before it knew the floor of the range. A replica refuses it at
-    /// or below its promise, even if it has the entry.
+    /// A client's write that a new owner may have taken before it knew the floor of the range. A
+    /// replica refuses it at or below its promise, even if it has the entry.
     Unconfirmed,
-    /// The second round of an update. The entry's version is the ballot that a majority has prepared.
+    /// The second round of an update. The entry's version is the ballot that a majority has
+    /// prepared.
     Accept,
 }
 
 /// A replica's reply to a request that it has carried out.
 ///
-/// A reply is sent only after the WAL position that it depends on is committed. If it is lost, the sender repeats the
-/// request. `token` identifies the key that was served, and `ballot` is that key's highest ballot, or zero.
+/// A reply is sent only after the WAL position that it depends on is committed. If it is lost, the
+/// sender repeats the request. `token` identifies the key that was served, and `ballot` is that
+/// key's highest ballot, or zero.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Reply {
     /// To `Put`: the replica has this version, or the `newer` one that hides it.
     Stored { token: Token, newer: Option<Version>, ballot: Version },
-    /// To `Get` and `Prepare`: the replica's entry. If it has none, `floor` is the floor of the key's range: any entry
-    /// at or below it, on any replica, was deleted.
+    /// To `Get` and `Prepare`: the replica's entry. If it has none, `floor` is the floor of the
+    /// key's range: any entry at or below it, on any replica, was deleted.
     Value { token: Token, entry: Option<Entry>, floor: Version, ballot: Version },
     /// To `Version`: like `Value`, but with only the entry's version.
     Version { token: Token, version: Option<Version>, floor: Version, ballot: Version },
     /// To `Fence`: the replica is durably at `epoch`, which may be newer than the request's.
     ///
-    /// `newest` is the [newest version](super::hlc::HybridClock::newest) that its node knows, which a clear must cover.
+    /// `newest` is the [newest version](super::hlc::HybridClock::newest) that its node knows, which
+    /// a clear must cover.
     Fenced { epoch: Epoch, condition: DataHealth, newest: Version },
-    /// To `Page` with values, and to `Entries`: entries in (token, key) order, and whether `more` follow. A first page
-    /// carries the `floors` of its ranges: no replica may get a range without its floor. To `Floors`: only those.
+    /// To `Page` with values, and to `Entries`: entries in (token, key) order, and whether `more`
+    /// follow. A first page carries the `floors` of its ranges: no replica may get a range without
+    /// its floor. To `Floors`: only those.
     Page { entries: Vec<(Key, Entry)>, more: bool, floors: Vec<RangeFloor> },
     /// To `Page` without values: versions in (token, key) order, and whether `more` follow.
     Versions { versions: Vec<(Key, Version)>, more: bool },
@@ -149,13 +166,15 @@ pub enum Reply {
         /// The number of entries that changed the replica, tombstones included.
         applied: u64,
     },
-    /// To `Confirm`: the `keys` that the replica lacks or has in an older version, in the order of the request.
-    /// `deleted` has the keys that it lacks because their tombstones were collected, each with the floor that proves
-    /// it. A replica that has lost synced records leaves `deleted` empty.
+    /// To `Confirm`: the `keys` that the replica lacks or has in an older version, in the order of
+    /// the request. `deleted` has the keys that it lacks because their tombstones were collected,
+    /// each with the floor that proves it. A replica that has lost synced records leaves `deleted`
+    /// empty.
     Missing { keys: Vec<Key>, deleted: Vec<(Key, Version)> },
     /// To `Drop`: the number of values that the replica still had.
     Dropped { dropped: u64 },
-    /// To `Digest`: digests of committed data, in the order of the request, and the replica's wall clock.
+    /// To `Digest`: digests of committed data, in the order of the request, and the replica's wall
+    /// clock.
     Digests { digests: Vec<RangeDigest>, now: Time },
     /// To `Sync`, `Restored`, `Discard`, `Expire`, `Promise` and `RaiseFloor`: done, durably.
     Done,
@@ -165,7 +184,9 @@ impl Reply {
     /// Returns the ballot of the key that the replica served, if the request was about one key.
     pub fn ballot(&self) -> Option<Version> {
         match self {
-            Reply::Stored { ballot, .. } | Reply::Value { ballot, .. } | Reply::Version { ballot, .. } => Some(*ballot),
+            Reply::Stored { ballot, .. }
+            | Reply::Value { ballot, .. }
+            | Reply::Version { ballot, .. } => Some(*ballot),
             _ => None,
         }
     }
@@ -173,32 +194,39 @@ impl Reply {
     /// Returns the token of the key that the replica served, if the request was about one key.
     pub fn token(&self) -> Option<Token> {
         match self {
-            Reply::Stored { token, .. } | Reply::Value { token, .. } | Reply::Version { token, .. } => Some(*token),
+            Reply::Stored { token, .. }
+            | Reply::Value { token, .. }
+            | Reply::Version { token, .. } => Some(*token),
             _ => None,
         }
     }
 }
 
-/// The reason why a replica did not carry out a request. If it is lost, the sender repeats the request.
+/// The reason why a replica did not carry out a request. If it is lost, the sender repeats the
+/// request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Refusal {
-    /// The request has an older epoch than the replica. The sender plans again with the replica's `topology`.
+    /// The request has an older epoch than the replica. The sender plans again with the replica's
+    /// `topology`.
     Stale { topology: Arc<Topology> },
-    /// The replica is still at the older `epoch`. The sender sends a `Fence`, then repeats the request.
+    /// The replica is still at the older `epoch`. The sender sends a `Fence`, then repeats the
+    /// request.
     Behind { epoch: Epoch },
     /// The node is not a replica of the key in this epoch (RING-6). Only a faulty sender gets this.
     NotReplica,
-    /// The version is at or below `floor`. Either that is the range's floor and the key is missing, so it may have been
-    /// deleted since; or it is a [promise](Request::Promise). The put needs a higher version.
+    /// The version is at or below `floor`. Either that is the range's floor and the key is missing,
+    /// so it may have been deleted since; or it is a [promise](Request::Promise). The put needs a
+    /// higher version.
     BelowFloor { floor: Version },
-    /// The node may have lost acknowledged data, and refuses reads until it is restored. If it has lost synced records
-    /// it refuses puts too, because it may have forgotten a newer epoch.
+    /// The node may have lost acknowledged data, and refuses reads until it is restored. If it has
+    /// lost synced records it refuses puts too, because it may have forgotten a newer epoch.
     Recovering,
-    /// A ring change's request was meant for an earlier run of this node. The leader repeats the current stage.
+    /// A ring change's request was meant for an earlier run of this node. The leader repeats the
+    /// current stage.
     Restarted,
     /// The disk is full. The node answers reads, but takes no write until it restarts (E120).
     ReadOnly,
-    /// A write or an fsync failed, or the WAL is corrupt, so the node acknowledges nothing more (E121). Also returned
-    /// if a disk read failed, in which case a retry may succeed.
+    /// A write or an fsync failed, or the WAL is corrupt, so the node acknowledges nothing more
+    /// (E121). Also returned if a disk read failed, in which case a retry may succeed.
     Stopped,
 }

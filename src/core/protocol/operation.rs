@@ -1,5 +1,6 @@
-//! The coordinator's side of one put, get or update. [`Operation`] is a state machine without I/O: a driver polls it
-//! for the next [`Step`], and feeds it replies and time. A *plan* names the replicas to ask and the quorum to reach.
+//! The coordinator's side of one put, get or update. [`Operation`] is a state machine without I/O:
+//! a driver polls it for the next [`Step`], and feeds it replies and time. A *plan* names the
+//! replicas to ask and the quorum to reach.
 //!
 //! ```text
 //! running --Step::Answer--> answered (handles late replies, hints and repairs) --> Step::Drained
@@ -9,35 +10,40 @@
 //! # Guarantees
 //! Unless it is outvoted, an operation answers its client exactly once, no later than its deadline.
 //!
-//! - A put is `Stored` only if a quorum of distinct replicas in each set of its plan has acknowledged (KV-2, MOVE-1).
+//! - A put is `Stored` only if a quorum of distinct replicas in each set of its plan has
+//!   acknowledged (KV-2, MOVE-1).
 //! - A put is `Failed` only if no replica has stored it and none ever will (KV-6).
-//! - A put is not `Stored` if a replica has reported a version from the future that hides it (KV-10): see `put.rs`.
-//! - A get finds the newest version that was acknowledged before it began, or a newer one, if read and write quorums
-//!   overlap (KV-3). If its level is a majority, that version is on a write quorum before the answer (KV-5). This is
-//!   **read repair**: see `get.rs`.
-//! - An update reads and writes its key atomically, and takes effect at most once (KV-14): see `update.rs`.
+//! - A put is not `Stored` if a replica has reported a version from the future that hides it
+//!   (KV-10): see `put.rs`.
+//! - A get finds the newest version that was acknowledged before it began, or a newer one, if read
+//!   and write quorums overlap (KV-3). If its level is a majority, that version is on a write
+//!   quorum before the answer (KV-5). This is **read repair**: see `get.rs`.
+//! - An update reads and writes its key atomically, and takes effect at most once (KV-14): see
+//!   `update.rs`.
 //!
 //! # Driving it
-//! Call `poll` and execute each step until [`Step::Wait`]. Pass every reply to `on_reply`, duplicates included, and
-//! call `on_time` at `wake_at` or later. Poll again after either call. Continue until [`Step::Drained`], because late
-//! replies still complete repairs. A driver whose replicas reply synchronously needs no timer and no queue.
+//! Call `poll` and execute each step until [`Step::Wait`]. Pass every reply to `on_reply`,
+//! duplicates included, and call `on_time` at `wake_at` or later. Poll again after either call.
+//! Continue until [`Step::Drained`], because late replies still complete repairs. A driver whose
+//! replicas reply synchronously needs no timer and no queue.
 //!
-//! Until the client is answered, requests to silent replicas are resent every [`RETRY_EVERY`]. A read first *hedges*:
-//! it asks additional replicas after [`WIDEN_AFTER`]. Replicas that are believed dead are asked last. The driver keeps
-//! hints for replicas that a put did not reach, and may [withhold](Operation::withhold) any resend or hedge: see
-//! [`resends`](super::resends).
+//! Until the client is answered, requests to silent replicas are resent every [`RETRY_EVERY`]. A
+//! read first *hedges*: it asks additional replicas after [`WIDEN_AFTER`]. Replicas that are
+//! believed dead are asked last. The driver keeps hints for replicas that a put did not reach, and
+//! may [withhold](Operation::withhold) any resend or hedge: see [`resends`](super::resends).
 //!
-//! A replica refuses requests from another epoch. If the replica is behind, the driver sends it the topology before the
-//! retry. If the plan is behind, the driver calls [`Operation::replan_put`] or [`Operation::replan_get`].
+//! A replica refuses requests from another epoch. If the replica is behind, the driver sends it the
+//! topology before the retry. If the plan is behind, the driver calls [`Operation::replan_put`] or
+//! [`Operation::replan_get`].
 //!
 //! # Caveats
-//! Replies to two copies of a request are indistinguishable, so a refusal proves that a replica has not applied a put
-//! only if a single copy was sent. A temporary refusal, as from a replica that is behind, proves nothing and leaves the
-//! put indeterminate.
+//! Replies to two copies of a request are indistinguishable, so a refusal proves that a replica has
+//! not applied a put only if a single copy was sent. A temporary refusal, as from a replica that is
+//! behind, proves nothing and leaves the put indeterminate.
 //!
-//! The network can still defeat this rule by duplicating a put, and delivering the second copy after the replica has
-//! raised its epoch or purged a tombstone. If the first reply is lost and all other replicas refuse too, the put fails
-//! or takes a new version although it was applied.
+//! The network can still defeat this rule by duplicating a put, and delivering the second copy
+//! after the replica has raised its epoch or purged a tombstone. If the first reply is lost and all
+//! other replicas refuse too, the put fails or takes a new version although it was applied.
 
 mod get;
 mod progress;
@@ -58,11 +64,11 @@ use super::message::{Refusal, Reply, Request};
 use crate::ring::topology::{Need, NoPlan, Topology};
 use crate::types::{Duration, Entry, Key, MAX_COPIES, NodeId, NodeSet, Time, Version};
 
-/// The resend interval: about fifty round trips on a local network. It allows twenty attempts within the default
-/// timeout of one second, without flooding a slow replica.
+/// The resend interval: about fifty round trips on a local network. It allows twenty attempts
+/// within the default timeout of one second, without flooding a slow replica.
 pub const RETRY_EVERY: Duration = Duration::from_millis(50);
-/// The default delay before a read hedges: several times the latency of a healthy replica. An unnecessary request is
-/// cheap, whereas waiting delays the client.
+/// The default delay before a read hedges: several times the latency of a healthy replica. An
+/// unnecessary request is cheap, whereas waiting delays the client.
 pub const WIDEN_AFTER: Duration = Duration::from_millis(10);
 
 /// The maximum number of nodes in a plan: two disjoint replica sets, old and new.
@@ -71,9 +77,13 @@ const MAX_PLAN_NODES: usize = 2 * MAX_COPIES;
 /// A subset of a plan's nodes.
 pub type NodeList = NodeSet<MAX_PLAN_NODES>;
 
-/// A running put, get or update. [`Operation::put`], [`Operation::get`] and [`Operation::update`] create one.
+/// A running put, get or update. [`Operation::put`], [`Operation::get`] and [`Operation::update`]
+/// create one.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "an operation lives on the stack; a box would cost an allocation")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "an operation lives on the stack; a box would cost an allocation"
+)]
 pub enum Operation {
     Put(put::Put),
     Get(get::Get),
@@ -90,8 +100,9 @@ impl Operation {
         }
     }
 
-    /// Makes a majority put or get discount replies that carry a higher ballot, and end with [`Step::Outvoted`] if that
-    /// costs it the quorum. Required whenever updates can run concurrently: see `update.rs`.
+    /// Makes a majority put or get discount replies that carry a higher ballot, and end with
+    /// [`Step::Outvoted`] if that costs it the quorum. Required whenever updates can run
+    /// concurrently: see `update.rs`.
     pub(crate) fn heed_ballots(&mut self) {
         match self {
             Operation::Put(put) => put.write.heeds_ballots = true,
@@ -110,7 +121,8 @@ impl Operation {
         }
     }
 
-    /// Handles a replica's reply. Late and duplicate replies are harmless, and replies about other keys are ignored.
+    /// Handles a replica's reply. Late and duplicate replies are harmless, and replies about other
+    /// keys are ignored.
     #[inline]
     pub fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
         let served = answer.as_ref().ok().and_then(Reply::token);
@@ -123,7 +135,8 @@ impl Operation {
         }
     }
 
-    /// Returns the replicas that a get or an update is waiting for, unless a competing update is blocking it.
+    /// Returns the replicas that a get or an update is waiting for, unless a competing update is
+    /// blocking it.
     pub(crate) fn missing(&self) -> Option<MissingReplicas> {
         match self {
             Operation::Put(_) => None,
@@ -156,21 +169,26 @@ impl Operation {
 pub enum Step<'a> {
     /// Send `request` to a replica. The operation counts it as sent.
     Send { to: NodeId, request: &'a Request },
-    /// Send the driver's topology in a [`Request::Fence`] to a replica that is behind, and pass on its reply.
+    /// Send the driver's topology in a [`Request::Fence`] to a replica that is behind, and pass on
+    /// its reply.
     SendTopology { to: NodeId },
     /// The plan is out of date: plan with this topology, and call [`Operation::replan_put`],
-    /// [`Operation::replan_get`] or [`Operation::replan_update`]. Returned once for each newer topology.
+    /// [`Operation::replan_get`] or [`Operation::replan_update`]. Returned once for each newer
+    /// topology.
     Replan(Arc<Topology>),
-    /// Keep the put's entry as a hint for `target`, which is believed dead, was silent, or could not write. A hint does
-    /// not count towards the quorum. A failed put leaves no hints.
+    /// Keep the put's entry as a hint for `target`, which is believed dead, was silent, or could
+    /// not write. A hint does not count towards the quorum. A failed put leaves no hints.
     Hint { target: NodeId },
-    /// The put's version is too low: [floors](super#terms) refused it before any replica applied it, or a version from
-    /// the future would hide it. Call [`Operation::set_version`] with a version higher than `above`.
+    /// The put's version is too low: [floors](super#terms) refused it before any replica applied
+    /// it, or a version from the future would hide it. Call [`Operation::set_version`] with a
+    /// version higher than `above`.
     NewVersion { above: Version },
-    /// A concurrent update's ballot denies this put or get its majority. Replace it with an [update](Operation::update)
-    /// that has this goal, and drop replies to earlier sends. A get may instead wait and read again.
+    /// A concurrent update's ballot denies this put or get its majority. Replace it with an
+    /// [update](Operation::update) that has this goal, and drop replies to earlier sends. A get may
+    /// instead wait and read again.
     Outvoted(Goal),
-    /// An update begins an attempt. Call [`Operation::prepare`] with a new version higher than `above`.
+    /// An update begins an attempt. Call [`Operation::prepare`] with a new version higher than
+    /// `above`.
     NewBallot { above: Version },
     /// An update is about to ask the replicas to accept this entry.
     Propose(Entry),
@@ -185,18 +203,20 @@ pub enum Step<'a> {
 /// The result of an operation. Lists of replicas are in the order of their replies.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// A quorum has the put's `version`. The replicas in `acks` acknowledged before the answer. If one of them has a
-    /// `newer` version, this write is already invisible.
+    /// A quorum has the put's `version`. The replicas in `acks` acknowledged before the answer. If
+    /// one of them has a `newer` version, this write is already invisible.
     Stored { version: Version, acks: NodeList, newer: Option<Version> },
-    /// A quorum has answered the get. `entry` is the newest entry, which may be a tombstone. `acks` begins with the
-    /// replica that sent it, unless a ring change has replaced that one. The replicas in `repaired` were found stale,
-    /// and updated before the answer.
+    /// A quorum has answered the get. `entry` is the newest entry, which may be a tombstone. `acks`
+    /// begins with the replica that sent it, unless a ring change has replaced that one. The
+    /// replicas in `repaired` were found stale, and updated before the answer.
     Found { entry: Option<Entry>, acks: NodeList, repaired: NodeList },
-    /// E201. No replica has stored the put, and none will; or so many replicas refuse the get that no quorum is left.
+    /// E201. No replica has stored the put, and none will; or so many replicas refuse the get that
+    /// no quorum is left.
     Failed(MissingReplicas),
     /// E202. The put may or may not take effect later; or the get has timed out.
     Indeterminate(MissingReplicas),
-    /// Concurrent writes kept an update from finishing. E202 if it `may_have_written`, otherwise E203.
+    /// Concurrent writes kept an update from finishing. E202 if it `may_have_written`, otherwise
+    /// E203.
     Contended { may_have_written: bool },
 }
 

@@ -1,12 +1,13 @@
 //! Throttles hints and streams, so that they yield to client requests but still finish.
 //!
-//! A replica serves requests in arrival order. A fixed window does not protect its clients: a sender with W requests in
-//! flight takes all spare capacity, and delays every request by W / (spare capacity). Near saturation that exceeds the
-//! client timeout. If each late write then leaves a hint, the overload sustains itself.
+//! A replica serves requests in arrival order. A fixed window does not protect its clients: a
+//! sender with W requests in flight takes all spare capacity, and delays every request by W /
+//! (spare capacity). Near saturation that exceeds the client timeout. If each late write then
+//! leaves a hint, the overload sustains itself.
 //!
-//! So a sender treats a slow reply as a sign of queueing, like LEDBAT (RFC 6817). It then sends one request at a time,
-//! and pauses after each reply for a multiple of its latency. The pause is capped at [`MAX_PAUSE`], so background work
-//! makes progress under any load.
+//! So a sender treats a slow reply as a sign of queueing, like LEDBAT (RFC 6817). It then sends one
+//! request at a time, and pauses after each reply for a multiple of its latency. The pause is
+//! capped at [`MAX_PAUSE`], so background work makes progress under any load.
 //!
 //! Pacing only delays requests, as the network may. No guarantee about data depends on it.
 
@@ -21,8 +22,8 @@ fn pause_after(took: Duration) -> Duration {
 
 /// The pace of one node's hints to one replica.
 ///
-/// Every node may have hints for that replica, and they do not coordinate. So each starts with a window of one hint,
-/// and grows it by one with every reply that shows no queueing.
+/// Every node may have hints for that replica, and they do not coordinate. So each starts with a
+/// window of one hint, and grows it by one with every reply that shows no queueing.
 #[derive(Debug)]
 pub(crate) struct HintPace {
     /// The maximum number of hints in flight.
@@ -53,10 +54,12 @@ impl HintPace {
     pub(crate) fn on_answer(&mut self, now: Time, took: Duration, max_window: usize) {
         self.fastest = self.fastest.min(took);
         // The threshold scales with latency, because a slow network has more jitter.
-        let has_queued = took.minus(self.fastest) > QUICK_ANSWER.max(self.fastest.divided_by(JITTER_DIVISOR));
+        let has_queued =
+            took.minus(self.fastest) > QUICK_ANSWER.max(self.fastest.divided_by(JITTER_DIVISOR));
         self.window = if has_queued { 1 } else { max_window.min(self.window + 1) };
 
-        // The pause ignores `fastest`, which includes queueing time if the hints began during an overload.
+        // The pause ignores `fastest`, which includes queueing time if the hints began during an
+        // overload.
         self.resume_at = if took > QUICK_ANSWER { now.plus(pause_after(took)) } else { now };
     }
 
@@ -68,8 +71,9 @@ impl HintPace {
 
 /// The pace of the streams of one ring change or repair.
 ///
-/// A large page is slow on an idle node too, so here the sign of a queue is a slow reply to a client's request. Without
-/// clients, streams run at full speed. The leader sees only the requests that it coordinates itself.
+/// A large page is slow on an idle node too, so here the sign of a queue is a slow reply to a
+/// client's request. Without clients, streams run at full speed. The leader sees only the requests
+/// that it coordinates itself.
 #[derive(Debug, Default)]
 pub(crate) struct StreamPace {
     nodes: BTreeMap<NodeId, NodePace>,
@@ -112,14 +116,18 @@ impl StreamPace {
     }
 
     fn measure(&mut self, node: NodeId, took: Duration) -> &mut NodePace {
-        let pace =
-            self.nodes.entry(node).or_insert(NodePace { fastest: took, busy_until: Time(0), resume_at: Time(0) });
+        let pace = self.nodes.entry(node).or_insert(NodePace {
+            fastest: took,
+            busy_until: Time(0),
+            resume_at: Time(0),
+        });
         pace.fastest = pace.fastest.min(took);
         pace
     }
 }
 
-/// The queueing delay at which streams yield to clients: a tenth of the default timeout, or a few pages' worth.
+/// The queueing delay at which streams yield to clients: a tenth of the default timeout, or a few
+/// pages' worth.
 const MAX_CLIENT_DELAY: Duration = Duration::from_millis(100);
 /// How long streams yield after a slow client reply, so that the queue can drain.
 const BUSY_FOR: Duration = Duration::SECOND;

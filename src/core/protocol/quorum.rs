@@ -1,11 +1,12 @@
 //! Vote counting for operations and elections.
 //!
-//! A [`Tally`] holds the replica sets of one operation and two bits per member: acknowledged and failed. While a key is
-//! moving there are two sets, and both need a quorum, so that reads from either find every acknowledged write (MOVE-1).
-//! A replica in both sets counts in both, but a new replica never substitutes for an old one. Nothing is allocated.
+//! A [`Tally`] holds the replica sets of one operation and two bits per member: acknowledged and
+//! failed. While a key is moving there are two sets, and both need a quorum, so that reads from
+//! either find every acknowledged write (MOVE-1). A replica in both sets counts in both, but a new
+//! replica never substitutes for an old one. Nothing is allocated.
 //!
-//! Caveat: the tally counts every vote that it is given. [`Operation`](super::operation::Operation) checks that a
-//! node was asked, and that its answer belongs to this operation.
+//! Caveat: the tally counts every vote that it is given. [`Operation`](super::operation::Operation)
+//! checks that a node was asked, and that its answer belongs to this operation.
 
 use crate::ring::topology::Need;
 use crate::types::NodeId;
@@ -38,7 +39,8 @@ impl Tally {
         Tally { current: Votes::new(current), next: next.map(Votes::new) }
     }
 
-    /// Counts the acknowledgement of `node`, once in each set that it belongs to. Replaces an earlier failure.
+    /// Counts the acknowledgement of `node`, once in each set that it belongs to. Replaces an
+    /// earlier failure.
     #[inline]
     pub(crate) fn ack(&mut self, node: NodeId) {
         for votes in self.sets_mut() {
@@ -70,7 +72,10 @@ impl Tally {
     /// Returns the quorum size of the first set that is not won, or `None` if all are.
     pub(crate) fn lacking(&self) -> Option<u8> {
         let sets = [Some(&self.current), self.next.as_ref()];
-        sets.into_iter().flatten().find(|votes| votes.verdict() != VoteResult::Won).map(|votes| votes.set.need)
+        sets.into_iter()
+            .flatten()
+            .find(|votes| votes.verdict() != VoteResult::Won)
+            .map(|votes| votes.set.need)
     }
 
     #[inline]

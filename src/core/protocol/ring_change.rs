@@ -1,24 +1,28 @@
-//! Ring changes and repairs: everything that moves data between replicas, as polled state machines without I/O.
+//! Ring changes and repairs: everything that moves data between replicas, as polled state machines
+//! without I/O.
 //!
 //! A [`RingChange`] runs one of three machines:
 //!
-//! | machine | changes | steps |
-//! |---|---|---|
-//! | `rebalance` | add or remove nodes; clear the data; replace voters | publish and fence each stage, copy, hand over, discard |
-//! | `rejoin` | a node that was away, or lost data | fence, raise the epoch for a restore, stream, sync, finish |
-//! | `repair` | anti-entropy, tombstone collection | fence, compare digests, stream, sync, raise floors |
+//! - `rebalance`: add or remove nodes; clear the data; replace voters. Steps: publish and fence
+//!   each stage, copy, hand over, discard.
+//! - `rejoin`: a node that was away, or lost data. Steps: fence, raise the epoch for a restore,
+//!   stream, sync, finish.
+//! - `repair`: anti-entropy, tombstone collection. Steps: fence, compare digests, stream, sync,
+//!   raise floors.
 //!
-//! Each machine opens with a diagram of its phases, and decides only which phase comes next and how to handle a silent
-//! node. `run` holds the shared parts: the requests in flight, the [fence](super#terms), and the streams that copy data
-//! page by page (`stream`, `stream_queue`). Streams merge by version, so they race harmlessly with writes and can be
-//! restarted at any time. If a node restarts, the stage is repeated from its fence.
+//! Each machine opens with a diagram of its phases, and decides only which phase comes next and how
+//! to handle a silent node. `run` holds the shared parts: the requests in flight, the
+//! [fence](super#terms), and the streams that copy data page by page (`stream`, `stream_queue`).
+//! Streams merge by version, so they race harmlessly with writes and can be restarted at any time.
+//! If a node restarts, the stage is repeated from its fence.
 //!
-//! Caveats: the driver must run one change at a time. Requests are resent indefinitely, but a silent node delays a
-//! phase only for [`SILENCE_TIMEOUT`], unless no majority remains without it.
+//! Caveats: the driver must run one change at a time. Requests are resent indefinitely, but a
+//! silent node delays a phase only for [`SILENCE_TIMEOUT`], unless no majority remains without it.
 //!
-//! Tests: the golden scripts in `scripts/` show each machine step by step, on fake replicas; start with `scripts/join`.
-//! `tests/integration/cluster/ring_change.rs` runs all machines on real replicas, with reordered messages and in some
-//! tests with lost and duplicated ones. `repair/tests.rs` covers range splitting.
+//! Tests: the golden scripts in `scripts/` show each machine step by step, on fake replicas; start
+//! with `scripts/join`. `tests/integration/cluster/ring_change.rs` runs all machines on real
+//! replicas, with reordered messages and in some tests with lost and duplicated ones.
+//! `repair/tests.rs` covers range splitting.
 
 mod rebalance;
 mod rejoin;
@@ -49,17 +53,20 @@ pub enum Change {
     Remove(NodeId),
     /// Permanently failed nodes leave the ring together. The survivors re-replicate the data.
     ForceRemove(BTreeSet<NodeId>),
-    /// All replicas drop every entry at or below this version (`clear --data`), or a newer one that a node knows.
+    /// All replicas drop every entry at or below this version (`clear --data`), or a newer one that
+    /// a node knows.
     Clear(Version),
-    /// A node whose ranges moved while it was down hands its remaining data to the new owners, then discards it.
+    /// A node whose ranges moved while it was down hands its remaining data to the new owners, then
+    /// discards it.
     HandOff(NodeId),
-    /// A node that lost data merges its ranges from the other replicas, and then answers reads again. No operation
-    /// may be in progress; otherwise see [`RingChange::restore_online`].
+    /// A node that lost data merges its ranges from the other replicas, and then answers reads
+    /// again. No operation may be in progress; otherwise see [`RingChange::restore_online`].
     ///
-    /// If too few replicas are healthy, the node merges from all of them. Writes that no replica has kept are lost
-    /// ([`TransferStats::possible_loss`]).
+    /// If too few replicas are healthy, the node merges from all of them. Writes that no replica
+    /// has kept are lost ([`TransferStats::possible_loss`]).
     Restore(NodeId),
-    /// Synchronizes the reachable replicas. If all members are healthy, ranges with tombstones get a higher floor.
+    /// Synchronizes the reachable replicas. If all members are healthy, ranges with tombstones get
+    /// a higher floor.
     Repair,
 }
 
@@ -94,12 +101,14 @@ pub struct TransferStats {
     pub left_out: BTreeSet<NodeId>,
     /// The counters of a repair.
     pub compared: RepairStats,
-    /// True if a restore found too few healthy replicas to rule out the loss of acknowledged writes.
+    /// True if a restore found too few healthy replicas to rule out the loss of acknowledged
+    /// writes.
     pub possible_loss: bool,
 }
 
 impl TransferStats {
-    /// Adds the data moved under an earlier leader. [`RingChange::resume`] never counts a key twice.
+    /// Adds the data moved under an earlier leader. [`RingChange::resume`] never counts a key
+    /// twice.
     pub fn add_earlier(&mut self, earlier: TransferStats) {
         for (pair, moved) in earlier.pairs {
             self.add(pair, moved);
@@ -130,13 +139,15 @@ pub struct RepairStats {
 /// The data that one donor sent to one receiver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PairStats {
-    /// Distinct keys with a value. A repair counts the entries that the receiver lacked, tombstones included.
+    /// Distinct keys with a value. A repair counts the entries that the receiver lacked, tombstones
+    /// included.
     pub keys: u64,
     /// Bytes of keys and values.
     pub bytes: u64,
 }
 
-/// The default timeout after which a node counts as silent. It allows for five sends and a slow fsync.
+/// The default timeout after which a node counts as silent. It allows for five sends and a slow
+/// fsync.
 pub const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A change in progress. The driver polls it, and feeds it replies and time.
@@ -165,22 +176,34 @@ impl RingChange {
             Change::Add(member) => {
                 assert_eq!(member.id, record.next_node, "node numbers are never reused");
                 record.next_node = NodeId(member.id.0 + 1);
-                record.change = Some((Stage::Fencing, record.members.iter().cloned().chain([member]).collect()));
+                record.change = Some((
+                    Stage::Fencing,
+                    record.members.iter().cloned().chain([member]).collect(),
+                ));
             }
-            Change::Remove(leaver) => record.change = Some((Stage::Fencing, staying(&|node| node == leaver))),
+            Change::Remove(leaver) => {
+                record.change = Some((Stage::Fencing, staying(&|node| node == leaver)))
+            }
             Change::ForceRemove(dead) => {
                 record.change = Some((Stage::Fencing, staying(&|node| dead.contains(&node))));
                 record.dead = dead.into_iter().collect();
             }
-            Change::Clear(before) => return Rebalance::clearing(before).start_at_fence(topology, now),
-            Change::HandOff(node) => return Rejoin::new(node, RejoinKind::HandOff).start(topology, now),
-            Change::Restore(node) => return Rejoin::new(node, RejoinKind::OfflineRestore).start(topology, now),
+            Change::Clear(before) => {
+                return Rebalance::clearing(before).start_at_fence(topology, now);
+            }
+            Change::HandOff(node) => {
+                return Rejoin::new(node, RejoinKind::HandOff).start(topology, now);
+            }
+            Change::Restore(node) => {
+                return Rejoin::new(node, RejoinKind::OfflineRestore).start(topology, now);
+            }
             Change::Repair => return RingChange::repair_before(topology, Time::NEVER, now),
         }
         Rebalance::default().start(Arc::new(Topology::new(record)), now)
     }
 
-    /// Continues the change that is in progress in `topology`, after a crash of the leader or of the whole process.
+    /// Continues the change that is in progress in `topology`, after a crash of the leader or of
+    /// the whole process.
     pub fn resume(topology: Arc<Topology>, now: Time) -> RingChange {
         assert!(topology.stage().is_some(), "there is a change to resume");
         Rebalance::resumed().start(topology, now)
@@ -191,25 +214,29 @@ impl RingChange {
         Rebalance::default().start_at_fence(topology, now)
     }
 
-    /// Starts a [`Change::Restore`] in a cluster that serves clients. It publishes the same ring under the next epoch.
+    /// Starts a [`Change::Restore`] in a cluster that serves clients. It publishes the same ring
+    /// under the next epoch.
     ///
-    /// The change aborts if too few replicas are healthy while one that may still have data is silent. `node` then
-    /// stays recovering, and the driver tries again later.
+    /// The change aborts if too few replicas are healthy while one that may still have data is
+    /// silent. `node` then stays recovering, and the driver tries again later.
     pub(crate) fn restore_online(topology: Arc<Topology>, node: NodeId, now: Time) -> RingChange {
         Rejoin::new(node, RejoinKind::OnlineRestore).start(topology, now)
     }
 
-    /// Starts a [`Change::Repair`] that raises no floor above `quiet`. No write before that time may be in progress.
+    /// Starts a [`Change::Repair`] that raises no floor above `quiet`. No write before that time
+    /// may be in progress.
     pub(crate) fn repair_before(topology: Arc<Topology>, quiet: Time, now: Time) -> RingChange {
         Repair::new(quiet, false).start(topology, now)
     }
 
-    /// Raises the floors of all ranges to `quiet` without a comparison. All owners must hold every earlier write.
+    /// Raises the floors of all ranges to `quiet` without a comparison. All owners must hold every
+    /// earlier write.
     pub fn collect_garbage(topology: Arc<Topology>, quiet: Time, now: Time) -> RingChange {
         Repair::new(quiet, true).start(topology, now)
     }
 
-    /// Sets the time after which a node counts as silent, and how much is compared and streamed at once.
+    /// Sets the time after which a node counts as silent, and how much is compared and streamed at
+    /// once.
     pub fn configure(&mut self, timeout: Duration, limits: Limits) {
         self.run.timeout = timeout;
         self.run.limits = limits;
@@ -248,7 +275,8 @@ impl RingChange {
             return;
         }
         match self.machine {
-            // The other nodes learn this topology through gossip, so a restore need not wait for those that are down.
+            // The other nodes learn this topology through gossip, so a restore need not wait for
+            // those that are down.
             ChangeMachine::Rejoin(_) => self.run.fence_again(),
             _ => self.run.fence_all(),
         }
@@ -261,7 +289,8 @@ impl RingChange {
 
     /// Reports that an [awaited](RingChange::awaits) answer came from a new run of `node`.
     ///
-    /// The restart may have lost whatever the node had received or confirmed, so the stage is repeated from its fence.
+    /// The restart may have lost whatever the node had received or confirmed, so the stage is
+    /// repeated from its fence.
     pub(crate) fn on_restart(&mut self, node: NodeId) {
         match &mut self.machine {
             ChangeMachine::Rebalance(_) => {}
@@ -280,7 +309,8 @@ impl RingChange {
 
         let run = &mut self.run;
         if answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. })) {
-            // The node may accept the request once it has been restarted, so the request stays in flight.
+            // The node may accept the request once it has been restarted, so the request stays in
+            // flight.
             self.on_silence(from);
             return;
         }
@@ -294,7 +324,8 @@ impl RingChange {
         run.on_progress(from);
 
         match (reply, sent.stream, &mut self.machine) {
-            // This answers the fence that was sent in place of the request. The request itself is still to be served.
+            // This answers the fence that was sent in place of the request. The request itself is
+            // still to be served.
             (reply, ..) if sent.is_behind => {
                 run.on_fenced(from, reply);
                 run.send_again(sent, false);
@@ -312,7 +343,8 @@ impl RingChange {
         }
     }
 
-    /// Records the latency of a client request to `node`. Streams [slow down](super::pacing) when clients are waiting.
+    /// Records the latency of a client request to `node`. Streams [slow down](super::pacing) when
+    /// clients are waiting.
     pub(crate) fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
         self.run.pace.on_client_answer(now, node, took);
     }
@@ -322,7 +354,8 @@ impl RingChange {
         self.run.wake_at()
     }
 
-    /// Resends unanswered requests. Continues without silent nodes if a majority is enough, or aborts.
+    /// Resends unanswered requests. Continues without silent nodes if a majority is enough, or
+    /// aborts.
     pub fn on_time(&mut self, now: Time) {
         for node in self.run.on_time(now) {
             self.on_silence(node);
@@ -345,8 +378,8 @@ impl RingChange {
         }
     }
 
-    /// Stops waiting for `nodes`, which the operator has stopped permanently. Does nothing unless the change can no
-    /// longer abort and [waits](RingChange::waits_for) for one of them.
+    /// Stops waiting for `nodes`, which the operator has stopped permanently. Does nothing unless
+    /// the change can no longer abort and [waits](RingChange::waits_for) for one of them.
     pub(crate) fn give_up_on(&mut self, nodes: &BTreeSet<NodeId>) {
         if !self.run.topology.record().can_abort() && !self.waits_for().is_disjoint(nodes) {
             self.run.given_up.extend(nodes);
@@ -376,27 +409,39 @@ impl RingChange {
         self.run.topology.stage()
     }
 
-    /// Returns the progress, from 0 to 100. Streams take most of the time, so they take most of the scale.
+    /// Returns the progress, from 0 to 100. Streams take most of the time, so they take most of the
+    /// scale.
     pub fn percent(&self) -> u8 {
-        let streamed = |from: usize, to: usize| from + (to - from) * self.run.finished / self.run.streams.len().max(1);
+        let streamed = |from: usize, to: usize| {
+            from + (to - from) * self.run.finished / self.run.streams.len().max(1)
+        };
         let percent = match (self.stage(), &self.run.phase) {
             (_, ChangePhase::Over(_)) => 100,
             (Some(Stage::Fencing), _) => 5,
             (Some(Stage::Copying), ChangePhase::Stream | ChangePhase::Sync) => streamed(10, 70),
             (Some(Stage::Copying), _) => 10,
             (Some(Stage::ReadBoth), _) => 75,
-            (Some(Stage::Retiring), ChangePhase::Stream | ChangePhase::Sync | ChangePhase::Finish) => streamed(80, 95),
+            (
+                Some(Stage::Retiring),
+                ChangePhase::Stream | ChangePhase::Sync | ChangePhase::Finish,
+            ) => streamed(80, 95),
             (Some(Stage::Retiring), _) => 80,
-            (None, ChangePhase::Fence | ChangePhase::Digest | ChangePhase::Promise) if self.is_repair() => 10,
+            (None, ChangePhase::Fence | ChangePhase::Digest | ChangePhase::Promise)
+                if self.is_repair() =>
+            {
+                10
+            }
             (None, ChangePhase::Stream) => streamed(10, 90),
             (None, _) => 95,
         };
         u8::try_from(percent).unwrap_or(100)
     }
 
-    /// Returns true if the ring is final: once its topology is committed, the change only has to announce it.
+    /// Returns true if the ring is final: once its topology is committed, the change only has to
+    /// announce it.
     pub(crate) fn only_announces(&self) -> bool {
-        self.stage().is_none() && matches!(&self.machine, ChangeMachine::Rebalance(machine) if !machine.has_to_clear())
+        self.stage().is_none()
+            && matches!(&self.machine, ChangeMachine::Rebalance(machine) if !machine.has_to_clear())
     }
 
     /// Returns true if this is a [`Change::Repair`].
@@ -404,7 +449,8 @@ impl RingChange {
         matches!(self.machine, ChangeMachine::Repair(_))
     }
 
-    /// Returns the silent nodes that block the change. Returns none while a reply from another node is pending.
+    /// Returns the silent nodes that block the change. Returns none while a reply from another node
+    /// is pending.
     pub fn waits_for(&self) -> BTreeSet<NodeId> {
         let pending: BTreeSet<NodeId> = self.run.inflight.values().map(|sent| sent.to).collect();
         if pending.is_subset(&self.run.silent) { pending } else { BTreeSet::new() }

@@ -1,11 +1,12 @@
 //! Golden scripts for the state machines of this module.
 //!
-//! A script is a file in a machine's `scripts/` directory. It has blocks of commands, each followed by `---` and the
-//! machine's output ([goldenscript](https://docs.rs/goldenscript)). The enum in the machine's `tests/scripts.rs` lists
-//! its commands.
+//! A script is a file in a machine's `scripts/` directory. It has blocks of commands, each followed
+//! by `---` and the machine's output ([goldenscript](https://docs.rs/goldenscript)). The enum in
+//! the machine's `tests/scripts.rs` lists its commands.
 //!
-//! To add a script, write the commands and `---`, begin with a comment that says why it matters, and add its name to
-//! the machine's `scripts!`. Never type the output. Generate it, then review it with `git diff`:
+//! To add a script, write the commands and `---`, begin with a comment that says why it matters,
+//! and add its name to the machine's `scripts!`. Never type the output. Generate it, then review it
+//! with `git diff`:
 //!
 //! ```sh
 //! UPDATE_GOLDENFILES=1 cargo test --lib protocol::operation::tests::scripts
@@ -27,8 +28,8 @@ pub trait Scripted: Default {
     fn run(&mut self, command: Self::Command, context: &Context) -> Vec<String>;
 }
 
-/// Defines one test for each script in `src/core/protocol/$machine/scripts/`, and one that fails if a script is not
-/// listed.
+/// Defines one test for each script in `src/core/protocol/$machine/scripts/`, and one that fails if
+/// a script is not listed.
 macro_rules! scripts {
     ($runner:ty, $machine:literal, [$($script:ident),+ $(,)?]) => {
         $(
@@ -49,14 +50,20 @@ pub(crate) use scripts;
 /// Runs a script, and compares its output with the one in the file.
 pub fn run<S: Scripted>(machine: &str, script: &str) {
     let path = script_directory(machine).join(script);
-    assert!(std::fs::read_to_string(&path).unwrap().starts_with("# "), "{script} must first say why it matters");
+    assert!(
+        std::fs::read_to_string(&path).unwrap().starts_with("# "),
+        "{script} must first say why it matters"
+    );
     goldenscript::run(&mut Transcript(S::default()), path).unwrap();
 }
 
 pub fn assert_listed(machine: &str, listed: &[&str]) {
     for file in std::fs::read_dir(script_directory(machine)).unwrap() {
         let name = file.unwrap().file_name().into_string().unwrap();
-        assert!(name.starts_with('.') || listed.contains(&name.as_str()), "add `{name}` to `scripts!` of {machine}");
+        assert!(
+            name.starts_with('.') || listed.contains(&name.as_str()),
+            "add `{name}` to `scripts!` of {machine}"
+        );
     }
 }
 

@@ -1,39 +1,46 @@
 //! Multi-key transactions: atomic and strictly serializable.
 //!
-//! They are built on gets, puts and [updates](super::operation) of single keys, which are linearizable. A transaction
-//! leaves an *intent* beside the old value of each key that it writes. Its *record*, a hidden key, decides whether the
-//! intents count. The scheme is that of Percolator (Peng and Dabek, 2010) and CockroachDB, with one version of each key
-//! and optimistic validation (Kung and Robinson, 1981).
+//! They are built on gets, puts and [updates](super::operation) of single keys, which are
+//! linearizable. A transaction leaves an *intent* beside the old value of each key that it writes.
+//! Its *record*, a hidden key, decides whether the intents count. The scheme is that of Percolator
+//! (Peng and Dabek, 2010) and CockroachDB, with one version of each key and optimistic validation
+//! (Kung and Robinson, 1981).
 //!
 //! ```text
-//! no record --create--> pending --commit--> committed --apply the intents, then delete--> no record
+//! no record --create--> pending --commit--> committed --apply intents, then delete--> no record
 //!                          +------abort---> no record (remaining intents count as aborted)
 //! ```
 //!
 //! 1. **Read** the keys, and check the conditions.
 //! 2. **Create the record**, as pending. It lists the written keys.
-//! 3. **Place an intent** on each written key. The key's *id*, the version that readers see, does not change.
-//! 4. **Validate.** Each key that was read must have the same id, and each written key must still have the intent: a
-//!    plain put replaces it. The transaction takes effect between steps 3 and 4.
-//! 5. **Commit**: change the record from pending to committed. To abort is to delete a pending record.
+//! 3. **Place an intent** on each written key. The key's *id*, the version that readers see, does
+//!    not change.
+//! 4. **Validate.** Each key that was read must have the same id, and each written key must still
+//!    have the intent: a plain put replaces it. The transaction takes effect between steps 3 and 4.
+//! 5. **Commit**: change the record from pending to committed. To abort is to delete a pending
+//!    record.
 //! 6. **Resolve** each intent into a value, and delete the record last.
 //!
-//! A transaction that only reads needs steps 1 and 4. One that names a single key needs step 1 and one write.
+//! A transaction that only reads needs steps 1 and 4. One that names a single key needs step 1 and
+//! one write.
 //!
 //! # Dead coordinators
-//! A request that finds an intent has it [resolved](Procedure::unblock), and reads the key again. A pending transaction
-//! gets enough time for its round trips, and is then aborted. An older transaction that holds intents itself does not
-//! wait, which prevents deadlock ("wound-wait", Rosenkrantz et al., 1978). Replicas [sweep](Procedure::sweep) the
-//! remaining transactions. Safety never depends on a timeout: the record alone decides.
+//! A request that finds an intent has it [resolved](Procedure::unblock), and reads the key again. A
+//! pending transaction gets enough time for its round trips, and is then aborted. An older
+//! transaction that holds intents itself does not wait, which prevents deadlock ("wound-wait",
+//! Rosenkrantz et al., 1978). Replicas [sweep](Procedure::sweep) the remaining transactions. Safety
+//! never depends on a timeout: the record alone decides.
 //!
 //! # Clean-up
-//! Clean-up outlives the request that started it. On a slow network it takes longer than the request timeout, and would
-//! otherwise never finish. A request only waits for it ([`Demand::Unblock`]), and a commit that runs out of time moves
-//! it to the background ([`Demand::Defer`]). Several nodes may clean up the same keys, so a contended step backs off
-//! and then checks whether it is still needed.
+//! Clean-up outlives the request that started it. On a slow network it takes longer than the
+//! request timeout, and would otherwise never finish. A request only waits for it
+//! ([`Demand::Unblock`]), and a commit that runs out of time moves it to the background
+//! ([`Demand::Defer`]). Several nodes may clean up the same keys, so a contended step backs off and
+//! then checks whether it is still needed.
 //!
 //! # Driving it
-//! A [`Procedure`] does no I/O. Call [`Procedure::resume`], carry out its [`Demand`], and resume it with the results.
+//! A [`Procedure`] does no I/O. Call [`Procedure::resume`], carry out its [`Demand`], and resume it
+//! with the results.
 
 mod coroutine;
 mod record;
@@ -46,13 +53,15 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use self::coroutine::Context;
 pub use self::coroutine::Phase;
-pub(crate) use self::coroutine::{Blocker, Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess};
+pub(crate) use self::coroutine::{
+    Blocker, Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess,
+};
 use self::record::Record;
 pub use self::record::is_committed;
 use crate::types::sync::Arc;
 use crate::types::{
-    Condition, Duration, Entry, Found, Intent, IntentChange, Key, KeyChange, KeyWrite, LimitError, Limits,
-    MAX_TRANSACTION_READ_BYTES, Time, Transaction, TransactionId, Version,
+    Condition, Duration, Entry, Found, Intent, IntentChange, Key, KeyChange, KeyWrite, LimitError,
+    Limits, MAX_TRANSACTION_READ_BYTES, Time, Transaction, TransactionId, Version,
 };
 
 /// The result of a [`Procedure`]: for a transaction, the values of its reads.
@@ -80,10 +89,12 @@ impl From<Box<StepFailure>> for TransactionError {
 }
 
 impl Procedure<Conclusion> {
-    /// Runs a transaction, and repeats it after a conflict. It takes `window` keys at a time. For `max_wait` see
-    /// [`Blocker`].
+    /// Runs a transaction, and repeats it after a conflict. It takes `window` keys at a time. For
+    /// `max_wait` see [`Blocker`].
     pub fn commit(transaction: Arc<Transaction>, max_wait: Duration, window: usize) -> Self {
-        Procedure::new(|context| async move { Coordinator { context, max_wait, window }.run(&transaction).await })
+        Procedure::new(|context| async move {
+            Coordinator { context, max_wait, window }.run(&transaction).await
+        })
     }
 
     /// Waits until a blocker's intents are resolved, so that a request can continue.
@@ -91,8 +102,8 @@ impl Procedure<Conclusion> {
         Procedure::new(|context| async move { conclusion(context.unblock(blocker).await) })
     }
 
-    /// Decides a blocker, and resolves its intents. The keys must be read again: if the record is missing, the
-    /// transaction may also have committed and cleaned up meanwhile.
+    /// Decides a blocker, and resolves its intents. The keys must be read again: if the record is
+    /// missing, the transaction may also have committed and cleaned up meanwhile.
     pub(crate) fn unblock(Blocker { transaction, keys, max_wait }: Blocker) -> Self {
         Procedure::new(|context| async move {
             let coordinator = Coordinator::new(context, max_wait);
@@ -103,23 +114,27 @@ impl Procedure<Conclusion> {
 
     /// Finishes abandoned transactions. Each comes with the keys known to hold its intents.
     pub(crate) fn finish(transactions: BTreeMap<TransactionId, Vec<Key>>) -> Self {
-        Procedure::new(
-            |context| async move { Coordinator::new(context, Duration::ZERO).finish_all(transactions).await },
-        )
+        Procedure::new(|context| async move {
+            Coordinator::new(context, Duration::ZERO).finish_all(transactions).await
+        })
     }
 
-    /// Like [`Procedure::finish`], but runs alongside clients: it handles a few keys at a time, and waits for
-    /// transactions that are merely slow.
+    /// Like [`Procedure::finish`], but runs alongside clients: it handles a few keys at a time, and
+    /// waits for transactions that are merely slow.
     pub(crate) fn sweep(transactions: BTreeMap<TransactionId, Vec<Key>>, window: usize) -> Self {
         Procedure::new(|context| async move {
-            Coordinator::in_background(context, max_wait(Duration::MAX), window).finish_all(transactions).await
+            Coordinator::in_background(context, max_wait(Duration::MAX), window)
+                .finish_all(transactions)
+                .await
         })
     }
 
     /// Decides and cleans up a transaction on `keys` whose commit was indeterminate.
     fn settle(id: TransactionId, keys: Vec<Key>, window: usize) -> Self {
         Procedure::new(|context| async move {
-            conclusion(Coordinator::in_background(context, Duration::ZERO, window).finish(id, keys).await)
+            conclusion(
+                Coordinator::in_background(context, Duration::ZERO, window).finish(id, keys).await,
+            )
         })
     }
 
@@ -127,7 +142,9 @@ impl Procedure<Conclusion> {
     fn clean_up(id: TransactionId, record: Record, window: usize) -> Self {
         Procedure::new(|context| async move {
             conclusion(
-                Coordinator::in_background(context, Duration::ZERO, window).clean_up(id, &record, &record.keys).await,
+                Coordinator::in_background(context, Duration::ZERO, window)
+                    .clean_up(id, &record, &record.keys)
+                    .await,
             )
         })
     }
@@ -142,7 +159,9 @@ impl Procedure<Result<bool, Box<StepFailure>>> {
     /// Returns whether a transaction has committed, aborting it if it is still pending.
     pub(crate) fn decide(transaction: TransactionId) -> Self {
         Procedure::new(|context| async move {
-            let record = Coordinator::new(context, Duration::ZERO).decide(transaction, Duration::ZERO).await?;
+            let record = Coordinator::new(context, Duration::ZERO)
+                .decide(transaction, Duration::ZERO)
+                .await?;
             Ok(record.is_committed)
         })
     }
@@ -157,8 +176,8 @@ struct Coordinator {
     window: usize,
 }
 
-/// The state of a key that validation compares: its id, and whether it has a value. A missing key's id is its floor, so
-/// that a write is noticed even if it was deleted and purged since.
+/// The state of a key that validation compares: its id, and whether it has a value. A missing key's
+/// id is its floor, so that a write is noticed even if it was deleted and purged since.
 type KeyState = (Version, bool);
 
 impl Coordinator {
@@ -190,22 +209,34 @@ impl Coordinator {
             // A single read is linearizable on its own, so it needs no validation.
             None if is_on_one_key => {}
             None => self.validate(None, &seen, &[]).await?,
-            Some((key, write)) if is_on_one_key => self.write_one(key, write, seen.get(key)).await?,
+            Some((key, write)) if is_on_one_key => {
+                self.write_one(key, write, seen.get(key)).await?
+            }
             Some(_) => self.write_all(id, transaction, &seen).await?,
         }
         Ok(values)
     }
 
-    /// Step 1. Returns the state of each key that is read or has a condition, and the values of the reads.
-    async fn read(&self, transaction: &Transaction) -> Result<(BTreeMap<Key, KeyState>, Vec<Found>), TransactionError> {
-        let mut values: BTreeMap<&Key, Found> = transaction.reads.iter().map(|key| (key, None)).collect();
-        let keys: BTreeSet<Key> = transaction.conditions.keys().chain(&transaction.reads).cloned().collect();
+    /// Step 1. Returns the state of each key that is read or has a condition, and the values of the
+    /// reads.
+    async fn read(
+        &self,
+        transaction: &Transaction,
+    ) -> Result<(BTreeMap<Key, KeyState>, Vec<Found>), TransactionError> {
+        let mut values: BTreeMap<&Key, Found> =
+            transaction.reads.iter().map(|key| (key, None)).collect();
+        let keys: BTreeSet<Key> =
+            transaction.conditions.keys().chain(&transaction.reads).cloned().collect();
         let mut seen = BTreeMap::new();
         let mut size = 0;
 
         let note = |key: &Key, entry: &Entry, now: Time| {
             let found = entry.visible(now).map(|value| (value.clone(), entry.id()));
-            if transaction.conditions.get(key).is_some_and(|condition| !condition.holds(found.as_ref())) {
+            if transaction
+                .conditions
+                .get(key)
+                .is_some_and(|condition| !condition.holds(found.as_ref()))
+            {
                 return Err(TransactionError::Condition { key: key.clone(), found });
             }
             seen.insert(key.clone(), (entry.id(), found.is_some()));
@@ -217,14 +248,20 @@ impl Coordinator {
         };
         self.each_key(Phase::Read, &Vec::from_iter(keys), None, |_| KeyStep::Get, note).await?;
 
-        let values: Vec<Found> = transaction.reads.iter().map(|key| values.get(key).cloned().flatten()).collect();
+        let values: Vec<Found> =
+            transaction.reads.iter().map(|key| values.get(key).cloned().flatten()).collect();
         // A key may be named many times.
         check_read_size(values.iter().flatten().map(|(value, _)| value.len()).sum())?;
         Ok((seen, values))
     }
 
     /// Writes a transaction's only key, provided that its state still matches `seen`.
-    async fn write_one(&self, key: &Key, write: &KeyWrite, seen: Option<&KeyState>) -> Result<(), TransactionError> {
+    async fn write_one(
+        &self,
+        key: &Key,
+        write: &KeyWrite,
+        seen: Option<&KeyState>,
+    ) -> Result<(), TransactionError> {
         let value = write.value.clone();
         let expires = write.expires(self.context.clocks().now);
         let step = match seen {
@@ -283,13 +320,15 @@ impl Coordinator {
         let now = self.context.clocks().now;
         let place = |key: &Key| {
             let write = &transaction.writes[key];
-            let intent = Intent { transaction: id, value: write.value.clone(), expires: write.expires(now) };
+            let intent =
+                Intent { transaction: id, value: write.value.clone(), expires: write.expires(now) };
             KeyStep::Intent(IntentChange::Place(intent))
         };
         self.each_key(Phase::PlaceIntents, written, Some(id), place, |_, _, _| Ok(())).await
     }
 
-    /// Step 4: checks that the `seen` keys are unchanged, and that the sorted `written` keys still have their intents.
+    /// Step 4: checks that the `seen` keys are unchanged, and that the sorted `written` keys still
+    /// have their intents.
     async fn validate(
         &self,
         own: Option<TransactionId>,
@@ -298,7 +337,9 @@ impl Coordinator {
     ) -> Result<(), TransactionError> {
         let keys: BTreeSet<Key> = seen.keys().chain(written).cloned().collect();
         let check = |key: &Key, entry: &Entry, now: Time| {
-            let has_changed = seen.get(key).is_some_and(|state| *state != (entry.id(), entry.visible(now).is_some()));
+            let has_changed = seen
+                .get(key)
+                .is_some_and(|state| *state != (entry.id(), entry.visible(now).is_some()));
             let has_lost_intent = entry.intent().is_none() && written.binary_search(key).is_ok();
             if has_changed || has_lost_intent { Err(TransactionError::Conflict) } else { Ok(()) }
         };
@@ -310,24 +351,39 @@ impl Coordinator {
         match self.context.run_one(Phase::Commit, key, step).await {
             Ok(StepSuccess { has_written: true, .. }) => Ok(()),
             Ok(_) => Err(TransactionError::Conflict),
-            Err(failure) if failure.may_have_written() => Err(TransactionError::Indeterminate(failure)),
+            Err(failure) if failure.may_have_written() => {
+                Err(TransactionError::Indeterminate(failure))
+            }
             Err(failure) => Err(TransactionError::Failed(failure)),
         }
     }
 
-    /// Step 6, for a transaction that has committed, or never will. `keys` are those that may have its intent.
-    async fn clean_up(&self, id: TransactionId, record: &Record, keys: &[Key]) -> Result<(), Box<StepFailure>> {
+    /// Step 6, for a transaction that has committed, or never will. `keys` are those that may have
+    /// its intent.
+    async fn clean_up(
+        &self,
+        id: TransactionId,
+        record: &Record,
+        keys: &[Key],
+    ) -> Result<(), Box<StepFailure>> {
         let resolved = self.resolve(id, record.is_committed, keys).await;
-        // An intent without a record counts as aborted, so a committed record must outlast all its intents.
+        // An intent without a record counts as aborted, so a committed record must outlast all its
+        // intents.
         if resolved.is_ok() || !record.is_committed {
-            // Delete the record even if it is already gone, for the replicas that missed the deletion.
+            // Delete the record even if it is already gone, for the replicas that missed the
+            // deletion.
             self.context.run_one(Phase::DeleteRecord, &Key::record(id), record.delete()).await?;
         }
         resolved
     }
 
     /// Resolves as many of the intents on `keys` as it can.
-    async fn resolve(&self, id: TransactionId, is_committed: bool, keys: &[Key]) -> Result<(), Box<StepFailure>> {
+    async fn resolve(
+        &self,
+        id: TransactionId,
+        is_committed: bool,
+        keys: &[Key],
+    ) -> Result<(), Box<StepFailure>> {
         let mut result = Ok(());
         for window in keys.chunks(self.window) {
             result = result.and(self.resolve_window(id, is_committed, window.to_vec()).await);
@@ -348,7 +404,8 @@ impl Coordinator {
             let started = self.context.clocks().now;
             let steps = keys.drain(..).map(|key| (key, step.clone())).collect();
             let mut contended = Vec::new();
-            for failure in self.context.run(phase, steps).await.into_iter().filter_map(Result::err) {
+            for failure in self.context.run(phase, steps).await.into_iter().filter_map(Result::err)
+            {
                 if !failure.is_contended() || defeats == MAX_DEFEATS {
                     return Err(failure);
                 }
@@ -362,7 +419,9 @@ impl Coordinator {
             defeats += 1;
             // The competitor may have resolved them. A get checks that without taking a ballot.
             let gets = contended.iter().map(|key| (key.clone(), KeyStep::Get)).collect();
-            for (key, result) in contended.into_iter().zip(self.context.run(Phase::Read, gets).await) {
+            for (key, result) in
+                contended.into_iter().zip(self.context.run(Phase::Read, gets).await)
+            {
                 if result?.entry.intent().is_some_and(|intent| intent.transaction == id) {
                     keys.push(key);
                 }
@@ -371,7 +430,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Backs off after a contended step. The limit is the step's duration, doubled for each of the earlier `defeats`.
+    /// Backs off after a contended step. The limit is the step's duration, doubled for each of the
+    /// earlier `defeats`.
     async fn give_way(&self, started: Time, defeats: u32) {
         let Clocks { now, version } = self.context.clocks();
         let limit = now.since(started).max(FIRST_PAUSE).times(1 << defeats).min(MAX_RIVAL_PAUSE);
@@ -380,8 +440,8 @@ impl Coordinator {
         self.context.pause(Duration::from_micros(1 + random % limit.as_micros())).await;
     }
 
-    /// Runs `step` on each key, and passes the entry and the time to `visit`. If the entry has an intent of a
-    /// transaction other than `own`, resolves the intent and repeats the step.
+    /// Runs `step` on each key, and passes the entry and the time to `visit`. If the entry has an
+    /// intent of a transaction other than `own`, resolves the intent and repeats the step.
     async fn each_key(
         &self,
         phase: Phase,
@@ -401,15 +461,20 @@ impl Coordinator {
                 for (key, result) in open.drain(..).zip(results) {
                     let entry = result?.entry;
                     match entry.intent().map(|intent| intent.transaction) {
-                        Some(other) if Some(other) != own => blocked.entry(other).or_default().push(key),
+                        Some(other) if Some(other) != own => {
+                            blocked.entry(other).or_default().push(key)
+                        }
                         _ => visit(&key, &entry, now)?,
                     }
                 }
                 for (other, keys) in blocked {
-                    // Wound-wait: only the younger transaction waits, so two can never wait for each other.
+                    // Wound-wait: only the younger transaction waits, so two can never wait for
+                    // each other.
                     let is_older = own.is_some_and(|own| own < other);
                     let max_wait = if is_older { Duration::ZERO } else { self.max_wait };
-                    self.context.unblock(Blocker { transaction: other, keys: keys.clone(), max_wait }).await?;
+                    self.context
+                        .unblock(Blocker { transaction: other, keys: keys.clone(), max_wait })
+                        .await?;
                     open.extend(keys);
                 }
             }
@@ -433,10 +498,16 @@ impl Coordinator {
         self.clean_up(id, &record, &Vec::from_iter(keys)).await
     }
 
-    /// Returns the final record of a transaction. Aborts it if it is still pending after its [`pending_timeout`].
-    async fn decide(&self, id: TransactionId, max_wait: Duration) -> Result<Record, Box<StepFailure>> {
+    /// Returns the final record of a transaction. Aborts it if it is still pending after its
+    /// [`pending_timeout`].
+    async fn decide(
+        &self,
+        id: TransactionId,
+        max_wait: Duration,
+    ) -> Result<Record, Box<StepFailure>> {
         let key = Key::record(id);
-        // The other coordinator's clock may be ahead, so from here on the age is the sum of the waits.
+        // The other coordinator's clock may be ahead, so from here on the age is the sum of the
+        // waits.
         let mut age = self.context.clocks().now.since(id.version.time);
         let mut pause = FIRST_PAUSE;
         let (mut reads, mut read_time) = (0, Duration::ZERO);
@@ -444,7 +515,9 @@ impl Coordinator {
         loop {
             let started = self.context.clocks().now;
             let entry = self.context.run_one(Phase::ReadRecord, &key, KeyStep::Get).await?.entry;
-            let Some(record) = entry.value.as_deref().and_then(Record::decode) else { return Ok(Record::default()) };
+            let Some(record) = entry.value.as_deref().and_then(Record::decode) else {
+                return Ok(Record::default());
+            };
             if record.is_committed {
                 return Ok(record);
             }
@@ -461,11 +534,14 @@ impl Coordinator {
                 continue;
             }
 
-            // The condition fails if the transaction has just committed. The next read shows the outcome either way.
+            // The condition fails if the transaction has just committed. The next read shows the
+            // outcome either way.
             match self.context.run_one(Phase::Abort, &key, record.delete()).await {
                 Ok(StepSuccess { has_written: true, .. }) => return Ok(record),
                 Ok(_) => {}
-                Err(failure) if !failure.is_contended() || defeats == MAX_DEFEATS => return Err(failure),
+                Err(failure) if !failure.is_contended() || defeats == MAX_DEFEATS => {
+                    return Err(failure);
+                }
                 Err(_) => {
                     self.give_way(now, defeats).await;
                     defeats += 1;
@@ -481,13 +557,15 @@ fn check_read_size(size: usize) -> Result<(), TransactionError> {
     if size > max { Err(TransactionError::TooLarge(too_large)) } else { Ok(()) }
 }
 
-/// Returns a random backoff whose limit doubles with each conflict. The hash of the unique id supplies the randomness.
+/// Returns a random backoff whose limit doubles with each conflict. The hash of the unique id
+/// supplies the randomness.
 fn backoff(id: TransactionId, conflicts: u32) -> Duration {
     let limit = FIRST_PAUSE.as_micros() << conflicts.min(MAX_DOUBLINGS);
     Duration::from_micros(1 + xxh3_64(&id.token.0.to_le_bytes()) % limit)
 }
 
-/// Returns the age up to which a transaction may stay pending, if a read of its record takes `round_trip`.
+/// Returns the age up to which a transaction may stay pending, if a read of its record takes
+/// `round_trip`.
 fn pending_timeout(max_wait: Duration, round_trip: Duration, record: &Record) -> Duration {
     if max_wait == Duration::ZERO {
         return Duration::ZERO;
@@ -503,7 +581,8 @@ pub(crate) fn max_wait(timeout: Duration) -> Duration {
 
 /// The default limit on keys whose steps run concurrently.
 pub(crate) const WINDOW: usize = Limits::DEFAULT.transaction_window;
-/// The limit for background clean-up. It is small because client requests queue behind every replica's sweep.
+/// The limit for background clean-up. It is small because client requests queue behind every
+/// replica's sweep.
 const BACKGROUND_WINDOW: usize = 8;
 /// A commit is decided after seven round trips. Some may have to be repeated.
 const PENDING_ROUND_TRIPS: u64 = 10;
@@ -519,5 +598,6 @@ const FIRST_PAUSE: Duration = Duration::from_millis(4);
 const MAX_PAUSE: Duration = Duration::from_millis(32);
 /// Caps the backoff at 128 ms.
 const MAX_DOUBLINGS: u32 = 5;
-/// More attempts than fit into the default timeout. The limit matters only if the driver has no deadline.
+/// More attempts than fit into the default timeout. The limit matters only if the driver has no
+/// deadline.
 const MAX_ATTEMPTS: u32 = 64;

@@ -2,9 +2,10 @@
 //!
 //! Only the conversion between messages and bytes belongs here. Sockets are in `server`.
 //!
-//! [`Frames`] reads what [`Envelope::encode`] and [`PeerList::encode`] wrote, and reports any other bytes as a
-//! [`FrameError`]. Bit flips and truncation are detected, and nothing is decoded before its checksum is verified. Each
-//! message has exactly one encoding: padded numbers and trailing bytes are rejected.
+//! [`Frames`] reads what [`Envelope::encode`] and [`PeerList::encode`] wrote, and reports any other
+//! bytes as a [`FrameError`]. Bit flips and truncation are detected, and nothing is decoded before
+//! its checksum is verified. Each message has exactly one encoding: padded numbers and trailing
+//! bytes are rejected.
 //!
 //! # Format
 //! Numbers are little-endian. Frames follow each other without a separator.
@@ -21,13 +22,15 @@
 //! The content is made of the types in `protocol`. If you change one of them, raise [`VERSION`].
 //!
 //! # Caveats
-//! - A checksum is not a signature. Peers are trusted, except for input that would break the reader: keys, labels,
-//!   topologies and lists of ranges must be within their limits and in order.
-//! - A corrupt length can make a frame look [`FrameError::Incomplete`], so a reader that waits needs a deadline.
-//! - A decoded message takes less than a hundred times the memory of its frame. Decoding a topology also computes its
-//!   rings.
+//! - A checksum is not a signature. Peers are trusted, except for input that would break the
+//!   reader: keys, labels, topologies and lists of ranges must be within their limits and in order.
+//! - A corrupt length can make a frame look [`FrameError::Incomplete`], so a reader that waits
+//!   needs a deadline.
+//! - A decoded message takes less than a hundred times the memory of its frame. Decoding a topology
+//!   also computes its rings.
 //!
-//! Tests: `tests.rs` (pinned bytes, every truncation and bit flip) and `tests/integration/fuzzing/frames.rs`.
+//! Tests: `tests.rs` (pinned bytes, every truncation and bit flip) and
+//! `tests/integration/fuzzing/frames.rs`.
 
 mod content;
 mod frame;

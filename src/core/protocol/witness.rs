@@ -1,16 +1,19 @@
-//! Detects a node whose WAL was rolled back, for example because its directory was restored from a backup.
+//! Detects a node whose WAL was rolled back, for example because its directory was restored from a
+//! backup.
 //!
-//! Such a WAL is intact, so the node cannot detect the loss itself, but its peers can. Every message says how far the
-//! sender's WAL was synced at startup, and how far it is synced now. A *witness* is any peer that remembers the latter
-//! position. If the node later restarts below it, the witness ignores the node's messages and reports the rollback to
-//! it. Active Directory detects a "USN rollback" in the same way.
+//! Such a WAL is intact, so the node cannot detect the loss itself, but its peers can. Every
+//! message says how far the sender's WAL was synced at startup, and how far it is synced now. A
+//! *witness* is any peer that remembers the latter position. If the node later restarts below it,
+//! the witness ignores the node's messages and reports the rollback to it. Active Directory detects
+//! a "USN rollback" in the same way.
 //!
 //! # Caveats
-//! - Until it reaches a witness, the node serves its old data. It therefore gossips to several nodes at startup.
-//! - A rollback goes undetected if it affects all nodes, or if nothing was synced between the backup and the last
-//!   message.
-//! - A recovering node makes no claim: it knows that it has lost data. Its restore raises the epoch, so that its next
-//!   claim is above all earlier ones.
+//! - Until it reaches a witness, the node serves its old data. It therefore gossips to several
+//!   nodes at startup.
+//! - A rollback goes undetected if it affects all nodes, or if nothing was synced between the
+//!   backup and the last message.
+//! - A recovering node makes no claim: it knows that it has lost data. Its restore raises the
+//!   epoch, so that its next claim is above all earlier ones.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +24,8 @@ use crate::types::{Epoch, NodeId, RunId};
 /// The synced position of a WAL. It never decreases unless synced records are lost.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct WalMark {
-    /// The epoch of the last topology. It comes first, because sequence numbers start lower in a rebuilt WAL.
+    /// The epoch of the last topology. It comes first, because sequence numbers start lower in a
+    /// rebuilt WAL.
     pub epoch: Epoch,
     /// The last sequence number.
     pub sequence: u64,
@@ -41,7 +45,8 @@ pub struct WalClaim {
 pub struct Witness(BTreeMap<NodeId, (RunId, WalMark)>);
 
 impl Witness {
-    /// Returns `true` if an earlier run of `node` had synced past the position at which `run` started.
+    /// Returns `true` if an earlier run of `node` had synced past the position at which `run`
+    /// started.
     pub(crate) fn disproves(&self, node: NodeId, run: RunId, claim: &WalClaim) -> bool {
         self.0.get(&node).is_some_and(|(seen_in, seen)| *seen_in != run && claim.first < *seen)
     }
@@ -77,7 +82,8 @@ impl Witness {
     /// Parses the saved form. An invalid line is skipped.
     pub fn from_text(text: &str) -> Witness {
         let parse = |line: &str| {
-            let numbers: Vec<u64> = line.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
+            let numbers: Vec<u64> =
+                line.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
             let [node, run, epoch, sequence] = numbers[..] else { return None };
             let node = NodeId(node.try_into().ok()?);
             let mark = WalMark { epoch: Epoch(epoch), sequence };
@@ -122,6 +128,9 @@ mod tests {
     fn marks_round_trip_through_text() {
         let mut witness = Witness::default();
         witness.observe(NODE, RunId(u64::MAX), mark(3, 50));
-        assert_eq!(Witness::from_text(&format!("x\n1 2 3\n{}4294967296 1 1 1", witness.to_text())), witness);
+        assert_eq!(
+            Witness::from_text(&format!("x\n1 2 3\n{}4294967296 1 1 1", witness.to_text())),
+            witness
+        );
     }
 }

@@ -1,6 +1,7 @@
-//! A reference implementation of the ring: sort all tokens, walk from the key's hash, take the first distinct nodes. It
-//! is deliberately simple and shares no code with [`Ring`](super::Ring). Tests use it as an oracle, and ring changes
-//! use it to report the `minimum` that had to be copied.
+//! A reference implementation of the ring: sort all tokens, walk from the key's hash, take the
+//! first distinct nodes. It is deliberately simple and shares no code with [`Ring`](super::Ring).
+//! Tests use it as an oracle, and ring changes use it to report the `minimum` that had to be
+//! copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Checks the placement invariants (RING-1 to RING-5) against the naive ring. `topology/tests.rs` checks the plans.
+//! Checks the placement invariants (RING-1 to RING-5) against the naive ring. `topology/tests.rs`
+//! checks the plans.
 
 use std::collections::BTreeSet;
 
@@ -32,12 +33,17 @@ fn members() -> impl Strategy<Value = Vec<Member>> {
     let labels: Vec<&str> = vec!["a", "b", "c", "d", "e", "A", "node-1", "node-10"];
     let drawn = subsequence(labels, 0..=8).prop_shuffle();
     (drawn, prop::collection::vec(1_u16..=24, 8)).prop_map(|(labels, vnodes)| {
-        labels.iter().zip(vnodes).zip(0..).map(|((label, vnodes), id)| member(id, label, vnodes)).collect()
+        labels
+            .iter()
+            .zip(vnodes)
+            .zip(0..)
+            .map(|((label, vnodes), id)| member(id, label, vnodes))
+            .collect()
     })
 }
 
-/// Tokens of four members, crowded at both ends of the ring so that they often collide, are adjacent, or equal 0 or
-/// `u64::MAX`.
+/// Tokens of four members, crowded at both ends of the ring so that they often collide, are
+/// adjacent, or equal 0 or `u64::MAX`.
 fn crowded() -> impl Strategy<Value = Vec<(Token, usize)>> {
     let token = prop_oneof![0..6_u64, (u64::MAX - 5)..=u64::MAX, Just(1 << 63)];
     prop::collection::vec((token.prop_map(Token), 0..4_usize), 0..20)
@@ -61,7 +67,10 @@ fn find(moves: &[RangeMove], token: Token) -> Option<&RangeMove> {
 fn tokens_are_pinned() {
     let ring = Ring::of_members(&[member(1, "node1", 2), member(2, "A", 1)], 1);
     let tokens: Vec<_> = ring.tokens().map(|(token, node)| (token.0, node.0)).collect();
-    assert_eq!(tokens, [(6103015087786304694, 2), (7812143974691317952, 1), (8557237087023303560, 1)]);
+    assert_eq!(
+        tokens,
+        [(6103015087786304694, 2), (7812143974691317952, 1), (8557237087023303560, 1)]
+    );
 }
 
 #[test]
@@ -74,7 +83,12 @@ fn adding_vnodes_keeps_existing_tokens() {
 
 #[test]
 fn members_with_one_label_all_get_keys() {
-    let mut members = [member(1, "cache", 8), member(2, "cache", 8), member(3, "cache", 8), member(4, "spare", 8)];
+    let mut members = [
+        member(1, "cache", 8),
+        member(2, "cache", 8),
+        member(3, "cache", 8),
+        member(4, "spare", 8),
+    ];
     let ring = Ring::of_members(&members, 4);
     assert_eq!(ring.tokens().count(), 4 * 8);
     assert!(ring.ranges().all(|(_, owners)| owners.len() == 4));
@@ -88,7 +102,10 @@ fn smaller_label_wins_token_collision() {
     let claims = [(Token(7), &early), (Token(7), &late), (Token(9), &early)];
     for order in [[0, 1, 2], [1, 0, 2], [2, 1, 0]] {
         let ring = Ring::place(order.iter().map(|&at| claims[at]).collect(), 1);
-        assert_eq!(ring.tokens().collect::<Vec<_>>(), [(Token(7), NodeId(2)), (Token(9), NodeId(1))]);
+        assert_eq!(
+            ring.tokens().collect::<Vec<_>>(),
+            [(Token(7), NodeId(2)), (Token(9), NodeId(1))]
+        );
     }
 }
 
@@ -97,12 +114,16 @@ proptest! {
 
     #[test]
     fn placement_ignores_join_order_and_ids(
-        (joined, rejoined) in members().prop_flat_map(|members| (Just(members.clone()), Just(members).prop_shuffle())),
+        (joined, rejoined) in members()
+            .prop_flat_map(|members| (Just(members.clone()), Just(members).prop_shuffle())),
         copies in 1_u8..=7,
     ) {
         // The same labels and weights, numbered anew in another order.
-        let renumbered: Vec<_> =
-            rejoined.iter().zip(100..).map(|(old, id)| member(id, &old.label, old.vnodes)).collect();
+        let renumbered: Vec<_> = rejoined
+            .iter()
+            .zip(100..)
+            .map(|(old, id)| member(id, &old.label, old.vnodes))
+            .collect();
         let label_of = |node: NodeId, of: &[Member]| {
             of.iter().find(|member| member.id == node).expect("a member").label.clone()
         };
@@ -123,7 +144,9 @@ proptest! {
     #[test]
     fn tokens_are_sorted_unique_and_complete(members in members(), copies in 1_u8..=7) {
         let ring = Ring::of_members(&members, copies);
-        prop_assert!(ring.tokens().zip(ring.tokens().skip(1)).all(|((one, _), (two, _))| one < two));
+        prop_assert!(
+            ring.tokens().zip(ring.tokens().skip(1)).all(|((one, _), (two, _))| one < two)
+        );
         for member in &members {
             let held = ring.tokens().filter(|(_, node)| *node == member.id).count();
             prop_assert_eq!(held, usize::from(member.vnodes));
@@ -144,7 +167,8 @@ fn empty_ring_has_no_owners() {
 #[test]
 fn owners_start_at_next_token_clockwise() {
     let (a, b, c) = (member(1, "a", 1), member(2, "b", 1), member(3, "c", 1));
-    let ring = Ring::place(vec![(Token(10), &a), (Token(1 << 63), &b), (Token(u64::MAX - 1), &c)], 2);
+    let ring =
+        Ring::place(vec![(Token(10), &a), (Token(1 << 63), &b), (Token(u64::MAX - 1), &c)], 2);
     for (token, owners) in [
         (0, [1, 2]),
         (10, [1, 2]),
@@ -215,7 +239,8 @@ proptest! {
         let members = [member(8, "d", 1), member(9, "c", 1), member(2, "b", 1), member(5, "a", 1)];
         let naive: Vec<_> = claims.iter().map(|(token, at)| (token.0, &members[*at])).collect();
         let naive = NaiveRing::place(&naive, copies);
-        let ring = Ring::place(claims.iter().map(|(token, at)| (*token, &members[*at])).collect(), copies);
+        let ring =
+            Ring::place(claims.iter().map(|(token, at)| (*token, &members[*at])).collect(), copies);
         for token in borders(&[&ring]) {
             prop_assert_eq!(ring.owners(token), &naive.owners(token), "at {:?}", token);
         }
@@ -224,7 +249,8 @@ proptest! {
     #[test]
     fn ranges_cover_every_token_once(claims in crowded(), copies in 1_u8..=4) {
         let members = [member(8, "d", 1), member(9, "c", 1), member(2, "b", 1), member(5, "a", 1)];
-        let ring = Ring::place(claims.iter().map(|(token, at)| (*token, &members[*at])).collect(), copies);
+        let ring =
+            Ring::place(claims.iter().map(|(token, at)| (*token, &members[*at])).collect(), copies);
         let mut next = Some(0);
         for (range, owners) in ring.ranges() {
             prop_assert_eq!(Some(range.first.0), next);
@@ -240,20 +266,35 @@ proptest! {
 // A joining node is the only new owner of any token (RING-4).
 
 /// Checks `diff` by looking up the boundaries of both rings, and the tokens in `anywhere`.
-fn check_diff(old: &[Member], new: &[Member], copies: u8, anywhere: &[u64]) -> Result<(), TestCaseError> {
+fn check_diff(
+    old: &[Member],
+    new: &[Member],
+    copies: u8,
+    anywhere: &[u64],
+) -> Result<(), TestCaseError> {
     let (from, to) = (Ring::of_members(old, copies), Ring::of_members(new, copies));
     let (naive_from, naive_to) = (NaiveRing::new(old, copies), NaiveRing::new(new, copies));
     let moves = from.diff(&to);
     for token in borders(&[&from, &to]).into_iter().chain(anywhere.iter().copied().map(Token)) {
         let (before, after) = (naive_from.owners(token), naive_to.owners(token));
         let found = find(&moves, token).map(|moved| (moved.old, moved.new));
-        prop_assert_eq!(found, (!before.same_set(&after)).then_some((before, after)), "at {:?}", token);
+        prop_assert_eq!(
+            found,
+            (!before.same_set(&after)).then_some((before, after)),
+            "at {:?}",
+            token
+        );
     }
     for pair in moves.windows(2) {
         let (one, two) = (&pair[0], &pair[1]);
         prop_assert!(one.range.last < two.range.first, "not ascending: {:?} {:?}", one, two);
         let touching = one.range.last.0 + 1 == two.range.first.0;
-        prop_assert!(!touching || (one.old, one.new) != (two.old, two.new), "not joined: {:?} {:?}", one, two);
+        prop_assert!(
+            !touching || (one.old, one.new) != (two.old, two.new),
+            "not joined: {:?} {:?}",
+            one,
+            two
+        );
     }
     prop_assert!(moves.iter().all(|moved| moved.range.first <= moved.range.last));
     Ok(())
@@ -285,7 +326,10 @@ fn diff_coalesces_adjacent_ranges() {
     let range = TokenRange { first: Token(0), last: Token(20) };
     let tail = TokenRange { first: Token(41), last: Token(u64::MAX) };
     let (old, new) = (replicas(&[1]), replicas(&[2]));
-    assert_eq!(one.diff(&two), [RangeMove { range, old, new }, RangeMove { range: tail, old, new }]);
+    assert_eq!(
+        one.diff(&two),
+        [RangeMove { range, old, new }, RangeMove { range: tail, old, new }]
+    );
 }
 
 proptest! {
@@ -343,7 +387,12 @@ proptest! {
         for token in borders(&[&from, &to]) {
             let (before, after) = (*from.owners(token), *to.owners(token));
             let found = find(&moves, token).map(|moved| (moved.old, moved.new));
-            prop_assert_eq!(found, (!before.same_set(&after)).then_some((before, after)), "at {:?}", token);
+            prop_assert_eq!(
+                found,
+                (!before.same_set(&after)).then_some((before, after)),
+                "at {:?}",
+                token
+            );
         }
     }
 }
@@ -360,11 +409,13 @@ fn shares(members: &[Member]) -> Vec<f64> {
     members.iter().map(|member| owned(member.id) / 2_f64.powi(64)).collect()
 }
 
-/// A share of v among n*v uniform tokens is Beta(v, (n-1)v) distributed, so its coefficient of variation is
-/// sqrt((n-1)/(n*v+1)). Measured over 40 clusters, a sample strays from that by a few percent.
+/// A share of v among n*v uniform tokens is Beta(v, (n-1)v) distributed, so its coefficient of
+/// variation is sqrt((n-1)/(n*v+1)). Measured over 40 clusters, a sample strays from that by a few
+/// percent.
 #[test]
 fn share_variance_matches_beta_distribution() {
-    for (nodes, vnodes, tolerance) in [(3, 128, 0.25), (10, 128, 0.12), (50, 16, 0.08), (50, 1, 0.12), (4, 1_024, 0.2)]
+    for (nodes, vnodes, tolerance) in
+        [(3, 128, 0.25), (10, 128, 0.12), (50, 16, 0.08), (50, 1, 0.12), (4, 1_024, 0.2)]
     {
         let clusters = 40;
         let mut squares = 0.0;
@@ -390,12 +441,18 @@ fn shares_are_proportional_to_vnodes() {
     let vnodes = [128_u16, 256, 512, 1_024];
     let total = f64::from(vnodes.iter().sum::<u16>());
     for number in 0..20 {
-        let members: Vec<_> =
-            vnodes.iter().zip(0..).map(|(v, id)| member(id, &format!("w{number}-{id}"), *v)).collect();
+        let members: Vec<_> = vnodes
+            .iter()
+            .zip(0..)
+            .map(|(v, id)| member(id, &format!("w{number}-{id}"), *v))
+            .collect();
         for (share, vnodes) in shares(&members).into_iter().zip(vnodes) {
             let expected = f64::from(vnodes) / total;
             let deviation = (expected * (1.0 - expected) / (total + 1.0)).sqrt();
-            assert!((share - expected).abs() < 4.5 * deviation, "cluster {number}: {share:.4} of {expected:.4}");
+            assert!(
+                (share - expected).abs() < 4.5 * deviation,
+                "cluster {number}: {share:.4} of {expected:.4}"
+            );
         }
     }
 }
@@ -419,7 +476,11 @@ fn fingerprints_distinguish_rings() {
     let prints: BTreeSet<_> = rings.iter().map(Ring::fingerprint).collect();
     assert_eq!(prints.len(), rings.len());
     assert_eq!(rings[0].fingerprint(), Ring::of_members(&members, 3).fingerprint());
-    assert_eq!(rings[0].fingerprint(), 103_327_371_886_325_013, "every version of kvsim shows the same one");
+    assert_eq!(
+        rings[0].fingerprint(),
+        103_327_371_886_325_013,
+        "every version of kvsim shows the same one"
+    );
 }
 
 /// A quadratic build would take over an hour here.
@@ -434,8 +495,8 @@ fn ring_scales_to_1000_nodes() {
     }
 }
 
-/// One member has one vnode and the others have 4,096. The naive ring walks almost the whole circle to find the third
-/// replica. Building the real ring must not do that for every token.
+/// One member has one vnode and the others have 4,096. The naive ring walks almost the whole circle
+/// to find the third replica. Building the real ring must not do that for every token.
 #[test]
 fn skewed_weights_match_naive_ring() {
     let members = [member(1, "a", 4_096), member(2, "b", 4_096), member(3, "c", 1)];
@@ -465,7 +526,8 @@ fn ring_of(weights: &[(Arc<str>, f64)], replicas: u8) -> Ring {
 proptest! {
     #![proptest_config(config(32))]
 
-    /// Apart from the new node, each key keeps its replicas in order, except the one that was displaced.
+    /// Apart from the new node, each key keeps its replicas in order, except the one that was
+    /// displaced.
     #[test]
     fn keys_move_only_to_an_added_node(
         weights in weights(),
@@ -490,7 +552,8 @@ proptest! {
 
     #[test]
     fn ring_ignores_the_order_of_calls(weights in weights(), replicas in 1_u8..=7) {
-        let at_once = Ring::weighted(weights.iter().rev().cloned()).with_replicas(replicas).with_vnodes(8);
+        let at_once =
+            Ring::weighted(weights.iter().rev().cloned()).with_replicas(replicas).with_vnodes(8);
         prop_assert_eq!(at_once, ring_of(&weights, replicas));
     }
 }
@@ -502,20 +565,27 @@ fn a_name_counts_once() {
     assert!(!ring.remove_node("c"));
     assert_eq!(ring, Ring::new(["a", "b"]));
     assert_eq!(Vec::from_iter(ring.nodes()), ["a", "b"]);
-    assert_eq!(format!("{ring:?}"), r#"Ring { nodes: [("a", 1.0), ("b", 1.0)], replicas: 3, vnodes: 128 }"#);
+    assert_eq!(
+        format!("{ring:?}"),
+        r#"Ring { nodes: [("a", 1.0), ("b", 1.0)], replicas: 3, vnodes: 128 }"#
+    );
 }
 
 #[test]
 fn any_bytes_are_a_key() {
     for key in [&[][..], &[0xff; 5_000]] {
         assert_eq!(Ring::new(["only"]).primary(key), Some("only"));
-        assert_eq!((Ring::default().primary(key), Vec::from_iter(Ring::default().replicas(key))), (None, Vec::new()));
+        assert_eq!(
+            (Ring::default().primary(key), Vec::from_iter(Ring::default().replicas(key))),
+            (None, Vec::new())
+        );
     }
 }
 
 #[test]
 fn weights_and_settings_are_kept_within_limits() {
-    for (weight, tokens) in [(f64::NAN, 1), (-1.0, 1), (0.0, 1), (0.5, 64), (f64::INFINITY, 4_096)] {
+    for (weight, tokens) in [(f64::NAN, 1), (-1.0, 1), (0.0, 1), (0.5, 64), (f64::INFINITY, 4_096)]
+    {
         let ring = Ring::weighted([("a", weight)]);
         assert_eq!(ring.tokens().count(), tokens, "{weight}");
         assert_eq!(ring.clone(), ring);
@@ -538,6 +608,9 @@ fn range_is_owned_only_if_all_its_arcs_are() {
     let arcs = Vec::from_iter(ring.ranges());
     for run in (1..=arcs.len()).flat_map(|length| arcs.windows(length)) {
         let range = TokenRange { first: run[0].0.first, last: run[run.len() - 1].0.last };
-        assert_eq!(ring.owns_all(NodeId(1), range), run.iter().all(|(_, owners)| owners.contains(NodeId(1))));
+        assert_eq!(
+            ring.owns_all(NodeId(1), range),
+            run.iter().all(|(_, owners)| owners.contains(NodeId(1)))
+        );
     }
 }

@@ -1,11 +1,11 @@
-//! A topology is an immutable snapshot of the cluster's members, its ring, and any ring change in progress. It tells a
-//! coordinator which replicas a read or write needs.
+//! A topology is an immutable snapshot of the cluster's members, its ring, and any ring change in
+//! progress. It tells a coordinator which replicas a read or write needs.
 //!
-//! Topologies are numbered by *epoch*. A coordinator plans from its own copy, and a replica rejects requests from
-//! another epoch, so a node never serves a range that it does not own (RING-6).
+//! Topologies are numbered by *epoch*. A coordinator plans from its own copy, and a replica rejects
+//! requests from another epoch, so a node never serves a range that it does not own (RING-6).
 //!
-//! When a node joins or leaves, [`Ring::diff`] gives the ranges that move. `protocol::ring_change` then takes the
-//! cluster through four [stages](Stage), each with its own epoch:
+//! When a node joins or leaves, [`Ring::diff`] gives the ranges that move. `protocol::ring_change`
+//! then takes the cluster through four [stages](Stage), each with its own epoch:
 //!
 //! ```text
 //! old ring --> Fencing --> Copying --> ReadBoth --> Retiring --> new ring
@@ -13,7 +13,8 @@
 //!     +-----------+-----------+ abort
 //! ```
 //!
-//! A moving range has an old and a new replica set. The stage determines which of them an operation needs:
+//! A moving range has an old and a new replica set. The stage determines which of them an operation
+//! needs:
 //!
 //! | stage | writes need | reads need |
 //! |---|---|---|
@@ -21,15 +22,17 @@
 //! | ReadBoth | old and new | old and new |
 //! | Retiring | new | new |
 //!
-//! The consistency level applies to each set separately. An empty set is skipped, so the first node of a cluster serves
-//! requests from the first stage on. A range that does not move has one set throughout; only its preference order may
-//! change, at Retiring.
+//! The consistency level applies to each set separately. An empty set is skipped, so the first node
+//! of a cluster serves requests from the first stage on. A range that does not move has one set
+//! throughout; only its preference order may change, at Retiring.
 //!
-//! Caveats: creating a topology computes both rings, which takes milliseconds for the largest clusters. Planning costs
-//! a ring lookup, plus a binary search during a change. It neither allocates nor locks.
+//! Caveats: creating a topology computes both rings, which takes milliseconds for the largest
+//! clusters. Planning costs a ring lookup, plus a binary search during a change. It neither
+//! allocates nor locks.
 //!
-//! Tests: `ring/topology/tests.rs` compares all plans with a naive ring; `ring/topology/voters/tests.rs` covers the
-//! choice of voters; `tests/integration/fuzzing/messages.rs` decodes corrupt records.
+//! Tests: `ring/topology/tests.rs` compares all plans with a naive ring;
+//! `ring/topology/voters/tests.rs` covers the choice of voters;
+//! `tests/integration/fuzzing/messages.rs` decodes corrupt records.
 
 #[cfg(test)]
 mod tests;
@@ -44,8 +47,8 @@ use crate::ring::{Member, RangeMove, Ring};
 pub use voters::{MAX_VOTERS, founding_voters};
 
 use crate::types::{
-    Epoch, Level, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId, Replicas, Token, TokenRange, Version, check_label,
-    named_enum,
+    Epoch, Level, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId, Replicas, Token, TokenRange, Version,
+    check_label, named_enum,
 };
 
 named_enum! {
@@ -53,14 +56,16 @@ named_enum! {
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
     #[serde(rename_all = "lowercase")]
     pub enum Stage {
-        /// Replicas adopt the new epoch, which *fences* (rejects) coordinators that still write only to the old owners.
+        /// Replicas adopt the new epoch, which *fences* (rejects) coordinators that still write
+        /// only to the old owners.
         Fencing = "fencing",
         /// The new owners copy the moving ranges from the old owners.
         Copying = "copying",
         /// The copy is complete, and reads consult both the old and the new owners.
         #[serde(rename = "reading both")]
         ReadBoth = "reading both",
-        /// Only the new owners serve requests. The old owners hand over any remaining data and discard the ranges.
+        /// Only the new owners serve requests. The old owners hand over any remaining data and
+        /// discard the ranges.
         Retiring = "retiring",
     }
 }
@@ -74,7 +79,8 @@ pub struct Need {
     pub need: u8,
 }
 
-/// The plan of a write: it goes to every replica of both sets, and enough of each must acknowledge it.
+/// The plan of a write: it goes to every replica of both sets, and enough of each must acknowledge
+/// it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WritePlan {
     /// The epoch of the topology that made the plan.
@@ -101,7 +107,8 @@ pub struct ReadPlan {
     pub current: Need,
     /// The next owners, at [`Stage::ReadBoth`] where this token moves.
     pub next: Option<Need>,
-    /// True if the level is a majority of every set that takes writes. Read repair then finishes before the response.
+    /// True if the level is a majority of every set that takes writes. Read repair then finishes
+    /// before the response.
     pub blocking_repair: bool,
 }
 
@@ -132,14 +139,15 @@ pub struct TopologyRecord {
     pub next_node: NodeId,
     /// Versions at or below this are gone (`clear --data`).
     pub cleared_before: Version,
-    /// The nodes that elect the leader and accept topologies, ascending; at most [`MAX_VOTERS`]. Empty in a cluster
-    /// without elections.
+    /// The nodes that elect the leader and accept topologies, ascending; at most [`MAX_VOTERS`].
+    /// Empty in a cluster without elections.
     pub voters: Vec<NodeId>,
     /// The members of the current ring, sorted by id.
     pub members: Vec<Member>,
     /// The change in progress: its stage, and the members of the next ring.
     pub change: Option<(Stage, Vec<Member>)>,
-    /// The nodes that this change removes by force, sorted by id. They are permanently down and are never contacted.
+    /// The nodes that this change removes by force, sorted by id. They are permanently down and are
+    /// never contacted.
     pub dead: Vec<NodeId>,
 }
 
@@ -158,7 +166,8 @@ pub struct TopologyRecord {
 /// record.members = vec![member(1, "a"), member(2, "b")];
 /// let before = Topology::new(record.clone());
 ///
-/// // In the next topology c is joining: it receives writes, but no reads until it has copied its data.
+/// // In the next topology c is joining: it receives writes, but no reads until it has copied
+/// // its data.
 /// record.epoch = Epoch(2);
 /// record.next_node = NodeId(4);
 /// record.change = Some((Stage::Copying, vec![member(1, "a"), member(2, "b"), member(3, "c")]));
@@ -178,8 +187,8 @@ pub struct Topology {
     change: Option<RingTransition>,
 }
 
-/// Decoded topologies, keyed by their encoding. Most WALs of a cluster end with the same topology, and in a large
-/// cluster each decode costs megabytes and milliseconds.
+/// Decoded topologies, keyed by their encoding. Most WALs of a cluster end with the same topology,
+/// and in a large cluster each decode costs megabytes and milliseconds.
 #[derive(Debug, Default)]
 pub struct TopologyCache(BTreeMap<Vec<u8>, Arc<Topology>>);
 
@@ -205,8 +214,8 @@ struct RingTransition {
 }
 
 impl Topology {
-    /// Returns the topology of a new cluster: no members, epoch 0. Nodes are numbered from 1, so that every version is
-    /// above [`Version::ZERO`].
+    /// Returns the topology of a new cluster: no members, epoch 0. Nodes are numbered from 1, so
+    /// that every version is above [`Version::ZERO`].
     pub fn empty(copies: u8, vnodes: u16) -> Topology {
         Topology::new(TopologyRecord {
             epoch: Epoch(0),
@@ -221,8 +230,8 @@ impl Topology {
         })
     }
 
-    /// Sorts the members of `record` by id and computes its rings. The record must be valid; use [`Topology::decode`]
-    /// for untrusted input.
+    /// Sorts the members of `record` by id and computes its rings. The record must be valid; use
+    /// [`Topology::decode`] for untrusted input.
     pub fn new(mut record: TopologyRecord) -> Topology {
         record.members.sort_by_key(|member| member.id);
         let ring = Ring::of_members(&record.members, record.copies);
@@ -249,8 +258,9 @@ impl Topology {
         self.record.encode()
     }
 
-    /// Decodes a topology. Returns `None` unless `bytes` are exactly one record within all limits. The record is
-    /// checked before any ring is computed, so hostile bytes cost no more than a valid cluster would.
+    /// Decodes a topology. Returns `None` unless `bytes` are exactly one record within all limits.
+    /// The record is checked before any ring is computed, so hostile bytes cost no more than a
+    /// valid cluster would.
     pub fn decode(bytes: &[u8]) -> Option<Topology> {
         TopologyRecord::decode(bytes).map(Topology::new)
     }
@@ -275,7 +285,8 @@ impl Topology {
         self.change.as_ref().map(|change| change.stage)
     }
 
-    /// Returns the epoch at which the current change began (stages have consecutive epochs), or this epoch if none.
+    /// Returns the epoch at which the current change began (stages have consecutive epochs), or
+    /// this epoch if none.
     pub fn first_epoch(&self) -> Epoch {
         let earlier_stages = self.stage().map_or(0, |stage| stage as u64);
         Epoch(self.epoch().0.saturating_sub(earlier_stages))
@@ -288,7 +299,10 @@ impl Topology {
 
     /// Returns the ranges of the current ring that `node` does not own, ascending.
     pub(crate) fn foreign_ranges(&self, node: NodeId) -> impl Iterator<Item = TokenRange> {
-        self.ring().ranges().filter(move |(_, owners)| !owners.contains(node)).map(|(range, _)| range)
+        self.ring()
+            .ranges()
+            .filter(move |(_, owners)| !owners.contains(node))
+            .map(|(range, _)| range)
     }
 
     /// Returns true if each key is stored on only one node.
@@ -296,16 +310,19 @@ impl Topology {
         self.record.copies == 1 || self.record.members.len() == 1
     }
 
-    /// Returns the nodes of both rings, sorted by id and deduplicated. A reweighted node has its old weight.
+    /// Returns the nodes of both rings, sorted by id and deduplicated. A reweighted node has its
+    /// old weight.
     pub fn nodes(&self) -> Vec<Member> {
         let mut nodes: Vec<Member> = self.record.everyone().cloned().collect();
-        // The sort is stable, so a node that is in both rings keeps its entry from the current ring.
+        // The sort is stable, so a node that is in both rings keeps its entry from the current
+        // ring.
         nodes.sort_by_key(|member| member.id);
         nodes.dedup_by_key(|member| member.id);
         nodes
     }
 
-    /// Returns the member called `label` in either ring. Case is ignored, because labels are directory names.
+    /// Returns the member called `label` in either ring. Case is ignored, because labels are
+    /// directory names.
     pub fn find(&self, label: &str) -> Option<&Member> {
         self.record.everyone().find(|member| member.label.eq_ignore_ascii_case(label))
     }
@@ -318,20 +335,24 @@ impl Topology {
     /// Returns true if `node` was once a member or joining, and no longer is. Removal is permanent.
     #[inline]
     pub fn has_removed(&self, node: NodeId) -> bool {
-        // Fast path, because this runs for every message: until a node leaves, node n is the n-th member.
+        // Fast path, because this runs for every message: until a node leaves, node n is the n-th
+        // member.
         let members = &self.record.members;
-        let is_member = members.get((node.0 as usize).wrapping_sub(1)).is_some_and(|member| member.id == node)
-            || members.binary_search_by_key(&node, |member| member.id).is_ok();
+        let is_member =
+            members.get((node.0 as usize).wrapping_sub(1)).is_some_and(|member| member.id == node)
+                || members.binary_search_by_key(&node, |member| member.id).is_ok();
         !is_member && node < self.record.next_node && self.label(node).is_none()
     }
 
-    /// Returns the replicas that serve reads of `token` (the new ones from Retiring on), in preference order.
+    /// Returns the replicas that serve reads of `token` (the new ones from Retiring on), in
+    /// preference order.
     pub fn replicas(&self, token: Token) -> &Replicas {
         let (current, _) = self.sets(token);
         current
     }
 
-    /// Returns true if `node` is in a write set of `token`. A node may hold only such tokens (RING-6).
+    /// Returns true if `node` is in a write set of `token`. A node may hold only such tokens
+    /// (RING-6).
     pub fn is_replica(&self, node: NodeId, token: Token) -> bool {
         let (current, next) = self.sets(token);
         current.contains(node) || next.is_some_and(|next| next.contains(node))
@@ -342,39 +363,64 @@ impl Topology {
         self.plan_write(self.sets(token), level)
     }
 
-    /// Plans a read, and the write of its read repair. That write needs a majority whatever the level, so that the next
-    /// majority read sees it too.
-    pub fn read_and_repair_plans(&self, token: Token, level: Level) -> Result<(ReadPlan, WritePlan), NoPlan> {
+    /// Plans a read, and the write of its read repair. That write needs a majority whatever the
+    /// level, so that the next majority read sees it too.
+    pub fn read_and_repair_plans(
+        &self,
+        token: Token,
+        level: Level,
+    ) -> Result<(ReadPlan, WritePlan), NoPlan> {
         let sets = self.sets(token);
         Ok((self.plan_read(sets, level)?, self.plan_write(sets, Level::Quorum)?))
     }
 
     /// Replans a write that started under an older topology.
     ///
-    /// If the ring has shrunk below the level, the plan requires all replicas instead of failing. If no member is left,
-    /// the plan is unsatisfiable, and the operation reports whether it has already stored anything.
+    /// If the ring has shrunk below the level, the plan requires all replicas instead of failing.
+    /// If no member is left, the plan is unsatisfiable, and the operation reports whether it has
+    /// already stored anything.
     pub(crate) fn next_write_plan(&self, token: Token, level: Level) -> WritePlan {
         let plan = self.write_plan(token, level).or_else(|_| self.write_plan(token, Level::All));
         plan.unwrap_or(WritePlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None })
     }
 
     /// Like [`Topology::next_write_plan`], for a read.
-    pub(crate) fn next_read_and_repair_plans(&self, token: Token, level: Level) -> (ReadPlan, WritePlan) {
-        let plans = self.read_and_repair_plans(token, level).or_else(|_| self.read_and_repair_plans(token, Level::All));
-        let read = ReadPlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None, blocking_repair: false };
+    pub(crate) fn next_read_and_repair_plans(
+        &self,
+        token: Token,
+        level: Level,
+    ) -> (ReadPlan, WritePlan) {
+        let plans = self
+            .read_and_repair_plans(token, level)
+            .or_else(|_| self.read_and_repair_plans(token, Level::All));
+        let read = ReadPlan {
+            epoch: self.epoch(),
+            current: Need::UNMEETABLE,
+            next: None,
+            blocking_repair: false,
+        };
         plans.unwrap_or_else(|_| (read, self.next_write_plan(token, level)))
     }
 
-    fn plan_write(&self, (current, next): (&Replicas, Option<&Replicas>), level: Level) -> Result<WritePlan, NoPlan> {
+    fn plan_write(
+        &self,
+        (current, next): (&Replicas, Option<&Replicas>),
+        level: Level,
+    ) -> Result<WritePlan, NoPlan> {
         let current = Need::at(level, current)?;
         let next = next.map(|next| Need::at(level, next)).transpose()?;
         Ok(WritePlan { epoch: self.epoch(), current, next })
     }
 
-    fn plan_read(&self, (current, next): (&Replicas, Option<&Replicas>), level: Level) -> Result<ReadPlan, NoPlan> {
+    fn plan_read(
+        &self,
+        (current, next): (&Replicas, Option<&Replicas>),
+        level: Level,
+    ) -> Result<ReadPlan, NoPlan> {
         let current = Need::at(level, current)?;
-        // The repair is a write, and needs a majority of the next owners too. A read that would not wait for that on
-        // the next ring must not wait for it now: ONE is a majority of a single replica, but not of two.
+        // The repair is a write, and needs a majority of the next owners too. A read that would not
+        // wait for that on the next ring must not wait for it now: ONE is a majority of a single
+        // replica, but not of two.
         let is_next_majority = next.is_none_or(|next| 2 * level.need(next.len()) > next.len());
         let blocking_repair = current.is_majority() && is_next_majority;
 
@@ -396,7 +442,8 @@ impl Topology {
         let index = change.moves.partition_point(|moved| moved.range.last < token);
         match change.moves.get(index).filter(|moved| moved.range.contains(token)) {
             None => (self.ring.owners(token), None),
-            // A set is empty if its ring has no members. It could never meet a level, so it is left out.
+            // A set is empty if its ring has no members. It could never meet a level, so it is left
+            // out.
             Some(moved) if moved.old.is_empty() => (&moved.new, None),
             Some(moved) if moved.new.is_empty() => (&moved.old, None),
             Some(moved) => (&moved.old, Some(&moved.new)),
@@ -414,7 +461,8 @@ impl Serialize for Topology {
 /// Deserializes from borrowed bytes, by [`Topology::decode`].
 impl<'de> Deserialize<'de> for Topology {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Topology, D::Error> {
-        Topology::decode(<&[u8]>::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("invalid topology"))
+        Topology::decode(<&[u8]>::deserialize(deserializer)?)
+            .ok_or_else(|| de::Error::custom("invalid topology"))
     }
 }
 
@@ -440,19 +488,24 @@ impl Need {
 }
 
 impl TopologyRecord {
-    /// Like [`Topology::decode`], without computing the rings. This suits a WAL in which only the last topology counts.
+    /// Like [`Topology::decode`], without computing the rings. This suits a WAL in which only the
+    /// last topology counts.
     pub fn decode(bytes: &[u8]) -> Option<TopologyRecord> {
         let record: TopologyRecord = postcard::from_bytes(bytes).ok()?;
         // Require the canonical encoding, which rejects trailing bytes and padded integers.
         (record.is_sound() && record.encode() == bytes).then_some(record)
     }
 
-    #[expect(clippy::expect_used, reason = "numbers, text and lists of known length always fit a growing vector")]
+    #[expect(
+        clippy::expect_used,
+        reason = "numbers, text and lists of known length always fit a growing vector"
+    )]
     fn encode(&self) -> Vec<u8> {
         postcard::to_stdvec(self).expect("a record of plain numbers, text and lists")
     }
 
-    /// Returns the members of the next ring; without a change in progress, those of the current ring.
+    /// Returns the members of the next ring; without a change in progress, those of the current
+    /// ring.
     pub fn next_members(&self) -> &[Member] {
         self.change.as_ref().map_or(&self.members, |(_, members)| members)
     }
@@ -462,21 +515,26 @@ impl TopologyRecord {
         self.members.iter().chain(self.change.iter().flat_map(|(_, members)| members))
     }
 
-    /// Returns true if all limits hold, all lists are sorted, and ids and labels match one to one across both rings.
+    /// Returns true if all limits hold, all lists are sorted, and ids and labels match one to one
+    /// across both rings.
     fn is_sound(&self) -> bool {
         let names: BTreeSet<_> = self.everyone().map(|member| (member.id, &member.label)).collect();
         let numbers: BTreeSet<_> = names.iter().map(|(number, _)| number).collect();
-        let labels: BTreeSet<_> = names.iter().map(|(_, label)| label.to_ascii_lowercase()).collect();
+        let labels: BTreeSet<_> =
+            names.iter().map(|(_, label)| label.to_ascii_lowercase()).collect();
         let rings = [&self.members[..], self.next_members()];
 
-        let has_valid_settings =
-            (1..=MAX_COPIES).contains(&usize::from(self.copies)) && (1..=MAX_VNODES).contains(&self.vnodes);
-        let has_valid_rings = rings.iter().all(|ring| ring.len() <= MAX_NODES && ring.is_sorted_by(|a, b| a.id < b.id))
+        let has_valid_settings = (1..=MAX_COPIES).contains(&usize::from(self.copies))
+            && (1..=MAX_VNODES).contains(&self.vnodes);
+        let has_valid_rings = rings
+            .iter()
+            .all(|ring| ring.len() <= MAX_NODES && ring.is_sorted_by(|a, b| a.id < b.id))
             && self.everyone().all(|member| (1..=MAX_VNODES).contains(&member.vnodes));
-        let has_valid_names =
-            names.iter().all(|(number, label)| *number < self.next_node && check_label(label).is_ok())
-                && numbers.len() == names.len()
-                && labels.len() == names.len();
+        let has_valid_names = names
+            .iter()
+            .all(|(number, label)| *number < self.next_node && check_label(label).is_ok())
+            && numbers.len() == names.len()
+            && labels.len() == names.len();
         let has_valid_voters = self.voters.len() <= MAX_VOTERS
             && self.voters.iter().all(|voter| *voter < self.next_node)
             && self.voters.is_sorted_by(|a, b| a < b);
@@ -484,9 +542,11 @@ impl TopologyRecord {
             return false;
         }
 
-        // This comes last, because it searches both rings for each dead node. Their sizes are within the limit by now.
+        // This comes last, because it searches both rings for each dead node. Their sizes are
+        // within the limit by now.
         let is_in = |ring: &[Member], node: NodeId| ring.iter().any(|member| member.id == node);
-        let leaves = |node: &NodeId| is_in(&self.members, *node) && !is_in(self.next_members(), *node);
+        let leaves =
+            |node: &NodeId| is_in(&self.members, *node) && !is_in(self.next_members(), *node);
         self.dead.is_sorted_by(|a, b| a < b) && self.dead.iter().all(leaves)
     }
 }

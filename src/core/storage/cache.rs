@@ -1,14 +1,16 @@
 //! The value cache. When it is full, it evicts the least recently used (LRU) value.
 //!
-//! The `lru` crate provides a hash map and a linked list: a hit moves its value to the front, and eviction removes from
-//! the back, both in O(1). This module adds counters and a [limit](CacheLimit) in entries or bytes. Eviction loses no
-//! data, because every value is also in the WAL.
+//! The `lru` crate provides a hash map and a linked list: a hit moves its value to the front, and
+//! eviction removes from the back, both in O(1). This module adds counters and a
+//! [limit](CacheLimit) in entries or bytes. Eviction loses no data, because every value is also in
+//! the WAL.
 //!
-//! Only client reads add values or change their order. A write updates a cached value in place and a delete removes it,
-//! so a replica caches only the values that are read from it.
+//! Only client reads add values or change their order. A write updates a cached value in place and
+//! a delete removes it, so a replica caches only the values that are read from it.
 //!
-//! The cache ignores versions and TTLs; the store keeps it consistent under the key's shard lock. Values written by
-//! updates are not cached, because reads also need their [lineage](super::store), which only the WAL has.
+//! The cache ignores versions and TTLs; the store keeps it consistent under the key's shard lock.
+//! Values written by updates are not cached, because reads also need their [lineage](super::store),
+//! which only the WAL has.
 
 use lru::LruCache;
 
@@ -52,8 +54,8 @@ impl Cache {
         self.values.peek(key)
     }
 
-    /// Adds a value as the most recently used, and evicts others until it fits. A value that is larger than the whole
-    /// cache is not added.
+    /// Adds a value as the most recently used, and evicts others until it fits. A value that is
+    /// larger than the whole cache is not added.
     pub fn put(&mut self, key: &Key, value: &Value) {
         self.remove(key);
         let weight = self.limit.weight(value);
@@ -64,7 +66,8 @@ impl Cache {
         }
     }
 
-    /// Replaces the value of `key` if it is cached, and keeps its position. A larger value may cause evictions.
+    /// Replaces the value of `key` if it is cached, and keeps its position. A larger value may
+    /// cause evictions.
     pub(crate) fn replace(&mut self, key: &Key, value: &Value) {
         let weight = self.limit.weight(value);
         if weight > self.limit.capacity() {
@@ -161,5 +164,6 @@ pub struct CacheStats {
     pub limit: CacheLimit,
 }
 
-/// The approximate overhead of a value: its list node with a short key, its hash bucket, and its reference count.
+/// The approximate overhead of a value: its list node with a short key, its hash bucket, and its
+/// reference count.
 const ENTRY_BYTES: usize = 96;

@@ -10,17 +10,17 @@
 //! | `_MARKS`, `_MARKS.tmp` | how far the WAL of each node is known to have been synced |
 //! | `_CLOSED`, `_CLOSED.tmp` | from a clean close until the next opening: where each WAL ends |
 //! | `_SETTINGS`, `_SETTINGS.tmp` | for simulated nodes: the settings that `config` has stored |
-//! | `_UNDO/`, `_UNDO.*` | the old files while `back`, `goto`, `redo` or `reset` runs: see [`rewrite`] |
+//! | `_UNDO/`, `_UNDO.*` | the old files in a [`rewrite`]: `back`, `goto`, `redo` or `reset` |
 //! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery or a join has moved aside |
 //! | `<label>/` | the WAL of that node |
 //!
-//! A directory with any other file is rejected, because it may belong to another program. OS files such as `.DS_Store`
-//! are ignored.
+//! A directory with any other file is rejected, because it may belong to another program. OS files
+//! such as `.DS_Store` are ignored.
 //!
 //! # Creation
-//! FORMAT.tmp is written and synced. Then the first nodes are created, until each WAL durably holds the first topology.
-//! Last, [`Directory::finish_creation`] renames FORMAT.tmp to FORMAT. No client is served before that, so an
-//! interrupted creation loses nothing and starts again:
+//! FORMAT.tmp is written and synced. Then the first nodes are created, until each WAL durably holds
+//! the first topology. Last, [`Directory::finish_creation`] renames FORMAT.tmp to FORMAT. No client
+//! is served before that, so an interrupted creation loses nothing and starts again:
 //!
 //! | found | meaning | action |
 //! |---|---|---|
@@ -30,13 +30,15 @@
 //! | nodes, but neither of the above | foreign or corrupt | it is rejected (E103) |
 //! | nothing | a new directory | |
 //!
-//! FORMAT says `nodes: some` once the first node is durable, and until just before the last one is removed. This
-//! distinguishes a directory that lost all its WALs from an empty cluster. A crash may leave `none` although nodes
-//! exist; the next start corrects that with [`Directory::set_has_nodes`].
+//! FORMAT says `nodes: some` once the first node is durable, and until just before the last one is
+//! removed. This distinguishes a directory that lost all its WALs from an empty cluster. A crash
+//! may leave `none` although nodes exist; the next start corrects that with
+//! [`Directory::set_has_nodes`].
 //!
 //! # Untrusted directories
-//! Opening a directory never changes a file outside it. [`RealDisk`] follows no symbolic links and rejects paths that
-//! escape. A directory that contains a link or a special file is rejected before it is modified.
+//! Opening a directory never changes a file outside it. [`RealDisk`] follows no symbolic links and
+//! rejects paths that escape. A directory that contains a link or a special file is rejected before
+//! it is modified.
 
 mod aside;
 mod closing;
@@ -53,7 +55,9 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use self::aside::AsideState;
 pub use self::closing::{ClosedWals, WalState};
 use self::locking::DirLock;
-pub use self::wals::{IncompleteWals, WalSummary, expect_empty_cluster, missing_wal_note, wal_identity};
+pub use self::wals::{
+    IncompleteWals, WalSummary, expect_empty_cluster, missing_wal_note, wal_identity,
+};
 use super::disk::{Disk, RealDisk, if_found};
 use super::record::{HEADER_BYTES, HeaderError, SegmentHeader};
 use super::wal::files::WalFiles;
@@ -62,7 +66,8 @@ use crate::types::sync::{Arc, Mutex};
 use crate::types::{NodeId, check_label, named_enum};
 
 named_enum! {
-    /// The source of a session's time. Versions from different kinds are not comparable, so a directory uses only one.
+    /// The source of a session's time. Versions from different kinds are not comparable, so a
+    /// directory uses only one.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum ClockKind {
         /// A simulated clock that moves only through commands.
@@ -95,7 +100,8 @@ named_enum! {
         Boots = "_BOOTS",
         /// How far each node's WAL was fsynced. A shorter WAL was restored from a backup.
         Marks = "_MARKS",
-        /// Where each node's WAL ended at a clean shutdown. A longer WAL comes from a copy of the directory.
+        /// Where each node's WAL ended at a clean shutdown. A longer WAL comes from a copy of the
+        /// directory.
         Closed = "_CLOSED",
         /// The settings that `config` has stored for later sessions of the simulator.
         Settings = "_SETTINGS",
@@ -127,14 +133,17 @@ pub struct LockedDir {
 }
 
 impl LockedDir {
-    /// Creates the directory if it is missing, locks it, and recovers from an interrupted rewrite of its WALs.
+    /// Creates the directory if it is missing, locks it, and recovers from an interrupted rewrite
+    /// of its WALs.
     ///
     /// # Errors
-    /// E110 if another process has locked it, E103 if it holds a foreign file, E104 if an older kvsim wrote it, E120 or
-    /// E122 if it cannot be created.
+    /// E110 if another process has locked it, E103 if it holds a foreign file, E104 if an older
+    /// kvsim wrote it, E120 or E122 if it cannot be created.
     pub fn lock(path: &Path) -> Result<LockedDir, StorageError> {
         create_if_missing(path).map_err(|error| match error.kind() {
-            ErrorKind::NotADirectory | ErrorKind::AlreadyExists => StorageError::Foreign { file: shown(path) },
+            ErrorKind::NotADirectory | ErrorKind::AlreadyExists => {
+                StorageError::Foreign { file: shown(path) }
+            }
             _ => StorageError::creating(&shown(path), &error),
         })?;
         let disk = Arc::new(RealDisk::new(path).map_err(|error| listing_error(path, &error))?);
@@ -175,22 +184,30 @@ impl Directory {
     /// If it is missing, empty or incomplete, it is created with the settings `fresh`.
     ///
     /// # Errors
-    /// E110 if another process has locked it, E106 if its clock differs from `fresh`'s, E103 if it holds a foreign
-    /// file, E104 if its format is unsupported, E101 if FORMAT is corrupt, E120 or E122 if it cannot be created.
+    /// E110 if another process has locked it, E106 if its clock differs from `fresh`'s, E103 if it
+    /// holds a foreign file, E104 if its format is unsupported, E101 if FORMAT is corrupt, E120 or
+    /// E122 if it cannot be created.
     pub fn open(path: &Path, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
         Directory::open_locked(LockedDir::lock(path)?, fresh)
     }
 
     /// Like [`Directory::open`], without a lock, on a disk that no other process can reach.
-    pub fn on_disk(disk: Arc<dyn Disk>, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
+    pub fn on_disk(
+        disk: Arc<dyn Disk>,
+        fresh: &Manifest,
+    ) -> Result<(Directory, Vec<String>), StorageError> {
         Directory::open_locked(LockedDir { disk, path: PathBuf::new(), lock: None }, fresh)
     }
 
     /// Like [`Directory::open`], for a directory that is locked already.
-    pub fn open_locked(locked: LockedDir, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
+    pub fn open_locked(
+        locked: LockedDir,
+        fresh: &Manifest,
+    ) -> Result<(Directory, Vec<String>), StorageError> {
         let LockedDir { disk, path, lock } = locked;
         let DirListing { has_format, has_temporary, mut labels } = DirListing::read(&*disk, &path)?;
-        let (format, has_nodes) = if has_format { read_format(&*disk, FORMAT)? } else { (*fresh, false) };
+        let (format, has_nodes) =
+            if has_format { read_format(&*disk, FORMAT)? } else { (*fresh, false) };
         let directory = Directory {
             disk,
             format,
@@ -202,7 +219,8 @@ impl Directory {
         };
 
         if !has_format {
-            // The nodes of an interrupted creation must be gone before FORMAT.tmp, or they would look foreign.
+            // The nodes of an interrupted creation must be gone before FORMAT.tmp, or they would
+            // look foreign.
             for label in labels.drain(..) {
                 directory.remove_node(&label)?;
             }
@@ -211,20 +229,25 @@ impl Directory {
             if has_temporary && has_format {
                 disk.remove(FORMAT_TMP)?;
             } else if has_temporary {
-                // The previous run may have moved nodes aside and crashed before the directory fsync.
+                // The previous run may have moved nodes aside and crashed before the directory
+                // fsync.
                 disk.sync_dir("")?;
             }
             if !has_format {
                 write_temporary(disk, FORMAT, &format.to_text(has_nodes))?;
             }
-            // Fsync even if FORMAT exists, because its creator may have crashed right after the rename. A power loss
-            // would then bring FORMAT.tmp back, and the next start would move the nodes aside.
+            // Fsync even if FORMAT exists, because its creator may have crashed right after the
+            // rename. A power loss would then bring FORMAT.tmp back, and the next start would move
+            // the nodes aside.
             disk.sync_dir("")
         })?;
 
         if format.clock != fresh.clock {
             let is_simulated = format.clock == ClockKind::Virtual;
-            return Err(StorageError::OtherClock { directory: shown(&directory.path), is_simulated });
+            return Err(StorageError::OtherClock {
+                directory: shown(&directory.path),
+                is_simulated,
+            });
         }
         Ok((directory, labels))
     }
@@ -238,8 +261,8 @@ impl Directory {
 
     /// Records durably in FORMAT whether there are nodes. Does nothing if FORMAT says so already.
     ///
-    /// Pass `true` once a node's WAL durably holds a topology that names it. Pass `false` once every WAL holds a
-    /// topology without nodes, and before the last WAL is removed.
+    /// Pass `true` once a node's WAL durably holds a topology that names it. Pass `false` once
+    /// every WAL holds a topology without nodes, and before the last WAL is removed.
     pub fn set_has_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
         let mut recorded = lock(&self.has_nodes);
         // Leave `None` on failure, because either version of FORMAT may then be on disk.
@@ -261,13 +284,22 @@ impl Directory {
 
     /// Fails with E102 if FORMAT says that there are nodes. Call it when no WAL was found.
     pub fn expect_no_nodes(&self) -> Result<(), StorageError> {
-        if self.has_nodes() { Err(StorageError::AllWalsGone { directory: shown(&self.path) }) } else { Ok(()) }
+        if self.has_nodes() {
+            Err(StorageError::AllWalsGone { directory: shown(&self.path) })
+        } else {
+            Ok(())
+        }
     }
 
-    /// Fails with E106 if the directory belongs to a live node. A store would consider the other members' WALs lost.
+    /// Fails with E106 if the directory belongs to a live node. A store would consider the other
+    /// members' WALs lost.
     pub(crate) fn refuse_live_node(&self) -> Result<(), StorageError> {
         let has_peers = !self.read_note(Note::Peers)?.is_empty();
-        if has_peers { Err(StorageError::OfLiveNode { directory: shown(&self.path) }) } else { Ok(()) }
+        if has_peers {
+            Err(StorageError::OfLiveNode { directory: shown(&self.path) })
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the contents of a metadata file, or an empty string if it does not exist.
@@ -290,7 +322,8 @@ impl Directory {
         self.write_note(note, &format!("{}\n{text}", checksum_line(text)))
     }
 
-    /// Reads a file written by [`Directory::write_checked_note`]. Returns `None` if it is missing or corrupt.
+    /// Reads a file written by [`Directory::write_checked_note`]. Returns `None` if it is missing
+    /// or corrupt.
     pub fn read_checked_note(&self, note: Note) -> Result<Option<String>, StorageError> {
         let all = self.read_note(note)?;
         let intact = all.split_once('\n').filter(|(first, text)| *first == checksum_line(text));
@@ -302,21 +335,30 @@ impl Directory {
         self.lock.is_some()
     }
 
-    /// Checks that the next start would find this same data directory (FILE-1). Creation must have finished.
+    /// Checks that the next start would find this same data directory (FILE-1). Creation must have
+    /// finished.
     pub fn verify(&self) -> Result<(), StorageError> {
         if !DirListing::read(&*self.disk, &self.path)?.has_format {
             return Err(StorageError::NoFormat { directory: shown(&self.path) });
         }
         let (format, _) = read_format(&*self.disk, FORMAT)?;
-        if format == self.format { Ok(()) } else { Err(StorageError::DamagedFormat { file: FORMAT.to_owned() }) }
+        if format == self.format {
+            Ok(())
+        } else {
+            Err(StorageError::DamagedFormat { file: FORMAT.to_owned() })
+        }
     }
 
-    /// Fails with E140 if a flag that the user gave differs from the setting that the directory was created with.
+    /// Fails with E140 if a flag that the user gave differs from the setting that the directory was
+    /// created with.
     pub fn check_flags(&self, copies: Option<u8>, vnodes: Option<u16>) -> Result<(), StorageError> {
         let check = |setting, given: Option<u64>, kept| match given {
-            Some(given) if given != kept => {
-                Err(StorageError::Contradiction { setting, given, kept, directory: shown(&self.path) })
-            }
+            Some(given) if given != kept => Err(StorageError::Contradiction {
+                setting,
+                given,
+                kept,
+                directory: shown(&self.path),
+            }),
             _ => Ok(()),
         };
         check("replicas", copies.map(u64::from), self.format.copies.into())?;
@@ -324,8 +366,13 @@ impl Directory {
     }
 
     /// Runs `write`, and names the file `name` in its error.
-    fn update(&self, name: &str, write: impl FnOnce(&dyn Disk) -> io::Result<()>) -> Result<(), StorageError> {
-        write(&*self.disk).map_err(|error| StorageError::creating(&shown(&self.path.join(name)), &error))
+    fn update(
+        &self,
+        name: &str,
+        write: impl FnOnce(&dyn Disk) -> io::Result<()>,
+    ) -> Result<(), StorageError> {
+        write(&*self.disk)
+            .map_err(|error| StorageError::creating(&shown(&self.path.join(name)), &error))
     }
 }
 
@@ -343,15 +390,16 @@ impl Manifest {
         let Manifest { clock, copies, vnodes, cluster_uid: uid } = self;
         let clock = clock.name();
         let text = format!(
-            "{TITLE}\nformat: {FORMAT_VERSION}\nclock: {clock}\ncopies: {copies}\nvnodes: {vnodes}\ncluster: {uid:016x}\n\
-             nodes: {nodes}\n"
+            "{TITLE}\nformat: {FORMAT_VERSION}\nclock: {clock}\ncopies: {copies}\n\
+             vnodes: {vnodes}\ncluster: {uid:016x}\nnodes: {nodes}\n"
         );
         format!("{text}check: {:016x}\n", xxh3_64_with_seed(text.as_bytes(), 0))
     }
 
     /// Parses FORMAT. Returns `None` unless `text` is exactly what [`Manifest::to_text`] writes.
     fn from_text(text: &str) -> Option<(Manifest, bool)> {
-        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+        let field =
+            |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
         let format = Manifest {
             clock: ClockKind::ALL.into_iter().find(|kind| Some(kind.name()) == field("clock"))?,
             copies: field("copies")?.parse().ok()?,
@@ -373,7 +421,8 @@ struct DirListing {
 }
 
 impl DirListing {
-    /// Lists the directory. Fails with E103 if it is not a data directory, and with E104 if it has [`DEFERRED`].
+    /// Lists the directory. Fails with E103 if it is not a data directory, and with E104 if it has
+    /// [`DEFERRED`].
     fn read(disk: &dyn Disk, path: &Path) -> Result<DirListing, StorageError> {
         let foreign = |name: &str| StorageError::Foreign { file: shown(&path.join(name)) };
         let names = disk.list("").map_err(|error| listing_error(path, &error))?;
@@ -388,19 +437,28 @@ impl DirListing {
             match (name.as_str(), name.strip_suffix('/')) {
                 (FORMAT, _) => listing.has_format = true,
                 (FORMAT_TMP, _) => listing.has_temporary = true,
-                (DEFERRED, _) => return Err(StorageError::DeferredSync { file: shown(&path.join(name)) }),
-                (_, Some(label)) if check_label(label).is_ok() => listing.labels.push(label.to_owned()),
+                (DEFERRED, _) => {
+                    return Err(StorageError::DeferredSync { file: shown(&path.join(name)) });
+                }
+                (_, Some(label)) if check_label(label).is_ok() => {
+                    listing.labels.push(label.to_owned())
+                }
                 _ => return Err(foreign(name)),
             }
         }
 
-        // FORMAT may appear concurrently if another process is creating the directory. Locking will then fail.
+        // FORMAT may appear concurrently if another process is creating the directory. Locking will
+        // then fail.
         let is_incomplete = || read_format(disk, FORMAT_TMP).is_ok() || disk.open(FORMAT).is_ok();
-        if listing.labels.is_empty() || listing.has_format || listing.has_temporary && is_incomplete() {
+        if listing.labels.is_empty()
+            || listing.has_format
+            || listing.has_temporary && is_incomplete()
+        {
             return Ok(listing);
         }
 
-        // The directory is rejected either way. A segment shows that it is a data directory that has lost its FORMAT.
+        // The directory is rejected either way. A segment shows that it is a data directory that
+        // has lost its FORMAT.
         for label in &listing.labels {
             if !WalFiles::list(disk, label)?.segments.is_empty() {
                 return Err(StorageError::NoFormat { directory: shown(path) });
@@ -412,8 +470,9 @@ impl DirListing {
 
 /// Fails with E104 if FORMAT or any segment has an old format.
 ///
-/// It runs first, because locking writes to LOCK, and recovery may repair one node's WAL before it reads the next.
-/// Other errors are left to those steps: without the lock, another process may be changing the files.
+/// It runs first, because locking writes to LOCK, and recovery may repair one node's WAL before it
+/// reads the next. Other errors are left to those steps: without the lock, another process may be
+/// changing the files.
 fn refuse_old_formats(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
     for name in list_files(disk, path).unwrap_or_default() {
         let is_old = if name.ends_with(".wal") {
@@ -429,26 +488,35 @@ fn refuse_old_formats(disk: &RealDisk, path: &Path) -> Result<(), StorageError> 
     Ok(())
 }
 
-/// Fails with E103 if the directory holds a link or a special file, or if `_UNDO/` holds a foreign file.
+/// Fails with E103 if the directory holds a link or a special file, or if `_UNDO/` holds a foreign
+/// file.
 ///
-/// Hard links are checked only here, at startup, so that a hard-link backup does not stop a running node.
+/// Hard links are checked only here, at startup, so that a hard-link backup does not stop a running
+/// node.
 fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
     for name in list_files(disk, path)? {
         let file = shown(&path.join(&name));
         // A non-UTF-8 name fails this lookup. It is rejected later as a foreign file.
-        if if_found(disk.is_plain(&name)).map_err(|error| StorageError::reading(&file, 0, &error))? == Some(false) {
+        if if_found(disk.is_plain(&name))
+            .map_err(|error| StorageError::reading(&file, 0, &error))?
+            == Some(false)
+        {
             return Err(StorageError::NotPlain { file });
         }
     }
     Ok(())
 }
 
-/// Lists the files of the directory, of its nodes and of `_UNDO/`. Fails with E103 if `_UNDO/` holds a foreign file.
+/// Lists the files of the directory, of its nodes and of `_UNDO/`. Fails with E103 if `_UNDO/`
+/// holds a foreign file.
 fn list_files(disk: &RealDisk, path: &Path) -> Result<Vec<String>, StorageError> {
     let unreadable = |name: &str, error| StorageError::reading(&shown(&path.join(name)), 0, &error);
     let mut names = disk.list("").map_err(|error| listing_error(path, &error))?;
     let dirs = names.iter().filter_map(|name| name.strip_suffix('/'));
-    let dirs: Vec<_> = dirs.filter(|dir| *dir == rewrite::OLD || check_label(dir).is_ok()).map(str::to_owned).collect();
+    let dirs: Vec<_> = dirs
+        .filter(|dir| *dir == rewrite::OLD || check_label(dir).is_ok())
+        .map(str::to_owned)
+        .collect();
     for dir in dirs {
         for name in disk.list(&dir).map_err(|error| unreadable(&dir, error))? {
             if dir == rewrite::OLD && rewrite::original_name(&name).is_none() {
@@ -496,22 +564,30 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageE
     let title = lines.next();
     let version = lines.next().and_then(|line| line.strip_prefix("format: ")?.parse().ok());
 
-    // Check the version first, because another version's FORMAT would fail to parse and look corrupt.
+    // Check the version first, because another version's FORMAT would fail to parse and look
+    // corrupt.
     match (title, version) {
-        (Some(TITLE), Some(found)) if found > FORMAT_VERSION && !has_damaged_version(&text, found) => {
+        (Some(TITLE), Some(found))
+            if found > FORMAT_VERSION && !has_damaged_version(&text, found) =>
+        {
             Err(StorageError::Newer { file, found, known: FORMAT_VERSION })
         }
-        (Some(TITLE), Some(found)) if found < FORMAT_VERSION && !has_damaged_version(&text, found) => {
+        (Some(TITLE), Some(found))
+            if found < FORMAT_VERSION && !has_damaged_version(&text, found) =>
+        {
             Err(StorageError::Older { file })
         }
-        // Report corruption even without the title. The hint for a foreign file would have the user remove FORMAT.
+        // Report corruption even without the title. The hint for a foreign file would have the user
+        // remove FORMAT.
         _ => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file }),
     }
 }
 
-/// Returns `true` if the checksum of FORMAT proves that it was written with the current version, and not with `found`.
+/// Returns `true` if the checksum of FORMAT proves that it was written with the current version,
+/// and not with `found`.
 fn has_damaged_version(text: &str, found: u32) -> bool {
-    let repaired = text.replacen(&format!("format: {found}"), &format!("format: {FORMAT_VERSION}"), 1);
+    let repaired =
+        text.replacen(&format!("format: {found}"), &format!("format: {FORMAT_VERSION}"), 1);
     Manifest::from_text(&repaired).is_some()
 }
 

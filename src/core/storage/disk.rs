@@ -1,7 +1,9 @@
-//! The file system abstraction: real files, in-memory files, and a wrapper that injects faults into either.
+//! The file system abstraction: real files, in-memory files, and a wrapper that injects faults into
+//! either.
 //!
-//! A handle appends, reads and fsyncs through `&self`, so an fsync never blocks an append. The traits state what each
-//! operation guarantees after a crash. [`MemoryDisk`] models those guarantees, so that tests can simulate a power loss.
+//! A handle appends, reads and fsyncs through `&self`, so an fsync never blocks an append. The
+//! traits state what each operation guarantees after a crash. [`MemoryDisk`] models those
+//! guarantees, so that tests can simulate a power loss.
 
 use std::any::Any;
 use std::io;
@@ -20,28 +22,33 @@ pub use real::RealDisk;
 #[cfg(test)]
 mod tests;
 
-/// The files below one data directory. Names are relative and use `/`: `node1/00000000000000000001.wal`.
+/// The files below one data directory. Names are relative and use `/`:
+/// `node1/00000000000000000001.wal`.
 pub trait Disk: Any + Send + Sync + std::fmt::Debug {
-    /// Creates an empty file, or fails if the name is taken. The name is durable after `sync_dir` of its directory.
+    /// Creates an empty file, or fails if the name is taken. The name is durable after `sync_dir`
+    /// of its directory.
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading and appending.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
-    /// Returns the names directly inside `dir` (`""` is the data directory), sorted. Directories end in `/`.
+    /// Returns the names directly inside `dir` (`""` is the data directory), sorted. Directories
+    /// end in `/`.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
     /// Creates a directory; succeeds if it exists.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
     /// Renames a file, replacing any existing `to`. Durable only after `sync_dir`.
     ///
-    /// Close a file before it is renamed, replaced or removed: FUSE and NFS keep an open file under a hidden name, and
-    /// some Windows file systems refuse the call.
+    /// Close a file before it is renamed, replaced or removed: FUSE and NFS keep an open file under
+    /// a hidden name, and some Windows file systems refuse the call.
     ///
-    /// A directory can be renamed too, to a name that is free. It must be synced, and its files must be closed.
+    /// A directory can be renamed too, to a name that is free. It must be synced, and its files
+    /// must be closed.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file. Durable only after `sync_dir`.
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Removes a directory and everything in it; succeeds if there is none.
     fn remove_dir_all(&self, dir: &str) -> io::Result<()>;
-    /// Fsyncs `dir`, which makes its creations, renames and removals durable. A no-op where unsupported.
+    /// Fsyncs `dir`, which makes its creations, renames and removals durable. A no-op where
+    /// unsupported.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
 
     /// Returns `true` if the data directory itself has an entry `name`.
@@ -56,8 +63,8 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     fn size(&self) -> io::Result<u64>;
     /// Writes all of `bytes` at the end. On an error any prefix of them may have been written.
     fn append(&self, bytes: &[u8]) -> io::Result<()>;
-    /// Rewrites the existing `bytes` at `offset`, so that the next fsync covers them even if an earlier one failed.
-    /// Needs free space on a copy-on-write file system.
+    /// Rewrites the existing `bytes` at `offset`, so that the next fsync covers them even if an
+    /// earlier one failed. Needs free space on a copy-on-write file system.
     fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Fills `buffer` from `offset`. Fails with `UnexpectedEof` if the file is too short.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;

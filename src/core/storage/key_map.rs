@@ -1,7 +1,8 @@
 //! A map for millions of keys: a vector of entries, and a `hashbrown` table of their positions.
 //!
-//! This is the layout of `IndexMap`, without its copy of each hash (a key carries its token) and with 32-bit positions.
-//! An entry of 64 bytes takes about 83 bytes here, and about 110 in an `IndexMap` or a `HashMap`.
+//! This is the layout of `IndexMap`, without its copy of each hash (a key carries its token) and
+//! with 32-bit positions. An entry of 64 bytes takes about 83 bytes here, and about 110 in an
+//! `IndexMap` or a `HashMap`.
 
 use std::hash::BuildHasher;
 
@@ -9,7 +10,8 @@ use hashbrown::HashTable;
 
 use crate::types::{ByToken, Key};
 
-/// A map from keys to values. It keeps insertion order, except that a removal moves the last entry into the gap.
+/// A map from keys to values. It keeps insertion order, except that a removal moves the last entry
+/// into the gap.
 #[derive(Debug)]
 pub struct KeyMap<V> {
     entries: Vec<(Key, V)>,
@@ -57,17 +59,21 @@ impl<V> KeyMap<V> {
         if position == self.len() {
             assert!(u32::try_from(position).is_ok(), "a position has 32 bits");
             self.entries.push((key.clone(), new()));
-            self.positions.insert_unique(hash(key), position as u32, |at| hash(&self.entries[*at as usize].0));
+            self.positions.insert_unique(hash(key), position as u32, |at| {
+                hash(&self.entries[*at as usize].0)
+            });
         }
         &mut self.entries[position].1
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<V> {
         let KeyMap { entries, positions } = self;
-        let (gap, _) = positions.find_entry(hash(key), |at| entries[*at as usize].0 == *key).ok()?.remove();
+        let (gap, _) =
+            positions.find_entry(hash(key), |at| entries[*at as usize].0 == *key).ok()?.remove();
         let (_, value) = entries.swap_remove(gap as usize);
         if let Some((moved, _)) = entries.get(gap as usize)
-            && let Some(position) = positions.find_mut(hash(moved), |at| *at as usize == entries.len())
+            && let Some(position) =
+                positions.find_mut(hash(moved), |at| *at as usize == entries.len())
         {
             *position = gap;
         }
@@ -85,7 +91,10 @@ impl<V> KeyMap<V> {
         let selected = self.iter().filter(|(key, value)| select(key, value));
         let keys = Vec::from_iter(selected.map(|(key, _)| key.clone()));
         // Backwards, so that a removal moves only an entry that stays.
-        keys.into_iter().rev().filter_map(|key| self.remove(&key).map(|value| (key, value))).collect()
+        keys.into_iter()
+            .rev()
+            .filter_map(|key| self.remove(&key).map(|value| (key, value)))
+            .collect()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &V)> {

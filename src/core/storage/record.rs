@@ -1,9 +1,11 @@
-//! Encodes and decodes records and [segment headers](SegmentHeader). [`wal`](super::wal) shows the record layout.
+//! Encodes and decodes records and [segment headers](SegmentHeader). [`wal`](super::wal) shows the
+//! record layout.
 //!
 //! Tests pin the exact bytes, and any change needs a new [`FORMAT_VERSION`].
 //!
-//! The checksum [`seed`] depends on the node and the segment, so a misdirected write from another file is detected.
-//! Decoding is safe on arbitrary input: it checks the length and the checksum before it allocates.
+//! The checksum [`seed`] depends on the node and the segment, so a misdirected write from another
+//! file is detected. Decoding is safe on arbitrary input: it checks the length and the checksum
+//! before it allocates.
 
 use std::mem::take;
 
@@ -11,12 +13,14 @@ use bytes::{Buf, BufMut, TryGetError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::types::{
-    Entry, Epoch, Intent, Key, Lineage, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, TransactionId, Version,
+    Entry, Epoch, Intent, Key, Lineage, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange,
+    TransactionId, Version,
 };
 
 /// The format version of a compacted segment, and the highest that this code writes.
 ///
-/// A segment that takes appends has no [`trailer`], and has version 4. Versions other than these two are rejected.
+/// A segment that takes appends has no [`trailer`], and has version 4. Versions other than these
+/// two are rejected.
 pub(crate) const FORMAT_VERSION: u32 = 5;
 /// The size of a segment's header, in bytes.
 pub const HEADER_BYTES: usize = 64;
@@ -24,7 +28,8 @@ pub const HEADER_BYTES: usize = 64;
 pub(crate) const TRAILER_BYTES: usize = 8;
 /// The size of a record without its body, in bytes.
 pub const FRAME_BYTES: usize = 37;
-/// The longest record, in bytes. An entry with an intent has two values, and the rest needs far less than 1 MiB.
+/// The longest record, in bytes. An entry with an intent has two values, and the rest needs far
+/// less than 1 MiB.
 pub(crate) const MAX_RECORD_BYTES: usize = 2 * MAX_VALUE_CAP + (1 << 20);
 
 /// A decoded record.
@@ -45,12 +50,13 @@ pub struct Record {
 pub enum RecordBody {
     /// A write of a key: a value or a tombstone.
     Version { key: Key, entry: Entry },
-    /// The node dropped its entries in `ranges` (ascending, disjoint) up to a version. `Version::MAX` drops all,
-    /// except for the ballots in a range of one token.
+    /// The node dropped its entries in `ranges` (ascending, disjoint) up to a version.
+    /// `Version::MAX` drops all, except for the ballots in a range of one token.
     Discard { ranges: Vec<TokenRange>, upto: Version },
     /// Raises the [floor](super::store) of `range`: missing keys count as deleted up to `version`.
     Floor { range: TokenRange, version: Version },
-    /// Raises the [promise](super::store) of `range`: puts and hints at or below `version` are rejected.
+    /// Raises the [promise](super::store) of `range`: puts and hints at or below `version` are
+    /// rejected.
     Promise { range: TokenRange, version: Version },
     /// The node adopted this topology (`Topology::encode`), and with it the record's epoch.
     Topology { encoded: Vec<u8> },
@@ -58,10 +64,11 @@ pub enum RecordBody {
     Clock { time: Time },
     /// Records which acknowledged data the node has lost and not yet restored from other replicas.
     Recovering { lost: LostData },
-    /// The node acknowledges writes before fsync during the machine boot with this id (never 0). `None` means that all
-    /// acknowledged writes are in the WAL.
+    /// The node acknowledges writes before fsync during the machine boot with this id (never 0).
+    /// `None` means that all acknowledged writes are in the WAL.
     Boot { boot: Option<u128> },
-    /// The node's election state: term, vote and accepted topology. If it is empty, that state was lost.
+    /// The node's election state: term, vote and accepted topology. If it is empty, that state was
+    /// lost.
     Ballot { encoded: Vec<u8> },
     /// The node's SWIM incarnation. Only the node itself raises it, and it never decreases.
     Incarnation { incarnation: u64 },
@@ -75,7 +82,8 @@ pub enum LostData {
     Nothing = 0,
     /// Unsynced records, after a power loss. The remainder is a consistent earlier state.
     Unsynced = 1,
-    /// Fsynced records. Compaction may have dropped the entries they replaced, so older entries can be missing too.
+    /// Fsynced records. Compaction may have dropped the entries they replaced, so older entries can
+    /// be missing too.
     Synced = 2,
 }
 
@@ -111,7 +119,8 @@ pub fn seed(uid: u64, first_sequence: u64) -> u64 {
     xxh3_64_with_seed(&first_sequence.to_le_bytes(), uid)
 }
 
-/// Returns the last bytes of a compacted segment whose records end at the offset `end`: a checksum of that offset.
+/// Returns the last bytes of a compacted segment whose records end at the offset `end`: a checksum
+/// of that offset.
 ///
 /// Compaction leaves gaps in the sequence numbers, so only the trailer can reveal truncation.
 pub(super) fn trailer(seed: u64, end: u32) -> [u8; TRAILER_BYTES] {
@@ -139,8 +148,16 @@ pub(crate) fn encoded_len(body: &RecordBody) -> usize {
     FRAME_BYTES + body_bytes
 }
 
-/// Appends a record to `buffer`, and allocates nothing else. The caller checks it against [`MAX_RECORD_BYTES`].
-pub fn encode(buffer: &mut Vec<u8>, seed: u64, sequence: u64, synced: u64, epoch: Epoch, body: &RecordBody) {
+/// Appends a record to `buffer`, and allocates nothing else. The caller checks it against
+/// [`MAX_RECORD_BYTES`].
+pub fn encode(
+    buffer: &mut Vec<u8>,
+    seed: u64,
+    sequence: u64,
+    synced: u64,
+    epoch: Epoch,
+    body: &RecordBody,
+) {
     let start = buffer.len();
     let length = encoded_len(body);
     buffer.reserve(length);
@@ -175,7 +192,10 @@ pub fn decode(bytes: &[u8], seed: u64) -> Result<(Record, usize), RecordError> {
     let header = RecordHeader::read(bytes)?;
     let length = header.verify(bytes, seed)?;
     let body = RecordBody::decode(header.kind, &bytes[FRAME_BYTES..length])?;
-    Ok((Record { sequence: header.sequence, synced: header.synced, epoch: header.epoch, body }, length))
+    Ok((
+        Record { sequence: header.sequence, synced: header.synced, epoch: header.epoch, body },
+        length,
+    ))
 }
 
 /// Decodes the body of a whole record that has passed [`verify`].
@@ -214,15 +234,22 @@ impl RecordHeader {
         if is_possible { Ok(self.length) } else { Err(RecordError::Length) }
     }
 
-    /// Returns `true` if the kind exists and `synced` precedes the record. Random bytes rarely pass this cheap test.
+    /// Returns `true` if the kind exists and `synced` precedes the record. Random bytes rarely pass
+    /// this cheap test.
     pub fn is_plausible(&self) -> bool {
         (KIND_VERSION..=KIND_PROMISE).contains(&self.kind) && self.synced < self.sequence
     }
 
-    /// Checks the length and the checksum of the record at the start of `bytes`. Returns its length.
+    /// Checks the length and the checksum of the record at the start of `bytes`. Returns its
+    /// length.
     pub fn verify(&self, bytes: &[u8], seed: u64) -> Result<usize, RecordError> {
-        let covered = bytes.get(CHECKSUM_BYTES..self.checked_length()?).ok_or(RecordError::CutOff)?;
-        if xxh3_64_with_seed(covered, seed) == self.checksum { Ok(self.length) } else { Err(RecordError::Checksum) }
+        let covered =
+            bytes.get(CHECKSUM_BYTES..self.checked_length()?).ok_or(RecordError::CutOff)?;
+        if xxh3_64_with_seed(covered, seed) == self.checksum {
+            Ok(self.length)
+        } else {
+            Err(RecordError::Checksum)
+        }
     }
 }
 
@@ -272,7 +299,9 @@ impl RecordBody {
                 put_range(buffer, *range);
                 put_version(buffer, *version);
             }
-            RecordBody::Topology { encoded } | RecordBody::Ballot { encoded } => buffer.put_slice(encoded),
+            RecordBody::Topology { encoded } | RecordBody::Ballot { encoded } => {
+                buffer.put_slice(encoded)
+            }
             RecordBody::Clock { time } => buffer.put_u64_le(time.0),
             RecordBody::Recovering { lost } => buffer.push(*lost as u8),
             RecordBody::Boot { boot } => buffer.put_u128_le(boot.unwrap_or(0)),
@@ -287,16 +316,24 @@ impl RecordBody {
             KIND_VERSION => get_write(bytes)?,
             KIND_DISCARD => RecordBody::Discard {
                 upto: get_version(bytes)?,
-                ranges: (0..bytes.len() / RANGE_BYTES).map(|_| get_range(bytes)).collect::<Result<_, _>>()?,
+                ranges: (0..bytes.len() / RANGE_BYTES)
+                    .map(|_| get_range(bytes))
+                    .collect::<Result<_, _>>()?,
             },
-            KIND_FLOOR => RecordBody::Floor { range: get_range(bytes)?, version: get_version(bytes)? },
-            KIND_PROMISE => RecordBody::Promise { range: get_range(bytes)?, version: get_version(bytes)? },
+            KIND_FLOOR => {
+                RecordBody::Floor { range: get_range(bytes)?, version: get_version(bytes)? }
+            }
+            KIND_PROMISE => {
+                RecordBody::Promise { range: get_range(bytes)?, version: get_version(bytes)? }
+            }
             KIND_TOPOLOGY => RecordBody::Topology { encoded: take(bytes).to_vec() },
             KIND_CLOCK => RecordBody::Clock { time: Time(bytes.try_get_u64_le()?) },
             KIND_RECOVERING if matches!(bytes, [0..=2]) => {
                 RecordBody::Recovering { lost: LostData::ALL[usize::from(bytes.get_u8())] }
             }
-            KIND_BOOT => RecordBody::Boot { boot: Some(bytes.try_get_u128_le()?).filter(|boot| *boot != 0) },
+            KIND_BOOT => {
+                RecordBody::Boot { boot: Some(bytes.try_get_u128_le()?).filter(|boot| *boot != 0) }
+            }
             KIND_BALLOT => RecordBody::Ballot { encoded: take(bytes).to_vec() },
             KIND_INCARNATION => RecordBody::Incarnation { incarnation: bytes.try_get_u64_le()? },
             _ => return Err(RecordError::RecordBody),
@@ -319,7 +356,11 @@ fn get_write(bytes: &mut &[u8]) -> Result<RecordBody, RecordError> {
 
 fn lineage_len(lineage: &Lineage) -> usize {
     let intent_bytes = lineage.intent().map_or(0, |Intent { value, expires, .. }| {
-        VERSION_BYTES + 8 + 1 + expires.map_or(0, |_| 8) + value.as_ref().map_or(0, |value| 4 + value.len())
+        VERSION_BYTES
+            + 8
+            + 1
+            + expires.map_or(0, |_| 8)
+            + value.as_ref().map_or(0, |value| 4 + value.len())
     });
     1 + VERSION_BYTES * lineage.ids().len() + intent_bytes
 }
@@ -344,13 +385,15 @@ fn put_lineage(buffer: &mut Vec<u8>, lineage: &Lineage) {
 
 fn get_lineage(bytes: &mut &[u8]) -> Result<Lineage, RecordError> {
     let count = bytes.try_get_u8()?;
-    let ids: Vec<Version> = (0..count & !HAS_INTENT).map(|_| get_version(bytes)).collect::<Result<_, _>>()?;
+    let ids: Vec<Version> =
+        (0..count & !HAS_INTENT).map(|_| get_version(bytes)).collect::<Result<_, _>>()?;
     let intent = if count & HAS_INTENT == 0 { None } else { Some(get_intent(bytes)?) };
     (ids, intent).try_into().map_err(|_| RecordError::RecordBody)
 }
 
 fn get_intent(bytes: &mut &[u8]) -> Result<Intent, RecordError> {
-    let transaction = TransactionId { version: get_version(bytes)?, token: Token(bytes.try_get_u64_le()?) };
+    let transaction =
+        TransactionId { version: get_version(bytes)?, token: Token(bytes.try_get_u64_le()?) };
     let flags = bytes.try_get_u8()?;
     if flags & !(HAS_VALUE | EXPIRES) != 0 {
         return Err(RecordError::RecordBody);
@@ -399,7 +442,8 @@ pub struct SegmentHeader {
     pub epoch: Epoch,
     /// The previous segment's last sequence number; 0 in the first segment.
     pub previous_last: u64,
-    /// In a compacted segment, the last sequence number that it covers. Records up to there may have been left out.
+    /// In a compacted segment, the last sequence number that it covers. Records up to there may
+    /// have been left out.
     pub compacted_upto: Option<u64>,
 }
 
@@ -432,10 +476,18 @@ impl SegmentHeader {
         if self.has_trailer() { FORMAT_VERSION } else { UNCOMPACTED_VERSION }
     }
 
-    /// Encodes the header. The format version takes eight bytes, of which the upper four are reserved.
+    /// Encodes the header. The format version takes eight bytes, of which the upper four are
+    /// reserved.
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let SegmentHeader { uid, first_sequence, epoch, previous_last, compacted_upto } = *self;
-        let fields = [self.version().into(), uid, first_sequence, epoch.0, previous_last, compacted_upto.unwrap_or(0)];
+        let fields = [
+            self.version().into(),
+            uid,
+            first_sequence,
+            epoch.0,
+            previous_last,
+            compacted_upto.unwrap_or(0),
+        ];
         let mut bytes = MAGIC.to_vec();
         for field in fields {
             bytes.put_u64_le(field);
@@ -446,17 +498,23 @@ impl SegmentHeader {
 
     /// Decodes the header at the start of a file.
     pub fn decode(bytes: &[u8]) -> Result<SegmentHeader, HeaderError> {
-        // Check this first. Otherwise the file would look foreign or newer, and `--recover prefix` would skip it.
+        // Check this first. Otherwise the file would look foreign or newer, and `--recover prefix`
+        // would skip it.
         if has_damaged_signature(bytes) {
             return Err(HeaderError::Damaged);
         }
 
         let Some(mut rest) = bytes.strip_prefix(&MAGIC) else {
             // A file that ends within the magic bytes is a truncated segment.
-            return Err(if MAGIC.starts_with(bytes) { HeaderError::Damaged } else { HeaderError::NoMagic });
+            return Err(if MAGIC.starts_with(bytes) {
+                HeaderError::Damaged
+            } else {
+                HeaderError::NoMagic
+            });
         };
 
-        // Check the version before the length and the checksum, which a newer format may have changed.
+        // Check the version before the length and the checksum, which a newer format may have
+        // changed.
         let version = match rest.try_get_u32_le() {
             Ok(version) if (FORMAT_VERSION + 1..=MAX_FORMAT_VERSION).contains(&version) => {
                 return Err(HeaderError::Newer(version));
@@ -466,12 +524,19 @@ impl SegmentHeader {
         };
         rest.advance(size_of::<u32>());
 
-        let [uid, first_sequence, epoch, previous_last, upto, checksum] = std::array::from_fn(|_| rest.get_u64_le());
+        let [uid, first_sequence, epoch, previous_last, upto, checksum] =
+            std::array::from_fn(|_| rest.get_u64_le());
         let compacted_upto = Some(upto).filter(|upto| *upto != 0);
         let is_valid = checksum == header_checksum(bytes)
             && previous_last.checked_add(1) == Some(first_sequence)
             && (first_sequence..=MAX_SEQUENCE).contains(&compacted_upto.unwrap_or(first_sequence));
-        let header = SegmentHeader { uid, first_sequence, epoch: Epoch(epoch), previous_last, compacted_upto };
+        let header = SegmentHeader {
+            uid,
+            first_sequence,
+            epoch: Epoch(epoch),
+            previous_last,
+            compacted_upto,
+        };
         if !is_valid || version > header.version() {
             return Err(HeaderError::Damaged);
         }
@@ -482,8 +547,8 @@ impl SegmentHeader {
     }
 }
 
-/// Returns `true` if only the magic bytes or the format version are corrupt: the checksum matches once they are
-/// restored. That is not the case for a foreign or newer file.
+/// Returns `true` if only the magic bytes or the format version are corrupt: the checksum matches
+/// once they are restored. That is not the case for a foreign or newer file.
 fn has_damaged_signature(bytes: &[u8]) -> bool {
     let Some(header) = bytes.get(..HEADER_BYTES) else { return false };
     let checksum = (&header[HEADER_BYTES - CHECKSUM_BYTES..]).get_u64_le();
@@ -498,7 +563,8 @@ fn has_damaged_signature(bytes: &[u8]) -> bool {
     })
 }
 
-/// Returns the checksum of a segment header. It is seeded, so that a run of zeros is not a valid header.
+/// Returns the checksum of a segment header. It is seeded, so that a run of zeros is not a valid
+/// header.
 fn header_checksum(header: &[u8]) -> u64 {
     xxh3_64_with_seed(&header[..HEADER_BYTES - CHECKSUM_BYTES], u64::from_le_bytes(MAGIC))
 }
@@ -507,7 +573,8 @@ fn header_checksum(header: &[u8]) -> u64 {
 const MAGIC: [u8; 8] = *b"kvsimlog";
 /// The format version of an uncompacted segment.
 const UNCOMPACTED_VERSION: u32 = 4;
-/// A higher format version is treated as corruption, so that garbage does not prompt the user to upgrade.
+/// A higher format version is treated as corruption, so that garbage does not prompt the user to
+/// upgrade.
 const MAX_FORMAT_VERSION: u32 = 255;
 /// An unreachably high sequence number that can still be incremented without overflow.
 const MAX_SEQUENCE: u64 = u64::MAX / 2;

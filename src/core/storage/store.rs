@@ -1,43 +1,53 @@
 //! The storage engine of one node: a [`Wal`] on disk, and a table and a [`Cache`] in memory.
 //!
-//! The table maps each key to the location of its newest WAL record. All keys must fit in memory, but values need not.
+//! The table maps each key to the location of its newest WAL record. All keys must fit in memory,
+//! but values need not.
 //!
-//! - [`Store::put`] appends a record and updates the table, unless the store has that entry or a newer one. A delete
-//!   puts a tombstone. The record is only staged, so the caller must [commit](Store::commit) it before replying.
-//! - [`Store::get`] looks up the key in the table, and takes the value from the cache or from one WAL read.
-//! - [`Store::open`] runs on every restart. It replays the whole WAL to rebuild the table, and recovers the node's
-//!   topology, clock and votes from *control records*. The cache starts empty.
-//! - [`Store::maintain`] runs the periodic fsync, and [`compaction`], which reclaims the space of obsolete records.
+//! - [`Store::put`] appends a record and updates the table, unless the store has that entry or a
+//!   newer one. A delete puts a tombstone. The record is only staged, so the caller must
+//!   [commit](Store::commit) it before replying.
+//! - [`Store::get`] looks up the key in the table, and takes the value from the cache or from one
+//!   WAL read.
+//! - [`Store::open`] runs on every restart. It replays the whole WAL to rebuild the table, and
+//!   recovers the node's topology, clock and votes from *control records*. The cache starts empty.
+//! - [`Store::maintain`] runs the periodic fsync, and [`compaction`], which reclaims the space of
+//!   obsolete records.
 //!
 //! # Floors and promises
-//! Purging a tombstone is safe only if the deleted value cannot come back. Each token range has two watermark versions
-//! for this:
+//! Purging a tombstone is safe only if the deleted value cannot come back. Each token range has two
+//! watermark versions for this:
 //!
-//! - The *promise*: the store rejects puts and hints at or below it. Repair raises it before comparing the replicas, so
-//!   that no delayed write can arrive afterwards.
-//! - The *floor*: a missing key counts as deleted up to this version. Repair raises it once every replica has the
-//!   range's tombstones. Tombstones and expired values at or below the floor are *droppable*: reads ignore them, and
-//!   compaction purges them.
+//! - The *promise*: the store rejects puts and hints at or below it. Repair raises it before
+//!   comparing the replicas, so that no delayed write can arrive afterwards.
+//! - The *floor*: a missing key counts as deleted up to this version. Repair raises it once every
+//!   replica has the range's tombstones. Tombstones and expired values at or below the floor are
+//!   *droppable*: reads ignore them, and compaction purges them.
 //!
 //! Discarding a range resets both. Clearing the data sets a permanent floor.
 //!
 //! # Lineage
-//! An entry written by an update (a conditional write, increment or transaction) carries a *lineage*: the versions of
-//! the key's last few writes. A coordinator that retries uses it to tell whether its write already took effect.
+//! An entry written by an update (a conditional write, increment or transaction) carries a
+//! *lineage*: the versions of the key's last few writes. A coordinator that retries uses it to tell
+//! whether its write already took effect.
 //!
 //! # Failures
-//! A failed commit leaves the table ahead of the disk, so the WAL stops acknowledging writes until a restart.
-//! Corruption found by a read or by compaction also stops the WAL. Intact records remain readable.
+//! A failed commit leaves the table ahead of the disk, so the WAL stops acknowledging writes until
+//! a restart. Corruption found by a read or by compaction also stops the WAL. Intact records remain
+//! readable.
 
 use super::cache::{Cache, CacheLimit};
 use super::disk::Disk;
 use super::record::{HEADER_BYTES, LostData, Record, RecordBody};
 use super::table::{Shard, ShardGuard, Slot, Table};
-use super::wal::{Location, SegmentInfo, SyncPolicy, Wal, WalIdentity, WalOptions, WalPosition, WalRecovery};
+use super::wal::{
+    Location, SegmentInfo, SyncPolicy, Wal, WalIdentity, WalOptions, WalPosition, WalRecovery,
+};
 use super::{StorageError, lock, try_lock};
 use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::types::sync::{Arc, Mutex, MutexGuard};
-use crate::types::{CacheMode, Entry, Epoch, Key, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
+use crate::types::{
+    CacheMode, Entry, Epoch, Key, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version,
+};
 use compaction::CompactionState;
 use control::{ControlRecords, LatestRecords};
 pub use inspect::ObsoleteRecords;
@@ -93,17 +103,19 @@ pub struct Lookup<T> {
     pub found: T,
     /// The position to commit before replying, if the key's record is only staged.
     pub staged: Option<WalPosition>,
-    /// For a missing key, the floor: any replica's entry at or below it was deleted. Zero for a present key.
+    /// For a missing key, the floor: any replica's entry at or below it was deleted. Zero for a
+    /// present key.
     pub floor: Version,
 }
 
 /// The result of a put.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PutResult {
-    /// The entry is applied and staged: commit `position` before replying. `known` is `true` if the key had a value or
-    /// a tombstone above the floor.
+    /// The entry is applied and staged: commit `position` before replying. `known` is `true` if the
+    /// key had a value or a tombstone above the floor.
     Applied { position: WalPosition, known: bool },
-    /// The store has the version `held`, which is the same or newer. Commit `staged` before replying.
+    /// The store has the version `held`, which is the same or newer. Commit `staged` before
+    /// replying.
     Superseded { held: Version, staged: Option<WalPosition> },
 }
 
@@ -116,11 +128,13 @@ pub struct StoreStats {
     pub hits: u64,
     /// The reads that went to the WAL or found no value.
     pub misses: u64,
-    /// The keys with a value. An expired value counts until it is droppable or replaced by a tombstone.
+    /// The keys with a value. An expired value counts until it is droppable or replaced by a
+    /// tombstone.
     pub keys: u64,
     /// The subset of `keys` that has a TTL.
     pub expiring: u64,
-    /// The keys with a tombstone, including the Paxos ballots of updates, which are stored as tombstones.
+    /// The keys with a tombstone, including the Paxos ballots of updates, which are stored as
+    /// tombstones.
     pub tombstones: u64,
     /// The size of the WAL, in bytes.
     pub log_bytes: u64,
@@ -135,7 +149,8 @@ pub struct KeyListing {
     pub version: Version,
     /// `true` if it has a value that has not expired.
     pub visible: bool,
-    /// `true` if it has an intent. The other fields then describe the old value, even if the transaction has committed.
+    /// `true` if it has an intent. The other fields then describe the old value, even if the
+    /// transaction has committed.
     pub has_intent: bool,
 }
 
@@ -148,13 +163,14 @@ impl KeyListing {
 
 /// The thread-safe storage of one node.
 ///
-/// The table is sharded by token. Methods lock one shard at a time unless noted. The lock order is `read_ahead` or
-/// `compacting`, `control`, shards ascending, then the cache or the WAL.
+/// The table is sharded by token. Methods lock one shard at a time unless noted. The lock order is
+/// `read_ahead` or `compacting`, `control`, shards ascending, then the cache or the WAL.
 ///
 /// # Invariants
-/// - The epoch only increases, and only after its topology is logged. A put applies only at the store's epoch.
-/// - A change updates the WAL, the cache and the table under one shard lock. So a replay rebuilds the same table
-///   (WAL-3), and the cache never holds a stale value (CACHE-1).
+/// - The epoch only increases, and only after its topology is logged. A put applies only at the
+///   store's epoch.
+/// - A change updates the WAL, the cache and the table under one shard lock. So a replay rebuilds
+///   the same table (WAL-3), and the cache never holds a stale value (CACHE-1).
 /// - An entry is replaced only by one that supersedes it. A droppable entry counts as missing.
 /// - A put or get whose record is still staged returns the position to commit.
 /// - Every client read counts as one hit or one miss (STAT-1).
@@ -165,7 +181,8 @@ pub struct Store {
     cache: Mutex<Cache>,
     /// Changes only while all shards are locked, so holding any one shard lock keeps it stable.
     epoch: AtomicU64,
-    /// Set once the store has seen a lineage or an internal key. Until then, requests skip the Paxos ballot lookup.
+    /// Set once the store has seen a lineage or an internal key. Until then, requests skip the
+    /// Paxos ballot lookup.
     has_updates: AtomicBool,
     control: Mutex<ControlRecords>,
     compacting: Mutex<CompactionState>,
@@ -200,11 +217,14 @@ impl Store {
                 }
                 RecordBody::Clock { time } => state.time = state.time.max(time),
                 RecordBody::Topology { encoded } => {
-                    // Only a topology raises the epoch. The discards before it carry the new epoch already.
+                    // Only a topology raises the epoch. The discards before it carry the new epoch
+                    // already.
                     epoch = record.epoch;
                     state.topology = Some(encoded);
                 }
-                RecordBody::Discard { ranges, upto } if ranges == [TokenRange::ALL] && upto < Version::MAX => {
+                RecordBody::Discard { ranges, upto }
+                    if ranges == [TokenRange::ALL] && upto < Version::MAX =>
+                {
                     state.cleared_before = Some(upto);
                 }
                 RecordBody::Ballot { encoded } => state.ballot = Some(encoded),
@@ -238,33 +258,44 @@ impl Store {
     /// Does no I/O, unless the versions are equal and the old value is needed to break the tie.
     ///
     /// # Errors
-    /// The epoch is wrong, the entry is at or below the floor or the promise, or the WAL has failed.
+    /// The epoch is wrong, the entry is at or below the floor or the promise, or the WAL has
+    /// failed.
     pub fn put(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
         let bound = |shard: &Shard, _| shard.bound(key.token());
         self.apply(epoch, key, entry, bound)
     }
 
-    /// Fails if `version` is at or below the floor or the promise for `key`, whatever entry the store has.
-    pub(crate) fn check_promise(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<()> {
+    /// Fails if `version` is at or below the floor or the promise for `key`, whatever entry the
+    /// store has.
+    pub(crate) fn check_promise(
+        &self,
+        epoch: Epoch,
+        key: &Key,
+        version: Version,
+    ) -> StoreResult<()> {
         let shard = self.shard_in(epoch, key)?;
         let promised = shard.bound(key.token());
         if version > promised {
             return Ok(());
         }
-        // The coordinator may retry just above the returned version, so it must also cover the stored entry.
+        // The coordinator may retry just above the returned version, so it must also cover the
+        // stored entry.
         let held = shard.current(key).map_or(Version::ZERO, |slot| slot.version);
         Err(StoreRefusal::BelowFloor(promised.max(held)))
     }
 
-    /// Like [`Store::put`], for an entry from another replica. Ignores the promise, and checks the floor only if the
-    /// key is missing.
+    /// Like [`Store::put`], for an entry from another replica. Ignores the promise, and checks the
+    /// floor only if the key is missing.
     pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
         let lost = self.control().latest.lost;
-        let bound = |shard: &Shard, known| if known { Version::ZERO } else { deleted_upto(shard, key, lost) };
+        let bound = |shard: &Shard, known| {
+            if known { Version::ZERO } else { deleted_upto(shard, key, lost) }
+        };
         self.apply(epoch, key, entry, bound)
     }
 
-    /// Applies an entry. Given whether the key is present, `bound` returns the highest version to reject.
+    /// Applies an entry. Given whether the key is present, `bound` returns the highest version to
+    /// reject.
     #[inline]
     fn apply(
         &self,
@@ -292,7 +323,9 @@ impl Store {
             self.has_updates.store(true, Ordering::Release);
         }
         // Append first, so that a failure leaves the cache and the table unchanged.
-        let at = self.wal.append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;
+        let at = self
+            .wal
+            .append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;
         if old.is_some() {
             self.update_cache(key, entry);
         }
@@ -300,11 +333,17 @@ impl Store {
         Ok(PutResult::Applied { position: at.into(), known: current.is_some() })
     }
 
-    /// Returns the newest entry of `key`. Its value comes from the cache, or from one read of the WAL.
+    /// Returns the newest entry of `key`. Its value comes from the cache, or from one read of the
+    /// WAL.
     ///
-    /// [`CacheMode::Fill`] counts a hit or a miss. A missing or deleted key is a miss, and so is an entry with a
-    /// lineage.
-    pub fn get(&self, epoch: Epoch, key: &Key, mode: CacheMode) -> StoreResult<Lookup<Option<Entry>>> {
+    /// [`CacheMode::Fill`] counts a hit or a miss. A missing or deleted key is a miss, and so is an
+    /// entry with a lineage.
+    pub fn get(
+        &self,
+        epoch: Epoch,
+        key: &Key,
+        mode: CacheMode,
+    ) -> StoreResult<Lookup<Option<Entry>>> {
         let mut shard = self.shard_in(epoch, key)?;
         let Lookup { found: slot, staged, floor } = self.lookup(&shard, key, |slot| slot);
         let found = match mode {
@@ -329,21 +368,28 @@ impl Store {
     }
 
     /// Returns `true` if [`Store::absorb`] would take this version of `key`.
-    pub(crate) fn lacks(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Lookup<bool>> {
+    pub(crate) fn lacks(
+        &self,
+        epoch: Epoch,
+        key: &Key,
+        version: Version,
+    ) -> StoreResult<Lookup<bool>> {
         let lost = self.control().latest.lost;
         let shard = self.shard_in(epoch, key)?;
         let is_above_floor = deleted_upto(&shard, key, lost) < version;
-        Ok(self.lookup(&shard, key, |slot| slot.map_or(is_above_floor, |slot| slot.version < version)))
+        Ok(self
+            .lookup(&shard, key, |slot| slot.map_or(is_above_floor, |slot| slot.version < version)))
     }
 
-    /// Returns the newest entry of `key` without side effects on the cache, the counters or the WAL.
+    /// Returns the newest entry of `key` without side effects on the cache, the counters or the
+    /// WAL.
     pub fn peek(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
         shard.current(key).map(|slot| entry_in(key, slot, |at| self.wal.peek(at))).transpose()
     }
 
-    /// Returns the newest entry of `key`, bypassing the cache and the counters. A staged entry is written first, so
-    /// that other nodes never receive an entry that this node failed to write.
+    /// Returns the newest entry of `key`, bypassing the cache and the counters. A staged entry is
+    /// written first, so that other nodes never receive an entry that this node failed to write.
     fn newest(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
         shard.current(key).map(|slot| self.read_entry(key, slot)).transpose()
@@ -387,8 +433,8 @@ impl Store {
     /// Runs the periodic fsync if it is due, and one bounded compaction step.
     ///
     /// # Errors
-    /// If only compaction fails, for example on a full disk, the data is unchanged and compaction is retried after the
-    /// WAL changes. [`Store::failure`] tells whether the WAL has stopped.
+    /// If only compaction fails, for example on a full disk, the data is unchanged and compaction
+    /// is retried after the WAL changes. [`Store::failure`] tells whether the WAL has stopped.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
         self.wal.maintain(now)?;
         self.compaction_step()
@@ -421,12 +467,18 @@ impl Store {
 
     /// Returns a consistent snapshot of counters and sizes. It locks all shards at once.
     pub fn stats(&self) -> StoreStats {
-        // A read is counted in its shard and in the cache under the shard's lock. With all locks held, the sums agree.
+        // A read is counted in its shard and in the cache under the shard's lock. With all locks
+        // held, the sums agree.
         let shards: Vec<_> = self.table.lock_each().collect();
         let cache = self.cache().stats();
         let log_bytes = self.wal.bytes();
 
-        let mut stats = StoreStats { hits: cache.hits, misses: cache.misses, log_bytes, ..StoreStats::default() };
+        let mut stats = StoreStats {
+            hits: cache.hits,
+            misses: cache.misses,
+            log_bytes,
+            ..StoreStats::default()
+        };
         for shard in &shards {
             stats.reads += shard.reads;
             stats.keys += shard.keys();
@@ -441,29 +493,38 @@ impl Store {
         self.wal.bytes()
     }
 
-    /// Returns the total number of entries, and how many a higher floor could purge: tombstones and values with a TTL.
+    /// Returns the total number of entries, and how many a higher floor could purge: tombstones and
+    /// values with a TTL.
     pub(crate) fn gc_counts(&self) -> (u64, u64) {
         self.table.len_and(Shard::gc_candidates)
     }
 
-    /// Locks the shard of `key` if `epoch` is the store's. The epoch cannot change while a shard is locked.
+    /// Locks the shard of `key` if `epoch` is the store's. The epoch cannot change while a shard is
+    /// locked.
     #[inline]
     fn shard_in(&self, epoch: Epoch, key: &Key) -> StoreResult<ShardGuard<'_>> {
         let shard = self.table.lock(key.token());
-        // Read the epoch under the lock, or it could change between this check and the request's effect.
+        // Read the epoch under the lock, or it could change between this check and the request's
+        // effect.
         let own = self.epoch();
         if own == epoch { Ok(shard) } else { Err(StoreRefusal::Epoch(own)) }
     }
 
     /// Looks up `key`, and maps its slot to the result with `answer`.
     #[inline]
-    fn lookup<T>(&self, shard: &Shard, key: &Key, answer: impl FnOnce(Option<Slot>) -> T) -> Lookup<T> {
+    fn lookup<T>(
+        &self,
+        shard: &Shard,
+        key: &Key,
+        answer: impl FnOnce(Option<Slot>) -> T,
+    ) -> Lookup<T> {
         let slot = shard.current(key);
         let floor = if slot.is_some() { Version::ZERO } else { shard.floor(key.token()) };
         Lookup { found: answer(slot), staged: slot.and_then(|slot| self.staged(slot.at)), floor }
     }
 
-    /// Applies [`Entry::supersedes`] to the entry in `slot`. Fetches the stored value only to break a tie.
+    /// Applies [`Entry::supersedes`] to the entry in `slot`. Fetches the stored value only to break
+    /// a tie.
     fn supersedes(&self, key: &Key, entry: &Entry, slot: Slot) -> Result<bool, StorageError> {
         if entry.version != slot.version {
             return Ok(entry.version > slot.version);
@@ -485,8 +546,13 @@ impl Store {
         Ok(entry.supersedes(&slot.entry(value)))
     }
 
-    /// Returns the entry in `slot`, counts a hit or a miss, and caches the value. The caller holds the shard's lock.
-    fn read_through_cache(&self, key: &Key, slot: Option<Slot>) -> Result<Option<Entry>, StorageError> {
+    /// Returns the entry in `slot`, counts a hit or a miss, and caches the value. The caller holds
+    /// the shard's lock.
+    fn read_through_cache(
+        &self,
+        key: &Key,
+        slot: Option<Slot>,
+    ) -> Result<Option<Entry>, StorageError> {
         let Some(slot) = slot.filter(Slot::is_plain_value) else {
             // This read bypasses the cache, but hits and misses must add up to the reads (STAT-1).
             self.cache().count_miss();
@@ -521,15 +587,21 @@ impl Store {
         lock(&self.cache)
     }
 
-    /// Reads a value from the WAL. The caller holds the shard's lock, so that a compaction cannot move the record.
+    /// Reads a value from the WAL. The caller holds the shard's lock, so that a compaction cannot
+    /// move the record.
     fn read_value(&self, key: &Key, at: Location) -> Result<Value, StorageError> {
         match self.read_record(at)?.body {
-            RecordBody::Version { key: found, entry: Entry { value: Some(value), .. } } if found == *key => Ok(value),
+            RecordBody::Version { key: found, entry: Entry { value: Some(value), .. } }
+                if found == *key =>
+            {
+                Ok(value)
+            }
             _ => misplaced(key, at),
         }
     }
 
-    /// Returns the full entry for `slot`, reading the WAL if necessary. The caller holds the shard's lock.
+    /// Returns the full entry for `slot`, reading the WAL if necessary. The caller holds the
+    /// shard's lock.
     fn read_entry(&self, key: &Key, slot: Slot) -> Result<Entry, StorageError> {
         entry_in(key, slot, |at| self.read_record(at))
     }
@@ -554,7 +626,8 @@ pub struct RecoveredState {
     pub topology: Option<Vec<u8>>,
     /// The newest version in the WAL.
     pub newest: Option<Version>,
-    /// The version up to which all ranges were cleared. After a crash it may be ahead of the topology.
+    /// The version up to which all ranges were cleared. After a crash it may be ahead of the
+    /// topology.
     pub cleared_before: Option<Version>,
     /// The time of the newest clock record.
     pub clock: Time,
@@ -562,7 +635,8 @@ pub struct RecoveredState {
     pub time: Time,
     /// `true` if the node has lost data that it has not yet restored from other replicas.
     pub recovering: bool,
-    /// `true` if the WAL is shorter than it is known to have been. Set by the caller, not by the store.
+    /// `true` if the WAL is shorter than it is known to have been. Set by the caller, not by the
+    /// store.
     pub is_rolled_back: bool,
     /// The last election state (term, vote and accepted topology), encoded.
     pub ballot: Option<Vec<u8>>,
@@ -574,16 +648,25 @@ impl RecoveredState {
     /// Returns a notice for the user if the WAL of node `label` was rolled back.
     pub fn rollback_note(&self, label: &str) -> Option<String> {
         let what = "its log was rolled back, perhaps restored from a backup";
-        self.is_rolled_back
-            .then(|| format!("{label}: {what}. The node recovers the rest from other replicas, if there are any."))
+        self.is_rolled_back.then(|| {
+            format!(
+                "{label}: {what}. The node recovers the rest from other replicas, if there are any."
+            )
+        })
     }
 }
 
 /// Applies one replayed record to the in-memory state. Returns the record's version, if it has one.
-fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &RecordBody) -> Option<Version> {
+fn replay(
+    table: &Table,
+    control: &mut ControlRecords,
+    at: Location,
+    body: &RecordBody,
+) -> Option<Version> {
     if let RecordBody::Version { key, entry } = body {
         let mut shard = table.lock(key.token());
-        // An entry is appended only if it supersedes the old one, so at equal versions the later record won the tie.
+        // An entry is appended only if it supersedes the old one, so at equal versions the later
+        // record won the tie.
         if shard.get(key).is_none_or(|old| old.version <= entry.version) {
             shard.insert(key, Slot::new(entry, at));
         }
@@ -600,7 +683,8 @@ fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &Reco
                     }
                 }
             }
-            // `Version::MAX` only stands for "all". No write has that version, so it must not count as the newest.
+            // `Version::MAX` only stands for "all". No write has that version, so it must not count
+            // as the newest.
             (upto < Version::MAX).then_some(upto)
         }
         RecordBody::Floor { range, version } => {
@@ -629,12 +713,17 @@ fn entry_in(
         return Ok(slot.entry(None));
     }
     match read(slot.at)?.body {
-        RecordBody::Version { key: found, entry } if found == *key && entry.version == slot.version => Ok(entry),
+        RecordBody::Version { key: found, entry }
+            if found == *key && entry.version == slot.version =>
+        {
+            Ok(entry)
+        }
         _ => misplaced(key, slot.at),
     }
 }
 
-/// Panics on a record that does not match the table. Its checksum passed, so this is a bug, not corruption.
+/// Panics on a record that does not match the table. Its checksum passed, so this is a bug, not
+/// corruption.
 fn misplaced(key: &Key, at: Location) -> ! {
     panic!("{} should be at {at}, but the log has another record there", key.bytes().escape_ascii())
 }
@@ -644,8 +733,9 @@ fn deleted_upto(shard: &Shard, key: &Key, lost: LostData) -> Version {
     if lost < LostData::Synced {
         return shard.floor(key.token());
     }
-    // After losing fsynced records, a key can be missing without a delete: compaction dropped its old entry, and the
-    // new one is lost. The floor proves nothing then, but a clear or an unpurged tombstone still does.
+    // After losing fsynced records, a key can be missing without a delete: compaction dropped its
+    // old entry, and the new one is lost. The floor proves nothing then, but a clear or an unpurged
+    // tombstone still does.
     let droppable = shard.get(key).map_or(Version::ZERO, |slot| slot.version);
     shard.cleared.at(key.token()).max(droppable)
 }

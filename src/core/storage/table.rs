@@ -1,14 +1,15 @@
 //! The in-memory index: it maps each key to the location of its newest record.
 //!
-//! The top bits of a token select a shard, so shards are in token order. Each shard has its own lock, a hash table of
-//! keys (`slots`), running totals (`counts`), and the [floors and promises](super::store) of its tokens (`floors`).
+//! The top bits of a token select a shard, so shards are in token order. Each shard has its own
+//! lock, a hash table of keys (`slots`), running totals (`counts`), and the
+//! [floors and promises](super::store) of its tokens (`floors`).
 //!
-//! An entry is *droppable* if it is at or below its floor and dead: a tombstone, or a value that expired by the floor's
-//! time. Each replica purges it in some later compaction. Responses, pages and digests omit it, so replicas look the
-//! same whether or not they have purged it yet.
+//! An entry is *droppable* if it is at or below its floor and dead: a tombstone, or a value that
+//! expired by the floor's time. Each replica purges it in some later compaction. Responses, pages
+//! and digests omit it, so replicas look the same whether or not they have purged it yet.
 //!
-//! The table holds all keys and no values, and does no I/O. A page or a digest locks the shards one by one, so it is
-//! not a snapshot.
+//! The table holds all keys and no values, and does no I/O. A page or a digest locks the shards one
+//! by one, so it is not a snapshot.
 
 use std::collections::BTreeMap;
 
@@ -105,27 +106,39 @@ impl Table {
         self.shards.iter().map(lock)
     }
 
-    /// Splits `range` at the shards' bounds. Returns each part with the index of its shard, ascending.
+    /// Splits `range` at the shards' bounds. Returns each part with the index of its shard,
+    /// ascending.
     pub fn parts(&self, range: TokenRange) -> impl Iterator<Item = (usize, TokenRange)> {
         (self.index(range.first)..=self.index(range.last))
             .filter_map(move |index| Some((index, self.clip(range, index)?)))
     }
 
     /// Like [`Table::parts`], but locks each part's shard.
-    pub fn lock_parts(&self, range: TokenRange) -> impl Iterator<Item = (ShardGuard<'_>, TokenRange)> {
+    pub fn lock_parts(
+        &self,
+        range: TokenRange,
+    ) -> impl Iterator<Item = (ShardGuard<'_>, TokenRange)> {
         self.parts(range).map(|(index, part)| (self.lock_shard(index), part))
     }
 
-    /// Returns `true` if `test` accepts the floor and promise of any [piece](Shard::pieces) of `range`.
+    /// Returns `true` if `test` accepts the floor and promise of any [piece](Shard::pieces) of
+    /// `range`.
     pub fn any_piece(&self, range: TokenRange, test: impl Fn(&Shard, RangeFloor) -> bool) -> bool {
-        self.lock_parts(range).any(|(shard, part)| shard.pieces(part).any(|piece| test(&shard, piece)))
+        self.lock_parts(range)
+            .any(|(shard, part)| shard.pieces(part).any(|piece| test(&shard, piece)))
     }
 
-    /// Returns at most `limit` entries in `ranges` (ascending, disjoint) after the key `after`, and whether more
-    /// follow.
+    /// Returns at most `limit` entries in `ranges` (ascending, disjoint) after the key `after`, and
+    /// whether more follow.
     ///
-    /// They are in key order, without droppable ones. A shard is sorted again only if its keys have changed.
-    pub fn page(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Slot)>, bool) {
+    /// They are in key order, without droppable ones. A shard is sorted again only if its keys have
+    /// changed.
+    pub fn page(
+        &self,
+        ranges: &[TokenRange],
+        after: Option<&Key>,
+        limit: usize,
+    ) -> (Vec<(Key, Slot)>, bool) {
         self.page_of(ranges, after, limit, |key, slot| Some((key.clone(), slot)))
     }
 
@@ -147,7 +160,8 @@ impl Table {
 
             let mut shard = self.lock_shard(index);
             shard.slots.sort();
-            let ahead = ranges.iter().filter(|range| after.is_none_or(|after| after.token() <= range.last));
+            let ahead =
+                ranges.iter().filter(|range| after.is_none_or(|after| after.token() <= range.last));
             let found = ahead.flat_map(|range| shard.slots.sorted(*range, after));
             let current = found.filter(|(key, slot)| !shard.is_droppable(key, slot));
             for item in current.filter_map(|(key, slot)| item(key, slot)) {
@@ -168,7 +182,9 @@ impl Table {
 
     /// Returns the bytes of the entries that every compaction keeps.
     pub fn kept_bytes(&self) -> u64 {
-        self.lock_each().map(|shard| shard.usage.0.iter().map(|(_, usage)| usage.kept).sum::<u64>()).sum()
+        self.lock_each()
+            .map(|shard| shard.usage.0.iter().map(|(_, usage)| usage.kept).sum::<u64>())
+            .sum()
     }
 
     /// Returns the number of entries, and the sum of `count` over all shards.
@@ -203,12 +219,18 @@ impl Table {
     /// Returns the part of `range` that lies in a shard.
     fn clip(&self, range: TokenRange, index: usize) -> Option<TokenRange> {
         let bounds = self.bounds(index);
-        let part = TokenRange { first: range.first.max(bounds.first), last: range.last.min(bounds.last) };
+        let part =
+            TokenRange { first: range.first.max(bounds.first), last: range.last.min(bounds.last) };
         (part.first <= part.last).then_some(part)
     }
 
     /// Returns the `items` whose ranges (ascending, disjoint) overlap a shard.
-    fn overlapping<'a, T>(&self, index: usize, items: &'a [T], range: impl Fn(&T) -> TokenRange) -> &'a [T] {
+    fn overlapping<'a, T>(
+        &self,
+        index: usize,
+        items: &'a [T],
+        range: impl Fn(&T) -> TokenRange,
+    ) -> &'a [T] {
         let bounds = self.bounds(index);
         let ahead = &items[items.partition_point(|item| range(item).last < bounds.first)..];
         &ahead[..ahead.partition_point(|item| range(item).first <= bounds.last)]
@@ -240,7 +262,8 @@ pub struct Shard {
     pub floors: Floors,
     /// The versions up to which puts are rejected, while repair prepares a new floor.
     pub promised: Floors,
-    /// The versions up to which data was cleared. They act as floors, and stay when the range moves away.
+    /// The versions up to which data was cleared. They act as floors, and stay when the range moves
+    /// away.
     pub cleared: Floors,
     /// The number of values with a TTL, excluding droppable ones.
     pub expiring: u64,
@@ -274,7 +297,8 @@ impl Shard {
         self.within(range).filter(|(key, slot)| !self.is_droppable(key, slot))
     }
 
-    /// Returns `true` if the entry is at or below its floor, dead by the floor's time, and without an intent.
+    /// Returns `true` if the entry is at or below its floor, dead by the floor's time, and without
+    /// an intent.
     #[inline]
     pub fn is_droppable(&self, key: &Key, slot: &Slot) -> bool {
         // Fast path: most values never expire, so skip the floor lookup.
@@ -297,19 +321,22 @@ impl Shard {
         Some(slot)
     }
 
-    /// Records that a compaction moved the record of `key`, unless the key has a newer record by now.
+    /// Records that a compaction moved the record of `key`, unless the key has a newer record by
+    /// now.
     pub fn relocate(&mut self, key: &Key, from: Location, to: Location) {
         if let Some(slot) = self.get(key).filter(|slot| slot.at == from) {
             self.insert(key, Slot { at: to, ..slot });
         }
     }
 
-    /// Removes the entries in `range` up to the version `upto`, and returns them in arbitrary order.
+    /// Removes the entries in `range` up to the version `upto`, and returns them in arbitrary
+    /// order.
     ///
-    /// `Version::MAX` means that the node loses the range, so its floors and promises are reset too. Any other version
-    /// clears the range and becomes a permanent floor.
+    /// `Version::MAX` means that the node loses the range, so its floors and promises are reset
+    /// too. Any other version clears the range and becomes a permanent floor.
     ///
-    /// `Version::MAX` on a single token drops one key from a range that the node keeps, so the key's ballot stays.
+    /// `Version::MAX` on a single token drops one key from a range that the node keeps, so the
+    /// key's ballot stays.
     pub fn discard(&mut self, range: TokenRange, upto: Version) -> Vec<(Key, Slot)> {
         let mut discarded = self.collect(range, |slot| slot.version <= upto);
         // Backwards, so that a removal moves only an entry that stays.
@@ -322,7 +349,9 @@ impl Shard {
             self.floors.forget(range);
             self.promised.forget(range);
             // Reinsert ballots to recount them, because the old floor may have made them droppable.
-            for (key, slot) in discarded.extract_if(.., |(key, _)| key.is_ballot() && range.first == range.last) {
+            for (key, slot) in
+                discarded.extract_if(.., |(key, _)| key.is_ballot() && range.first == range.last)
+            {
                 self.insert(&key, slot);
             }
         } else {
@@ -334,7 +363,9 @@ impl Shard {
     /// Returns `true` if [`Shard::discard`] would change anything.
     pub fn would_discard(&self, range: TokenRange, upto: Version) -> bool {
         match upto {
-            Version::MAX => self.within(range).next().is_some() || !self.range_floors(range).is_empty(),
+            Version::MAX => {
+                self.within(range).next().is_some() || !self.range_floors(range).is_empty()
+            }
             upto => self.cleared.pieces(range).any(|(_, cleared)| cleared < upto),
         }
     }
@@ -344,21 +375,29 @@ impl Shard {
         self.floors.at(token).max(self.cleared.at(token))
     }
 
-    /// Returns the version at or below which puts and hints are rejected: the higher of floor and promise.
+    /// Returns the version at or below which puts and hints are rejected: the higher of floor and
+    /// promise.
     pub fn bound(&self, token: Token) -> Version {
         self.floor(token).max(self.promised.at(token))
     }
 
-    /// Splits `range` wherever its floor or its promise changes. Here a promise may be below the floor.
+    /// Splits `range` wherever its floor or its promise changes. Here a promise may be below the
+    /// floor.
     pub fn pieces(&self, range: TokenRange) -> impl Iterator<Item = RangeFloor> {
         self.promised.pieces(range).flat_map(|(piece, promised)| {
-            self.floors.pieces(piece).map(move |(range, floor)| RangeFloor { range, floor, promised })
+            self.floors.pieces(piece).map(move |(range, floor)| RangeFloor {
+                range,
+                floor,
+                promised,
+            })
         })
     }
 
     /// Returns the floors and promises that go with `range` to its next owner, ascending.
     pub fn range_floors(&self, range: TokenRange) -> Vec<RangeFloor> {
-        let pieces = self.pieces(range).map(|piece| RangeFloor { promised: piece.promised.max(piece.floor), ..piece });
+        let pieces = self
+            .pieces(range)
+            .map(|piece| RangeFloor { promised: piece.promised.max(piece.floor), ..piece });
         pieces.filter(|piece| piece.promised > Version::ZERO).collect()
     }
 
@@ -377,7 +416,10 @@ impl Shard {
 
     /// Returns copies of the entries in `range` that `select` accepts, in arbitrary order.
     fn collect(&self, range: TokenRange, select: impl Fn(&Slot) -> bool) -> Vec<(Key, Slot)> {
-        self.within(range).filter(|(_, slot)| select(slot)).map(|(key, slot)| (key.clone(), slot)).collect()
+        self.within(range)
+            .filter(|(_, slot)| select(slot))
+            .map(|(key, slot)| (key.clone(), slot))
+            .collect()
     }
 }
 

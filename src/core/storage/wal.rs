@@ -1,11 +1,13 @@
-//! The write-ahead log (WAL) of one node. Every change is appended to it as a record, and a restart replays it.
+//! The write-ahead log (WAL) of one node. Every change is appended to it as a record, and a restart
+//! replays it.
 //!
-//! As in Bitcask, the WAL is also the data file: reads fetch values from it ([`lookup`]). It is split into *segment*
-//! files, each named after its first sequence number. Only the last segment takes appends; [`compaction`] rewrites
-//! older ones without their obsolete records.
+//! As in Bitcask, the WAL is also the data file: reads fetch values from it ([`lookup`]). It is
+//! split into *segment* files, each named after its first sequence number. Only the last segment
+//! takes appends; [`compaction`] rewrites older ones without their obsolete records.
 //!
 //! # Record layout
-//! A segment has a 64-byte header, followed by records. Integers are little-endian; [`record`] has the encoding.
+//! A segment has a 64-byte header, followed by records. Integers are little-endian; [`record`] has
+//! the encoding.
 //!
 //! ```text
 //! +----------+--------+----------+--------+-------+------+------+
@@ -14,8 +16,9 @@
 //!      8         4         8         8        8      1     rest   bytes
 //! ```
 //!
-//! The checksum (xxh3) covers the rest of the record. `synced` is the highest sequence number that had been fsynced
-//! when the record was appended. The body of a put holds its version, key and value. A delete has no value.
+//! The checksum (xxh3) covers the rest of the record. `synced` is the highest sequence number that
+//! had been fsynced when the record was appended. The body of a put holds its version, key and
+//! value. A delete has no value.
 //!
 //! # Durability
 //! ```text
@@ -25,21 +28,26 @@
 //!                              survives a process crash         survives a power loss
 //! ```
 //!
-//! A node acknowledges a write after [`Wal::commit`], which writes all staged records at once (group commit). Under
-//! [`SyncPolicy::Always`] it also calls fsync. The default policy fsyncs every 100 ms instead, so a power loss can drop
-//! the most recent acknowledged writes from this node.
+//! A node acknowledges a write after [`Wal::commit`], which writes all staged records at once
+//! (group commit). Under [`SyncPolicy::Always`] it also calls fsync. The default policy fsyncs
+//! every 100 ms instead, so a power loss can drop the most recent acknowledged writes from this
+//! node.
 //!
-//! A failed write or fsync *stops* the WAL: it still serves reads, but acknowledges nothing until it is reopened. A
-//! retry would be unsafe, because the OS may have discarded the dirty pages and would then report success.
+//! A failed write or fsync *stops* the WAL: it still serves reads, but acknowledges nothing until
+//! it is reopened. A retry would be unsafe, because the OS may have discarded the dirty pages and
+//! would then report success.
 //!
 //! # Recovery
-//! [`Wal::open`] replays the segments in order, up to the first invalid record. That record is one of two things:
+//! [`Wal::open`] replays the segments in order, up to the first invalid record. That record is one
+//! of two things:
 //!
-//! - **Corruption**, if it is known to have been fsynced: it is in a closed segment, or the `synced` field of a later
-//!   record covers it. Opening fails, unless `--recover prefix` allows dropping the rest of the WAL.
+//! - **Corruption**, if it is known to have been fsynced: it is in a closed segment, or the
+//!   `synced` field of a later record covers it. Opening fails, unless `--recover prefix` allows
+//!   dropping the rest of the WAL.
 //! - A **torn write** from a crash, otherwise. Recovery truncates the WAL there.
 //!
-//! So corruption of the very last records looks like a torn write. [`recovery`] has the complete rules.
+//! So corruption of the very last records looks like a torn write. [`recovery`] has the complete
+//! rules.
 
 mod compaction;
 pub(super) mod files;
@@ -72,15 +80,16 @@ named_enum! {
         /// Every 100 ms.
         #[default]
         Interval = "interval",
-        /// Only on open, segment rollover, compaction or request. Otherwise the OS decides when to flush.
+        /// Only on open, segment rollover, compaction or request. Otherwise the OS decides when to
+        /// flush.
         Never = "never",
     }
 }
 
 /// A thread-safe write-ahead log.
 ///
-/// The lock order is `writer`, `syncing`, `staging`, `segments`. Only the first two are held during I/O, so other
-/// threads can keep appending.
+/// The lock order is `writer`, `syncing`, `staging`, `segments`. Only the first two are held during
+/// I/O, so other threads can keep appending.
 #[derive(Debug)]
 pub struct Wal {
     disk: Arc<dyn Disk>,
@@ -89,7 +98,8 @@ pub struct Wal {
     segments: Mutex<SegmentMap>,
     staging: Mutex<Staging>,
     writer: Mutex<WalWriter>,
-    /// Serializes fsyncs. The OS reports an error to only one of two concurrent calls; the other would succeed.
+    /// Serializes fsyncs. The OS reports an error to only one of two concurrent calls; the other
+    /// would succeed.
     syncing: Mutex<()>,
     /// The [`WalPosition`] up to which records have been written to the OS.
     written: AtomicU64,
@@ -103,12 +113,13 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// Opens or creates the WAL, and passes every record to `replay` in order. The replayed records are durable on
-    /// return, unless [`WalRecovery::failure`] is set.
+    /// Opens or creates the WAL, and passes every record to `replay` in order. The replayed records
+    /// are durable on return, unless [`WalRecovery::failure`] is set.
     ///
     /// # Errors
-    /// Fails if the WAL is corrupt, foreign or unreadable. The caller must then discard the replayed records. A
-    /// rejected WAL is left unmodified, though an empty directory may have been created.
+    /// Fails if the WAL is corrupt, foreign or unreadable. The caller must then discard the
+    /// replayed records. A rejected WAL is left unmodified, though an empty directory may have been
+    /// created.
     pub fn open(
         disk: Arc<dyn Disk>,
         identity: WalIdentity,
@@ -118,7 +129,11 @@ impl Wal {
         let (closed, end, report) = recovery::recover(&*disk, &identity, &options, replay)?;
         let segment = end.segment.clone();
         let last_sequence = end.last_sequence;
-        let all = closed.into_iter().chain([segment.clone()]).map(|segment| (segment.ordinal, segment)).collect();
+        let all = closed
+            .into_iter()
+            .chain([segment.clone()])
+            .map(|segment| (segment.ordinal, segment))
+            .collect();
 
         // Recovery fsyncs everything it keeps, so both positions start at the end of the WAL.
         let wal = Wal {
@@ -128,8 +143,16 @@ impl Wal {
             written: AtomicU64::new(segment.end().0),
             synced: AtomicU64::new(segment.end().0),
             synced_sequence: AtomicU64::new(last_sequence),
-            segments: Mutex::new(SegmentMap { all, files: vec![(segment.ordinal, Arc::clone(&end.file))] }),
-            staging: Mutex::new(Staging { batch: StagedBatch::default(), segment, last_sequence, is_full: false }),
+            segments: Mutex::new(SegmentMap {
+                all,
+                files: vec![(segment.ordinal, Arc::clone(&end.file))],
+            }),
+            staging: Mutex::new(Staging {
+                batch: StagedBatch::default(),
+                segment,
+                last_sequence,
+                is_full: false,
+            }),
             writer: Mutex::new(WalWriter { end, spare: Vec::new() }),
             syncing: Mutex::new(()),
             last_sync: AtomicU64::new(0),
@@ -138,7 +161,8 @@ impl Wal {
         Ok((wal, report))
     }
 
-    /// Stages a record: assigns its sequence number and location, and buffers its bytes. Does no I/O.
+    /// Stages a record: assigns its sequence number and location, and buffers its bytes. Does no
+    /// I/O.
     ///
     /// # Errors
     /// The error that stopped the WAL, if any; E131 if the record is too large.
@@ -150,27 +174,42 @@ impl Wal {
         }
 
         let Staging { batch, segment, last_sequence, is_full } = &mut *lock(&self.staging);
-        let fits = segment.bytes.saturating_add(len as u32) <= self.options.segment_bytes.min(MAX_SEGMENT_BYTES);
-        // Never roll an empty segment: its successor would have the same first sequence number, and so the same name.
+        let fits = segment.bytes.saturating_add(len as u32)
+            <= self.options.segment_bytes.min(MAX_SEGMENT_BYTES);
+        // Never roll an empty segment: its successor would have the same first sequence number, and
+        // so the same name.
         let has_records = segment.bytes > HEADER_BYTES as u32;
         if has_records && (*is_full || !fits) {
             let header = SegmentHeader::after(self.identity.uid, *last_sequence, epoch);
-            *segment = Segment::new(&self.identity.directory, segment.ordinal + (1 << GENERATION_BITS), header);
+            *segment = Segment::new(
+                &self.identity.directory,
+                segment.ordinal + (1 << GENERATION_BITS),
+                header,
+            );
             *is_full = false;
             batch.rolls.push((batch.bytes.len(), segment.clone()));
         }
 
         *last_sequence += 1;
-        record::encode(&mut batch.bytes, segment.seed, *last_sequence, self.synced_sequence(), epoch, body);
+        record::encode(
+            &mut batch.bytes,
+            segment.seed,
+            *last_sequence,
+            self.synced_sequence(),
+            epoch,
+            body,
+        );
         Ok(segment.allocate(len as u32))
     }
 
-    /// Writes the staged records, unless `position` is already committed. Also fsyncs under [`SyncPolicy::Always`].
+    /// Writes the staged records, unless `position` is already committed. Also fsyncs under
+    /// [`SyncPolicy::Always`].
     ///
     /// Concurrent callers share one write (group commit).
     ///
     /// # Errors
-    /// The first failure stops the WAL. All later calls return that error, even for positions committed earlier.
+    /// The first failure stops the WAL. All later calls return that error, even for positions
+    /// committed earlier.
     pub fn commit(&self, position: WalPosition) -> Result<(), StorageError> {
         if self.committed() < position {
             self.commit_locked(&mut lock(&self.writer), position)?;
@@ -190,7 +229,11 @@ impl Wal {
         Some(self.check())
     }
 
-    fn commit_locked(&self, writer: &mut WalWriter, position: WalPosition) -> Result<(), StorageError> {
+    fn commit_locked(
+        &self,
+        writer: &mut WalWriter,
+        position: WalPosition,
+    ) -> Result<(), StorageError> {
         // The previous lock holder may have committed this position along with its own.
         if self.committed() >= position {
             return Ok(());
@@ -214,14 +257,19 @@ impl Wal {
     /// Runs the periodic fsync if it is due at `now`, or if the clock went backwards.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
         let last = self.last_sync.load(Ordering::Acquire);
-        // If several threads find the fsync due, only the one that wins the compare-exchange runs it.
+        // If several threads find the fsync due, only the one that wins the compare-exchange runs
+        // it.
         let is_due = self.options.sync == SyncPolicy::Interval
             && !(last..last.saturating_add(SYNC_INTERVAL.as_micros())).contains(&now.0)
-            && self.last_sync.compare_exchange(last, now.0, Ordering::AcqRel, Ordering::Acquire).is_ok();
+            && self
+                .last_sync
+                .compare_exchange(last, now.0, Ordering::AcqRel, Ordering::Acquire)
+                .is_ok();
         if is_due { self.end_interval() } else { self.check() }
     }
 
-    /// Fsyncs the written records under [`SyncPolicy::Interval`], without blocking appends or commits.
+    /// Fsyncs the written records under [`SyncPolicy::Interval`], without blocking appends or
+    /// commits.
     pub(crate) fn end_interval(&self) -> Result<(), StorageError> {
         if self.options.sync != SyncPolicy::Interval {
             return self.check();
@@ -243,9 +291,13 @@ impl Wal {
     fn write_staged(&self, WalWriter { end, spare }: &mut WalWriter) -> Result<(), StorageError> {
         self.check()?;
 
-        // The lock is held only for the swap, so that other threads can stage records during the I/O.
+        // The lock is held only for the swap, so that other threads can stage records during the
+        // I/O.
         let mut staging = lock(&self.staging);
-        let batch = mem::replace(&mut staging.batch, StagedBatch { bytes: mem::take(spare), rolls: Vec::new() });
+        let batch = mem::replace(
+            &mut staging.batch,
+            StagedBatch { bytes: mem::take(spare), rolls: Vec::new() },
+        );
         let last_sequence = staging.last_sequence;
         drop(staging);
 
@@ -264,7 +316,12 @@ impl Wal {
     }
 
     /// Appends whole records to the last segment. The last of them has the number `last_sequence`.
-    fn write_bytes(&self, end: &mut WrittenEnd, bytes: &[u8], last_sequence: u64) -> Result<(), StorageError> {
+    fn write_bytes(
+        &self,
+        end: &mut WrittenEnd,
+        bytes: &[u8],
+        last_sequence: u64,
+    ) -> Result<(), StorageError> {
         if bytes.is_empty() {
             return Ok(());
         }
@@ -272,9 +329,11 @@ impl Wal {
         if let Err(error) = end.file.append(bytes) {
             let failure = StorageError::writing(&end.segment.name, &error);
             if matches!(failure, StorageError::DiskFull { .. }) {
-                // Remove the partial write, or recovery would report it as torn. If this fails, recovery truncates it.
+                // Remove the partial write, or recovery would report it as torn. If this fails,
+                // recovery truncates it.
                 let _ = end.file.truncate(end.segment.bytes.into());
-                // Earlier records may be acknowledged, and this is the last chance to fsync them before the WAL stops.
+                // Earlier records may be acknowledged, and this is the last chance to fsync them
+                // before the WAL stops.
                 let _ = self.sync_upto(end);
             }
             return Err(self.fail(failure));
@@ -288,23 +347,29 @@ impl Wal {
 
     /// Closes the last segment and creates the next one.
     fn roll(&self, end: &mut WrittenEnd, next: Segment) -> Result<(), StorageError> {
-        // Fsync under every policy, because recovery treats an invalid record in a closed segment as corruption.
+        // Fsync under every policy, because recovery treats an invalid record in a closed segment
+        // as corruption.
         self.sync_upto(end)?;
         lock(&self.segments).all.insert(end.segment.ordinal, end.segment.clone());
 
-        end.file = next.create(&*self.disk, &self.identity.directory).map_err(|error| self.fail(error))?;
+        end.file =
+            next.create(&*self.disk, &self.identity.directory).map_err(|error| self.fail(error))?;
         let closed = mem::replace(&mut end.segment, next).header.first_sequence;
         lock(&self.segments).insert(&end.segment, &end.file);
 
-        // Write the marker last: if it named a segment that a crash lost, recovery would reject the WAL.
+        // Write the marker last: if it named a segment that a crash lost, recovery would reject the
+        // WAL.
         let newest = end.segment.header.first_sequence;
-        files::mark_newest(&*self.disk, &self.identity.directory, newest, &[closed]).map_err(|error| self.fail(error))
+        files::mark_newest(&*self.disk, &self.identity.directory, newest, &[closed])
+            .map_err(|error| self.fail(error))
     }
 
-    /// Fsyncs the WAL up to `end`. Needs no writer lock, because earlier segments were fsynced when they were closed.
+    /// Fsyncs the WAL up to `end`. Needs no writer lock, because earlier segments were fsynced when
+    /// they were closed.
     fn sync_upto(&self, end: &WrittenEnd) -> Result<(), StorageError> {
         let _exclusive = lock(&self.syncing);
-        // Check under the lock: once another thread's fsync has failed, a later success proves nothing.
+        // Check under the lock: once another thread's fsync has failed, a later success proves
+        // nothing.
         self.check()?;
         if self.synced.load(Ordering::Acquire) < end.segment.end().0 {
             end.file.sync().map_err(|error| self.stop_unsynced(&end.segment.name, &error))?;
@@ -319,12 +384,14 @@ impl Wal {
         lock(&self.staging).is_full = true;
     }
 
-    /// Sets the policy for later commits. Call [`Wal::sync`] first, or earlier commits keep only the old guarantee.
+    /// Sets the policy for later commits. Call [`Wal::sync`] first, or earlier commits keep only
+    /// the old guarantee.
     pub(crate) fn set_sync(&mut self, policy: SyncPolicy) {
         self.options.sync = policy;
     }
 
-    /// Returns `true` if the record at `at` is not committed yet, so a response that depends on it must wait.
+    /// Returns `true` if the record at `at` is not committed yet, so a response that depends on it
+    /// must wait.
     pub fn is_staged(&self, at: Location) -> bool {
         self.committed() < WalPosition::from(at)
     }
@@ -341,19 +408,23 @@ impl Wal {
         WalProgress { appended, written: writer.end.last_sequence, synced: self.synced_sequence() }
     }
 
-    /// Stops the WAL after a failed write to the file `name`. Returns the error that all later writes will get.
+    /// Stops the WAL after a failed write to the file `name`. Returns the error that all later
+    /// writes will get.
     pub(crate) fn stop(&self, name: &str, error: &io::Error) -> StorageError {
         self.fail(StorageError::writing(name, error))
     }
 
-    /// Like [`Wal::stop`], for a failed fsync. Leaves a marker so that recovery treats a torn write as data loss.
+    /// Like [`Wal::stop`], for a failed fsync. Leaves a marker so that recovery treats a torn write
+    /// as data loss.
     pub(crate) fn stop_unsynced(&self, name: &str, error: &io::Error) -> StorageError {
-        // Write the marker first, because the process may exit as soon as another thread sees the failure.
+        // Write the marker first, because the process may exit as soon as another thread sees the
+        // failure.
         files::mark_unsynced(&*self.disk, &self.identity.directory);
         self.stop(name, error)
     }
 
-    /// Stops the WAL if `error` reports corruption, because recovery would drop any record appended after it.
+    /// Stops the WAL if `error` reports corruption, because recovery would drop any record appended
+    /// after it.
     #[cold]
     pub(super) fn stop_if_damaged(&self, error: &StorageError) {
         if matches!(error, StorageError::Damaged { .. }) {
@@ -380,9 +451,10 @@ impl Wal {
         let failure = match failure {
             // Report these as write failures, because their usual hints do not help a stopped WAL.
             StorageError::Permission { path, why } => StorageError::FlushFailed { file: path, why },
-            StorageError::Unreadable { path, why } => {
-                StorageError::FlushFailed { file: path, why: format!("it needed a read, which failed: {why}") }
-            }
+            StorageError::Unreadable { path, why } => StorageError::FlushFailed {
+                file: path,
+                why: format!("it needed a read, which failed: {why}"),
+            },
             other => other,
         };
         self.failure.get_or_init(|| failure).clone()
@@ -424,8 +496,9 @@ pub struct WalIdentity {
 
 /// The location of a record. Locations sort in WAL order.
 ///
-/// A compacted segment gets a new ordinal that sorts in place of its first input. A stale location therefore never
-/// points into the new file: reading it fails with [`StorageError::SegmentReplaced`].
+/// A compacted segment gets a new ordinal that sorts in place of its first input. A stale location
+/// therefore never points into the new file: reading it fails with
+/// [`StorageError::SegmentReplaced`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Location {
     /// The segment's ordinal, which is valid only in this process.
@@ -470,8 +543,8 @@ pub struct WalProgress {
     pub synced: u64,
 }
 
-/// Records that have a sequence number and a location, but are not written yet. Callers commit what they append, so the
-/// operations in flight bound the buffer.
+/// Records that have a sequence number and a location, but are not written yet. Callers commit what
+/// they append, so the operations in flight bound the buffer.
 #[derive(Debug)]
 struct Staging {
     batch: StagedBatch,
@@ -513,11 +586,13 @@ fn ordinal(index: usize) -> u32 {
 
 /// The time between fsyncs under [`SyncPolicy::Interval`].
 pub const SYNC_INTERVAL: Duration = Duration::from_millis(100);
-/// The low bits of an ordinal count compactions. The other 28 number the segments: 16 PiB of full ones per process.
+/// The low bits of an ordinal count compactions. The other 28 number the segments: 16 PiB of full
+/// ones per process.
 const GENERATION_BITS: u32 = 4;
 /// No segment grows beyond this, whatever the options say, so that offsets fit into a `u32`.
 const MAX_SEGMENT_BYTES: u32 = 1 << 31;
-/// The capacity that a buffer keeps between commits: enough for a burst, but not for the largest value ever seen.
+/// The capacity that a buffer keeps between commits: enough for a burst, but not for the largest
+/// value ever seen.
 const MAX_SPARE_BYTES: usize = 1 << 20;
 
 #[cfg(test)]

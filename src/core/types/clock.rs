@@ -1,5 +1,5 @@
-//! The system clocks and the boot id, for the embedded store and node processes. Protocol and storage code takes time
-//! as an argument instead.
+//! The system clocks and the boot id, for the embedded store and node processes. Protocol and
+//! storage code takes time as an argument instead.
 //!
 //! Tests: `types/clock/time/tests.rs`, and the tests in `types/clock/boot_id.rs`.
 

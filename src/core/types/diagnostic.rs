@@ -9,7 +9,8 @@ use serde::{Serialize, Serializer};
 use super::named_enum;
 
 named_enum! {
-    /// The kind of an error. Users search for its name, such as `KV-E201`; `kvsim guide errors` lists them.
+    /// The kind of an error. Users search for its name, such as `KV-E201`; `kvsim guide errors`
+    /// lists them.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     #[non_exhaustive]
     pub enum ErrorCode {
@@ -17,7 +18,8 @@ named_enum! {
         Damaged = "KV-E101",
         /// E102: WAL files are missing.
         MissingFiles = "KV-E102",
-        /// E103: the data directory holds a file that kvsim did not create, or has lost its FORMAT file.
+        /// E103: the data directory holds a file that kvsim did not create, or has lost its FORMAT
+        /// file.
         ForeignFile = "KV-E103",
         /// E104: a newer or an older kvsim wrote the files.
         UnsupportedFormat = "KV-E104",
@@ -131,7 +133,8 @@ pub struct Diagnostic {
     pub message: String,
     /// Advice on what to do next.
     pub hint: Option<String>,
-    /// True if the text adds "nothing was changed". Set only where a user might suspect a partial change.
+    /// True if the text adds "nothing was changed". Set only where a user might suspect a partial
+    /// change.
     pub says_unchanged: bool,
     /// True if the request may have had an effect, or may still have one.
     pub is_indeterminate: bool,
@@ -213,7 +216,8 @@ impl fmt::Display for Diagnostic {
 
 impl std::error::Error for Diagnostic {}
 
-/// Implements `Display` and `Error` for a type with a method `diagnostic`, and `From` for the errors that it wraps.
+/// Implements `Display` and `Error` for a type with a method `diagnostic`, and `From` for the
+/// errors that it wraps.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! error_with_diagnostic {

@@ -2,12 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A length of time in whole microseconds, such as a timeout, a TTL or a latency. A point in time is a
-/// [`Time`](super::Time).
+/// A length of time in whole microseconds, such as a timeout, a TTL or a latency. A point in time
+/// is a [`Time`](super::Time).
 ///
-/// Unlike [`std::time::Duration`], it takes eight bytes, is serialized as one number, and its arithmetic saturates.
-/// It is internal: the public API uses the standard type, and converts with [`From`].
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+/// Unlike [`std::time::Duration`], it takes eight bytes, is serialized as one number, and its
+/// arithmetic saturates. It is internal: the public API uses the standard type, and converts with
+/// [`From`].
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
 pub struct Duration(u64);
 
 impl Duration {
@@ -102,13 +105,22 @@ mod tests {
 
     #[test]
     fn conversion_from_std_rounds_down_and_saturates() {
-        assert_eq!(Duration::from(std::time::Duration::from_nanos(1_999)), Duration::from_micros(1));
+        assert_eq!(
+            Duration::from(std::time::Duration::from_nanos(1_999)),
+            Duration::from_micros(1)
+        );
         assert_eq!(Duration::from(std::time::Duration::MAX), Duration::MAX);
-        assert_eq!(std::time::Duration::from(Duration::from_millis(1_500)), std::time::Duration::from_millis(1_500));
+        assert_eq!(
+            std::time::Duration::from(Duration::from_millis(1_500)),
+            std::time::Duration::from_millis(1_500)
+        );
     }
 
     #[test]
     fn is_serialized_as_its_microseconds() {
-        assert_eq!(postcard::to_stdvec(&Duration::SECOND).unwrap(), postcard::to_stdvec(&1_000_000_u64).unwrap());
+        assert_eq!(
+            postcard::to_stdvec(&Duration::SECOND).unwrap(),
+            postcard::to_stdvec(&1_000_000_u64).unwrap()
+        );
     }
 }

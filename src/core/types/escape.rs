@@ -1,8 +1,8 @@
 //! Escapes untrusted text before it reaches a terminal.
 //!
-//! Control characters, invalid UTF-8, and characters that are invisible or reverse the direction of text are escaped.
-//! Otherwise a key could clear the screen, or look like another key. Zero-width joiners are left alone: Persian words
-//! and emoji need them.
+//! Control characters, invalid UTF-8, and characters that are invisible or reverse the direction of
+//! text are escaped. Otherwise a key could clear the screen, or look like another key. Zero-width
+//! joiners are left alone: Persian words and emoji need them.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -39,11 +39,14 @@ pub fn lines(bytes: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// Returns `bytes` as a word that can be typed at the prompt again, in double quotes if it needs them.
+/// Returns `bytes` as a word that can be typed at the prompt again, in double quotes if it needs
+/// them.
 pub fn word(bytes: &[u8]) -> String {
     let is_special = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | ';');
     match plain_text(bytes, false) {
-        Some(text) if !text.is_empty() && !text.starts_with(['#', '-']) && !text.contains(is_special) => {
+        Some(text)
+            if !text.is_empty() && !text.starts_with(['#', '-']) && !text.contains(is_special) =>
+        {
             text.to_owned()
         }
         _ => quoted(bytes),
@@ -67,7 +70,8 @@ pub fn abbreviated(bytes: &[u8]) -> String {
     text
 }
 
-/// Returns `json`, which must be valid JSON, with the unsafe characters in its strings written as `\uXXXX`.
+/// Returns `json`, which must be valid JSON, with the unsafe characters in its strings written as
+/// `\uXXXX`.
 pub fn json(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
     for c in json.chars() {
@@ -83,7 +87,8 @@ pub fn json(json: &str) -> String {
     text
 }
 
-/// Returns `bytes` as text if they need no escape. Most do not, and a copy is ten times as fast as [`escape`].
+/// Returns `bytes` as text if they need no escape. Most do not, and a copy is ten times as fast as
+/// [`escape`].
 fn plain_text(bytes: &[u8], allows_line_ends: bool) -> Option<&str> {
     let text = str::from_utf8(bytes).ok()?;
     let mut rest = text;
@@ -96,7 +101,8 @@ fn plain_text(bytes: &[u8], allows_line_ends: bool) -> Option<&str> {
 /// Returns the index of the first byte that is not printable ASCII. It tests eight bytes at once.
 fn skip_printable_ascii(bytes: &[u8]) -> Option<usize> {
     let are_printable = |chunk: &&[u8; 8]| {
-        let [word, spaces, ones, high_bits] = [**chunk, [b' '; 8], [1; 8], [0x80; 8]].map(u64::from_ne_bytes);
+        let [word, spaces, ones, high_bits] =
+            [**chunk, [b' '; 8], [1; 8], [0x80; 8]].map(u64::from_ne_bytes);
         // Subtracting sets the high bit for bytes below a space; adding sets it for DEL.
         (word | word.wrapping_sub(spaces) | word.wrapping_add(ones)) & high_bits == 0
     };
@@ -130,7 +136,8 @@ fn push_hex(text: &mut String, bytes: &[u8]) {
 /// The maximum number of input characters that a message quotes. Every node label fits.
 const MAX_SHOWN: usize = 64;
 
-/// Returns the unescaped text up to the closing `quote`, and the bytes after it, or `None` if it is not closed.
+/// Returns the unescaped text up to the closing `quote`, and the bytes after it, or `None` if it is
+/// not closed.
 ///
 /// Inside single quotes the only escape is `\'`.
 pub fn unquote(quote: u8, mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
@@ -139,7 +146,9 @@ pub fn unquote(quote: u8, mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     loop {
         let (byte, length) = match rest {
             [byte, after @ ..] if *byte == quote => return Some((word, after)),
-            [b'\\', b'x', high, low, ..] if quote == b'"' && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {
+            [b'\\', b'x', high, low, ..]
+                if quote == b'"' && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
+            {
                 (hex(high)? << 4 | hex(low)?, 4)
             }
             [b'\\', escaped, ..] if quote == b'"' || *escaped == quote => (unescape(*escaped), 2),

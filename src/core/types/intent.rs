@@ -17,8 +17,8 @@ pub struct TransactionId {
 }
 
 impl TransactionId {
-    /// Returns an id whose record is so close to the token `near` that both almost always have the same replicas. The
-    /// transaction then involves only the replicas of its keys.
+    /// Returns an id whose record is so close to the token `near` that both almost always have the
+    /// same replicas. The transaction then involves only the replicas of its keys.
     pub fn new(version: Version, near: Token) -> TransactionId {
         // The tokens must differ, because a repair may discard all entries of one token.
         let offset = (xxh3_64(version.to_string().as_bytes()) >> 32) | 1;
@@ -28,7 +28,10 @@ impl TransactionId {
     /// The inverse of its `Display`.
     pub(super) fn parse(bytes: &[u8]) -> Option<TransactionId> {
         let (version, token) = str::from_utf8(bytes).ok()?.strip_prefix("txn:")?.split_once('@')?;
-        Some(TransactionId { version: version.parse().ok()?, token: Token(u64::from_str_radix(token, 16).ok()?) })
+        Some(TransactionId {
+            version: version.parse().ok()?,
+            token: Token(u64::from_str_radix(token, 16).ok()?),
+        })
     }
 }
 

@@ -1,10 +1,10 @@
 //! A key: its bytes and its token, which is hashed once.
 //!
-//! Most keys are short and are stored inline: creating, cloning or comparing one neither allocates nor follows a
-//! pointer. Longer keys are reference-counted.
+//! Most keys are short and are stored inline: creating, cloning or comparing one neither allocates
+//! nor follows a pointer. Longer keys are reference-counted.
 //!
-//! Replicas also store entries under *hidden* keys, which no client can name: the [ballot](Key::ballot) of a key, and
-//! the [record](Key::record) of a transaction.
+//! Replicas also store entries under *hidden* keys, which no client can name: the
+//! [ballot](Key::ballot) of a key, and the [record](Key::record) of a transaction.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -41,15 +41,22 @@ impl Key {
         Ok(Key { token: Token::of(bytes), bytes: KeyBytes::new(bytes) })
     }
 
-    /// Returns the hidden key of this key's ballot. It has the same token and bytes, and comes next in the order.
+    /// Returns the hidden key of this key's ballot. It has the same token and bytes, and comes next
+    /// in the order.
     #[must_use]
     pub fn ballot(&self) -> Key {
-        Key { token: self.token, bytes: KeyBytes::Long { kind: self.kind() | BALLOT, bytes: self.bytes().into() } }
+        Key {
+            token: self.token,
+            bytes: KeyBytes::Long { kind: self.kind() | BALLOT, bytes: self.bytes().into() },
+        }
     }
 
     /// Returns the hidden key of a transaction's record.
     pub fn record(id: TransactionId) -> Key {
-        Key { token: id.token, bytes: KeyBytes::Long { kind: RECORD, bytes: id.to_string().as_bytes().into() } }
+        Key {
+            token: id.token,
+            bytes: KeyBytes::Long { kind: RECORD, bytes: id.to_string().as_bytes().into() },
+        }
     }
 
     /// Returns the transaction whose record has this key.
@@ -61,13 +68,15 @@ impl Key {
     pub(crate) fn decode(kind: u8, bytes: &[u8]) -> Option<Key> {
         let key = match kind & !BALLOT {
             0 => Key::new(bytes).ok()?,
-            RECORD => Some(Key::record(TransactionId::parse(bytes)?)).filter(|key| key.bytes() == bytes)?,
+            RECORD => Some(Key::record(TransactionId::parse(bytes)?))
+                .filter(|key| key.bytes() == bytes)?,
             _ => return None,
         };
         Some(if kind & BALLOT == 0 { key } else { key.ballot() })
     }
 
-    /// Returns 0 for a client's key, 1 for its ballot, 2 for a record, and 3 for the ballot of a record.
+    /// Returns 0 for a client's key, 1 for its ballot, 2 for a record, and 3 for the ballot of a
+    /// record.
     #[inline]
     pub fn kind(&self) -> u8 {
         self.bytes.kind()
@@ -111,8 +120,8 @@ impl Hash for Key {
     }
 }
 
-/// Serializes only the bytes; the reader recomputes the token. Keys are never empty, so a leading empty string marks a
-/// hidden key, followed by its kind and bytes.
+/// Serializes only the bytes; the reader recomputes the token. Keys are never empty, so a leading
+/// empty string marks a hidden key, followed by its kind and bytes.
 impl Serialize for Key {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.is_hidden() {
@@ -150,7 +159,8 @@ impl<'de> de::Visitor<'de> for KeyVisitor {
     }
 }
 
-/// The bytes of a key. Client keys that fit are always `Short` and zero-padded, so the derived equality is correct.
+/// The bytes of a key. Client keys that fit are always `Short` and zero-padded, so the derived
+/// equality is correct.
 #[derive(Clone, PartialEq, Eq)]
 enum KeyBytes {
     Short { length: u8, bytes: [u8; SHORT_LEN] },
@@ -161,7 +171,9 @@ impl KeyBytes {
     #[inline]
     fn new(bytes: &[u8]) -> KeyBytes {
         let mut short = [0; SHORT_LEN];
-        let Some(start) = short.get_mut(..bytes.len()) else { return KeyBytes::Long { kind: 0, bytes: bytes.into() } };
+        let Some(start) = short.get_mut(..bytes.len()) else {
+            return KeyBytes::Long { kind: 0, bytes: bytes.into() };
+        };
         start.copy_from_slice(bytes);
         KeyBytes::Short { length: bytes.len() as u8, bytes: short }
     }
@@ -205,17 +217,21 @@ impl fmt::Debug for KeyBytes {
 const BALLOT: u8 = 1;
 const RECORD: u8 = 2;
 
-/// The longest inline key. With its length and the enum's tag it takes 24 bytes, as a `Long` key does.
+/// The longest inline key. With its length and the enum's tag it takes 24 bytes, as a `Long` key
+/// does.
 const SHORT_LEN: usize = 22;
 
-/// The hasher of a map whose keys are [`Key`]s or tokens. It does not hash again: a token is uniform already.
+/// The hasher of a map whose keys are [`Key`]s or tokens. It does not hash again: a token is
+/// uniform already.
 ///
-/// The standard map takes the bucket from the low bits of a hash and a tag from its top seven. In a shard all tokens
-/// have the same top bits, so a shard's map rotates them out of the way by `ROTATE` bits.
+/// The standard map takes the bucket from the low bits of a hash and a tag from its top seven. In a
+/// shard all tokens have the same top bits, so a shard's map rotates them out of the way by
+/// `ROTATE` bits.
 pub type ByToken<const ROTATE: u32> = BuildHasherDefault<TokenHasher<ROTATE>>;
 
-/// Spreads a small number over all bits, so that it can stand for a token in a map [`ByToken`]. The factor is 2^64
-/// divided by the golden ratio (Knuth, "The Art of Computer Programming", volume 3, section 6.4).
+/// Spreads a small number over all bits, so that it can stand for a token in a map [`ByToken`]. The
+/// factor is 2^64 divided by the golden ratio (Knuth, "The Art of Computer Programming", volume 3,
+/// section 6.4).
 #[inline]
 pub fn scatter(number: u64) -> u64 {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(26)

@@ -10,7 +10,8 @@ pub const MAX_VALUE_CAP: usize = 16 << 20;
 pub const DEFAULT_MAX_VALUE: usize = 1 << 20;
 /// The maximum number of keys in a transaction.
 pub(super) const MAX_TRANSACTION_KEYS: usize = 100_000;
-/// The maximum total size of a transaction's written keys. The transaction record stores them as one value.
+/// The maximum total size of a transaction's written keys. The transaction record stores them as
+/// one value.
 pub(super) const MAX_TRANSACTION_KEY_BYTES: usize = 8 << 20;
 /// The maximum total size of the values that a transaction returns.
 pub(crate) const MAX_TRANSACTION_READ_BYTES: usize = 32 << 20;
@@ -57,21 +58,28 @@ impl LimitError {
         let error = |message: String| Diagnostic::new(self.code(), message);
         match self {
             Self::Key { len, max } => {
-                error(format!("a key must be 1 to {max} bytes long, not {len}")).hint("choose another key")
+                error(format!("a key must be 1 to {max} bytes long, not {len}"))
+                    .hint("choose another key")
             }
-            Self::Value { len, max } => error(format!("the value is too large ({len} bytes, the limit is {max})"))
-                .hint("raise --max-value (up to 16MiB) or split the value"),
+            Self::Value { len, max } => {
+                error(format!("the value is too large ({len} bytes, the limit is {max})"))
+                    .hint("raise --max-value (up to 16MiB) or split the value")
+            }
             Self::Transaction { size, max, unit } => {
                 error(format!("the transaction is too large ({size} {unit}, the limit is {max})"))
                     .unchanged()
                     .hint("split it into smaller transactions")
             }
             Self::Label { label } => error(format!("'{label}' is not a valid node name")).hint(
-                "use 1 to 63 characters from A-Z a-z 0-9 . _ -, starting with a letter or digit (LOCK, FORMAT \
-                     and PEERS are reserved)",
+                "use 1 to 63 characters from A-Z a-z 0-9 . _ -, starting with a letter or digit \
+                 (LOCK, FORMAT and PEERS are reserved)",
             ),
-            Self::UnportableLabel { label } => error(format!("'{label}' is not a valid directory name on Windows"))
-                .hint("choose a name that does not end in a dot, and is not a device such as AUX, NUL or COM1"),
+            Self::UnportableLabel { label } => {
+                error(format!("'{label}' is not a valid directory name on Windows")).hint(
+                    "choose a name that does not end in a dot, and is not a device such as AUX, \
+                     NUL or COM1",
+                )
+            }
         }
     }
 }
@@ -79,7 +87,8 @@ impl LimitError {
 /// Checks the name of a node, which becomes the name of its directory.
 ///
 /// # Errors
-/// E132 unless it matches `[A-Za-z0-9][A-Za-z0-9._-]{0,62}` and differs from the data directory's own file names.
+/// E132 unless it matches `[A-Za-z0-9][A-Za-z0-9._-]{0,62}` and differs from the data directory's
+/// own file names.
 pub fn check_label(label: &str) -> Result<(), LimitError> {
     const RESERVED: [&str; 5] = ["LOCK", "FORMAT", "FORMAT.tmp", "PEERS", "PEERS.tmp"];
     let is_valid = label.starts_with(|c: char| c.is_ascii_alphanumeric())
@@ -89,12 +98,14 @@ pub fn check_label(label: &str) -> Result<(), LimitError> {
     if is_valid { Ok(()) } else { Err(LimitError::Label { label: label.to_owned() }) }
 }
 
-/// Checks a new node's name. The rule is the same on all systems, so that scripts and data directories are portable.
+/// Checks a new node's name. The rule is the same on all systems, so that scripts and data
+/// directories are portable.
 ///
 /// Existing nodes need only pass [`check_label`]: their directories must remain usable.
 ///
 /// # Errors
-/// E132 as for [`check_label`], and if the name ends in a dot, which Windows drops, or is a Windows device name.
+/// E132 as for [`check_label`], and if the name ends in a dot, which Windows drops, or is a Windows
+/// device name.
 pub fn check_new_label(label: &str) -> Result<(), LimitError> {
     check_label(label)?;
     // An extension makes no difference: `aux.1` is the device too.
@@ -111,27 +122,31 @@ pub fn check_new_label(label: &str) -> Result<(), LimitError> {
 
 /// The sizes of a node's pages, windows and steps.
 ///
-/// The defaults suit real workloads. Fault campaigns use tiny limits, so that a dozen keys overflow pages and windows.
+/// The defaults suit real workloads. Fault campaigns use tiny limits, so that a dozen keys overflow
+/// pages and windows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// Keys in one page of a transfer, at least 1.
     pub page_keys: usize,
     /// Bytes of keys and values in one page. A larger entry travels alone.
     pub page_bytes: usize,
-    /// Bytes that a node reads ahead during a transfer. The read can block for tenths of a second or more, so this is 0
-    /// on threads that also serve real clients.
+    /// Bytes that a node reads ahead during a transfer. The read can block for tenths of a second
+    /// or more, so this is 0 on threads that also serve real clients.
     pub read_ahead_bytes: usize,
-    /// Bytes of keys and values per message: at least a page, and at least the largest entry. The simulated network
-    /// drops longer messages. A socket frame fits the default.
+    /// Bytes of keys and values per message: at least a page, and at least the largest entry. The
+    /// simulated network drops longer messages. A socket frame fits the default.
     pub frame_bytes: usize,
-    /// Transfers that one node sends or receives at once, at least 1: enough to hide the network's delay, few enough
-    /// that clients do not wait long behind their pages.
+    /// Transfers that one node sends or receives at once, at least 1: enough to hide the network's
+    /// delay, few enough that clients do not wait long behind their pages.
     pub streams: usize,
-    /// Hints in flight per replica, at least 1. Kept low to avoid overwhelming a node that has just recovered.
+    /// Hints in flight per replica, at least 1. Kept low to avoid overwhelming a node that has just
+    /// recovered.
     pub hint_window: usize,
-    /// Keys that a transaction processes concurrently, at least 1. Bounds memory for old values, and message bursts.
+    /// Keys that a transaction processes concurrently, at least 1. Bounds memory for old values,
+    /// and message bursts.
     pub transaction_window: usize,
-    /// Parts into which repair splits a differing range, at least 2. With 16, three rounds find one version in 250,000.
+    /// Parts into which repair splits a differing range, at least 2. With 16, three rounds find one
+    /// version in 250,000.
     pub repair_parts: usize,
     /// Repair lists a part instead of splitting it further once it has at most this many versions.
     pub repair_versions: u64,

@@ -1,7 +1,8 @@
 //! Enums whose variants have names.
 //!
-//! `strum` derives the same, but users of `Level` and `SyncPolicy` would have to import its trait to list the variants,
-//! and the library would build four more crates, including a second version of `syn`.
+//! `strum` derives the same, but users of `Level` and `SyncPolicy` would have to import its trait
+//! to list the variants, and the library would build four more crates, including a second version
+//! of `syn`.
 
 /// Defines an enum, with `ALL` variants in order and the `name` of each.
 #[doc(hidden)]
@@ -44,7 +45,9 @@ macro_rules! serde_by_name {
         }
 
         impl<'de> serde::Deserialize<'de> for $type {
-            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<$type, D::Error> {
+            fn deserialize<D: serde::Deserializer<'de>>(
+                deserializer: D,
+            ) -> Result<$type, D::Error> {
                 let name = <String as serde::Deserialize>::deserialize(deserializer)?;
                 let found = $type::ALL.into_iter().find(|variant| variant.name() == name);
                 found.ok_or_else(|| serde::de::Error::custom(format_args!("unknown name {name:?}")))

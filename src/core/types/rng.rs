@@ -1,8 +1,9 @@
-//! Random numbers that are the same on every machine: xoshiro256++ (Blackman and Vigna, "Scrambled Linear Pseudorandom
-//! Number Generators", 2021), seeded through SplitMix64 (Steele, Lea and Flood, 2014).
+//! Random numbers that are the same on every machine: xoshiro256++ (Blackman and Vigna, "Scrambled
+//! Linear Pseudorandom Number Generators", 2021), seeded through SplitMix64 (Steele, Lea and Flood,
+//! 2014).
 //!
-//! One seed gives a stream for each purpose. Drawing from one stream never affects another, so a cluster with a slower
-//! disk sees the same network. The generator is not cryptographic.
+//! One seed gives a stream for each purpose. Drawing from one stream never affects another, so a
+//! cluster with a slower disk sees the same network. The generator is not cryptographic.
 
 use rand_xoshiro::Xoshiro256PlusPlus;
 use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
@@ -25,7 +26,8 @@ impl RngStreams {
         Rng::from_seed(self.number(purpose))
     }
 
-    /// Returns a new generator for one event. `facts` distinguish it from other events of the same `kind`.
+    /// Returns a new generator for one event. `facts` distinguish it from other events of the same
+    /// `kind`.
     pub fn for_event(&self, kind: &str, facts: &[u64]) -> Rng {
         let mix = |hash, fact: &u64| xxh3_64_with_seed(&fact.to_le_bytes(), hash);
         Rng::from_seed(facts.iter().fold(self.number(kind), mix))
@@ -59,14 +61,15 @@ impl Rng {
         (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// Returns a uniform number in `0..bound`, or 0 if `bound` is 0 (Lemire, "Fast Random Integer Generation in an
-    /// Interval", 2019).
+    /// Returns a uniform number in `0..bound`, or 0 if `bound` is 0 (Lemire, "Fast Random Integer
+    /// Generation in an Interval", 2019).
     pub fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 {
             return 0;
         }
 
-        // Of all 2^64 draws, 2^64 mod `bound` are rejected. Otherwise some results would be more likely than others.
+        // Of all 2^64 draws, 2^64 mod `bound` are rejected. Otherwise some results would be more
+        // likely than others.
         let unfair = bound.wrapping_neg() % bound;
         loop {
             let wide = u128::from(self.next_u64()) * u128::from(bound);

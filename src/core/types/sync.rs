@@ -1,11 +1,12 @@
 //! Locks, atomics and threads for concurrent modules, from either the standard library or shuttle.
 //!
-//! With `--cfg shuttle`, every use is a scheduling point at which shuttle may switch threads. Other builds only
-//! re-export the standard types.
+//! With `--cfg shuttle`, every use is a scheduling point at which shuttle may switch threads. Other
+//! builds only re-export the standard types.
 //!
-//! Caveats: shuttle treats every atomic as sequentially consistent, so it cannot find orderings that are too weak.
-//! [`Arc`] and [`OnceLock`] are not scheduling points. Shuttle does not model time: a parked thread times out as soon
-//! as it runs again, and a [`Condvar`] wait never times out.
+//! Caveats: shuttle treats every atomic as sequentially consistent, so it cannot find orderings
+//! that are too weak. [`Arc`] and [`OnceLock`] are not scheduling points. Shuttle does not model
+//! time: a parked thread times out as soon as it runs again, and a [`Condvar`] wait never times
+//! out.
 //!
 //! Tests: `tests/shuttle/main.rs` runs the store schedule by schedule;
 //! `tests/integration/embedded/process/main.rs` covers forks.
@@ -16,7 +17,8 @@ pub(crate) use std::sync::{Arc, OnceLock, PoisonError, TryLockError, Weak};
 
 pub(crate) use arc_swap::Guard;
 
-/// The flag that Ctrl-C sets. It guards no data, so it need not be a point at which shuttle switches threads.
+/// The flag that Ctrl-C sets. It guards no data, so it need not be a point at which shuttle
+/// switches threads.
 pub(crate) type InterruptFlag = Arc<std::sync::atomic::AtomicBool>;
 
 #[cfg(not(shuttle))]
@@ -31,13 +33,17 @@ pub(crate) use {
 #[cfg(shuttle)]
 pub(crate) use {
     self::swap::ArcSwap,
-    shuttle::sync::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, atomic},
+    shuttle::sync::{
+        Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, atomic,
+    },
     shuttle::thread_local,
 };
 
 #[cfg(shuttle)]
 pub(crate) mod thread {
-    pub(crate) use shuttle::thread::{JoinHandle, Scope, ScopedJoinHandle, scope, spawn, yield_now};
+    pub(crate) use shuttle::thread::{
+        JoinHandle, Scope, ScopedJoinHandle, scope, spawn, yield_now,
+    };
     pub(crate) use std::thread::available_parallelism;
 
     /// Yields to the other threads. Shuttle's own `park_timeout` would block forever.

@@ -72,51 +72,71 @@ impl Transaction {
         self.conditions.keys().chain(&self.reads).chain(self.writes.keys()).collect()
     }
 
-    /// Returns the key whose replicas should coordinate the transaction and store its record, or `None` if it is empty.
+    /// Returns the key whose replicas should coordinate the transaction and store its record, or
+    /// `None` if it is empty.
     pub fn first_key(&self) -> Option<&Key> {
         self.writes.keys().chain(self.conditions.keys()).chain(&self.reads).next()
     }
 
-    /// Returns `true` if a write is conditional on its key's version. Versions are never reused, so at most one of
-    /// several attempts can then apply.
+    /// Returns `true` if a write is conditional on its key's version. Versions are never reused, so
+    /// at most one of several attempts can then apply.
     pub fn applies_at_most_once(&self) -> bool {
-        self.writes.keys().any(|key| matches!(self.conditions.get(key), Some(Condition::Version(_))))
+        self.writes
+            .keys()
+            .any(|key| matches!(self.conditions.get(key), Some(Condition::Version(_))))
     }
 
-    /// Returns the transaction's timeout: one request `timeout`, plus one if it needs a transaction record, plus one
-    /// per thousand keys.
+    /// Returns the transaction's timeout: one request `timeout`, plus one if it needs a transaction
+    /// record, plus one per thousand keys.
     pub fn timeout(&self, timeout: Duration) -> Duration {
         let keys = self.conditions.len() + self.reads.len() + self.writes.len();
-        // A multi-key transaction that writes takes eleven round trips; other requests take about five at most.
+        // A multi-key transaction that writes takes eleven round trips; other requests take about
+        // five at most.
         let mut named = self.conditions.keys().chain(&self.reads).chain(self.writes.keys());
-        let needs_record = self.writes.keys().next().is_some_and(|written| named.any(|key| key != written));
+        let needs_record =
+            self.writes.keys().next().is_some_and(|written| named.any(|key| key != written));
         timeout.times(1 + u64::from(needs_record) + keys as u64 / 1_000)
     }
 
     /// Checks the transaction's size, and that no value exceeds `max_value` bytes.
     ///
     /// # Errors
-    /// E131 if it names more than 100,000 keys, its written keys exceed 8 MiB in total, or a value is too large.
+    /// E131 if it names more than 100,000 keys, its written keys exceed 8 MiB in total, or a value
+    /// is too large.
     pub fn check_limits(&self, max_value: usize) -> Result<(), LimitError> {
         Transaction::check_size(self.keys().len().max(self.reads.len()), self.writes.keys())?;
-        let len = self.writes.values().flat_map(|write| &write.value).map(|value| value.len()).max().unwrap_or(0);
+        let len = self
+            .writes
+            .values()
+            .flat_map(|write| &write.value)
+            .map(|value| value.len())
+            .max()
+            .unwrap_or(0);
         if len > max_value { Err(LimitError::Value { len, max: max_value }) } else { Ok(()) }
     }
 
     /// Checks the size of a transaction that names `keys` keys, and writes the keys `written`.
-    pub(crate) fn check_size<'a>(keys: usize, written: impl Iterator<Item = &'a Key>) -> Result<(), LimitError> {
+    pub(crate) fn check_size<'a>(
+        keys: usize,
+        written: impl Iterator<Item = &'a Key>,
+    ) -> Result<(), LimitError> {
         let bytes = written.map(|key| key.bytes().len()).sum();
         if keys > MAX_TRANSACTION_KEYS {
             Err(LimitError::Transaction { size: keys, max: MAX_TRANSACTION_KEYS, unit: "keys" })
         } else if bytes > MAX_TRANSACTION_KEY_BYTES {
-            Err(LimitError::Transaction { size: bytes, max: MAX_TRANSACTION_KEY_BYTES, unit: "bytes of keys" })
+            Err(LimitError::Transaction {
+                size: bytes,
+                max: MAX_TRANSACTION_KEY_BYTES,
+                unit: "bytes of keys",
+            })
         } else {
             Ok(())
         }
     }
 }
 
-/// A transaction that a client builds step by step. Reads become conditions, and writes are buffered until commit.
+/// A transaction that a client builds step by step. Reads become conditions, and writes are
+/// buffered until commit.
 #[derive(Clone, Debug, Default)]
 pub struct TransactionDraft {
     transaction: Transaction,
@@ -130,7 +150,8 @@ impl TransactionDraft {
         self.transaction.writes.contains_key(key) || self.seen.contains_key(key)
     }
 
-    /// Returns the value of a [known](TransactionDraft::knows) key: the buffered write, or else the value read.
+    /// Returns the value of a [known](TransactionDraft::knows) key: the buffered write, or else the
+    /// value read.
     pub fn get(&self, key: &Key) -> KeyWrite {
         let of_entry = |entry: &Entry| KeyWrite {
             value: entry.value.clone(),
@@ -140,13 +161,19 @@ impl TransactionDraft {
         written.or_else(|| self.seen.get(key).map(of_entry)).unwrap_or(KeyWrite::DELETE)
     }
 
-    /// Returns the write that results from applying `change` to a [known](TransactionDraft::knows) key. A new value
-    /// expires after `ttl`, but an increment keeps the old expiry.
-    pub fn changed(&self, key: &Key, change: &KeyChange, ttl: Option<Duration>) -> Result<KeyWrite, Unchanged> {
+    /// Returns the write that results from applying `change` to a [known](TransactionDraft::knows)
+    /// key. A new value expires after `ttl`, but an increment keeps the old expiry.
+    pub fn changed(
+        &self,
+        key: &Key,
+        change: &KeyChange,
+        ttl: Option<Duration>,
+    ) -> Result<KeyWrite, Unchanged> {
         let old = self.get(key);
         // A value that the transaction has written has no version yet.
         let seen = self.seen.get(key).filter(|_| !self.transaction.writes.contains_key(key));
-        let entry = Entry::new(old.value.clone(), seen.map_or(Version::ZERO, |entry| entry.version), None);
+        let entry =
+            Entry::new(old.value.clone(), seen.map_or(Version::ZERO, |entry| entry.version), None);
         let (value, _) = change.apply(Some(&entry), Time(0), None)?;
         Ok(match (change, value) {
             (KeyChange::Increment(_), value) if old.value.is_some() => KeyWrite { value, ..old },
@@ -154,10 +181,13 @@ impl TransactionDraft {
         })
     }
 
-    /// Records the result of a read and its expiry time. The commit fails if the key changes in the meantime.
+    /// Records the result of a read and its expiry time. The commit fails if the key changes in the
+    /// meantime.
     pub fn observe(&mut self, key: Key, found: Found, expires: Option<Time>) {
         let (condition, entry) = match found {
-            Some((value, version)) => (Condition::Version(version), Entry::new(Some(value), version, expires)),
+            Some((value, version)) => {
+                (Condition::Version(version), Entry::new(Some(value), version, expires))
+            }
             None => (Condition::Absent, Entry::new(None, Version::ZERO, None)),
         };
         self.transaction.conditions.insert(key.clone(), condition);
@@ -185,13 +215,17 @@ pub enum IntentChange {
 }
 
 impl IntentChange {
-    /// Returns the entry that follows `old` at `version`, or `None` if nothing changes. Only a new value gets a new id.
+    /// Returns the entry that follows `old` at `version`, or `None` if nothing changes. Only a new
+    /// value gets a new id.
     pub(crate) fn apply(&self, old: &Entry, version: Version) -> Option<Entry> {
         let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::of(old.version));
-        let with_intent = |intent| Entry { version, lineage: Some(lineage.with_intent(intent)), ..old.clone() };
+        let with_intent =
+            |intent| Entry { version, lineage: Some(lineage.with_intent(intent)), ..old.clone() };
         match (self, old.intent()) {
             (IntentChange::Place(intent), None) => Some(with_intent(Some(intent.clone()))),
-            (&IntentChange::Resolve { transaction, is_committed }, Some(own)) if own.transaction == transaction => {
+            (&IntentChange::Resolve { transaction, is_committed }, Some(own))
+                if own.transaction == transaction =>
+            {
                 if !is_committed {
                     return Some(with_intent(None));
                 }

@@ -1,4 +1,5 @@
-//! Single-key updates (conditional writes and increments), and the [`Lineage`] that makes them safe to retry.
+//! Single-key updates (conditional writes and increments), and the [`Lineage`] that makes them safe
+//! to retry.
 
 use std::sync::Arc;
 
@@ -65,10 +66,14 @@ pub enum Unchanged {
 impl KeyChange {
     /// Returns `true` for a delete that takes effect only if the key has a value.
     pub(crate) fn deletes_a_value(&self) -> bool {
-        matches!(self, KeyChange::Write { value: None, condition } if *condition != Condition::Absent)
+        matches!(
+            self,
+            KeyChange::Write { value: None, condition } if *condition != Condition::Absent
+        )
     }
 
-    /// Returns the value and expiry time that result from changing `old` at `now`. Only a `Write` uses `expires`.
+    /// Returns the value and expiry time that result from changing `old` at `now`. Only a `Write`
+    /// uses `expires`.
     pub fn apply(
         &self,
         old: Option<&Entry>,
@@ -85,9 +90,14 @@ impl KeyChange {
                 Ok((value.clone(), if value.is_some() { expires } else { None }))
             }
             &KeyChange::Increment(by) => {
-                let number = found.map_or(Some(0), |(value, _)| parse_integer(value)).ok_or(Unchanged::NotANumber)?;
+                let number = found
+                    .map_or(Some(0), |(value, _)| parse_integer(value))
+                    .ok_or(Unchanged::NotANumber)?;
                 let sum = number.checked_add(by).ok_or(Unchanged::Overflow { number, by })?;
-                Ok((Some(sum.to_string().as_bytes().into()), found.and_then(|(_, old)| old.expires)))
+                Ok((
+                    Some(sum.to_string().as_bytes().into()),
+                    found.and_then(|(_, old)| old.expires),
+                ))
             }
         }
     }
@@ -95,8 +105,9 @@ impl KeyChange {
 
 /// A key's recent history: the ids of its last 1 to [`Lineage::MAX_LEN`] writes, newest first.
 ///
-/// The *id* of a write is the version at which it was first sent. An update may store the same write again at a higher
-/// version, and a coordinator that retries learns from the ids whether its own write has taken effect.
+/// The *id* of a write is the version at which it was first sent. An update may store the same
+/// write again at a higher version, and a coordinator that retries learns from the ids whether its
+/// own write has taken effect.
 ///
 /// The lineage also holds any pending [`Intent`], which saves a field in plain entries.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -107,10 +118,12 @@ pub struct Lineage(Arc<LineageParts>);
 type LineageParts = (Vec<Version>, Option<Intent>);
 
 impl Lineage {
-    /// The maximum number of ids. A shorter history leaves more retries unable to tell whether they took effect.
+    /// The maximum number of ids. A shorter history leaves more retries unable to tell whether they
+    /// took effect.
     pub(crate) const MAX_LEN: usize = 8;
 
-    /// Returns the lineage of an entry that a plain put has written, or of a missing key with this floor.
+    /// Returns the lineage of an entry that a plain put has written, or of a missing key with this
+    /// floor.
     pub(crate) fn of(id: Version) -> Lineage {
         Lineage(Arc::new((vec![id], None)))
     }

@@ -6,8 +6,8 @@ use serde::{Serialize, Serializer};
 
 use super::{NodeId, Time, named_enum};
 
-/// A violation of an invariant. It is displayed as one sentence, which begins with the invariant's name:
-/// `WAL-6 node1: had no disk fault: found a stopped wal, expected a working one`.
+/// A violation of an invariant. It is displayed as one sentence, which begins with the invariant's
+/// name: `WAL-6 node1: had no disk fault: found a stopped wal, expected a working one`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
     /// The invariant.
@@ -26,13 +26,25 @@ pub struct Violation {
 
 impl Violation {
     /// Returns the violation `{subject}: found {found}, expected {expected}`.
-    pub fn new(invariant: Invariant, subject: impl Display, found: impl Display, expected: impl Display) -> Violation {
+    pub fn new(
+        invariant: Invariant,
+        subject: impl Display,
+        found: impl Display,
+        expected: impl Display,
+    ) -> Violation {
         Violation::described(invariant, format!("{subject}: found {found}, expected {expected}"))
     }
 
     /// Returns a violation with a free-form message.
     pub fn described(invariant: Invariant, what: impl Into<String>) -> Violation {
-        Violation { invariant, nodes: Vec::new(), what: what.into(), at: None, labels: Vec::new(), rest_of: None }
+        Violation {
+            invariant,
+            nodes: Vec::new(),
+            what: what.into(),
+            at: None,
+            labels: Vec::new(),
+            rest_of: None,
+        }
     }
 
     /// Returns a summary that replaces this violation and `others` more from the same `check`.
@@ -42,7 +54,8 @@ impl Violation {
         Violation { rest_of: Some(check), ..Violation::described(self.invariant, what) }
     }
 
-    /// Sets the nodes. They are displayed as numbers until they [have labels](Violation::with_labels).
+    /// Sets the nodes. They are displayed as numbers until they
+    /// [have labels](Violation::with_labels).
     pub fn by(self, nodes: &[NodeId]) -> Violation {
         Violation { nodes: nodes.to_vec(), ..self }.with_labels(|node| node.0.to_string())
     }
@@ -152,7 +165,8 @@ named_enum! {
         Av2 = "AV-2",
         /// Without faults an operation is fast.
         Av3 = "AV-3",
-        /// After the last fault and conflict, a load below the capacity is served again at the usual cost.
+        /// After the last fault and conflict, a load below the capacity is served again at the
+        /// usual cost.
         Av4 = "AV-4",
         /// The same seed gives the same run.
         Det1 = "DET-1",
@@ -201,12 +215,18 @@ mod tests {
     fn violation_is_one_sentence() {
         let plain = || Violation::new(Invariant::Kv2, "a write", 1, 2);
         assert_eq!(plain().to_string(), "KV-2 a write: found 1, expected 2");
-        assert_eq!(plain().in_context("after a read").to_string(), "KV-2 after a read, a write: found 1, expected 2");
+        assert_eq!(
+            plain().in_context("after a read").to_string(),
+            "KV-2 after a read, a write: found 1, expected 2"
+        );
 
         let by_two = plain().by(&[NodeId(3), NodeId(1)]);
         assert_eq!(by_two.to_string(), "KV-2 3, 1: a write: found 1, expected 2");
         let labelled = by_two.with_labels(|node| format!("node{}", node.0));
         assert_eq!(labelled.to_string(), "KV-2 node3, node1: a write: found 1, expected 2");
-        assert_eq!(labelled.with_others("KV-1, KV-2", 4).to_string(), "KV-1, KV-2 and 5 more like this");
+        assert_eq!(
+            labelled.with_others("KV-1, KV-2", 4).to_string(),
+            "KV-1, KV-2 and 5 more like this"
+        );
     }
 }

@@ -6,9 +6,9 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Key, Levels};
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
-    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, Error, ErrorCode,
-    FailoverReport, FaultInjection, Inspection, KeyRequest, OpReport, OpenTransactions, ReadReport, Scanned, Servers,
-    ServersReport,
+    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, Error,
+    ErrorCode, FailoverReport, FaultInjection, Inspection, KeyRequest, OpReport, OpenTransactions,
+    ReadReport, Scanned, Servers, ServersReport,
 };
 
 use super::{EngineCluster, check_sees_roles};
@@ -54,7 +54,8 @@ impl Backend for EngineCluster {
     /// Skips the session's scratch keys, and keys that are invalid in kvsim.
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let mut scanned = self.client.scan("")?;
-        let is_scratch = |key: &[u8]| self.is_prefix_used && key.starts_with(self.prefix.as_bytes());
+        let is_scratch =
+            |key: &[u8]| self.is_prefix_used && key.starts_with(self.prefix.as_bytes());
         scanned.found.retain(|key| !is_scratch(key) && Key::new(key).is_ok());
         Ok(scanned)
     }
@@ -84,11 +85,17 @@ impl Backend for EngineCluster {
 }
 
 impl Administration for EngineCluster {
-    fn administer(&mut self, command: AdminCommand, _: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
+    fn administer(
+        &mut self,
+        command: AdminCommand,
+        _: &mut dyn FnMut(u8),
+    ) -> Result<AdminResult, Error> {
         self.check_not_guest()?;
         let has_started = self.local.is_some();
         match command {
-            AdminCommand::AddNode { label, weight: 1.0, via: None } if has_started => self.add_node(&label),
+            AdminCommand::AddNode { label, weight: 1.0, via: None } if has_started => {
+                self.add_node(&label)
+            }
             AdminCommand::RemoveNodes { labels, force } if has_started && labels.len() == 1 => {
                 self.remove_node(&labels[0], force)
             }
@@ -106,7 +113,9 @@ impl Administration for EngineCluster {
                 self.history.recorder().restart();
                 cleared
             }
-            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => Err(unsupported("starting a node")),
+            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => {
+                Err(unsupported("starting a node"))
+            }
         }
     }
 
@@ -142,11 +151,15 @@ impl Servers for EngineCluster {
     fn leader(&mut self) -> Result<String, Error> {
         if self.engine.has_shards() {
             let message = format!("{} has no leader, but a primary for each key", self.kind.name());
-            return Err(adapter::unsupported(message, "where KEY shows it, and @primary:KEY names it"));
+            return Err(adapter::unsupported(
+                message,
+                "where KEY shows it, and @primary:KEY names it",
+            ));
         }
         let view = self.best_view()?;
         check_sees_roles(&view)?;
-        view.leader.ok_or_else(|| error(ErrorCode::NoLeader, "no leader is elected", "wait failover"))
+        view.leader
+            .ok_or_else(|| error(ErrorCode::NoLeader, "no leader is elected", "wait failover"))
     }
 
     fn wait(&mut self, duration: Duration, progress: &mut dyn FnMut(Duration)) -> bool {
@@ -158,7 +171,10 @@ impl Servers for EngineCluster {
         !self.retry.is_interrupted()
     }
 
-    fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Duration, Duration)) -> Result<FailoverReport, Error> {
+    fn wait_for_failover(
+        &mut self,
+        progress: &mut dyn FnMut(Duration, Duration),
+    ) -> Result<FailoverReport, Error> {
         self.settle(progress)
     }
 

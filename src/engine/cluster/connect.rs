@@ -15,7 +15,8 @@ use crate::engine::process::KeyCleaner;
 use crate::engine::room::{Demand, Permit, Room};
 
 impl EngineCluster {
-    /// Connects to a running cluster and discovers its nodes. `login` is used if the URL has no credentials.
+    /// Connects to a running cluster and discovers its nodes. `login` is used if the URL has no
+    /// credentials.
     pub fn connect(
         url: &EngineUrl,
         login: (Option<String>, Option<String>),
@@ -41,7 +42,10 @@ impl EngineCluster {
             }
         }
         let Some(first) = views.first() else {
-            return Err(silent.into_iter().next().map_or(Error::NoNodes, |(_, failure)| with_advice(failure, url)));
+            return Err(silent
+                .into_iter()
+                .next()
+                .map_or(Error::NoNodes, |(_, failure)| with_advice(failure, url)));
         };
 
         let mut members = merged_members(&views)?;
@@ -57,16 +61,23 @@ impl EngineCluster {
         cluster.prefix = format!("kvsim:{:08x}:", boot_id::random() as u32);
         cluster.history = new_history(Ownership::Guest(cluster.prefix.clone()));
         cluster.url = Some(url.clone());
-        cluster.room = url.kind.footprint().map(|it| Room::new(it, Arc::clone(&cluster.access), settings.room));
+        cluster.room = url
+            .kind
+            .footprint()
+            .map(|it| Room::new(it, Arc::clone(&cluster.access), settings.room));
         Ok(cluster)
     }
 
-    /// Fetches the view at a URL address. Retries while a new replica does not know its primary's id.
+    /// Fetches the view at a URL address. Retries while a new replica does not know its primary's
+    /// id.
     fn first_view(&mut self, address: &str) -> Result<NodeView, Error> {
         let clock = MonotonicClock::start();
         loop {
             match self.client.view(&Endpoint::named(address, address)) {
-                Err(failure) if failure.code() == ErrorCode::NoLeader && clock.elapsed() < MAX_FIRST_SYNC => {
+                Err(failure)
+                    if failure.code() == ErrorCode::NoLeader
+                        && clock.elapsed() < MAX_FIRST_SYNC =>
+                {
                     self.retry.pause()
                 }
                 result => return result,
@@ -74,7 +85,8 @@ impl EngineCluster {
         }
     }
 
-    /// Returns a one-time notice about where requests go, if the URL turned out to point to a replica.
+    /// Returns a one-time notice about where requests go, if the URL turned out to point to a
+    /// replica.
     pub(crate) fn take_detour(&mut self) -> Option<String> {
         let detour = locked(&self.access.detour).clone();
         if self.url.is_none() || detour == self.announced_detour {
@@ -84,7 +96,8 @@ impl EngineCluster {
         detour
     }
 
-    /// Returns a permit for a workload, or E124 if it exceeds the quota. Local clusters need no permit.
+    /// Returns a permit for a workload, or E124 if it exceeds the quota. Local clusters need no
+    /// permit.
     pub(crate) fn admit(&self, demand: Demand) -> Result<Option<Permit>, Error> {
         self.room.as_ref().map(|room| room.admit(demand)).transpose()
     }
@@ -95,16 +108,19 @@ impl EngineCluster {
         // Only a permission error is fatal: an unavailable cluster may recover before cleanup.
         let (unused, level) = (Key::new(&self.prefix)?, self.engine.default_levels().write);
         let can_scan = self.client.check_can_scan(&self.prefix);
-        if let Err(failure) =
-            can_scan.and_then(|()| self.client.call(&Request::new(&unused, &KeyAction::Delete, level)))
+        if let Err(failure) = can_scan
+            .and_then(|()| self.client.call(&Request::new(&unused, &KeyAction::Delete, level)))
             && failure.code() == ErrorCode::AccessDenied
         {
-            return Err(Error::Relayed(failure.diagnostic().context("kvsim could not remove its own keys afterwards")));
+            return Err(Error::Relayed(
+                failure.diagnostic().context("kvsim could not remove its own keys afterwards"),
+            ));
         }
 
         self.is_prefix_used = true;
         let timeout = format!("{}us", self.access.timeout.as_micros());
-        let arguments = ["--connect", &url.to_string(), "--timeout", &timeout, "--remove-prefix", &self.prefix];
+        let arguments =
+            ["--connect", &url.to_string(), "--timeout", &timeout, "--remove-prefix", &self.prefix];
         let login = [("KVSIM_USER", &self.access.user), ("KVSIM_PASSWORD", &self.access.password)];
         let variables = login.map(|(name, value)| (name, value.as_deref().unwrap_or_default()));
         // Windows has no `/bin/sh`, so only a clean exit removes the keys there.
@@ -116,13 +132,22 @@ impl EngineCluster {
 /// Returns the first view's members, preferring their addresses from the URL.
 fn merged_members(views: &[NodeView]) -> Result<Vec<Endpoint>, Error> {
     let mut members = views.first().map(|view| view.members.clone()).unwrap_or_default();
-    for named in views.iter().skip(1).flat_map(|view| &view.members).filter(|member| member.is_named) {
+    for named in
+        views.iter().skip(1).flat_map(|view| &view.members).filter(|member| member.is_named)
+    {
         match members.iter_mut().find(|member| member.id == named.id) {
             Some(member) if member.is_named => {}
             Some(member) => member.clone_from(named),
             None => {
-                let message = format!("{} is not in the same cluster as the URL's earlier addresses", named.address);
-                return Err(error(ErrorCode::Usage, message, "list the members of one cluster only"));
+                let message = format!(
+                    "{} is not in the same cluster as the URL's earlier addresses",
+                    named.address
+                );
+                return Err(error(
+                    ErrorCode::Usage,
+                    message,
+                    "list the members of one cluster only",
+                ));
             }
         }
     }
@@ -131,13 +156,15 @@ fn merged_members(views: &[NodeView]) -> Result<Vec<Endpoint>, Error> {
 
 /// Adds a connection hint to the first request's error.
 fn with_advice(failure: Error, url: &EngineUrl) -> Error {
-    if !matches!(failure.code(), ErrorCode::NoAnswer | ErrorCode::Timeout | ErrorCode::Unavailable) {
+    if !matches!(failure.code(), ErrorCode::NoAnswer | ErrorCode::Timeout | ErrorCode::Unavailable)
+    {
         return failure;
     }
 
     let mut hint = "check the URL, and that the server is running".to_owned();
     if url.uses_tls {
-        hint += "; use the host that its certificate names, and set SSL_CERT_FILE to the CA certificate";
+        hint += "; use the host that its certificate names, and set SSL_CERT_FILE to the CA \
+                 certificate";
     }
     Error::Relayed(failure.diagnostic().hint(hint))
 }

@@ -14,7 +14,10 @@ use crate::engine::workload::SharedHistory;
 
 impl EngineCluster {
     /// Connects to external kvsim nodes.
-    pub(super) fn connect_as_operator(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, Error> {
+    pub(super) fn connect_as_operator(
+        url: &EngineUrl,
+        settings: &EngineSettings,
+    ) -> Result<EngineCluster, Error> {
         let mut client = LiveClient::new(ClientSettings {
             // The addresses were validated when the URL was parsed.
             peers: url.addresses.iter().filter_map(|address| parse_peer(address).ok()).collect(),
@@ -44,7 +47,8 @@ impl EngineCluster {
         let Some(own) = self.client.own_nodes() else { return };
         own.refresh();
         if is_operator {
-            let members = own.members().into_iter().map(|node| Endpoint::named(&node.label, &node.address));
+            let members =
+                own.members().into_iter().map(|node| Endpoint::named(&node.label, &node.address));
             *locked(&self.access.endpoints) = members.collect();
         }
     }
@@ -67,7 +71,9 @@ impl EngineCluster {
         let own = self.own_cluster("addnode")?;
         // The nodes adopt the new ring shortly before their leader ends the change.
         let pairs = retry.until(|| match own.join_status(name) {
-            Some(join) if join.pairs.is_none() => Err(error(ErrorCode::Unavailable, "the join is in progress", "wait")),
+            Some(join) if join.pairs.is_none() => {
+                Err(error(ErrorCode::Unavailable, "the join is in progress", "wait"))
+            }
             join => Ok(join.and_then(|join| join.pairs)),
         });
         let nodes = vec![name.to_owned()];
@@ -79,7 +85,11 @@ impl EngineCluster {
     }
 
     /// Removes a node that kvsim has started.
-    pub(super) fn remove_own_process(&mut self, name: &str, is_down: bool) -> Result<AdminResult, Error> {
+    pub(super) fn remove_own_process(
+        &mut self,
+        name: &str,
+        is_down: bool,
+    ) -> Result<AdminResult, Error> {
         let clock = MonotonicClock::start();
         let labels = vec![name.to_owned()];
         let own = self.own_cluster("removenode")?;
@@ -87,7 +97,12 @@ impl EngineCluster {
         // A failed join or an interrupted removal leaves a process outside the ring.
         if own.nodes().iter().all(|member| member != name) {
             self.discard(&labels)?;
-            let report = self.own_cluster("removenode")?.change_report(labels, None, Vec::new(), clock.elapsed());
+            let report = self.own_cluster("removenode")?.change_report(
+                labels,
+                None,
+                Vec::new(),
+                clock.elapsed(),
+            );
             return Ok(AdminResult::Removed(report));
         }
         // The leader rejects the change while it still considers a restarted node dead.
@@ -98,7 +113,11 @@ impl EngineCluster {
     }
 
     /// Removes nodes in one ring change. Also deletes the files of local nodes.
-    pub(super) fn remove_own_nodes(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
+    pub(super) fn remove_own_nodes(
+        &mut self,
+        labels: Vec<String>,
+        force: bool,
+    ) -> Result<AdminResult, Error> {
         // Check first, so that an unsupported command is not recorded as a fault.
         self.own_cluster("removenode")?;
         self.note_faults(true);

@@ -18,7 +18,8 @@ impl EngineCluster {
             let local = self.local()?;
             let members = local.sites();
             let site = local.new_site(name)?;
-            let started = local.add(&site, &[&members[..], std::slice::from_ref(&site)].concat(), true);
+            let started =
+                local.add(&site, &[&members[..], std::slice::from_ref(&site)].concat(), true);
             self.update_endpoints();
             started?;
             let replicated = self.engine.replicate(&site, primary, &members, &self.retry);
@@ -28,7 +29,11 @@ impl EngineCluster {
     }
 
     /// Takes the replicas of a leaving node out of the `others`, and returns them.
-    pub(super) fn take_followers(&self, node: &Site, others: &mut Vec<Site>) -> Result<Vec<Site>, Error> {
+    pub(super) fn take_followers(
+        &self,
+        node: &Site,
+        others: &mut Vec<Site>,
+    ) -> Result<Vec<Site>, Error> {
         let followers = self.engine.replicas_of(node, others)?;
         // The last shard cannot leave. The engine refuses that, and says why.
         if followers.len() == others.len() {
@@ -39,10 +44,16 @@ impl EngineCluster {
     }
 
     /// Removes the replicas of a primary that has left.
-    pub(super) fn remove_followers(&mut self, followers: &[Site], others: &[Site]) -> Result<(), Error> {
+    pub(super) fn remove_followers(
+        &mut self,
+        followers: &[Site],
+        others: &[Site],
+    ) -> Result<(), Error> {
         for site in followers {
             let removed = self.engine.remove(site, false, others, &self.retry);
-            removed.map_err(|failure| unfinished(&failure, format!("removenode {} removes its replica", site.name)))?;
+            removed.map_err(|failure| {
+                unfinished(&failure, format!("removenode {} removes its replica", site.name))
+            })?;
             self.local()?.discard(&site.name);
             self.update_endpoints();
         }

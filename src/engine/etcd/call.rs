@@ -1,4 +1,5 @@
-//! The requests that kvsim sends to etcd, with the names of its API (`rpc.proto`). Bytes are sent in Base64.
+//! The requests that kvsim sends to etcd, with the names of its API (`rpc.proto`). Bytes are sent
+//! in Base64.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Serialize, Serializer};
@@ -38,8 +39,10 @@ pub enum Call<'a> {
 }
 
 impl Call<'_> {
-    /// An empty transaction. It needs no permission or quorum, and its reply contains the cluster and member ids.
-    pub const IDENTIFY: Call<'static> = Call::Transaction { compare: Vec::new(), success: Vec::new() };
+    /// An empty transaction. It needs no permission or quorum, and its reply contains the cluster
+    /// and member ids.
+    pub const IDENTIFY: Call<'static> =
+        Call::Transaction { compare: Vec::new(), success: Vec::new() };
 
     /// Returns the path below `/v3/`.
     pub fn path(&self) -> &'static str {
@@ -108,7 +111,12 @@ pub enum Write<'a> {
 
 impl<'a> Write<'a> {
     /// Returns a put of `value`, or a delete if there is none.
-    pub fn new(key: Bytes<'a>, value: Option<&'a [u8]>, lease: Number, ignore_lease: bool) -> Write<'a> {
+    pub fn new(
+        key: Bytes<'a>,
+        value: Option<&'a [u8]>,
+        lease: Number,
+        ignore_lease: bool,
+    ) -> Write<'a> {
         match value {
             Some(value) => Write::Put(Put { key, value: Bytes(value), lease, ignore_lease }),
             None => Write::Delete(Delete { key }),
@@ -116,7 +124,8 @@ impl<'a> Write<'a> {
     }
 }
 
-/// The condition that a key was created, or last written, at a revision. A missing key has the revision 0.
+/// The condition that a key was created, or last written, at a revision. A missing key has the
+/// revision 0.
 #[derive(Serialize)]
 #[serde(tag = "target")]
 pub enum Compare<'a> {

@@ -1,7 +1,7 @@
 //! Requests to the JSON gateways of the members.
 //!
-//! The password is sent only to explicitly named members. Other members get the auth token, and only after reporting
-//! the expected cluster and member ids.
+//! The password is sent only to explicitly named members. Other members get the auth token, and
+//! only after reporting the expected cluster and member ids.
 
 use std::sync::Arc;
 
@@ -27,7 +27,11 @@ impl Gateway {
     pub fn new(access: Arc<Access>) -> Gateway {
         let config = peer_config(access.timeout());
         #[cfg(feature = "tls")]
-        let config = if access.uses_tls { config.tls_config(crate::engine::tls::http_config()) } else { config };
+        let config = if access.uses_tls {
+            config.tls_config(crate::engine::tls::http_config())
+        } else {
+            config
+        };
         Gateway { agent: config.build().into(), access, token: None }
     }
 
@@ -38,7 +42,8 @@ impl Gateway {
 
     /// Posts a request, after a login if there is a password.
     pub fn post(&mut self, node: &Endpoint, call: &Call) -> Result<Json, Error> {
-        // The agent may open a new connection at any time, so the ids are checked before each request.
+        // The agent may open a new connection at any time, so the ids are checked before each
+        // request.
         if !node.is_named {
             self.check_ids(node)?;
         }
@@ -53,7 +58,8 @@ impl Gateway {
 
         let login = Call::LogIn { name: self.access.user.as_deref().unwrap_or("root"), password };
         let log_in = |node: &Endpoint| self.send(node, &login, None);
-        let reply = PreferredNode(0).send(&self.access, Some(node).filter(|node| node.is_named), log_in)?;
+        let reply =
+            PreferredNode(0).send(&self.access, Some(node).filter(|node| node.is_named), log_in)?;
         self.token = reply["token"].as_str().map(str::to_owned);
         self.send(node, call, self.token.as_deref())
     }
@@ -61,7 +67,11 @@ impl Gateway {
     /// Posts a read-only request. Returns `None` if the configured user lacks permission.
     pub fn post_if_allowed(&mut self, node: &Endpoint, call: &Call) -> Result<Option<Json>, Error> {
         match self.post(node, call) {
-            Err(error) if error.code() == ErrorCode::AccessDenied && self.access.password.is_some() => Ok(None),
+            Err(error)
+                if error.code() == ErrorCode::AccessDenied && self.access.password.is_some() =>
+            {
+                Ok(None)
+            }
             result => result.map(Some),
         }
     }
@@ -69,13 +79,21 @@ impl Gateway {
     /// Returns the text of a member's metrics. They need no login.
     pub fn metrics(&self, node: &Endpoint) -> Result<String, Error> {
         let lost = |failure| no_response(node, &failure, false);
-        let response = self.agent.get(format!("{}{}/metrics", self.scheme(), node.address)).call().map_err(lost)?;
+        let response = self
+            .agent
+            .get(format!("{}{}/metrics", self.scheme(), node.address))
+            .call()
+            .map_err(lost)?;
         response.into_body().with_config().limit(MAX_RESPONSE_BYTES).read_to_string().map_err(lost)
     }
 
     fn check_ids(&self, node: &Endpoint) -> Result<(), Error> {
         match self.send(node, &Call::IDENTIFY, None) {
-            Ok(reply) if node.id == Some(member_id(&reply["header"], &reply["header"]["member_id"])) => Ok(()),
+            Ok(reply)
+                if node.id == Some(member_id(&reply["header"], &reply["header"]["member_id"])) =>
+            {
+                Ok(())
+            }
             Err(error) if error.code() != ErrorCode::AccessDenied => Err(error),
             _ => Err(unproven(node)),
         }
@@ -98,10 +116,13 @@ impl Gateway {
             return Ok(reply);
         }
         let why = reply["message"].as_str().unwrap_or("not a valid etcd response");
-        // Only these gRPC codes rule out an effect. Even "database space exceeded" may follow a stored write.
+        // Only these gRPC codes rule out an effect. Even "database space exceeded" may follow a
+        // stored write.
         Err(match reply["code"].as_u64() {
             Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
-            Some(INVALID_ARGUMENT) if matches!(call, Call::LogIn { .. }) || why.ends_with("user name is empty") => {
+            Some(INVALID_ARGUMENT)
+                if matches!(call, Call::LogIn { .. }) || why.ends_with("user name is empty") =>
+            {
                 denied(node, why)
             }
             Some(INVALID_ARGUMENT) => refused(node, why),

@@ -1,7 +1,7 @@
 //! Space usage in etcd: a member's database size and its quota.
 //!
-//! Every put adds a revision, which stays until the owner compacts the store. kvsim never compacts, because that would
-//! discard the owner's old revisions too.
+//! Every put adds a revision, which stays until the owner compacts the store. kvsim never compacts,
+//! because that would discard the owner's old revisions too.
 
 use std::sync::Arc;
 
@@ -44,7 +44,9 @@ impl Gauge for QuotaGauge {
             0 => self.quota_in_metrics(node)?,
             quota => quota,
         };
-        let has_alarm = items(&status["errors"]).iter().any(|it| it.as_str().is_some_and(|it| it.contains("NOSPACE")));
+        let has_alarm = items(&status["errors"])
+            .iter()
+            .any(|it| it.as_str().is_some_and(|it| it.contains("NOSPACE")));
         // The quota applies to the whole file, including pages freed by compaction.
         Ok(Space { used: number(&status["dbSize"]), limit, leap: 0, evictions: 0, has_alarm })
     }
@@ -52,7 +54,8 @@ impl Gauge for QuotaGauge {
 
 /// A negative quota turns the limit off. Then the disk is the limit, and its size is unknown.
 fn parse_quota(metrics: &str) -> Option<u64> {
-    let quota = metrics.lines().find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?;
+    let quota =
+        metrics.lines().find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?;
     quota.parse::<f64>().ok().filter(|quota| *quota >= 1.0).map(|quota| quota as u64)
 }
 
@@ -63,7 +66,10 @@ mod tests {
     #[test]
     fn quota_is_read_from_metrics() {
         let name = "etcd_server_quota_backend_bytes";
-        assert_eq!(parse_quota(&format!("# TYPE {name} gauge\n{name} 2.147483648e+09\n")), Some(1 << 31));
+        assert_eq!(
+            parse_quota(&format!("# TYPE {name} gauge\n{name} 2.147483648e+09\n")),
+            Some(1 << 31)
+        );
         assert_eq!(parse_quota(&format!("{name} -1\n")), None);
     }
 }

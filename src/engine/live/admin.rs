@@ -9,27 +9,38 @@ use kvsim_sim::api::{AdminResult, Diagnostic, Error, RepairReport};
 
 use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::keys::percent_encoded;
-use super::messages::{ClearReply, GossipMember, MembersPage, RemovalReply, RepairReply, StatusPage};
+use super::messages::{
+    ClearReply, GossipMember, MembersPage, RemovalReply, RepairReply, StatusPage,
+};
 use super::{LiveClient, NodeAddr, undelivered};
 
 impl LiveClient {
-    /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.
-    pub(crate) fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
+    /// Removes nodes from the ring in one change. Several can be removed only if all of them are
+    /// down.
+    pub(crate) fn remove(
+        &mut self,
+        labels: Vec<String>,
+        force: bool,
+    ) -> Result<AdminResult, Error> {
         let started = self.http.now();
-        // Reject unknown names early, unless the target may be a dead joiner, which the client's ring lacks.
+        // Reject unknown names early, unless the target may be a dead joiner, which the client's
+        // ring lacks.
         let follows_change = force && self.is_ring_changing()?;
         for label in labels.iter().filter(|_| !follows_change) {
             self.select(Some(label.as_str()))?;
         }
         match self.reachable()?.into_iter().find(|node| labels.contains(&node.label)) {
-            Some(node) if labels.len() != 1 => return Err(Error::LeavingNodeUp { label: node.label }),
+            Some(node) if labels.len() != 1 => {
+                return Err(Error::LeavingNodeUp { label: node.label });
+            }
             None if force => self.await_detection(&labels)?,
             _ => {}
         }
 
         // A baseline taken during another ring change would be wrong.
         let baseline = if follows_change { None } else { self.baseline() };
-        let encoded: Vec<String> = labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
+        let encoded: Vec<String> =
+            labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
         let path = format!("/members/{}/remove?force={force}", encoded.join(","));
         let response = self.post_to_any(&path, labels.first().map(String::as_str))?;
         let RemovalReply { pairs, notes, .. } = response.into_success()?.parse()?;
@@ -44,23 +55,32 @@ impl LiveClient {
         Ok(AdminResult::Removed(report))
     }
 
-    /// Waits, up to a timeout, until gossip declares the nodes `labels` dead. Until then, the leader would expect them
-    /// to hand over their data.
-    #[expect(clippy::disallowed_methods, reason = "only asking again can find out what another program knows")]
+    /// Waits, up to a timeout, until gossip declares the nodes `labels` dead. Until then, the
+    /// leader would expect them to hand over their data.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "only asking again can find out what another program knows"
+    )]
     fn await_detection(&mut self, labels: &[String]) -> Result<(), Error> {
         let deadline = self.http.now().plus(DETECTION_TIMEOUT);
         let others = self.reachable()?;
         loop {
-            let pages = self.pages::<MembersPage>(&others, "/members")?.into_iter().filter_map(|(_, page)| page);
+            let pages = self
+                .pages::<MembersPage>(&others, "/members")?
+                .into_iter()
+                .filter_map(|(_, page)| page);
             let is_undetected = |member: GossipMember| {
                 if member.state < MemberState::Down {
                     labels.contains(&member.node)
                 } else {
-                    // A node that has just restarted cannot receive keys while it is believed to be dead.
+                    // A node that has just restarted cannot receive keys while it is believed to be
+                    // dead.
                     others.iter().any(|node| node.label == member.node)
                 }
             };
-            if !pages.flat_map(|page| page.members).any(is_undetected) || self.http.now() >= deadline {
+            if !pages.flat_map(|page| page.members).any(is_undetected)
+                || self.http.now() >= deadline
+            {
                 return Ok(());
             }
             if self.http.is_interrupted() {
@@ -74,11 +94,13 @@ impl LiveClient {
     pub(crate) fn repair(&mut self) -> Result<AdminResult, Error> {
         let started = self.http.now();
         let response = self.post_to_any("/repair", None)?;
-        // A partial repair returns a report along with its error. Prefer the report, which names the skipped nodes.
-        let RepairReply { pairs, left_out, digests, tombstones, dropped, .. } = match response.parse() {
-            Err(_) if !response.is_success() => return Err(response.error()),
-            report => report?,
-        };
+        // A partial repair returns a report along with its error. Prefer the report, which names
+        // the skipped nodes.
+        let RepairReply { pairs, left_out, digests, tombstones, dropped, .. } =
+            match response.parse() {
+                Err(_) if !response.is_success() => return Err(response.error()),
+                report => report?,
+            };
 
         let compared = RepairStats { groups: 0, digests, tombstones, dropped };
         let took = self.http.now().duration_since(started);
@@ -94,11 +116,15 @@ impl LiveClient {
         }
 
         // Check that all peers are up, to make a partial clear unlikely.
-        if let Some((peer, _)) = self.all_pages::<StatusPage>("/status")?.iter().find(|(_, page)| page.is_none()) {
+        if let Some((peer, _)) =
+            self.all_pages::<StatusPage>("/status")?.iter().find(|(_, page)| page.is_none())
+        {
             return Err(undelivered(format!("{peer} does not answer"), "start it again"));
         }
         for (done, peer) in self.routing.nodes().iter().enumerate() {
-            self.post(peer, "/clear").and_then(confirm_cleared).map_err(|error| after(&self.nodes()[..done], error))?;
+            self.post(peer, "/clear")
+                .and_then(confirm_cleared)
+                .map_err(|error| after(&self.nodes()[..done], error))?;
         }
         Ok(cleared)
     }
@@ -123,13 +149,16 @@ impl LiveClient {
     fn post(&self, node: &NodeAddr, path: &str) -> Result<NodeResponse, Error> {
         match self.http.send(node, NodeRequest::new("POST", path), CHANGE_TIMEOUT) {
             Ok(response) => Ok(response),
-            Err(failure @ NoResponse::Unreached(_)) => Err(undelivered(failure.describe(node), "try again")),
+            Err(failure @ NoResponse::Unreached(_)) => {
+                Err(undelivered(failure.describe(node), "try again"))
+            }
             // The node may have received the command, and may still carry it out.
             Err(failure) => {
                 let error = Error::WriteUnanswered { asked: failure.describe(node) }.diagnostic();
-                Err(Error::Relayed(
-                    error.hint("it may still be running: wait until nodes shows no ring change, then repeat it"),
-                ))
+                Err(Error::Relayed(error.hint(
+                    "it may still be running: wait until nodes shows no ring change, then \
+                     repeat it",
+                )))
             }
         }
     }

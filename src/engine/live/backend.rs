@@ -7,9 +7,10 @@ use kvsim_core::storage::directory::node_uid;
 use kvsim_core::types::{Key, Level};
 use kvsim_sim::api::summary::outage_note;
 use kvsim_sim::api::{
-    Diagnostic, Error, ErrorCode, Inspection, LeaderReport, LeaderView, MemberViewReport, MembersReport, MetricsView,
-    NoLeaderReason, NodeCounters, NodeReport, NodeState, OperationCounts, Placement, ReplicaCopy, RequestOptions,
-    RingReport, Scanned, StatsReport, StatusReport, StoredKeys, VoterReport,
+    Diagnostic, Error, ErrorCode, Inspection, LeaderReport, LeaderView, MemberViewReport,
+    MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeState,
+    OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport, Scanned, StatsReport,
+    StatusReport, StoredKeys, VoterReport,
 };
 
 use super::messages::{MembersPage, StatusPage};
@@ -22,7 +23,8 @@ impl LiveClient {
         let with_intents = std::mem::take(&mut merged.with_intents);
         merged.keys.retain(|key| !with_intents.contains(key));
         for key in with_intents {
-            let options = RequestOptions { level: Some(Level::Quorum), ..RequestOptions::default() };
+            let options =
+                RequestOptions { level: Some(Level::Quorum), ..RequestOptions::default() };
             if self.get(&key, &options)?.value.is_some() {
                 merged.keys.push(key);
             }
@@ -44,7 +46,8 @@ impl Inspection for LiveClient {
 
     fn replica_copies(&mut self, _key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
         let instead = "use where KEY to list a key's replicas, or show NODE to list a node's keys";
-        let refusal = Diagnostic::new(ErrorCode::Unsupported, "show KEY is not available on live nodes");
+        let refusal =
+            Diagnostic::new(ErrorCode::Unsupported, "show KEY is not available on live nodes");
         Err(Error::Relayed(refusal.hint(instead)))
     }
 
@@ -62,10 +65,16 @@ impl Inspection for LiveClient {
 
         let nodes = nodes.into_iter().filter_map(|node| {
             let own = counters.iter().find(|counters| counters.id == node.id);
-            let (cache_hits, cache_misses) = own.map_or((0, 0), |own| (own.cache_hits, own.cache_misses));
-            Some((self.routing.member(&node.id)?.id, NodeReport { cache_hits, cache_misses, ..node }))
+            let (cache_hits, cache_misses) =
+                own.map_or((0, 0), |own| (own.cache_hits, own.cache_misses));
+            Some((
+                self.routing.member(&node.id)?.id,
+                NodeReport { cache_hits, cache_misses, ..node },
+            ))
         });
-        let sum = |count: fn(&OperationCounts) -> u64| counters.iter().map(|node| count(&node.operations)).sum();
+        let sum = |count: fn(&OperationCounts) -> u64| {
+            counters.iter().map(|node| count(&node.operations)).sum()
+        };
         let all = OperationCounts {
             issued: sum(|counts| counts.issued),
             ok: sum(|counts| counts.ok),
@@ -100,7 +109,8 @@ impl Inspection for LiveClient {
         let any_cluster = pages.iter().find_map(|(_, status)| Some(status.as_ref()?.cluster.0));
         let reports = pages.iter().filter_map(|(node, status)| {
             // Each peer of a static ring is a cluster of its own.
-            let cluster = status.as_ref().map(|status| status.cluster.0).or(any_cluster).unwrap_or_default();
+            let cluster =
+                status.as_ref().map(|status| status.cluster.0).or(any_cluster).unwrap_or_default();
             let host_id = node_uid(cluster, &node.label, self.routing.member(&node.label)?.id);
             Some(StatusReport::of(host_id, self.node_report(node, status.as_ref()), &ring))
         });
@@ -136,7 +146,8 @@ impl Inspection for LiveClient {
             }));
         }
 
-        members.sort_by(|one, other| (&one.id, &one.as_seen_by).cmp(&(&other.id, &other.as_seen_by)));
+        members
+            .sort_by(|one, other| (&one.id, &one.as_seen_by).cmp(&(&other.id, &other.as_seen_by)));
         Ok(MembersReport { members, leaders, seen_by: seen_by.map(str::to_owned), notes })
     }
 
@@ -144,26 +155,48 @@ impl Inspection for LiveClient {
     fn leader_report(&mut self) -> Result<LeaderReport, Error> {
         self.check_is_cluster("leader")?;
         let pages = self.all_pages::<StatusPage>("/status")?;
-        let views: Vec<_> =
-            pages.iter().filter_map(|(node, status)| Some(leader_view(node, status.as_ref()?))).collect();
+        let views: Vec<_> = pages
+            .iter()
+            .filter_map(|(node, status)| Some(leader_view(node, status.as_ref()?)))
+            .collect();
         let newest = views.iter().filter(|view| view.leader.is_some()).max_by_key(|view| view.term);
         let leader = newest.and_then(|view| view.leader.clone());
         let term = views.iter().map(|view| view.term).max().unwrap_or_default();
-        let (agreeing, others): (Vec<_>, _) = views.into_iter().partition(|view| view.leader == leader);
+        let (agreeing, others): (Vec<_>, _) =
+            views.into_iter().partition(|view| view.leader == leader);
 
-        let members = self.all_pages::<MembersPage>("/members")?.into_iter().find_map(|(_, page)| page);
-        let voters = members.into_iter().flat_map(|page| page.members).filter(|member| member.voter);
-        let voters = voters.map(|voter| VoterReport { id: voter.node, state: voter.state.into() }).collect();
+        let members =
+            self.all_pages::<MembersPage>("/members")?.into_iter().find_map(|(_, page)| page);
+        let voters =
+            members.into_iter().flat_map(|page| page.members).filter(|member| member.voter);
+        let voters =
+            voters.map(|voter| VoterReport { id: voter.node, state: voter.state.into() }).collect();
 
-        let down = pages.iter().filter(|(_, status)| status.is_none()).map(|(node, _)| node.label.clone()).collect();
+        let down = pages
+            .iter()
+            .filter(|(_, status)| status.is_none())
+            .map(|(node, _)| node.label.clone())
+            .collect();
         let lost = LostMajority { down, ..LostMajority::default() };
         let absence = leader.is_none().then(|| NoLeaderReason {
             why: "no reachable node knows a leader".to_owned(),
-            remedy: lost.remedy().unwrap_or_else(|| "try again in a few seconds, when an election is over".to_owned()),
+            remedy: lost.remedy().unwrap_or_else(|| {
+                "try again in a few seconds, when an election is over".to_owned()
+            }),
         });
         let epoch = self.routing.epoch;
         let known_to = agreeing.into_iter().map(|view| view.node).collect();
-        Ok(LeaderReport { leader, is_ready: true, term, epoch, voters, lost_votes: vec![], known_to, others, absence })
+        Ok(LeaderReport {
+            leader,
+            is_ready: true,
+            term,
+            epoch,
+            voters,
+            lost_votes: vec![],
+            known_to,
+            others,
+            absence,
+        })
     }
 
     fn metrics_report(&mut self) -> Result<MetricsView, Error> {
@@ -175,8 +208,11 @@ impl LiveClient {
     /// Lists the keys of the nodes that answer, and counts their copies. Takes O(keys).
     pub(super) fn stored_keys(&mut self) -> Result<StoredKeys, Error> {
         let merged = self.list(None)?;
-        let copies =
-            merged.copies.iter().filter_map(|(label, count)| Some((self.routing.member(label)?.id, *count))).collect();
+        let copies = merged
+            .copies
+            .iter()
+            .filter_map(|(label, count)| Some((self.routing.member(label)?.id, *count)))
+            .collect();
         Ok(StoredKeys { copies, keys: merged.keys })
     }
 
@@ -188,7 +224,12 @@ impl LiveClient {
     }
 
     fn bare_report(&self, label: &str, state: NodeState) -> NodeReport {
-        NodeReport::of(label.to_owned(), state, self.routing.member(label).map_or(0, |member| member.vnodes), None)
+        NodeReport::of(
+            label.to_owned(),
+            state,
+            self.routing.member(label).map_or(0, |member| member.vnodes),
+            None,
+        )
     }
 
     /// Returns the counters of each node that answers.

@@ -8,7 +8,13 @@ use super::NodeAddr;
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ClientFlags {
     /// Nodes to contact first; the others are discovered from them
-    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = parse_peer, default_value = DEFAULT_PEERS)]
+    #[arg(
+        long,
+        value_name = "HOST:PORT,..",
+        value_delimiter = ',',
+        value_parser = parse_peer,
+        default_value = DEFAULT_PEERS
+    )]
     pub peers: Vec<NodeAddr>,
 
     /// Treat the peers as the whole ring, with one replica per key; they need not form a cluster
@@ -23,16 +29,23 @@ pub(crate) struct ClientFlags {
 impl ClientFlags {
     /// Returns the address of the first peer that is named twice.
     pub(crate) fn duplicate_peer(&self) -> Option<&str> {
-        let (_, duplicate) = self.peers.iter().enumerate().find(|(at, peer)| self.peers[..*at].contains(peer))?;
+        let (_, duplicate) =
+            self.peers.iter().enumerate().find(|(at, peer)| self.peers[..*at].contains(peer))?;
         Some(duplicate.address.as_str())
     }
 }
 
-/// Parses a host and a port. A node on this machine is named after its port, as it names itself by default.
+/// Parses a host and a port. A node on this machine is named after its port, as it names itself by
+/// default.
 pub(crate) fn parse_peer(text: &str) -> Result<NodeAddr, &'static str> {
     // Split at the last colon, because IPv6 addresses contain colons.
-    let parts = text.rsplit_once(':').filter(|(host, _)| is_host(host)).map(|(host, port)| (host, port.parse::<u16>()));
-    let Some((host, Ok(port @ 1..))) = parts else { return Err("expected HOST:PORT, such as 127.0.0.1:8081") };
+    let parts = text
+        .rsplit_once(':')
+        .filter(|(host, _)| is_host(host))
+        .map(|(host, port)| (host, port.parse::<u16>()));
+    let Some((host, Ok(port @ 1..))) = parts else {
+        return Err("expected HOST:PORT, such as 127.0.0.1:8081");
+    };
 
     // Two spellings of one address must be equal, or a duplicate peer would go unnoticed.
     let host = if host.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { host };
@@ -46,7 +59,10 @@ pub(crate) fn parse_peer(text: &str) -> Result<NodeAddr, &'static str> {
 fn is_host(host: &str) -> bool {
     match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(inner) => inner.parse::<Ipv6Addr>().is_ok(),
-        None => !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-')),
+        None => {
+            !host.is_empty()
+                && host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-'))
+        }
     }
 }
 
@@ -59,12 +75,27 @@ mod tests {
 
     #[test]
     fn peer_parses_as_host_and_port() {
-        let contact = |text| parse_peer(text).map(|NodeAddr { label, address, .. }| (label, address)).unwrap();
+        let contact = |text| {
+            parse_peer(text).map(|NodeAddr { label, address, .. }| (label, address)).unwrap()
+        };
         assert_eq!(contact("127.0.0.1:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
         assert_eq!(contact("LocalHost:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
-        assert_eq!(contact("Example.org:80"), ("example.org:80".to_owned(), "example.org:80".to_owned()));
+        assert_eq!(
+            contact("Example.org:80"),
+            ("example.org:80".to_owned(), "example.org:80".to_owned())
+        );
         assert_eq!(contact("[::2]:80"), ("[::2]:80".to_owned(), "[::2]:80".to_owned()));
-        for wrong in ["", "8081", "127.0.0.1", "127.0.0.1:0", "127.0.0.1:70000", ":80", "a b:80", "a/b:80", "[x]:80"] {
+        for wrong in [
+            "",
+            "8081",
+            "127.0.0.1",
+            "127.0.0.1:0",
+            "127.0.0.1:70000",
+            ":80",
+            "a b:80",
+            "a/b:80",
+            "[x]:80",
+        ] {
             assert!(parse_peer(wrong).is_err(), "{wrong}");
         }
     }
@@ -75,7 +106,10 @@ mod tests {
             let peers = peers.iter().map(|text| parse_peer(text).unwrap()).collect();
             ClientFlags { peers, is_static: false, commands: None }
         };
-        assert_eq!(flags(&["a:1", "localhost:1", "127.0.0.1:1"]).duplicate_peer(), Some("127.0.0.1:1"));
+        assert_eq!(
+            flags(&["a:1", "localhost:1", "127.0.0.1:1"]).duplicate_peer(),
+            Some("127.0.0.1:1")
+        );
         assert_eq!(flags(&["a:1", "b:1"]).duplicate_peer(), None);
     }
 }

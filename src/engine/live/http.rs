@@ -1,10 +1,12 @@
 //! HTTP requests from clients and nodes to a node. All use ureq, through [`NodeRequest::send`].
 //!
-//! [`HttpClient`] sends each request on another thread, so that Ctrl-C or a timeout ends the wait, whatever the node
-//! does. Closing the connection then ends the thread, and tells a slow node not to start the request.
+//! [`HttpClient`] sends each request on another thread, so that Ctrl-C or a timeout ends the wait,
+//! whatever the node does. Closing the connection then ends the thread, and tells a slow node not
+//! to start the request.
 //!
-//! Threads are otherwise reused, because spawning one per request would cost a fifth of a cluster's throughput. The
-//! handoff still costs a few percent, so workload clients, which are never interrupted, send on their own thread.
+//! Threads are otherwise reused, because spawning one per request would cost a fifth of a cluster's
+//! throughput. The handoff still costs a few percent, so workload clients, which are never
+//! interrupted, send on their own thread.
 
 use std::cell::RefCell;
 use std::io::ErrorKind;
@@ -34,7 +36,8 @@ pub(crate) struct NodeRequest {
     pub body: Vec<u8>,
     /// The name and value of a precondition header.
     pub condition: Option<(&'static str, String)>,
-    /// True if the request is read-only. Only these may be retried after a node may have received them.
+    /// True if the request is read-only. Only these may be retried after a node may have received
+    /// them.
     pub is_repeatable: bool,
     /// Overrides the agent's connect timeout.
     pub connect_timeout: Option<Duration>,
@@ -57,8 +60,9 @@ impl NodeRequest {
         }
     }
 
-    /// Limits connecting to half of `wait`, so that the client knows that nothing was sent and has time to try another
-    /// node. Windows takes two seconds to refuse a connection, even on loopback.
+    /// Limits connecting to half of `wait`, so that the client knows that nothing was sent and has
+    /// time to try another node. Windows takes two seconds to refuse a connection, even on
+    /// loopback.
     fn connecting_within(self, wait: Duration) -> NodeRequest {
         NodeRequest { connect_timeout: Some(wait.divided_by(2)), ..self }
     }
@@ -70,7 +74,8 @@ impl NodeRequest {
         address: &str,
         node: Option<Identity>,
     ) -> Result<NodeResponse, ureq::Error> {
-        let mut request = Request::builder().method(self.method).uri(format!("http://{address}{}", self.path));
+        let mut request =
+            Request::builder().method(self.method).uri(format!("http://{address}{}", self.path));
         if let Some((name, value)) = &self.condition {
             request = request.header(*name, value);
         }
@@ -82,13 +87,17 @@ impl NodeRequest {
 
         let mut request = request.body(&self.body)?;
         if let Some(timeout) = self.connect_timeout {
-            request = agent.configure_request(request).timeout_connect(Some(timeout.into())).build();
+            request =
+                agent.configure_request(request).timeout_connect(Some(timeout.into())).build();
         }
         if let Some(timeout) = self.step_timeout {
             let timeout = Some(timeout.into());
             let sending = agent.configure_request(request).timeout_send_request(timeout);
-            request =
-                sending.timeout_send_body(timeout).timeout_recv_response(timeout).timeout_recv_body(timeout).build();
+            request = sending
+                .timeout_send_body(timeout)
+                .timeout_recv_response(timeout)
+                .timeout_recv_body(timeout)
+                .build();
         }
 
         let (head, mut body) = agent.run(request)?.into_parts();
@@ -117,7 +126,9 @@ pub(crate) struct NodeResponse {
 impl NodeResponse {
     /// Returns true if the response came from `node`, or if no particular node was expected.
     pub(crate) fn is_from(&self, node: Option<Identity>) -> bool {
-        node.is_none_or(|node| Identity::from_headers(&self.headers).is_some_and(|sender| sender.matches(node)))
+        node.is_none_or(|node| {
+            Identity::from_headers(&self.headers).is_some_and(|sender| sender.matches(node))
+        })
     }
 
     pub(crate) fn is_success(&self) -> bool {
@@ -136,15 +147,20 @@ impl NodeResponse {
 
     /// Returns the error that the response reports, in the node's words.
     pub(crate) fn error(&self) -> Error {
-        self.parse().map_or_else(|malformed| malformed, |reply: ErrorReply| Error::Relayed(reply.diagnostic()))
+        self.parse().map_or_else(
+            |malformed| malformed,
+            |reply: ErrorReply| Error::Relayed(reply.diagnostic()),
+        )
     }
 
     /// Returns E199 for a malformed response. A write may still have taken effect.
     pub(crate) fn malformed(&self, problem: BadField) -> Error {
         let NodeResponse { sender, status, .. } = self;
         let effect = if self.is_to_write { "the request may have taken effect, but " } else { "" };
-        let message = format!("{effect}{sender} sent an invalid response (HTTP status {status}): {problem}");
-        let error = Diagnostic::new(ErrorCode::Unknown, message).hint("run the same version of kvsim everywhere");
+        let message =
+            format!("{effect}{sender} sent an invalid response (HTTP status {status}): {problem}");
+        let error = Diagnostic::new(ErrorCode::Unknown, message)
+            .hint("run the same version of kvsim everywhere");
         Error::Relayed(Diagnostic { is_indeterminate: self.is_to_write, ..error })
     }
 }
@@ -185,7 +201,12 @@ pub struct HttpClient {
 impl HttpClient {
     pub fn new() -> HttpClient {
         let workers = RefCell::new(Workers::new());
-        HttpClient { workers, clock: MonotonicClock::start(), interrupt: Arc::default(), blocks: false }
+        HttpClient {
+            workers,
+            clock: MonotonicClock::start(),
+            interrupt: Arc::default(),
+            blocks: false,
+        }
     }
 
     pub fn is_interrupted(&self) -> bool {
@@ -197,17 +218,27 @@ impl HttpClient {
         self.clock.now()
     }
 
-    pub fn send(&self, node: &NodeAddr, request: NodeRequest, timeout: Duration) -> Result<NodeResponse, NoResponse> {
+    pub fn send(
+        &self,
+        node: &NodeAddr,
+        request: NodeRequest,
+        timeout: Duration,
+    ) -> Result<NodeResponse, NoResponse> {
         if self.blocks {
             // ureq closes the connection after a timeout.
-            let request = NodeRequest { step_timeout: Some(timeout), ..request.connecting_within(timeout) };
+            let request =
+                NodeRequest { step_timeout: Some(timeout), ..request.connecting_within(timeout) };
             return send_once(&self.workers.borrow().agent, node, &request);
         }
         self.send_all(vec![(node, request, timeout)]).swap_remove(0)
     }
 
-    /// Sends all requests at once, each with its timeout. Returns the results in the order of the requests.
-    pub fn send_all(&self, requests: Vec<(&NodeAddr, NodeRequest, Duration)>) -> Vec<Result<NodeResponse, NoResponse>> {
+    /// Sends all requests at once, each with its timeout. Returns the results in the order of the
+    /// requests.
+    pub fn send_all(
+        &self,
+        requests: Vec<(&NodeAddr, NodeRequest, Duration)>,
+    ) -> Vec<Result<NodeResponse, NoResponse>> {
         let started = self.now();
         let (sender, receiver) = channel();
         let mut workers = self.workers.borrow_mut();
@@ -228,8 +259,11 @@ impl HttpClient {
         }
 
         // The wait lasts until the latest deadline among the requests that have no result yet.
-        while let Some(deadline) =
-            waiting.iter().filter(|(_, result)| result.is_none()).map(|(deadline, _)| *deadline).max()
+        while let Some(deadline) = waiting
+            .iter()
+            .filter(|(_, result)| result.is_none())
+            .map(|(deadline, _)| *deadline)
+            .max()
             && self.now() < deadline
             && !self.is_interrupted()
         {
@@ -246,8 +280,13 @@ impl HttpClient {
         }
         workers.threads.truncate(MAX_IDLE_THREADS);
 
-        let late =
-            || Err(if self.is_interrupted() { NoResponse::Stopped } else { NoResponse::Unsure(TOO_LATE.into()) });
+        let late = || {
+            Err(if self.is_interrupted() {
+                NoResponse::Stopped
+            } else {
+                NoResponse::Unsure(TOO_LATE.into())
+            })
+        };
         waiting.into_iter().map(|(_, result)| result.unwrap_or_else(late)).collect()
     }
 }
@@ -255,7 +294,8 @@ impl HttpClient {
 /// The threads that send a client's requests, and their connections.
 #[derive(Debug)]
 struct Workers {
-    /// The connection pool. It checks connections before reuse, and closes idle ones before the node would.
+    /// The connection pool. It checks connections before reuse, and closes idle ones before the
+    /// node would.
     agent: Agent,
     /// Each thread's queue, holding at most one job. Dropping it ends the thread.
     threads: Vec<Sender<Job>>,
@@ -276,12 +316,17 @@ impl Workers {
             thread::spawn(move || jobs.iter().for_each(|job| job(&agent)));
             self.threads.push(queue);
         }
-        // Fails only if the thread panicked. The request then times out, and the threads are replaced.
+        // Fails only if the thread panicked. The request then times out, and the threads are
+        // replaced.
         let _ = self.threads[index].send(Box::new(job));
     }
 }
 
-fn send_once(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<NodeResponse, NoResponse> {
+fn send_once(
+    agent: &Agent,
+    node: &NodeAddr,
+    request: &NodeRequest,
+) -> Result<NodeResponse, NoResponse> {
     Err(match request.send(agent, &node.address, node.identity) {
         Ok(response) if response.is_from(node.identity) => {
             return Ok(NodeResponse { sender: node.to_string(), ..response });
@@ -293,7 +338,8 @@ fn send_once(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<No
     })
 }
 
-/// Returns the reason if a request has failed before it had a connection. Such a request cannot take effect.
+/// Returns the reason if a request has failed before it had a connection. Such a request cannot
+/// take effect.
 pub(crate) fn never_connected(error: &ureq::Error) -> Option<String> {
     use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
     match error {
@@ -304,16 +350,17 @@ pub(crate) fn never_connected(error: &ureq::Error) -> Option<String> {
     }
 }
 
-/// Returns an HTTP client for a node's requests to other nodes. Each step of a request may take `timeout`: connecting,
-/// and sending or receiving a head or a body.
+/// Returns an HTTP client for a node's requests to other nodes. Each step of a request may take
+/// `timeout`: connecting, and sending or receiving a head or a body.
 ///
-/// With one timeout for the whole request, ureq would start a thread each time to look up a numeric address.
+/// With one timeout for the whole request, ureq would start a thread each time to look up a numeric
+/// address.
 pub(crate) fn peer_agent(timeout: std::time::Duration) -> Agent {
     peer_config(timeout).build().into()
 }
 
-/// Like [`peer_agent`], for the node at `address`. Requests carry that address, so that a proxy can identify the
-/// sender.
+/// Like [`peer_agent`], for the node at `address`. Requests carry that address, so that a proxy can
+/// identify the sender.
 pub(crate) fn sender_agent(timeout: std::time::Duration, address: &str) -> Agent {
     peer_config(timeout).user_agent(sender_name(address)).build().into()
 }
@@ -333,8 +380,8 @@ pub(crate) fn peer_config(timeout: std::time::Duration) -> ConfigBuilder<AgentSc
         .timeout_recv_body(Some(timeout))
 }
 
-/// Returns the settings shared by all HTTP clients. Proxy variables are ignored, because a proxy could not reach this
-/// machine's loopback and must not see the data.
+/// Returns the settings shared by all HTTP clients. Proxy variables are ignored, because a proxy
+/// could not reach this machine's loopback and must not see the data.
 ///
 /// ureq never retries. Only the caller knows whether a retry is safe.
 fn agent_config() -> ConfigBuilder<AgentScope> {
@@ -344,7 +391,8 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
 const TOO_LATE: &str = "timed out";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
-/// The threads that a client keeps between requests. Only reports ask several nodes at once, and they are rare.
+/// The threads that a client keeps between requests. Only reports ask several nodes at once, and
+/// they are rare.
 const MAX_IDLE_THREADS: usize = 1;
 /// The timeout per request step: longer than the ring change timeout.
 const MAX_DURATION: std::time::Duration = std::time::Duration::from_secs(130);
@@ -363,7 +411,8 @@ mod tests {
         let client = HttpClient { blocks: true, ..HttpClient::new() };
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let node = node_at(&listener.local_addr().unwrap().to_string());
-        let result = client.send(&node, NodeRequest::new("PUT", "/kv/k"), Duration::from_millis(50));
+        let result =
+            client.send(&node, NodeRequest::new("PUT", "/kv/k"), Duration::from_millis(50));
         assert!(matches!(result, Err(NoResponse::Unsure(why)) if why == TOO_LATE));
         assert!(client.workers.borrow().threads.is_empty());
     }
@@ -403,7 +452,11 @@ mod tests {
     /// Sends `count` requests at once to a port at which nobody listens.
     fn are_refused(client: &HttpClient, count: usize) -> bool {
         let node = node_at("127.0.0.1:1");
-        let results = client.send_all(vec![(&node, NodeRequest::new("GET", "/ring"), Duration::from_secs(20)); count]);
+        let results =
+            client.send_all(vec![
+                (&node, NodeRequest::new("GET", "/ring"), Duration::from_secs(20));
+                count
+            ]);
         results.iter().all(|result| matches!(result, Err(NoResponse::Unreached(_))))
     }
 

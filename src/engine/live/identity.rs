@@ -1,5 +1,5 @@
-//! Node identity. Requests name their intended recipient and responses name their sender, because another node may have
-//! taken over the address.
+//! Node identity. Requests name their intended recipient and responses name their sender, because
+//! another node may have taken over the address.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -20,7 +20,8 @@ impl Identity {
     /// Returns the identity that the headers name, if they name a valid one.
     pub(crate) fn from_headers(headers: &HeaderMap) -> Option<Identity> {
         let text = |name| headers.get(name)?.to_str().ok();
-        // A missing header stands for any node. A malformed one must not, so it makes the identity invalid.
+        // A missing header stands for any node. A malformed one must not, so it makes the identity
+        // invalid.
         let node = text(NODE).map(str::parse).transpose().ok()?;
         Some(Identity { cluster: cluster_number(text(CLUSTER)?)?, node: node.map(NodeId) })
     }
@@ -53,9 +54,12 @@ impl fmt::Display for Identity {
     }
 }
 
-/// Returns true if `address` has the form `127.0.0.1:PORT`. kvsim ignores any other address that it receives.
+/// Returns true if `address` has the form `127.0.0.1:PORT`. kvsim ignores any other address that it
+/// receives.
 pub(crate) fn is_node_address(address: &str) -> bool {
-    address.parse::<SocketAddrV4>().is_ok_and(|parsed| *parsed.ip() == Ipv4Addr::LOCALHOST && parsed.port() != 0)
+    address
+        .parse::<SocketAddrV4>()
+        .is_ok_and(|parsed| *parsed.ip() == Ipv4Addr::LOCALHOST && parsed.port() != 0)
 }
 
 /// Parses exactly 16 hexadecimal digits.

@@ -34,7 +34,9 @@ impl MergedKeys {
             listing.sort_unstable();
             let values = listing.iter().filter(|listed| listed.visible).count();
             copies.insert(label.to_owned(), values as u64);
-            with_intents.extend(listing.iter().filter(|listed| listed.has_intent).map(|listed| listed.key.clone()));
+            with_intents.extend(
+                listing.iter().filter(|listed| listed.has_intent).map(|listed| listed.key.clone()),
+            );
             pages.push(listing);
         }
         let visible = MergedScan::of_pages(pages).filter(|newest| newest.visible);
@@ -43,7 +45,8 @@ impl MergedKeys {
 
     /// Returns the keys with a value, in byte order.
     pub fn visible(self) -> Vec<Vec<u8>> {
-        let mut keys: Vec<Vec<u8>> = self.keys.into_iter().map(|key| key.bytes().to_vec()).collect();
+        let mut keys: Vec<Vec<u8>> =
+            self.keys.into_iter().map(|key| key.bytes().to_vec()).collect();
         keys.sort_unstable();
         keys
     }
@@ -52,7 +55,8 @@ impl MergedKeys {
 impl LiveClient {
     /// Lists the keys of one node, or of all that answer.
     ///
-    /// The nodes are read in parallel rather than on demand, so that unresponsive nodes share one timeout.
+    /// The nodes are read in parallel rather than on demand, so that unresponsive nodes share one
+    /// timeout.
     pub(super) fn list(&mut self, label: Option<&str>) -> Result<MergedKeys, Error> {
         let nodes = self.select(label)?;
         let mut listings = BTreeMap::<&str, Vec<KeyListing>>::new();
@@ -62,12 +66,19 @@ impl LiveClient {
         let mut cursors: Vec<(_, Option<Value>)> = nodes.iter().map(|node| (node, None)).collect();
         while !cursors.is_empty() {
             let requests = cursors.iter().map(|(node, after)| {
-                let after = after.as_ref().map_or(String::new(), |after| format!("&after={}", percent_encoded(after)));
-                (*node, NodeRequest::new("GET", &format!("/keys?limit={PAGE_KEYS}{after}")), self.timeout_for(node))
+                let after = after
+                    .as_ref()
+                    .map_or(String::new(), |after| format!("&after={}", percent_encoded(after)));
+                (
+                    *node,
+                    NodeRequest::new("GET", &format!("/keys?limit={PAGE_KEYS}{after}")),
+                    self.timeout_for(node),
+                )
             });
             let responses = self.http.send_all(requests.collect());
 
-            for ((node, after), response) in std::mem::take(&mut cursors).into_iter().zip(responses) {
+            for ((node, after), response) in std::mem::take(&mut cursors).into_iter().zip(responses)
+            {
                 let response = match response {
                     Ok(response) => response.into_success()?,
                     Err(failure) => {
@@ -76,7 +87,8 @@ impl LiveClient {
                     }
                 };
                 let page: KeysPage = response.parse()?;
-                let (listing, next) = page.into_listing().map_err(|problem| response.malformed(problem))?;
+                let (listing, next) =
+                    page.into_listing().map_err(|problem| response.malformed(problem))?;
                 listings.entry(&node.label).or_default().extend(listing);
 
                 // A node that repeats its cursor would be read for ever.
@@ -90,7 +102,8 @@ impl LiveClient {
             return Err(StorageError::Interrupted.into());
         }
         if failures.len() == nodes.len() {
-            let each: Vec<String> = failures.iter().map(|(node, failure)| failure.describe(node)).collect();
+            let each: Vec<String> =
+                failures.iter().map(|(node, failure)| failure.describe(node)).collect();
             return Err(unanswered(each.join("; "), &self.start_again("it")));
         }
         for (node, failure) in &failures {

@@ -3,11 +3,12 @@
 use axum::http::HeaderName;
 use axum::http::header::ETAG;
 use kvsim_core::types::{
-    CacheMode, Condition, Duration, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction, Unchanged, Value,
-    Version,
+    CacheMode, Condition, Duration, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction,
+    Unchanged, Value, Version,
 };
 use kvsim_sim::api::{
-    Absence, Error, ErrorCode, KeyAction, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport,
+    Absence, Error, ErrorCode, KeyAction, OpReport, ReadReport, RequestOptions, TransactionReport,
+    WriteReport,
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
@@ -27,8 +28,12 @@ impl NodeRequest {
         ttl: Option<Duration>,
     ) -> Self {
         let ttl = ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.as_micros()));
-        let options = format!("consistency={}&timeout={}us{ttl}", level.name(), timeout.as_micros());
-        NodeRequest { body, ..NodeRequest::new(method, &format!("/kv/{}?{options}", percent_encoded(key.bytes()))) }
+        let options =
+            format!("consistency={}&timeout={}us{ttl}", level.name(), timeout.as_micros());
+        NodeRequest {
+            body,
+            ..NodeRequest::new(method, &format!("/kv/{}?{options}", percent_encoded(key.bytes())))
+        }
     }
 
     /// Returns a get for a key.
@@ -43,7 +48,8 @@ impl NodeRequest {
 
 /// Sends a conditional write or an increment. Returns the response and the written value.
 ///
-/// A condition on a value takes two requests: a get, and a write on the condition that its version is unchanged.
+/// A condition on a value takes two requests: a get, and a write on the condition that its version
+/// is unchanged.
 fn send_change(
     key: &Key,
     change: &KeyChange,
@@ -63,16 +69,21 @@ fn send_change(
         }
     };
 
-    let mut write = value.as_ref().map_or_else(|| once("DELETE", Vec::new()), |value| once("PUT", value.to_vec()));
+    let mut write = value
+        .as_ref()
+        .map_or_else(|| once("DELETE", Vec::new()), |value| once("PUT", value.to_vec()));
     for _ in 0..MAX_COMPARISONS {
         write.condition = Some(match condition {
             Condition::Absent => ("if-none-match", "*".to_owned()),
             Condition::Present => ("if-match", "*".to_owned()),
             Condition::Version(version) => ("if-match", format!("\"{version}\"")),
             Condition::Value(_) => {
-                let found = send(&NodeRequest::read(key, Level::Quorum, timeout, CacheMode::Peek))?.found()?;
+                let found = send(&NodeRequest::read(key, Level::Quorum, timeout, CacheMode::Peek))?
+                    .found()?;
                 match found {
-                    Some((_, version)) if condition.holds(found.as_ref()) => ("if-match", format!("\"{version}\"")),
+                    Some((_, version)) if condition.holds(found.as_ref()) => {
+                        ("if-match", format!("\"{version}\""))
+                    }
                     found => return Err(Error::unchanged(key, Unchanged::Condition(found))),
                 }
             }
@@ -103,7 +114,9 @@ impl NodeResponse {
 
     /// Returns true if the delete found a value.
     pub(crate) fn existed(&self) -> Result<bool, Error> {
-        self.parse::<WriteReply>()?.existed.ok_or_else(|| self.malformed(BadField::missing("existed")))
+        self.parse::<WriteReply>()?
+            .existed
+            .ok_or_else(|| self.malformed(BadField::missing("existed")))
     }
 
     /// Returns the expiry time and the remaining TTL of the value that a get returned.
@@ -112,7 +125,8 @@ impl NodeResponse {
             return Ok(None);
         }
         let micros = |name: HeaderName| {
-            header(&self.headers, &name, |us| us.parse().ok()).map_err(|problem| self.malformed(problem))
+            header(&self.headers, &name, |us| us.parse().ok())
+                .map_err(|problem| self.malformed(problem))
         };
         Ok(Some((Time(micros(EXPIRES)?), Duration::from_micros(micros(TTL)?))))
     }
@@ -147,7 +161,9 @@ impl LiveClient {
             KeyAction::Put(value) => OpReport::Written(self.write(key, Some(value), options)?),
             KeyAction::Delete => OpReport::Written(self.write(key, None, options)?),
             KeyAction::Change(change) => OpReport::Written(self.change(key, change, options)?),
-            KeyAction::Transaction(transaction) => OpReport::Committed(self.commit(key, transaction, options)?),
+            KeyAction::Transaction(transaction) => {
+                OpReport::Committed(self.commit(key, transaction, options)?)
+            }
         })
     }
 
@@ -162,7 +178,18 @@ impl LiveClient {
         let Quorum { replicas, acks, needed } = self.quorum_info(key, &node, &response)?;
         let took = self.http.now().duration_since(started);
         let key = key.bytes().to_vec();
-        Ok(ReadReport { key, version, value, expires, ttl, replicas, acks, needed, took, ..ReadReport::default() })
+        Ok(ReadReport {
+            key,
+            version,
+            value,
+            expires,
+            ttl,
+            replicas,
+            acks,
+            needed,
+            took,
+            ..ReadReport::default()
+        })
     }
 
     /// Puts `value`, or deletes the key if it is `None`.
@@ -178,7 +205,14 @@ impl LiveClient {
         };
         let started = self.http.now();
         let level = options.level.unwrap_or_default();
-        let request = NodeRequest::for_key(method, key, body, level, self.config.timeout, options.ttl.map(Into::into));
+        let request = NodeRequest::for_key(
+            method,
+            key,
+            body,
+            level,
+            self.config.timeout,
+            options.ttl.map(Into::into),
+        );
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
         self.write_report(key, &node, &response.into_success()?, value.is_none(), started)
     }
@@ -198,7 +232,13 @@ impl LiveClient {
             last = Some(node);
             Ok(response)
         })?;
-        let report = self.write_report(key, &last.ok_or(Error::NoNodes)?, &response, value.is_none(), started)?;
+        let report = self.write_report(
+            key,
+            &last.ok_or(Error::NoNodes)?,
+            &response,
+            value.is_none(),
+            started,
+        )?;
         Ok(WriteReport { value, ..report })
     }
 
@@ -213,18 +253,26 @@ impl LiveClient {
         transaction.check_limits(MAX_VALUE_CAP)?;
         let started = self.http.now();
         let level = options.level.unwrap_or_default();
-        let path = format!("/txn?consistency={}&timeout={}us", level.name(), self.config.timeout.as_micros());
+        let path = format!(
+            "/txn?consistency={}&timeout={}us",
+            level.name(),
+            self.config.timeout.as_micros()
+        );
         let is_repeatable = transaction.writes.is_empty();
-        let request =
-            NodeRequest { body: encode_request(transaction)?, is_repeatable, ..NodeRequest::new("POST", &path) };
-
-        let (node, response) = match self.send(key, &request, options, transaction.timeout(self.config.timeout)) {
-            Err(Error::WriteUnanswered { asked }) => {
-                let unknown = Error::CommitUnknown { missing: Vec::new() };
-                return Err(Error::Relayed(unknown.diagnostic().context(asked)));
-            }
-            sent => sent?,
+        let request = NodeRequest {
+            body: encode_request(transaction)?,
+            is_repeatable,
+            ..NodeRequest::new("POST", &path)
         };
+
+        let (node, response) =
+            match self.send(key, &request, options, transaction.timeout(self.config.timeout)) {
+                Err(Error::WriteUnanswered { asked }) => {
+                    let unknown = Error::CommitUnknown { missing: Vec::new() };
+                    return Err(Error::Relayed(unknown.diagnostic().context(asked)));
+                }
+                sent => sent?,
+            };
         let unreadable = |problem: BadField| Error::CommitUnknown {
             missing: vec![(node.label, Absence::Malformed(problem.to_string()))],
         };
@@ -246,11 +294,19 @@ impl LiveClient {
         let unreachable = silent.map(|node| (node.label.into(), Absence::Down)).collect();
         let existed = !is_delete || response.existed()?;
         let took = self.http.now().duration_since(started);
-        Ok(WriteReport { replicas, acks, unreachable, needed, existed, took, ..WriteReport::new(key, version) })
+        Ok(WriteReport {
+            replicas,
+            acks,
+            unreachable,
+            needed,
+            existed,
+            took,
+            ..WriteReport::new(key, version)
+        })
     }
 
-    /// Asks the key's primary, then the others, until one answers. Returns that node and its response. A node itself
-    /// waits up to `timeout`.
+    /// Asks the key's primary, then the others, until one answers. Returns that node and its
+    /// response. A node itself waits up to `timeout`.
     fn send(
         &mut self,
         key: &Key,
@@ -260,7 +316,8 @@ impl LiveClient {
     ) -> Result<(NodeAddr, NodeResponse), Error> {
         let is_write = !request.is_repeatable;
         let started = self.http.now();
-        // This is twice the wait for one node, so that a second node can be asked after a silent one.
+        // This is twice the wait for one node, so that a second node can be asked after a silent
+        // one.
         let deadline = started.plus(timeout.times(5).divided_by(2));
         let mut failures = Vec::new();
         let mut newly_silent = Vec::new();
@@ -271,7 +328,8 @@ impl LiveClient {
                 break;
             }
 
-            // Giving up early on a node that was silent helps only if the request can go to another.
+            // Giving up early on a node that was silent helps only if the request can go to
+            // another.
             let wait = if request.is_repeatable && timeout == self.config.timeout {
                 self.timeout_for(&node)
             } else {
@@ -280,7 +338,8 @@ impl LiveClient {
             self.last_asked = Some(node.label.clone());
             match self.http.send(&node, request.clone(), wait.min(left)) {
                 Ok(response) if is_declined(&response, is_write) => {
-                    failures.push(NoResponse::Unreached(response.error().to_string()).describe(&node));
+                    failures
+                        .push(NoResponse::Unreached(response.error().to_string()).describe(&node));
                 }
                 Ok(response) => {
                     self.observe(&node, None);
@@ -290,13 +349,18 @@ impl LiveClient {
                     } else {
                         self.failing.remove(&node.address);
                     }
-                    self.notes.extend(newly_silent.iter().map(|silent| format!("{silent}: asked {}", node.label)));
+                    self.notes.extend(
+                        newly_silent.iter().map(|silent| format!("{silent}: asked {}", node.label)),
+                    );
                     return Ok((node, response));
                 }
                 Err(failure) => {
                     if self.observe(&node, Some(&failure)) {
-                        let why =
-                            if let NoResponse::OtherNode = failure { format!(" ({failure})") } else { String::new() };
+                        let why = if let NoResponse::OtherNode = failure {
+                            format!(" ({failure})")
+                        } else {
+                            String::new()
+                        };
                         newly_silent.push(format!("{node} does not answer{why}"));
                     }
                     is_unsure |= matches!(failure, NoResponse::Unsure(_) | NoResponse::Stopped);
@@ -305,7 +369,11 @@ impl LiveClient {
             }
         }
 
-        let asked = if failures.is_empty() { "there is no node to ask".to_owned() } else { failures.join("; ") };
+        let asked = if failures.is_empty() {
+            "there is no node to ask".to_owned()
+        } else {
+            failures.join("; ")
+        };
         // A node may have stored the write, so the error must not say that nothing was changed.
         if is_write && is_unsure {
             return Err(Error::WriteUnanswered { asked });
@@ -313,32 +381,47 @@ impl LiveClient {
         let remedy = if self.config.is_static {
             "start it again (keys on the other nodes are still available)".to_owned()
         } else {
-            format!("restart nodes ({}) until a quorum of the key's replicas is up", self.config.restart_command)
+            format!(
+                "restart nodes ({}) until a quorum of the key's replicas is up",
+                self.config.restart_command
+            )
         };
         Err(Error::NoNodeAnswered { asked, is_write, remedy })
     }
 
     /// Returns the nodes to ask for a key, in order.
     fn route(&self, key: &Key, via: Option<&str>, is_write: bool) -> Result<Vec<NodeAddr>, Error> {
-        let owners: Vec<NodeAddr> = self.routing.owners(key).filter_map(|owner| self.routing.node(owner)).collect();
+        let owners: Vec<NodeAddr> =
+            self.routing.owners(key).filter_map(|owner| self.routing.node(owner)).collect();
         // In a static ring, reads would never find a value stored on a non-owner.
         if self.config.is_static {
             return Ok(owners);
         }
 
         let mut route = self.select(via)?;
-        // Any node can coordinate, so the nodes that hold no replica are asked too, after the owners.
-        let rank = |node: &NodeAddr| owners.iter().position(|owner| owner == node).unwrap_or(usize::MAX);
+        // Any node can coordinate, so the nodes that hold no replica are asked too, after the
+        // owners.
+        let rank =
+            |node: &NodeAddr| owners.iter().position(|owner| owner == node).unwrap_or(usize::MAX);
         // A write cannot fail over from a hung node, so leave it to reads to probe silent nodes.
-        let is_silent = |node: &NodeAddr| self.is_silent(node) || (is_write && self.silent.contains_key(&node.address));
+        let is_silent = |node: &NodeAddr| {
+            self.is_silent(node) || (is_write && self.silent.contains_key(&node.address))
+        };
         let now = self.http.now();
-        let failing_until = |node: &NodeAddr| self.failing.get(&node.address).copied().filter(|until| now < *until);
+        let failing_until =
+            |node: &NodeAddr| self.failing.get(&node.address).copied().filter(|until| now < *until);
         route.sort_by_key(|node| (is_silent(node), failing_until(node), rank(node)));
         Ok(route)
     }
 
-    /// Returns the key's replicas, those that answered, and how many had to, according to the response of `node`.
-    fn quorum_info(&mut self, key: &Key, node: &NodeAddr, response: &NodeResponse) -> Result<Quorum, Error> {
+    /// Returns the key's replicas, those that answered, and how many had to, according to the
+    /// response of `node`.
+    fn quorum_info(
+        &mut self,
+        key: &Key,
+        node: &NodeAddr,
+        response: &NodeResponse,
+    ) -> Result<Quorum, Error> {
         let Quorum { replicas, acks, needed } = response.quorum()?;
 
         if !self.config.is_static {
@@ -364,7 +447,8 @@ fn is_declined(response: &NodeResponse, is_write: bool) -> bool {
         return false;
     }
     let error = response.error();
-    matches!(error.code(), ErrorCode::NoNodes | ErrorCode::Unavailable) && !(is_write && error.is_indeterminate())
+    matches!(error.code(), ErrorCode::NoNodes | ErrorCode::Unavailable)
+        && !(is_write && error.is_indeterminate())
 }
 
 /// Encodes bytes for a path or a query.

@@ -1,7 +1,9 @@
-//! The messages of our HTTP protocol. A node writes these types, and clients and other nodes read the same ones.
+//! The messages of our HTTP protocol. A node writes these types, and clients and other nodes read
+//! the same ones.
 //!
-//! A missing or mistyped field is an error that names the field; nothing defaults to 0. Nullable fields use
-//! `Option::deserialize`, because serde would otherwise treat a missing field as null. Unknown fields are ignored.
+//! A missing or mistyped field is an error that names the field; nothing defaults to 0. Nullable
+//! fields use `Option::deserialize`, because serde would otherwise treat a missing field as null.
+//! Unknown fields are ignored.
 //!
 //! The body of `POST /txn` is in [`transaction`](super::transaction).
 
@@ -13,7 +15,9 @@ use kvsim_core::protocol::wire::PeerAddr;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::store::KeyListing;
 use kvsim_core::types::{Epoch, Key, NodeId, Value};
-use kvsim_sim::api::{AdminCommand, Diagnostic, ErrorCode, MemberState, NodeState, OperationCounts, PairReport};
+use kvsim_sim::api::{
+    AdminCommand, Diagnostic, ErrorCode, MemberState, NodeState, OperationCounts, PairReport,
+};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -54,7 +58,8 @@ pub(crate) struct StatusPage {
     pub last_join: Option<JoinStatus>,
 }
 
-/// A join as its leader sees it. The [`JoinResponse`] cannot carry the transfers, because it precedes them.
+/// A join as its leader sees it. The [`JoinResponse`] cannot carry the transfers, because it
+/// precedes them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct JoinStatus {
     /// The number of the joining node.
@@ -69,7 +74,8 @@ impl StatusPage {
     pub(crate) fn operation_counts(&self) -> OperationCounts {
         let EndedOperations { ok, failed, indeterminate } = self.operations;
         let in_flight = self.in_flight;
-        let issued = [ok, failed, indeterminate, in_flight].into_iter().fold(0, u64::saturating_add);
+        let issued =
+            [ok, failed, indeterminate, in_flight].into_iter().fold(0, u64::saturating_add);
         OperationCounts { issued, ok, failed, indeterminate, in_flight }
     }
 }
@@ -128,7 +134,8 @@ pub(crate) struct GossipMember {
     pub voter: bool,
 }
 
-/// `GET /keys`: a part of a node's own table. Bytes that are not UTF-8 go into a field that ends in `_base64`.
+/// `GET /keys`: a part of a node's own table. Bytes that are not UTF-8 go into a field that ends in
+/// `_base64`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct KeysPage {
     keys: Vec<ListedKey>,
@@ -159,7 +166,8 @@ impl KeysPage {
             ListedKey { key, key_base64, version, value: listed.visible, intent: listed.has_intent }
         };
         let last = listing.last().filter(|_| has_more);
-        let (next, next_base64) = last.map(|last| text_or_base64(last.key.bytes())).unwrap_or_default();
+        let (next, next_base64) =
+            last.map(|last| text_or_base64(last.key.bytes())).unwrap_or_default();
         let keys = listing.iter().map(listed).collect();
         KeysPage { keys, next: next_base64.is_none().then_some(next), next_base64 }
     }
@@ -167,8 +175,10 @@ impl KeysPage {
     /// Returns the keys and the next page's cursor.
     pub(crate) fn into_listing(self) -> Result<(Vec<KeyListing>, Option<Value>), BadField> {
         let listed = |listed: ListedKey| {
-            let bytes = bytes_of(listed.key, listed.key_base64).map_err(|_| BadField::invalid("key"))?;
-            let key = Key::new(bytes.ok_or_else(|| BadField::missing("key"))?).map_err(|_| BadField::invalid("key"))?;
+            let bytes =
+                bytes_of(listed.key, listed.key_base64).map_err(|_| BadField::invalid("key"))?;
+            let key = Key::new(bytes.ok_or_else(|| BadField::missing("key"))?)
+                .map_err(|_| BadField::invalid("key"))?;
             let version = listed.version.parse().map_err(|_| BadField::invalid("version"))?;
             Ok(KeyListing { key, version, visible: listed.value, has_intent: listed.intent })
         };
@@ -176,7 +186,8 @@ impl KeysPage {
             return Err(BadField::missing("next"));
         }
 
-        let next = bytes_of(self.next.flatten(), self.next_base64).map_err(|_| BadField::invalid("next"))?;
+        let next = bytes_of(self.next.flatten(), self.next_base64)
+            .map_err(|_| BadField::invalid("next"))?;
         Ok((self.keys.into_iter().map(listed).collect::<Result<_, _>>()?, next))
     }
 }
@@ -193,7 +204,8 @@ pub(crate) struct WriteReply {
     pub version: String,
 }
 
-/// The replicas that took part in a request for one key. They are in headers, since the body may be the value.
+/// The replicas that took part in a request for one key. They are in headers, since the body may be
+/// the value.
 pub(crate) struct Quorum {
     /// The replicas of the key, in preference order.
     pub replicas: Vec<Arc<str>>,
@@ -206,9 +218,11 @@ pub(crate) struct Quorum {
 impl Quorum {
     pub(crate) fn headers(&self) -> HeaderMap {
         let Quorum { replicas, acks, needed } = self;
-        let fields = [(REPLICAS, replicas.join(",")), (ACKS, acks.join(",")), (NEEDED, needed.to_string())];
+        let fields =
+            [(REPLICAS, replicas.join(",")), (ACKS, acks.join(",")), (NEEDED, needed.to_string())];
         // Node names consist of letters, digits, '.', '_' and '-'.
-        let field = |(name, value): (HeaderName, String)| Some((name, HeaderValue::try_from(value).ok()?));
+        let field =
+            |(name, value): (HeaderName, String)| Some((name, HeaderValue::try_from(value).ok()?));
         fields.into_iter().filter_map(field).collect()
     }
 
@@ -222,7 +236,8 @@ impl Quorum {
     }
 }
 
-/// The body of a response that reports an error: the JSON that the prompt prints for errors, and its parts.
+/// The body of a response that reports an error: the JSON that the prompt prints for errors, and
+/// its parts.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct ErrorReply {
@@ -260,11 +275,14 @@ impl ErrorReply {
         }
     }
 
-    /// A newer node may send a code that is unknown here. That becomes E199, and the message names the node's code.
+    /// A newer node may send a code that is unknown here. That becomes E199, and the message names
+    /// the node's code.
     pub(crate) fn diagnostic(&self) -> Diagnostic {
         let known = self.code.as_deref().and_then(ErrorCode::from_name);
         let message = match &self.code {
-            Some(unknown) if known.is_none() => format!("the node reports {unknown}: {}", self.problem),
+            Some(unknown) if known.is_none() => {
+                format!("the node reports {unknown}: {}", self.problem)
+            }
             _ => self.problem.clone(),
         };
         Diagnostic {
@@ -290,9 +308,11 @@ pub(crate) struct Rpc {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum RpcRequest {
-    /// Adds the sender to the ring. A [`JoinResponse`] is sent once a majority knows the node, which must then listen.
+    /// Adds the sender to the ring. A [`JoinResponse`] is sent once a majority knows the node,
+    /// which must then listen.
     Join { label: String, address: String },
-    /// Asks for the [`JoinResponse`] of a member that has lost its directory. It is `null` if no member has that name.
+    /// Asks for the [`JoinResponse`] of a member that has lost its directory. It is `null` if no
+    /// member has that name.
     Identify { label: String },
     /// An operator's command to the leader.
     Change(AdminCommand),
@@ -300,7 +320,8 @@ pub(crate) enum RpcRequest {
     Peers,
 }
 
-/// The response to an [`RpcRequest`]. It is untagged on the wire, because the sender knows which type to expect.
+/// The response to an [`RpcRequest`]. It is untagged on the wire, because the sender knows which
+/// type to expect.
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(crate) enum RpcResponse {
@@ -384,7 +405,11 @@ mod own_state {
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<NodeState, D::Error> {
         let name = String::deserialize(deserializer)?;
-        if name == SERVING { Ok(NodeState::Up) } else { NodeState::deserialize(name.into_deserializer()) }
+        if name == SERVING {
+            Ok(NodeState::Up)
+        } else {
+            NodeState::deserialize(name.into_deserializer())
+        }
     }
 
     const SERVING: &str = "serving";
@@ -416,11 +441,14 @@ impl BadField {
         }
 
         // serde reports only the position of an invalid value, so find the preceding field name.
-        let lines = body.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
+        let lines =
+            body.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
         let end = lines.map(<[u8]>::len).sum::<usize>() + error.column();
         let before = String::from_utf8_lossy(body.get(..end).unwrap_or(body));
         match before.rsplit_once("\":").and_then(|(before, _)| before.rsplit_once('"')) {
-            Some((_, name)) => BadField(format!("invalid field `{name:.MAX_PROBLEM_CHARS$}`: {problem}")),
+            Some((_, name)) => {
+                BadField(format!("invalid field `{name:.MAX_PROBLEM_CHARS$}`: {problem}"))
+            }
             None => BadField(problem),
         }
     }
@@ -456,10 +484,15 @@ pub(super) fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
 }
 
 /// Reverses [`text_or_base64`].
-pub(super) fn bytes_of(text: Option<String>, base64: Option<String>) -> Result<Option<Value>, &'static str> {
+pub(super) fn bytes_of(
+    text: Option<String>,
+    base64: Option<String>,
+) -> Result<Option<Value>, &'static str> {
     match (text, base64) {
         (text, None) => Ok(text.map(|text| text.as_bytes().into())),
-        (None, Some(base64)) => Ok(Some(BASE64_STANDARD.decode(base64).map_err(|_| "bad Base64")?.into())),
+        (None, Some(base64)) => {
+            Ok(Some(BASE64_STANDARD.decode(base64).map_err(|_| "bad Base64")?.into()))
+        }
         (Some(_), Some(_)) => Err("an element has a field both as text and in Base64"),
     }
 }

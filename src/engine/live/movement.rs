@@ -1,7 +1,8 @@
 //! The report of a ring change on live nodes.
 //!
-//! The client lists the keys before the change, and the leader counts the transfers. The simulator's [`MoveTracker`]
-//! compares the two, so the metrics match the simulator's definitions. A failed count never fails the change.
+//! The client lists the keys before the change, and the leader counts the transfers. The
+//! simulator's [`MoveTracker`] compares the two, so the metrics match the simulator's definitions.
+//! A failed count never fails the change.
 
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyRecord};
@@ -26,13 +27,15 @@ impl LiveClient {
         Some(Baseline { members: self.routing.members.clone(), stored })
     }
 
-    /// Returns the status of the join of the member `label`, unless its leader has died or stepped down.
+    /// Returns the status of the join of the member `label`, unless its leader has died or stepped
+    /// down.
     pub(crate) fn join_status(&mut self, label: &str) -> Option<JoinStatus> {
         let number = self.routing.member(label)?.id;
         self.statuses().filter_map(|status| status.last_join).find(|join| join.number == number)
     }
 
-    /// Reports the completed change in which `nodes` have joined or left, and `pairs` were transferred.
+    /// Reports the completed change in which `nodes` have joined or left, and `pairs` were
+    /// transferred.
     pub(crate) fn change_report(
         &mut self,
         nodes: Vec<String>,
@@ -45,13 +48,25 @@ impl LiveClient {
         let epoch = self.statuses().map(|status| status.epoch).fold(self.routing.epoch, Ord::max);
         let Some(Baseline { members: before, stored }) = baseline else {
             let notes = vec!["the copies that moved could not be counted in full".to_owned()];
-            return RingChangeReport { nodes, pairs, epoch, notes, took: took.into(), ..RingChangeReport::default() };
+            return RingChangeReport {
+                nodes,
+                pairs,
+                epoch,
+                notes,
+                took: took.into(),
+                ..RingChangeReport::default()
+            };
         };
 
-        // Another operator may have changed the ring again, so only `nodes` are taken from the current one.
+        // Another operator may have changed the ring again, so only `nodes` are taken from the
+        // current one.
         let is_named = |member: &Member| nodes.iter().any(|node| **node == *member.label);
         let staying = before.iter().filter(|member| !is_named(member));
-        let joined = self.routing.members.iter().filter(|member| is_named(member) && !before.contains(member));
+        let joined = self
+            .routing
+            .members
+            .iter()
+            .filter(|member| is_named(member) && !before.contains(member));
         let after: Vec<Member> = staying.chain(joined).cloned().collect();
 
         let mut tracker = MoveTracker::new(&before, &after, self.routing.copies, &stored);
@@ -61,11 +76,14 @@ impl LiveClient {
             tracker.recount(&current);
         }
         let empty = Topology::empty(self.routing.copies, self.config.vnodes);
-        let topology = Topology::new(TopologyRecord { members: after, epoch, ..empty.record().clone() });
+        let topology =
+            Topology::new(TopologyRecord { members: after, epoch, ..empty.record().clone() });
         let mut report = tracker.report(&topology, pairs, &[], took);
 
-        // The leader reports counts, not keys, so it is unknown whether these transfers were needed.
-        if report.pairs.iter().any(|pair| !nodes.contains(&pair.from) && !nodes.contains(&pair.to)) {
+        // The leader reports counts, not keys, so it is unknown whether these transfers were
+        // needed.
+        if report.pairs.iter().any(|pair| !nodes.contains(&pair.from) && !nodes.contains(&pair.to))
+        {
             report.between_others = None;
         }
         if report.copied > report.minimum {

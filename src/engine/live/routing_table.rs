@@ -1,7 +1,8 @@
 //! The ring as a client knows it: the owners of a key, and their addresses.
 //!
-//! Tokens depend only on the members' labels and vnode counts, so they are the same as on the nodes. In a static ring
-//! the labels come from the addresses: neither the order of the peers nor their health moves a key.
+//! Tokens depend only on the members' labels and vnode counts, so they are the same as on the
+//! nodes. In a static ring the labels come from the addresses: neither the order of the peers nor
+//! their health moves a key.
 
 use std::collections::BTreeMap;
 
@@ -28,11 +29,14 @@ pub(crate) struct RoutingTable {
 }
 
 impl RoutingTable {
-    /// Computes the ring of a node's page. Returns `None` if it has no members, or exceeds the limits.
+    /// Computes the ring of a node's page. Returns `None` if it has no members, or exceeds the
+    /// limits.
     pub fn read(page: &RingPage) -> Option<RoutingTable> {
         let RingPage { cluster, epoch, copies, ring_change: change, .. } = *page;
-        // The page comes from the network. Without the limits it could describe a ring too large to build.
-        let is_too_large = usize::from(copies) > MAX_COPIES || page.members.iter().any(|it| it.vnodes > MAX_VNODES);
+        // The page comes from the network. Without the limits it could describe a ring too large to
+        // build.
+        let is_too_large = usize::from(copies) > MAX_COPIES
+            || page.members.iter().any(|it| it.vnodes > MAX_VNODES);
         if page.members.is_empty() || is_too_large {
             return None;
         }
@@ -40,7 +44,11 @@ impl RoutingTable {
         let mut members = Vec::new();
         let mut addresses = BTreeMap::new();
         for member in page.members.iter().take(MAX_NODES) {
-            members.push(Member { id: member.number, label: member.node.as_str().into(), vnodes: member.vnodes });
+            members.push(Member {
+                id: member.number,
+                label: member.node.as_str().into(),
+                vnodes: member.vnodes,
+            });
             // A member without a valid address stays on the ring, but gets no requests.
             if let Some(address) = &member.address
                 && is_node_address(address)
@@ -50,28 +58,51 @@ impl RoutingTable {
         }
 
         let ring = Ring::of_members(&members, copies);
-        Some(RoutingTable { cluster: Some(cluster.0), epoch, copies, members, ring, change, addresses })
+        Some(RoutingTable {
+            cluster: Some(cluster.0),
+            epoch,
+            copies,
+            members,
+            ring,
+            change,
+            addresses,
+        })
     }
 
     /// Returns the static ring of peers that do not know each other.
     pub(crate) fn of_peers(peers: &[NodeAddr], vnodes: u16) -> RoutingTable {
         let numbered = || (1..).map(NodeId).zip(peers);
-        let members: Vec<_> = numbered().map(|(id, peer)| Member { id, label: (*peer.label).into(), vnodes }).collect();
+        let members: Vec<_> = numbered()
+            .map(|(id, peer)| Member { id, label: (*peer.label).into(), vnodes })
+            .collect();
         let addresses = numbered().map(|(id, peer)| (id, peer.address.clone())).collect();
         let ring = Ring::of_members(&members, 1);
-        RoutingTable { cluster: None, epoch: Epoch(0), copies: 1, members, ring, change: None, addresses }
+        RoutingTable {
+            cluster: None,
+            epoch: Epoch(0),
+            copies: 1,
+            members,
+            ring,
+            change: None,
+            addresses,
+        }
     }
 
     /// Returns the members whose address is known, sorted by label.
     pub(crate) fn nodes(&self) -> Vec<NodeAddr> {
-        let mut nodes: Vec<NodeAddr> = self.members.iter().filter_map(|member| self.node(member)).collect();
+        let mut nodes: Vec<NodeAddr> =
+            self.members.iter().filter_map(|member| self.node(member)).collect();
         nodes.sort_by(|one, other| one.label.cmp(&other.label));
         nodes
     }
 
     pub(crate) fn node(&self, member: &Member) -> Option<NodeAddr> {
         let identity = self.cluster.map(|cluster| Identity { cluster, node: Some(member.id) });
-        Some(NodeAddr { label: member.label.to_string(), address: self.addresses.get(&member.id)?.clone(), identity })
+        Some(NodeAddr {
+            label: member.label.to_string(),
+            address: self.addresses.get(&member.id)?.clone(),
+            identity,
+        })
     }
 
     pub(crate) fn member(&self, label: &str) -> Option<&Member> {
@@ -80,7 +111,8 @@ impl RoutingTable {
 
     /// Returns the names of the members, sorted.
     pub(crate) fn labels(&self) -> Vec<String> {
-        let mut labels: Vec<String> = self.members.iter().map(|member| member.label.to_string()).collect();
+        let mut labels: Vec<String> =
+            self.members.iter().map(|member| member.label.to_string()).collect();
         labels.sort();
         labels
     }
@@ -96,8 +128,13 @@ impl RoutingTable {
         let hash = key.token();
         let tokens = || self.ring.tokens().map(|(token, _)| token);
         // Past the last token, the ring wraps around to the first.
-        let token = tokens().find(|token| *token >= hash).or_else(|| tokens().next()).unwrap_or(hash).0;
-        Placement { hash: hash.0, token, replicas: self.owners(key).map(|member| member.label.to_string()).collect() }
+        let token =
+            tokens().find(|token| *token >= hash).or_else(|| tokens().next()).unwrap_or(hash).0;
+        Placement {
+            hash: hash.0,
+            token,
+            replicas: self.owners(key).map(|member| member.label.to_string()).collect(),
+        }
     }
 }
 
@@ -106,8 +143,11 @@ mod tests {
     use super::*;
 
     fn peers(ports: &[u16]) -> Vec<NodeAddr> {
-        let peer =
-            |port: &u16| NodeAddr { label: port.to_string(), address: format!("127.0.0.1:{port}"), identity: None };
+        let peer = |port: &u16| NodeAddr {
+            label: port.to_string(),
+            address: format!("127.0.0.1:{port}"),
+            identity: None,
+        };
         ports.iter().map(peer).collect()
     }
 
@@ -129,13 +169,18 @@ mod tests {
     #[test]
     fn ring_page_is_validated() {
         let read = |change: fn(&mut RingPage)| {
-            let mut page = serde_json::from_value(crate::engine::live::messages::tests::ring()).unwrap();
+            let mut page =
+                serde_json::from_value(crate::engine::live::messages::tests::ring()).unwrap();
             change(&mut page);
             RoutingTable::read(&page)
         };
         let table = read(|_| ()).unwrap();
-        assert_eq!((table.epoch, table.copies, table.labels()), (Epoch(5), 2, vec!["a".to_owned()]));
-        let elsewhere = read(|page| page.members[0].address = Some("example.org:80".into())).unwrap();
+        assert_eq!(
+            (table.epoch, table.copies, table.labels()),
+            (Epoch(5), 2, vec!["a".to_owned()])
+        );
+        let elsewhere =
+            read(|page| page.members[0].address = Some("example.org:80".into())).unwrap();
         assert_eq!((table.nodes().len(), elsewhere.nodes().len()), (1, 0));
         assert!(read(|page| page.copies = 200).is_none());
         assert!(read(|page| page.members[0].vnodes = u16::MAX).is_none());

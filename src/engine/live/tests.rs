@@ -12,11 +12,12 @@ use serde_json::json;
 use super::messages::tests::status;
 use super::*;
 
-/// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks off.
+/// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks
+/// off.
 type Words = dyn Fn(&str, &[u8]) -> Option<(u16, String, String)> + Send;
 
-/// A node that says what it is told to, and keeps what it was asked. It is whoever is asked, unless its words name
-/// another.
+/// A node that says what it is told to, and keeps what it was asked. It is whoever is asked, unless
+/// its words name another.
 struct Fake {
     address: String,
     asked: Arc<Mutex<Vec<String>>>,
@@ -57,13 +58,16 @@ impl Fake {
                 }
                 let mut body = vec![0; length];
                 lines.read_exact(&mut body).unwrap();
-                let request = request.trim_end_matches("\r\n").trim_end_matches(" HTTP/1.1").to_owned();
+                let request =
+                    request.trim_end_matches("\r\n").trim_end_matches(" HTTP/1.1").to_owned();
                 kept.lock().unwrap().push(request.clone());
                 let Some((status, head, said)) = words(&request, &body) else { continue };
                 let length = said.len();
                 let head = if head.contains("kvsim-cluster") { head } else { identity + &head };
-                let text =
-                    format!("HTTP/1.1 {status} x\r\n{head}content-length: {length}\r\nconnection: close\r\n\r\n{said}");
+                let text = format!(
+                    "HTTP/1.1 {status} x\r\n{head}content-length: {length}\r\n\
+                     connection: close\r\n\r\n{said}"
+                );
                 let _ = stream.write_all(text.as_bytes());
             }
         });
@@ -72,7 +76,13 @@ impl Fake {
 
     /// What it was asked that begins so.
     fn asked(&self, start: &str) -> Vec<String> {
-        self.asked.lock().unwrap().iter().filter(|request| request.starts_with(start)).cloned().collect()
+        self.asked
+            .lock()
+            .unwrap()
+            .iter()
+            .filter(|request| request.starts_with(start))
+            .cloned()
+            .collect()
     }
 }
 
@@ -83,20 +93,44 @@ fn contact(label: &str, address: &str) -> NodeAddr {
 /// A page of the ring of nodes called so, in order.
 fn ring(epoch: u64, nodes: &[(&str, &str)]) -> String {
     let members = (1..).zip(nodes).map(|(number, (label, address))| {
-        json!({ "node": label, "number": number, "vnodes": 64, "address": address, "share": 0.0 })
+        json!({
+            "node": label,
+            "number": number,
+            "vnodes": 64,
+            "address": address,
+            "share": 0.0,
+        })
     });
     let members: Vec<_> = members.collect();
-    json!({ "cluster": CLUSTER, "epoch": epoch, "copies": 3, "ring_change": null, "members": members }).to_string()
+    json!({
+        "cluster": CLUSTER,
+        "epoch": epoch,
+        "copies": 3,
+        "ring_change": null,
+        "members": members,
+    })
+    .to_string()
 }
 
 /// The page `/status` if that is asked for, and else the `ring`.
 fn page_for(request: &str, ring: &str) -> Option<(u16, String, String)> {
-    Some((200, String::new(), if request == "GET /status" { status().to_string() } else { ring.to_owned() }))
+    Some((
+        200,
+        String::new(),
+        if request == "GET /status" { status().to_string() } else { ring.to_owned() },
+    ))
 }
 
 /// The body of an error that rules out an effect.
 fn refusal(code: Option<&str>, message: &str) -> String {
-    json!({ "code": code, "problem": message, "unchanged": false, "hint": null, "indeterminate": false }).to_string()
+    json!({
+        "code": code,
+        "problem": message,
+        "unchanged": false,
+        "hint": null,
+        "indeterminate": false,
+    })
+    .to_string()
 }
 
 const CLUSTER: &str = "00000000000000c1";
@@ -106,21 +140,31 @@ fn client(peers: &[&str], is_static: bool) -> LiveClient {
 }
 
 fn connect(peers: &[&str], is_static: bool) -> Result<LiveClient, Error> {
-    let peers = peers.iter().map(|address| contact(address.rsplit_once(':').unwrap().1, address)).collect();
-    let config =
-        ClientSettings { peers, is_static, vnodes: 64, timeout: Duration::from_millis(400), restart_command: "start" };
+    let peers =
+        peers.iter().map(|address| contact(address.rsplit_once(':').unwrap().1, address)).collect();
+    let config = ClientSettings {
+        peers,
+        is_static,
+        vnodes: 64,
+        timeout: Duration::from_millis(400),
+        restart_command: "start",
+    };
     let mut client = LiveClient::new(config);
     client.connect().map(|()| client)
 }
 
 fn ok(replicas: &[&str], body: &str) -> Option<(u16, String, String)> {
-    let head =
-        format!("kvsim-replicas: {}\r\nkvsim-acks: a\r\nkvsim-needed: 1\r\netag: \"7.1.2\"\r\n", replicas.join(","));
+    let head = format!(
+        "kvsim-replicas: {}\r\nkvsim-acks: a\r\nkvsim-needed: 1\r\netag: \"7.1.2\"\r\n",
+        replicas.join(",")
+    );
     Some((200, head, body.to_owned()))
 }
 
 /// Two nodes: `a` answers all, `b` as it is told.
-fn pair(of_b: impl Fn(&str) -> Option<(u16, String, String)> + Send + 'static) -> (LiveClient, Fake, Fake) {
+fn pair(
+    of_b: impl Fn(&str) -> Option<(u16, String, String)> + Send + 'static,
+) -> (LiveClient, Fake, Fake) {
     let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
     let page = ring(3, &[("a", &a_at), ("b", &b_at)]);
     let pages = move |request: &str| match request {
@@ -129,7 +173,10 @@ fn pair(of_b: impl Fn(&str) -> Option<(u16, String, String)> + Send + 'static) -
         _ => None,
     };
     let of_a = pages.clone();
-    let a = Fake::serve(a, Box::new(move |request, _| of_a(request).or_else(|| ok(&["b", "a"], "from a"))));
+    let a = Fake::serve(
+        a,
+        Box::new(move |request, _| of_a(request).or_else(|| ok(&["b", "a"], "from a"))),
+    );
     let b = Fake::serve(b, Box::new(move |request, _| pages(request).or_else(|| of_b(request))));
     (client(&[&a.address, &b.address], false), a, b)
 }
@@ -137,7 +184,8 @@ fn pair(of_b: impl Fn(&str) -> Option<(u16, String, String)> + Send + 'static) -
 /// A key whose primary is that node.
 fn key_of(client: &LiveClient, label: &str) -> Vec<u8> {
     let keys = (0..).map(|number| format!("key {number}").into_bytes());
-    let is_primary = |key: &Vec<u8>| client.routing.locate(&Key::new(key).unwrap()).replicas[0] == label;
+    let is_primary =
+        |key: &Vec<u8>| client.routing.locate(&Key::new(key).unwrap()).replicas[0] == label;
     keys.take(1_000).find(is_primary).unwrap()
 }
 
@@ -167,7 +215,8 @@ fn request_goes_to_primary_with_options() {
     assert!(client.take_notes().is_empty());
 }
 
-/// Linux ignores a connection to a listener whose queue is full. That stands in for the slow refusal of Windows.
+/// Linux ignores a connection to a listener whose queue is full. That stands in for the slow
+/// refusal of Windows.
 #[cfg(target_os = "linux")]
 #[test]
 fn write_goes_to_next_node_if_connecting_times_out() {
@@ -194,9 +243,14 @@ fn write_goes_to_next_node_if_connecting_times_out() {
 #[test]
 fn malformed_response_names_node_and_field() {
     let (mut client, _a, b) = pair(|request| match request.split(['?', '/']).next()? {
-        "GET " if request == "GET /members" => Some((200, String::new(), json!({ "epoch": "3" }).to_string())),
-        "GET " => ok(&["b"], "v").map(|(status, head, body)| (status, head.replace("kvsim-needed", "other"), body)),
-        "PUT " => ok(&["b"], "").map(|(status, head, body)| (status, head.replace("7.1.2", "7"), body)),
+        "GET " if request == "GET /members" => {
+            Some((200, String::new(), json!({ "epoch": "3" }).to_string()))
+        }
+        "GET " => ok(&["b"], "v")
+            .map(|(status, head, body)| (status, head.replace("kvsim-needed", "other"), body)),
+        "PUT " => {
+            ok(&["b"], "").map(|(status, head, body)| (status, head.replace("7.1.2", "7"), body))
+        }
         _ => ok(&["b"], r#"{"version": "7.1.2"}"#),
     });
     let key = Key::new(key_of(&client, "b")).unwrap();
@@ -206,16 +260,28 @@ fn malformed_response_names_node_and_field() {
         (client.get(&key, &options).err(), "missing field `kvsim-needed`", false),
         (client.write(&key, Some(b"v"), &options).err(), "invalid field `etag`", true),
         (client.write(&key, None, &options).err(), "missing field `existed`", true),
-        (client.change(&key, &KeyChange::Increment(1), &options).err(), "missing field `value`", true),
+        (
+            client.change(&key, &KeyChange::Increment(1), &options).err(),
+            "missing field `value`",
+            true,
+        ),
     ] {
         let error = error.expect(problem);
         let text = error.to_string();
-        assert!(text.contains(&format!("node b ({})", b.address)) && text.contains(problem), "{text}");
-        assert_eq!((error.code().name(), error.is_indeterminate()), ("KV-E199", is_write), "{text}");
+        assert!(
+            text.contains(&format!("node b ({})", b.address)) && text.contains(problem),
+            "{text}"
+        );
+        assert_eq!(
+            (error.code().name(), error.is_indeterminate()),
+            ("KV-E199", is_write),
+            "{text}"
+        );
     }
 }
 
-/// A transaction has renamed "old" to "new", and has committed. The listing still describes the values before it.
+/// A transaction has renamed "old" to "new", and has committed. The listing still describes the
+/// values before it.
 #[test]
 fn scan_reads_the_keys_with_intents() {
     let (listener, address) = Fake::listen();
@@ -227,7 +293,9 @@ fn scan_reads_the_keys_with_intents() {
     ] });
     let words = move |request: &str, _: &[u8]| match request.split('?').next()? {
         "GET /keys" => Some((200, String::new(), keys.to_string())),
-        "GET /kv/old" => ok(&["a"], &refusal(None, "key not found")).map(|(_, head, body)| (404, head, body)),
+        "GET /kv/old" => {
+            ok(&["a"], &refusal(None, "key not found")).map(|(_, head, body)| (404, head, body))
+        }
         "GET /kv/new" => ok(&["a"], "value"),
         _ => page_for(request, &page),
     };
@@ -250,16 +318,21 @@ fn failed_node_is_reported_once_and_deprioritized() {
 
 #[test]
 fn node_with_wrong_identity_is_skipped() {
-    for who in
-        ["kvsim-cluster: 00000000000000c2\r\nkvsim-node: 2\r\n", "kvsim-cluster: 00000000000000c1\r\nkvsim-node: 7\r\n"]
-    {
-        let (mut client, a, b) = pair(move |_| Some((200, who.to_owned(), "from a stranger".to_owned())));
+    for who in [
+        "kvsim-cluster: 00000000000000c2\r\nkvsim-node: 2\r\n",
+        "kvsim-cluster: 00000000000000c1\r\nkvsim-node: 7\r\n",
+    ] {
+        let (mut client, a, b) =
+            pair(move |_| Some((200, who.to_owned(), "from a stranger".to_owned())));
         let key = key_of(&client, "b");
         assert_eq!(get(&mut client, &key).unwrap(), "from a");
-        let note =
-            format!("node b ({}) does not answer (a different node is listening at that address): asked a", b.address);
+        let note = format!(
+            "node b ({}) does not answer (a different node is listening at that address): asked a",
+            b.address
+        );
         assert_eq!(client.take_notes(), [note]);
-        let written = client.write(&Key::new(&key).unwrap(), Some(b"v"), &RequestOptions::default());
+        let written =
+            client.write(&Key::new(&key).unwrap(), Some(b"v"), &RequestOptions::default());
         assert!(written.is_ok() && a.asked("PUT").len() == 1);
     }
 }
@@ -267,7 +340,8 @@ fn node_with_wrong_identity_is_skipped() {
 #[test]
 fn foreign_cluster_peer_is_reported_and_ignored() {
     let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
-    let (own, other) = (ring(3, &[("a", &a_at)]), ring(9, &[("b", &b_at)]).replace(CLUSTER, "00000000000000c2"));
+    let (own, other) =
+        (ring(3, &[("a", &a_at)]), ring(9, &[("b", &b_at)]).replace(CLUSTER, "00000000000000c2"));
     let a = Fake::serve(a, Box::new(move |request, _| page_for(request, &own)));
     let b = Fake::serve(b, Box::new(move |request, _| page_for(request, &other)));
     let mut client = client(&[&a.address, &b.address], false);
@@ -275,7 +349,10 @@ fn foreign_cluster_peer_is_reported_and_ignored() {
     let port = b.address.rsplit_once(':').unwrap().1;
     let notes = client.take_notes();
     assert_eq!(notes[0], format!("not used, because they are not in this cluster: {port}"));
-    assert!(notes[1].contains(&format!("--join {}", a.address)) && notes[1].contains("--static"), "{notes:?}");
+    assert!(
+        notes[1].contains(&format!("--join {}", a.address)) && notes[1].contains("--static"),
+        "{notes:?}"
+    );
     client.refresh_at = Time(0);
     client.refresh();
     assert_eq!(client.nodes(), ["a"]);
@@ -296,7 +373,10 @@ fn quorum_error_is_returned_without_failover() {
     let (mut client, a, _b) = pair(move |_| Some((503, String::new(), refusal.clone())));
     let key = key_of(&client, "b");
     let error = get(&mut client, &key).unwrap_err();
-    assert_eq!((error.code().name(), error.to_string()), ("KV-E201", "KV-E201 no quorum: 2 answers needed".to_owned()));
+    assert_eq!(
+        (error.code().name(), error.to_string()),
+        ("KV-E201", "KV-E201 no quorum: 2 answers needed".to_owned())
+    );
     assert!(a.asked("GET /kv").is_empty());
     // The node may be cut off, so the next request tries another.
     assert_eq!(get(&mut client, &key).unwrap(), "from a");
@@ -343,20 +423,36 @@ fn unjoined_peer_requires_static_mode() {
     let page = ring(0, &[]);
     let fake = Fake::serve(listener, Box::new(move |request, _| page_for(request, &page)));
     let error = connect(&[&fake.address], false).unwrap_err();
-    assert!(error.code() == "KV-E145" && error.to_string().contains("no reachable node has joined a ring"), "{error}");
+    assert!(
+        error.code() == "KV-E145"
+            && error.to_string().contains("no reachable node has joined a ring"),
+        "{error}"
+    );
     assert_eq!(connect(&[&fake.address], true).unwrap().nodes().len(), 1);
 }
 
 #[test]
 fn key_list_merges_pages_by_newest_version() {
     let listing = |request: &str| {
-        let told = |key: &str, version: &str, value: bool| json!({ "key": key, "version": version, "value": value });
+        let told = |key: &str, version: &str, value: bool| {
+            json!({
+                "key": key,
+                "version": version,
+                "value": value,
+            })
+        };
         let page = match request {
             "GET /keys?limit=2000" => {
-                json!({ "keys": [told("gone", "1.1.0", true), told("kept", "1.1.0", true)], "next_base64": "/w==" })
+                json!({
+                    "keys": [told("gone", "1.1.0", true), told("kept", "1.1.0", true)],
+                    "next_base64": "/w==",
+                })
             }
             "GET /keys?limit=2000&after=%FF" => {
-                json!({ "keys": [{ "key_base64": "//8=", "version": "1.1.0", "value": true }], "next": null })
+                json!({
+                    "keys": [{ "key_base64": "//8=", "version": "1.1.0", "value": true }],
+                    "next": null,
+                })
             }
             _ => return None,
         };
@@ -369,11 +465,15 @@ fn key_list_merges_pages_by_newest_version() {
         _ => None,
     };
     let of_a = pages.clone();
-    let newer = json!({ "keys": [{ "key": "gone", "version": "2.1.0", "value": false }], "next": null }).to_string();
+    let newer =
+        json!({ "keys": [{ "key": "gone", "version": "2.1.0", "value": false }], "next": null })
+            .to_string();
     let a = Fake::serve(a, Box::new(move |request, _| of_a(request).or_else(|| listing(request))));
     let b = Fake::serve(
         b,
-        Box::new(move |request, _| pages(request).or_else(|| Some((200, String::new(), newer.clone())))),
+        Box::new(move |request, _| {
+            pages(request).or_else(|| Some((200, String::new(), newer.clone())))
+        }),
     );
     let mut client = client(&[&a.address, &b.address], false);
     assert_eq!(client.scan().unwrap().found, [b"kept".to_vec(), b"\xff\xff".to_vec()]);
@@ -403,7 +503,9 @@ fn ctrl_c_interrupts_pending_request() {
         }
         interrupt.store(true, std::sync::atomic::Ordering::Relaxed);
     });
-    let mut put = || client.write(&Key::new("k").unwrap(), Some(b"v"), &RequestOptions::default()).unwrap_err();
+    let mut put = || {
+        client.write(&Key::new("k").unwrap(), Some(b"v"), &RequestOptions::default()).unwrap_err()
+    };
     assert!(put().is_indeterminate());
     // What begins after that is not sent.
     assert!(!put().is_indeterminate());
@@ -413,17 +515,31 @@ fn ctrl_c_interrupts_pending_request() {
 #[test]
 fn declined_write_goes_on_only_if_it_had_no_effect() {
     for is_indeterminate in [false, true] {
-        let busy = json!({ "code": "KV-E203", "problem": "busy", "unchanged": false, "hint": null, "indeterminate": is_indeterminate })
-            .to_string();
+        let busy = json!({
+            "code": "KV-E203",
+            "problem": "busy",
+            "unchanged": false,
+            "hint": null,
+            "indeterminate": is_indeterminate,
+        })
+        .to_string();
         let (mut client, a, _b) = pair(move |_| Some((503, String::new(), busy.clone())));
-        let written = client.write(&Key::new(key_of(&client, "b")).unwrap(), Some(b"v"), &RequestOptions::default());
-        assert_eq!((written.is_err(), a.asked("PUT").is_empty()), (is_indeterminate, is_indeterminate));
+        let written = client.write(
+            &Key::new(key_of(&client, "b")).unwrap(),
+            Some(b"v"),
+            &RequestOptions::default(),
+        );
+        assert_eq!(
+            (written.is_err(), a.asked("PUT").is_empty()),
+            (is_indeterminate, is_indeterminate)
+        );
     }
 }
 
 #[test]
 fn write_avoids_silent_node_until_it_answers() {
-    let (mut client, a, b) = pair(|request| if request.starts_with("GET") { ok(&["b", "a"], "from b") } else { None });
+    let (mut client, a, b) =
+        pair(|request| if request.starts_with("GET") { ok(&["b", "a"], "from b") } else { None });
     let key = Key::new(key_of(&client, "b")).unwrap();
     let put = |client: &mut LiveClient| client.write(&key, Some(b"v"), &RequestOptions::default());
     assert!(put(&mut client).unwrap_err().is_indeterminate());
@@ -453,7 +569,8 @@ fn oversized_commit_is_not_sent() {
     let (mut client, a, b) = pair(|_| None);
     let key = Key::new("k").unwrap();
     let write = KeyWrite::put(vec![b'v'; transaction::MAX_TRANSACTION_BODY].into(), None);
-    let transaction = Transaction { writes: [(key.clone(), write)].into(), ..Transaction::default() };
+    let transaction =
+        Transaction { writes: [(key.clone(), write)].into(), ..Transaction::default() };
     let error = client.commit(&key, &transaction, &RequestOptions::default()).unwrap_err();
     assert!(error.code() == "KV-E131" && !error.is_indeterminate(), "{error}");
     assert!(a.asked("POST").is_empty() && b.asked("POST").is_empty());
@@ -464,9 +581,12 @@ fn unanswered_write_is_not_sent_again() {
     type Request = fn(&mut LiveClient, &Key, &RequestOptions) -> Option<Error>;
     let requests: [(&str, Request); 5] = [
         ("DELETE", |client, key, options| client.write(key, None, options).err()),
-        ("POST", |client, key, options| client.change(key, &KeyChange::Increment(1), options).err()),
+        ("POST", |client, key, options| {
+            client.change(key, &KeyChange::Increment(1), options).err()
+        }),
         ("PUT", |client, key, options| {
-            let change = KeyChange::Write { value: Some(b"v"[..].into()), condition: Condition::Absent };
+            let change =
+                KeyChange::Write { value: Some(b"v"[..].into()), condition: Condition::Absent };
             client.change(key, &change, options).err()
         }),
         ("POST", |client, key, options| {
@@ -478,8 +598,8 @@ fn unanswered_write_is_not_sent_again() {
     let outcomes = requests.map(|(method, send)| {
         let (mut client, a, b) = pair(|_| None);
         let key = Key::new(key_of(&client, "b")).unwrap();
-        let is_indeterminate =
-            send(&mut client, &key, &RequestOptions::default()).map(|error| error.is_indeterminate());
+        let is_indeterminate = send(&mut client, &key, &RequestOptions::default())
+            .map(|error| error.is_indeterminate());
         (is_indeterminate, a.asked(method).len() + b.asked(method).len())
     });
     assert_eq!(outcomes, [(Some(true), 1); 5]);

@@ -1,15 +1,17 @@
 //! The JSON of `POST /txn`, for the client and for the server.
 //!
 //! ```text
-//! {"if":  [{"key": "a", "value": "100"}, {"key": "b", "version": "1004210.1.0"}, {"key": "c", "exists": false}],
+//! {"if":  [{"key": "a", "value": "100"},
+//!          {"key": "b", "version": "1004210.1.0"},
+//!          {"key": "c", "exists": false}],
 //!  "get": [{"key": "d"}],
 //!  "put": [{"key": "a", "value": "90"}, {"key": "c", "value": "10", "ttl_us": 5000000}],
 //!  "del": [{"key": "b"}]}
 //! ```
 //!
-//! The response has a list `values`, with a key, a value and a version for each `get`. Bytes that are not UTF-8 go into
-//! `key_base64` and `value_base64`. Requests also use those fields where they are shorter, because JSON needs up to six
-//! bytes per control character.
+//! The response has a list `values`, with a key, a value and a version for each `get`. Bytes that
+//! are not UTF-8 go into `key_base64` and `value_base64`. Requests also use those fields where they
+//! are shorter, because JSON needs up to six bytes per control character.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kvsim_core::types::{
@@ -66,7 +68,9 @@ impl Item {
 
     /// Moves the key and the value to their Base64 fields, where that is shorter.
     fn shorten(&mut self) {
-        for (text, base64) in [(&mut self.key, &mut self.key_base64), (&mut self.value, &mut self.value_base64)] {
+        for (text, base64) in
+            [(&mut self.key, &mut self.key_base64), (&mut self.value, &mut self.value_base64)]
+        {
             if let Some(text) = text.take_if(|text| is_shorter_in_base64(text)) {
                 *base64 = Some(BASE64_STANDARD.encode(text));
             }
@@ -103,7 +107,11 @@ impl Item {
 
     /// Fails if a field was not taken. Ignoring it could drop a condition.
     fn finish(self, list: &str) -> Result<(), Error> {
-        if self == Item::default() { Ok(()) } else { Err(invalid(&format!("an element of {list} has an extra field"))) }
+        if self == Item::default() {
+            Ok(())
+        } else {
+            Err(invalid(&format!("an element of {list} has an extra field")))
+        }
     }
 }
 
@@ -116,7 +124,9 @@ pub(crate) fn encode_request(transaction: &Transaction) -> Result<Vec<u8>, Limit
     for (key, condition) in &transaction.conditions {
         body.conditions.push(match condition {
             Condition::Value(value) => Item::new(key, Some(value)),
-            Condition::Version(version) => Item { version: Some(version.to_string()), ..Item::new(key, None) },
+            Condition::Version(version) => {
+                Item { version: Some(version.to_string()), ..Item::new(key, None) }
+            }
             Condition::Present => Item { exists: Some(true), ..Item::new(key, None) },
             Condition::Absent => Item { exists: Some(false), ..Item::new(key, None) },
         });
@@ -137,7 +147,8 @@ pub(crate) fn encode_request(transaction: &Transaction) -> Result<Vec<u8>, Limit
 
     // Serializing strings and numbers to memory cannot fail.
     let json = serde_json::to_vec(&body).unwrap_or_default();
-    // A node would close the connection in the middle of the body, and the client could not rule out a commit.
+    // A node would close the connection in the middle of the body, and the client could not rule
+    // out a commit.
     if json.len() > MAX_TRANSACTION_BODY { Err(body_too_large(json.len())) } else { Ok(json) }
 }
 
@@ -149,10 +160,14 @@ pub(crate) fn body_too_large(size: usize) -> LimitError {
 /// Parses the body of a request.
 ///
 /// # Errors
-/// E401 if it is malformed, or has two conditions or two writes for one key. E130 for an invalid key.
+/// E401 if it is malformed, or has two conditions or two writes for one key. E130 for an invalid
+/// key.
 pub(crate) fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
-    let body: RequestBody = serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
-    let twice = |what: &str, key: &Key| invalid(&format!("'{}' has two {what}", escape::abbreviated(key.bytes())));
+    let body: RequestBody =
+        serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
+    let twice = |what: &str, key: &Key| {
+        invalid(&format!("'{}' has two {what}", escape::abbreviated(key.bytes())))
+    };
     let mut transaction = Transaction::default();
     for mut item in body.conditions {
         let key = item.take_key()?;
@@ -171,7 +186,8 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
         let key = item.take_key()?;
         let mut write = KeyWrite::DELETE;
         if is_put {
-            let value = item.take_value()?.ok_or_else(|| invalid("an element of put has no value"))?;
+            let value =
+                item.take_value()?.ok_or_else(|| invalid("an element of put has no value"))?;
             write = KeyWrite { value: Some(value), expiry: item.take_expiry()? };
         }
         if transaction.writes.insert(key.clone(), write).is_some() {
@@ -185,7 +201,9 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
 /// Returns the response to a transaction that has found `values` for its `reads`.
 pub(crate) fn encode_response(reads: &[Key], values: &[Found]) -> ResponseBody {
     let item = |(key, found): (&Key, &Found)| match found {
-        Some((value, version)) => Item { version: Some(version.to_string()), ..Item::new(key, Some(value)) },
+        Some((value, version)) => {
+            Item { version: Some(version.to_string()), ..Item::new(key, Some(value)) }
+        }
         None => Item { exists: Some(false), ..Item::new(key, None) },
     };
     ResponseBody { values: reads.iter().zip(values).map(item).collect() }
@@ -216,9 +234,15 @@ fn is_shorter_in_base64(text: &str) -> bool {
 }
 
 fn invalid(problem: &str) -> Error {
-    let hint = r#"send JSON such as {"if": [{"key": "a", "value": "1"}], "put": [{"key": "a", "value": "2"}]}"#;
+    let hint = concat!(
+        "send JSON such as ",
+        r#"{"if": [{"key": "a", "value": "1"}], "put": [{"key": "a", "value": "2"}]}"#
+    );
     let problem: String = problem.chars().take(MAX_PROBLEM_CHARS).collect();
-    Error::Relayed(Diagnostic::new(ErrorCode::Usage, format!("the transaction is invalid: {problem}")).hint(hint))
+    Error::Relayed(
+        Diagnostic::new(ErrorCode::Usage, format!("the transaction is invalid: {problem}"))
+            .hint(hint),
+    )
 }
 
 /// The maximum size of a request body, in bytes. Parsing it may take a few times as much memory.

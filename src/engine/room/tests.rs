@@ -1,8 +1,12 @@
 use super::*;
 
 const MB: u64 = 1_000_000;
-const CACHE: Footprint =
-    Footprint { per_key: 100, per_client: Some(MB), keeps_revisions: false, gauge: |_| unreachable!() };
+const CACHE: Footprint = Footprint {
+    per_key: 100,
+    per_client: Some(MB),
+    keeps_revisions: false,
+    gauge: |_| unreachable!(),
+};
 const REVISIONS: Footprint = Footprint { per_client: None, keeps_revisions: true, ..CACHE };
 
 /// Returns the report of a node with a limit of 100 MB.
@@ -11,11 +15,18 @@ fn using(megabytes: u64) -> Space {
 }
 
 fn admit(account: &mut Account, spaces: &[Option<Space>], demand: Demand) -> Result<(), Error> {
-    let measured = spaces.iter().enumerate().map(|(nth, space)| (format!("n{nth}"), space.ok_or(Error::NoNodes)));
+    let measured = spaces
+        .iter()
+        .enumerate()
+        .map(|(nth, space)| (format!("n{nth}"), space.ok_or(Error::NoNodes)));
     account.admit(measured.collect(), demand)
 }
 
-fn admitted(footprint: &'static Footprint, granted: Option<u64>, spaces: &[Option<Space>]) -> Account {
+fn admitted(
+    footprint: &'static Footprint,
+    granted: Option<u64>,
+    spaces: &[Option<Space>],
+) -> Account {
     let mut account = Account::new(footprint, granted);
     admit(&mut account, spaces, Demand::default()).unwrap();
     account
@@ -23,10 +34,14 @@ fn admitted(footprint: &'static Footprint, granted: Option<u64>, spaces: &[Optio
 
 #[test]
 fn fullest_node_sets_the_share() {
-    let left = |granted, used| admitted(&CACHE, granted, &[Some(using(0)), Some(using(used))]).left / MB;
+    let left =
+        |granted, used| admitted(&CACHE, granted, &[Some(using(0)), Some(using(used))]).left / MB;
     assert_eq!([0, 30, 48, 60].map(|used| left(None, used)), [10, 7, 2, 0]);
     assert_eq!([0, 60, 95].map(|used| left(Some(40 * MB), used)), [40, 30, 0]);
-    assert_eq!(admitted(&CACHE, None, &[Some(Space { limit: u64::MAX, ..using(0) })]).left, MAX_SHARE);
+    assert_eq!(
+        admitted(&CACHE, None, &[Some(Space { limit: u64::MAX, ..using(0) })]).left,
+        MAX_SHARE
+    );
 }
 
 #[test]
@@ -49,7 +64,9 @@ fn only_revisions_make_overwrites_cost() {
 #[test]
 fn connections_take_room() {
     let mut account = Account::new(&CACHE, None);
-    let mut fit = |clients| admit(&mut account, &[Some(using(0))], Demand { clients, ..Demand::default() }).is_ok();
+    let mut fit = |clients| {
+        admit(&mut account, &[Some(using(0))], Demand { clients, ..Demand::default() }).is_ok()
+    };
     assert_eq!([fit(11), fit(8), fit(8)], [false, true, true]);
 }
 
@@ -82,7 +99,11 @@ fn first_sign_of_a_full_store_ends_the_load() {
 #[test]
 fn flag_is_offered_only_if_it_helps() {
     let hint = |used| {
-        let refused = admit(&mut Account::new(&CACHE, None), &[Some(using(used))], Demand::of_puts(1, 10 * MB));
+        let refused = admit(
+            &mut Account::new(&CACHE, None),
+            &[Some(using(used))],
+            Demand::of_puts(1, 10 * MB),
+        );
         refused.unwrap_err().diagnostic().hint.unwrap()
     };
     assert!(hint(60).ends_with("--room 30MB") && hint(80).starts_with("write less"));

@@ -14,8 +14,8 @@ use super::connection::{Connection, Reply, UNEXPECTED, field};
 use super::server::Server;
 use super::slots::SlotMap;
 use crate::engine::adapter::{
-    Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, error, no_transactions, refused, unconfirmed,
-    unsupported,
+    Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, error, no_transactions,
+    refused, unconfirmed, unsupported,
 };
 
 pub struct ValkeyClient {
@@ -31,7 +31,8 @@ pub struct ValkeyClient {
 /// The result of sending a request to one node.
 enum Attempt {
     Done(Answer),
-    /// The node redirected the request without running it. `is_temporary` means that the slot is still migrating.
+    /// The node redirected the request without running it. `is_temporary` means that the slot is
+    /// still migrating.
     Redirected {
         to: Endpoint,
         is_temporary: bool,
@@ -45,8 +46,13 @@ impl ValkeyClient {
         ValkeyClient { access, connections: BTreeMap::new(), map: None, contact }
     }
 
-    /// Runs commands on a connection to `node`. After an error the connection is closed, since a reply may still come.
-    fn with<T>(&mut self, node: &Endpoint, run: impl FnOnce(&mut Connection) -> Result<T, Error>) -> Result<T, Error> {
+    /// Runs commands on a connection to `node`. After an error the connection is closed, since a
+    /// reply may still come.
+    fn with<T>(
+        &mut self,
+        node: &Endpoint,
+        run: impl FnOnce(&mut Connection) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let place = (node.name.clone(), node.address.clone(), node.is_named);
         let idle = self.connections.remove(&place).filter(Connection::is_open);
         let mut connection = idle.map_or_else(|| Connection::open(node, &self.access), Ok)?;
@@ -78,18 +84,30 @@ impl ValkeyClient {
     fn route(&mut self, request: &Request) -> Result<(Endpoint, Answer), Error> {
         let access = Arc::clone(&self.access);
         let map = self.map()?;
-        let unserved = || error(ErrorCode::NoNodes, "no node serves the slot of this key", "assign all slots first");
+        let unserved = || {
+            error(
+                ErrorCode::NoNodes,
+                "no node serves the slot of this key",
+                "assign all slots first",
+            )
+        };
         let shard = map.shard_of(request.key).ok_or_else(unserved)?;
         let copies = access.copies.load(Ordering::Relaxed).max(map.copies.unwrap_or(0));
         if copies == 0 && matches!(request.level, Level::Quorum | Level::All) {
-            let message = format!("this user may not see the replicas, so kvsim cannot count {}", request.level.name());
-            let hint = "name a number, as in --consistency 2; or grant the user +info, and in a cluster +cluster|nodes";
+            let message = format!(
+                "this user may not see the replicas, so kvsim cannot count {}",
+                request.level.name()
+            );
+            let hint = "name a number, as in --consistency 2; \
+                        or grant the user +info, and in a cluster +cluster|nodes";
             return Err(error(ErrorCode::AccessDenied, message, hint));
         }
         let needed = request.level.need(copies);
         let reachable = shard.nodes.len();
         if needed > reachable && map.copies.is_some() {
-            let message = format!("{needed} nodes must confirm the write, but the key's shard has only {reachable}");
+            let message = format!(
+                "{needed} nodes must confirm the write, but the key's shard has only {reachable}"
+            );
             let hint = "bring its other nodes back, or risk the write with a lower --consistency";
             return Err(error(ErrorCode::NoQuorum, message, hint));
         }
@@ -105,7 +123,9 @@ impl ValkeyClient {
             let keys = connection.ask_if_allowed(&["DBSIZE"])?;
             let map = match SlotMap::fetch(connection, &access) {
                 // A known replica counts as responding even if its primary is unreachable.
-                Err(_) if node.id.is_some() && !server.is_cluster => SlotMap { is_ok: false, ..SlotMap::alone(node) },
+                Err(_) if node.id.is_some() && !server.is_cluster => {
+                    SlotMap { is_ok: false, ..SlotMap::alone(node) }
+                }
                 fetched => fetched?,
             };
             Ok((server, keys, map))
@@ -118,7 +138,9 @@ impl ValkeyClient {
         let mut is_asking = false;
         for _ in 0..MAX_REDIRECTIONS {
             request.note_node(&node);
-            match self.with(&node, |connection| attempt(connection, &access, request, routed.needed, is_asking))? {
+            match self.with(&node, |connection| {
+                attempt(connection, &access, request, routed.needed, is_asking)
+            })? {
                 Attempt::Done(answer) => return Ok(Answer { replicas: routed.replicas, ..answer }),
                 Attempt::Redirected { to, is_temporary } => {
                     self.map = None;
@@ -138,7 +160,8 @@ impl Client for ValkeyClient {
         let Err(error) = &result else { return result };
         self.map = None;
         // Nothing was sent, and the slots may have changed since they were fetched.
-        let is_unsent = [ErrorCode::NoAnswer, ErrorCode::NoQuorum, ErrorCode::NodeState].contains(&error.code());
+        let is_unsent = [ErrorCode::NoAnswer, ErrorCode::NoQuorum, ErrorCode::NodeState]
+            .contains(&error.code());
         if had_map && is_unsent { self.call(request) } else { result }
     }
 
@@ -149,7 +172,8 @@ impl Client for ValkeyClient {
     /// Lists only string keys, because `get` cannot read other types.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         self.map = None;
-        // This user sees only one node. That suffices for the session's own keys, but a full scan would be incomplete.
+        // This user sees only one node. That suffices for the session's own keys, but a full scan
+        // would be incomplete.
         if prefix.is_empty() && self.map()?.copies.is_none() {
             let node = self.map()?.members[0].clone();
             if self.with(&node, Server::ask)?.is_cluster {
@@ -163,9 +187,12 @@ impl Client for ValkeyClient {
             self.with(&shard.nodes[0], |connection| {
                 let mut cursor = "0".to_owned();
                 loop {
-                    let page =
-                        connection.ask(&["SCAN", &cursor, "MATCH", &pattern, "COUNT", "1000", "TYPE", "string"])?;
-                    let Reply::Array(page) = page else { return Err(refused(&connection.node, UNEXPECTED)) };
+                    let page = connection.ask(&[
+                        "SCAN", &cursor, "MATCH", &pattern, "COUNT", "1000", "TYPE", "string",
+                    ])?;
+                    let Reply::Array(page) = page else {
+                        return Err(refused(&connection.node, UNEXPECTED));
+                    };
                     let [Reply::BulkString(next), Reply::Array(keys)] = &page[..] else {
                         return Err(refused(&connection.node, UNEXPECTED));
                     };
@@ -182,7 +209,9 @@ impl Client for ValkeyClient {
 
     /// A whole scan would visit every key of the store.
     fn check_can_scan(&mut self, _prefix: &str) -> Result<(), Error> {
-        let Some(node) = self.map()?.shards.first().map(|shard| shard.nodes[0].clone()) else { return Ok(()) };
+        let Some(node) = self.map()?.shards.first().map(|shard| shard.nodes[0].clone()) else {
+            return Ok(());
+        };
         self.with(&node, |connection| connection.ask(&["SCAN", "0", "COUNT", "1"]).map(drop))
     }
 
@@ -198,30 +227,45 @@ impl Client for ValkeyClient {
         let info = server.info.as_deref().unwrap_or_default();
         Ok(NodeView {
             version: server.version,
-            role: server.is_replica.map(|is_replica| if is_replica { Role::Replica } else { Role::Primary }),
-            keys: if let Some(Reply::Integer(keys)) = keys { Some(keys.unsigned_abs()) } else { None },
+            role: server
+                .is_replica
+                .map(|is_replica| if is_replica { Role::Replica } else { Role::Primary }),
+            keys: if let Some(Reply::Integer(keys)) = keys {
+                Some(keys.unsigned_abs())
+            } else {
+                None
+            },
             bytes: field(info, "used_memory").and_then(|bytes| bytes.parse().ok()),
-            is_ready: map.is_ok && field(info, "master_link_status").is_none_or(|link| link == "up"),
+            is_ready: map.is_ok
+                && field(info, "master_link_status").is_none_or(|link| link == "up"),
             outage: None,
             members: map.members.clone(),
             suspected: Vec::new(),
             leader: None,
             groups: map.shards.iter().map(|shard| shard.names()).collect(),
-            placement: Box::new(move |key| map.shard_of(key).map(|shard| shard.names()).unwrap_or_default()),
+            placement: Box::new(move |key| {
+                map.shard_of(key).map(|shard| shard.names()).unwrap_or_default()
+            }),
         })
     }
 }
 
-/// Returns the reply to a GET and the value's TTL. Uses a transaction, because an intervening write would pair the old
-/// value with the new TTL.
-fn get_with_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Duration>), Error> {
+/// Returns the reply to a GET and the value's TTL. Uses a transaction, because an intervening write
+/// would pair the old value with the new TTL.
+fn get_with_ttl(
+    connection: &mut Connection,
+    key: &[u8],
+) -> Result<(Reply, Option<Duration>), Error> {
     if connection.ask_if_allowed(&["MULTI"])?.is_none() {
         return get_around_ttl(connection, key);
     }
-    let queued = [connection.send(&[b"GET", key], false)?, connection.send(&[b"PTTL", key], false)?];
+    let queued =
+        [connection.send(&[b"GET", key], false)?, connection.send(&[b"PTTL", key], false)?];
     let executed = connection.send(&["EXEC"], false)?;
     // Any error fails the whole request, or the value would appear to have no TTL.
-    if let Some(error) = queued.iter().chain([&executed]).find(|reply| matches!(reply, Reply::Error(_))) {
+    if let Some(error) =
+        queued.iter().chain([&executed]).find(|reply| matches!(reply, Reply::Error(_)))
+    {
         return Ok((error.clone(), None));
     }
 
@@ -232,16 +276,21 @@ fn get_with_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Optio
     }
 }
 
-/// Like [`get_with_ttl`], for users who may not run transactions. Retries until the value is the same before and after
-/// reading the TTL, so it misses writes that leave the same value.
-fn get_around_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Duration>), Error> {
+/// Like [`get_with_ttl`], for users who may not run transactions. Retries until the value is the
+/// same before and after reading the TTL, so it misses writes that leave the same value.
+fn get_around_ttl(
+    connection: &mut Connection,
+    key: &[u8],
+) -> Result<(Reply, Option<Duration>), Error> {
     let mut value = connection.send(&[b"GET", key], false)?;
     for _ in 0..MAX_READS {
         let ttl = connection.send(&[b"PTTL", key], false)?;
         let again = connection.send(&[b"GET", key], false)?;
         match ttl {
             Reply::Error(_) => return Ok((ttl, None)),
-            Reply::Integer(milliseconds) if again == value => return Ok((value, ttl_of(milliseconds))),
+            Reply::Integer(milliseconds) if again == value => {
+                return Ok((value, ttl_of(milliseconds)));
+            }
             _ => value = again,
         }
     }
@@ -253,8 +302,13 @@ fn ttl_of(milliseconds: i64) -> Option<Duration> {
     u64::try_from(milliseconds).ok().map(|milliseconds| Duration::from_millis(milliseconds.max(1)))
 }
 
-/// Resolves a redirection through the node's slot map, because the redirection itself carries no node id.
-fn redirection(connection: &mut Connection, access: &Access, request: &Request) -> Result<Attempt, Error> {
+/// Resolves a redirection through the node's slot map, because the redirection itself carries no
+/// node id.
+fn redirection(
+    connection: &mut Connection,
+    access: &Access,
+    request: &Request,
+) -> Result<Attempt, Error> {
     let map = SlotMap::fetch(connection, access)?;
     if map.copies.is_none() {
         return Err(hidden_nodes("reach the node of this key"));
@@ -262,13 +316,16 @@ fn redirection(connection: &mut Connection, access: &Access, request: &Request) 
     if let Some(receiver) = map.migrating.get(&redis_keyslot(request.key.bytes())) {
         return Ok(Attempt::Redirected { to: receiver.clone(), is_temporary: true });
     }
-    let shard = map.shard_of(request.key).ok_or_else(|| refused(&connection.node, "no node serves this key"))?;
+    let shard = map
+        .shard_of(request.key)
+        .ok_or_else(|| refused(&connection.node, "no node serves this key"))?;
     Ok(Attempt::Redirected { to: shard.nodes[0].clone(), is_temporary: false })
 }
 
 /// Returns E122 for a user who may not list the cluster's nodes.
 fn hidden_nodes(purpose: &str) -> Error {
-    let message = format!("this user may not see the other nodes of the cluster, so kvsim cannot {purpose}");
+    let message =
+        format!("this user may not see the other nodes of the cluster, so kvsim cannot {purpose}");
     error(ErrorCode::AccessDenied, message, "grant the user +cluster|nodes")
 }
 
@@ -301,7 +358,9 @@ fn attempt(
         Reply::Error(why) if why.starts_with("ERR value is not an integer") => {
             return Err(Error::unchanged(request.key, Unchanged::NotANumber));
         }
-        Reply::Error(why) if is_redirection(why) => return redirection(connection, access, request),
+        Reply::Error(why) if is_redirection(why) => {
+            return redirection(connection, access, request);
+        }
         Reply::Error(why) => return Err(connection.refusal(why)),
         // Only `WRITE_IF` returns a list: the value that failed the condition.
         Reply::Array(found) => {
@@ -317,7 +376,9 @@ fn attempt(
     }
     let acks = vec![connection.node.name.clone()];
     let value = match (request.action, &reply) {
-        (KeyAction::Change(KeyChange::Increment(_)), Reply::Integer(sum)) => Some(sum.to_string().as_bytes().into()),
+        (KeyAction::Change(KeyChange::Increment(_)), Reply::Integer(sum)) => {
+            Some(sum.to_string().as_bytes().into())
+        }
         (KeyAction::Change(_), _) => request.action.value().cloned(),
         _ => bulk(&reply).map(Into::into),
     };
@@ -341,35 +402,53 @@ fn command(request: &Request) -> Result<Vec<Vec<u8>>, Error> {
         KeyAction::Get => vec!["GET".into(), key],
         KeyAction::Put(value) => write(Some(value)),
         KeyAction::Delete => write(None),
-        KeyAction::Change(KeyChange::Increment(by)) => vec!["INCRBY".into(), key, by.to_string().into()],
+        KeyAction::Change(KeyChange::Increment(by)) => {
+            vec!["INCRBY".into(), key, by.to_string().into()]
+        }
         KeyAction::Change(KeyChange::Write { value, condition }) => {
             let (test, expected) = match condition {
                 Condition::Absent => ("absent", &[][..]),
                 Condition::Present => ("present", &[][..]),
                 Condition::Value(expected) => ("equal", &expected[..]),
-                Condition::Version(_) => return Err(unsupported("a key has no version here", "use --if OLD")),
+                Condition::Version(_) => {
+                    return Err(unsupported("a key has no version here", "use --if OLD"));
+                }
             };
-            let script = ["EVAL".into(), WRITE_IF.into(), "1".into(), key.clone(), test.into(), expected.to_vec()];
+            let script = [
+                "EVAL".into(),
+                WRITE_IF.into(),
+                "1".into(),
+                key.clone(),
+                test.into(),
+                expected.to_vec(),
+            ];
             script.into_iter().chain(write(value.as_ref())).collect()
         }
         KeyAction::Transaction(_) => return Err(no_transactions()),
     })
 }
 
-/// Runs the command in `ARGV[3..]` if the condition holds, or else returns the current value in a list.
-/// `SET IFEQ` needs Valkey 8.1, and Redis 7 lacks it.
-const WRITE_IF: &str = "local old = redis.call('GET', KEYS[1]) \
-    local holds = { absent = not old, present = old, equal = old == ARGV[2] } \
-    if holds[ARGV[1]] then return redis.call(unpack(ARGV, 3)) end \
-    return { old }";
+/// Runs the command in `ARGV[3..]` if the condition holds, or else returns the current value in a
+/// list. `SET IFEQ` needs Valkey 8.1, and Redis 7 lacks it.
+const WRITE_IF: &str = "local old = redis.call('GET', KEYS[1]) local holds = { absent = not old, \
+                        present = old, equal = old == ARGV[2] } if holds[ARGV[1]] then return \
+                        redis.call(unpack(ARGV, 3)) end return { old }";
 
 /// Sends WAIT for this connection's earlier writes. A failure does not undo them.
-fn wait_for_replicas(connection: &mut Connection, access: &Access, needed: usize) -> Result<(), Error> {
+fn wait_for_replicas(
+    connection: &mut Connection,
+    access: &Access,
+    needed: usize,
+) -> Result<(), Error> {
     // Stay below the socket timeout. Zero would wait forever.
     let milliseconds = (access.timeout.as_micros() * 3 / 4).div_ceil(1_000).max(1);
-    let why = match connection.send(&["WAIT", &(needed - 1).to_string(), &milliseconds.to_string()], true)? {
+    let why = match connection
+        .send(&["WAIT", &(needed - 1).to_string(), &milliseconds.to_string()], true)?
+    {
         Reply::Integer(replicas) if replicas + 1 >= needed as i64 => return Ok(()),
-        Reply::Integer(replicas) => format!("only {} of the {needed} nodes needed have confirmed", replicas + 1),
+        Reply::Integer(replicas) => {
+            format!("only {} of the {needed} nodes needed have confirmed", replicas + 1)
+        }
         Reply::Error(why) => why,
         _ => UNEXPECTED.to_owned(),
     };

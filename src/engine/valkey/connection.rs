@@ -1,6 +1,8 @@
-//! A plain connection to one server. Other crates' cluster clients retry silently, which would invalidate a history.
+//! A plain connection to one server. Other crates' cluster clients retry silently, which would
+//! invalidate a history.
 //!
-//! The plain connection of the `redis` crate would replace about 60 lines here, and add 30 crates to the build.
+//! The plain connection of the `redis` crate would replace about 60 lines here, and add 30 crates
+//! to the build.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -11,27 +13,31 @@ pub use redis_protocol::resp2::types::OwnedFrame as Reply;
 use kvsim_sim::api::{Error, ErrorCode};
 
 use crate::engine::adapter::{
-    Access, Endpoint, Socket, denied, describe, error, full, refused, unconfirmed, unproven, unreachable,
+    Access, Endpoint, Socket, denied, describe, error, full, refused, unconfirmed, unproven,
+    unreachable,
 };
 
-/// A connection. After an error of [`Connection::send`] or [`Connection::pipeline`] it must not be used again.
+/// A connection. After an error of [`Connection::send`] or [`Connection::pipeline`] it must not be
+/// used again.
 pub struct Connection {
     pub node: Endpoint,
     stream: Box<dyn Socket>,
 }
 
 impl Connection {
-    /// Connects, logs in if there is a password, and selects the database. At an advertised address, the server must
-    /// have the node's id.
+    /// Connects, logs in if there is a password, and selects the database. At an advertised
+    /// address, the server must have the node's id.
     pub fn open(node: &Endpoint, access: &Access) -> Result<Connection, Error> {
-        let stream = connect(&node.address, access).map_err(|failure| unreachable(node, describe(&failure)))?;
+        let stream = connect(&node.address, access)
+            .map_err(|failure| unreachable(node, describe(&failure)))?;
         let mut connection = Connection { node: node.clone(), stream };
 
         // Verify the id before sending the password, unless the server reveals it only after login.
         let is_proven = node.is_named || connection.prove()?;
         if let Some(password) = &access.password {
             let login = ["AUTH", access.user.as_deref().unwrap_or("default"), password];
-            // The reply is not shown, because a server that lacks the command repeats its arguments.
+            // The reply is not shown, because a server that lacks the command repeats its
+            // arguments.
             if let Reply::Error(_) = connection.send(&login, false)? {
                 return Err(if is_proven {
                     denied(node, "it does not accept the user or the password")
@@ -47,8 +53,13 @@ impl Connection {
         if access.database != 0 {
             match connection.send(&["SELECT", &access.database.to_string()], false)? {
                 Reply::Error(why) if why.starts_with("ERR") => {
-                    let message = format!("{} has no database {}: {why}", node.name, access.database);
-                    return Err(error(ErrorCode::Usage, message, "correct or omit the number at the end of the URL"));
+                    let message =
+                        format!("{} has no database {}: {why}", node.name, access.database);
+                    return Err(error(
+                        ErrorCode::Usage,
+                        message,
+                        "correct or omit the number at the end of the URL",
+                    ));
                 }
                 Reply::Error(why) => return Err(connection.refusal(&why)),
                 _ => {}
@@ -57,15 +68,25 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Returns true if the server has the expected id, or false if it reports none. Fails on a different id.
+    /// Returns true if the server has the expected id, or false if it reports none. Fails on a
+    /// different id.
     fn prove(&mut self) -> Result<bool, Error> {
-        let text = |reply| if let Reply::BulkString(text) = reply { String::from_utf8(text).ok() } else { None };
-        // Cluster clients always have permission for CLUSTER NODES, but may lack it for CLUSTER MYID.
+        let text = |reply| {
+            if let Reply::BulkString(text) = reply { String::from_utf8(text).ok() } else { None }
+        };
+        // Cluster clients always have permission for CLUSTER NODES, but may lack it for CLUSTER
+        // MYID.
         let nodes = self.send(&["CLUSTER", "NODES"], false)?;
         let id = match text(nodes) {
             Some(nodes) => {
-                let is_own = |line: &&str| line.split(' ').nth(2).is_some_and(|flags| flags.contains("myself"));
-                nodes.lines().find(is_own).and_then(|line| line.split(' ').next()).map(str::to_owned)
+                let is_own = |line: &&str| {
+                    line.split(' ').nth(2).is_some_and(|flags| flags.contains("myself"))
+                };
+                nodes
+                    .lines()
+                    .find(is_own)
+                    .and_then(|line| line.split(' ').next())
+                    .map(str::to_owned)
             }
             None => text(self.send(&["INFO"], false)?)
                 .filter(|info| field(info, "cluster_enabled") != Some("1"))
@@ -78,7 +99,8 @@ impl Connection {
         }
     }
 
-    /// Returns false if the server has closed the connection. A write that was sent on it would be indeterminate.
+    /// Returns false if the server has closed the connection. A write that was sent on it would be
+    /// indeterminate.
     pub fn is_open(&self) -> bool {
         let tcp = self.stream.tcp();
         let peeked = tcp.set_nonblocking(true).and_then(|()| tcp.peek(&mut [0]));
@@ -93,14 +115,16 @@ impl Connection {
         replies.pop().ok_or_else(|| unconfirmed(&self.node, UNEXPECTED, is_write))
     }
 
-    /// Sends all `commands` before waiting for a reply. On error, `replies` keeps the replies received so far.
+    /// Sends all `commands` before waiting for a reply. On error, `replies` keeps the replies
+    /// received so far.
     pub fn pipeline<W: AsRef<[u8]>>(
         &mut self,
         commands: &[impl AsRef<[W]>],
         is_write: bool,
         replies: &mut Vec<Reply>,
     ) -> Result<(), Error> {
-        self.exchange(commands, replies).map_err(|failure| unconfirmed(&self.node, describe(&failure), is_write))
+        self.exchange(commands, replies)
+            .map_err(|failure| unconfirmed(&self.node, describe(&failure), is_write))
     }
 
     /// Sends a command that writes no key. An error reply becomes an error.
@@ -113,13 +137,17 @@ impl Connection {
 
     /// Like [`Connection::ask`], for a command with a text reply.
     pub fn text(&mut self, words: &[&str]) -> Result<String, Error> {
-        self.text_if_allowed(words)?.ok_or_else(|| denied(&self.node, format!("it does not run {}", words.join(" "))))
+        self.text_if_allowed(words)?
+            .ok_or_else(|| denied(&self.node, format!("it does not run {}", words.join(" "))))
     }
 
-    /// Like [`Connection::ask`], but returns `None` if the user may not run the command, or the server lacks it.
+    /// Like [`Connection::ask`], but returns `None` if the user may not run the command, or the
+    /// server lacks it.
     pub fn ask_if_allowed(&mut self, words: &[&str]) -> Result<Option<Reply>, Error> {
         match self.send(words, false)? {
-            Reply::Error(why) if why.starts_with("NOPERM") || why.starts_with("ERR unknown") => Ok(None),
+            Reply::Error(why) if why.starts_with("NOPERM") || why.starts_with("ERR unknown") => {
+                Ok(None)
+            }
             Reply::Error(why) => Err(self.refusal(&why)),
             reply => Ok(Some(reply)),
         }
@@ -150,7 +178,11 @@ impl Connection {
         }
     }
 
-    fn exchange<W: AsRef<[u8]>>(&mut self, commands: &[impl AsRef<[W]>], replies: &mut Vec<Reply>) -> io::Result<()> {
+    fn exchange<W: AsRef<[u8]>>(
+        &mut self,
+        commands: &[impl AsRef<[W]>],
+        replies: &mut Vec<Reply>,
+    ) -> io::Result<()> {
         let mut bytes = Vec::new();
         for words in commands.iter().map(AsRef::as_ref) {
             write!(bytes, "*{}\r\n", words.len())?;
@@ -173,7 +205,9 @@ impl Connection {
                 Err(failure) if failure.kind() == ErrorKind::Interrupted => continue,
                 Err(failure) => return Err(failure),
             }
-            while let Some((reply, length)) = decode(&bytes).map_err(|_| io::Error::other(UNEXPECTED))? {
+            while let Some((reply, length)) =
+                decode(&bytes).map_err(|_| io::Error::other(UNEXPECTED))?
+            {
                 replies.push(reply);
                 if replies.len() >= commands.len() {
                     return Ok(());
@@ -190,7 +224,8 @@ pub fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
-/// Returns the id of the non-cluster server with `role` in the replication group that `info` describes.
+/// Returns the id of the non-cluster server with `role` in the replication group that `info`
+/// describes.
 ///
 /// Replicas inherit their primary's replication id, so the role is needed to tell them apart.
 pub fn replication_id(info: &str, role: &str) -> Option<String> {

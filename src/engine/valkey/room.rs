@@ -9,8 +9,12 @@ use crate::engine::adapter::{Access, Endpoint, refused};
 use crate::engine::room::{Footprint, Gauge, Space};
 
 /// The buffers of a connection count towards `maxmemory`, so even reads can evict keys.
-pub const FOOTPRINT: Footprint =
-    Footprint { per_key: 128, per_client: Some(48 << 10), keeps_revisions: false, gauge: MemoryGauge::boxed };
+pub const FOOTPRINT: Footprint = Footprint {
+    per_key: 128,
+    per_client: Some(48 << 10),
+    keeps_revisions: false,
+    gauge: MemoryGauge::boxed,
+};
 
 struct MemoryGauge {
     access: Arc<Access>,
@@ -25,7 +29,8 @@ impl MemoryGauge {
 
 impl Gauge for MemoryGauge {
     fn measure(&mut self, node: &Endpoint) -> Result<Space, Error> {
-        let mut connection = self.connection.take().map_or_else(|| Connection::open(node, &self.access), Ok)?;
+        let mut connection =
+            self.connection.take().map_or_else(|| Connection::open(node, &self.access), Ok)?;
         let info = connection.text(&["INFO"])?;
         self.connection = Some(connection);
         parse(&info).ok_or_else(|| refused(node, "it does not report its memory and a limit"))
@@ -35,12 +40,24 @@ impl Gauge for MemoryGauge {
 fn parse(info: &str) -> Option<Space> {
     let number = |name| field(info, name)?.parse::<u64>().ok();
     // Zero stands for no limit, or for an unknown one.
-    let limits = ["maxmemory", "total_system_memory"].into_iter().filter_map(number).filter(|limit| *limit > 0);
+    let limits = ["maxmemory", "total_system_memory"]
+        .into_iter()
+        .filter_map(number)
+        .filter(|limit| *limit > 0);
     let evictions = number("evicted_keys").unwrap_or(0);
-    // A line such as `db0:keys=7,expires=0`. A full hash table is replaced by one with two pointers for each key.
-    let keys = |line: &str| line.strip_prefix("db")?.split_once(":keys=")?.1.split(',').next()?.parse::<u64>().ok();
+    // A line such as `db0:keys=7,expires=0`. A full hash table is replaced by one with two pointers
+    // for each key.
+    let keys = |line: &str| {
+        line.strip_prefix("db")?.split_once(":keys=")?.1.split(',').next()?.parse::<u64>().ok()
+    };
     let leap = info.lines().filter_map(keys).max().unwrap_or(0).saturating_mul(16);
-    Some(Space { used: number("used_memory")?, limit: limits.min()?, leap, evictions, has_alarm: false })
+    Some(Space {
+        used: number("used_memory")?,
+        limit: limits.min()?,
+        leap,
+        evictions,
+        has_alarm: false,
+    })
 }
 
 #[cfg(test)]
@@ -49,7 +66,8 @@ mod tests {
 
     #[test]
     fn machine_limits_server_without_maxmemory() {
-        let limit = |lines: &str| parse(&format!("used_memory:1\r\n{lines}")).map(|space| space.limit);
+        let limit =
+            |lines: &str| parse(&format!("used_memory:1\r\n{lines}")).map(|space| space.limit);
         assert_eq!(limit("total_system_memory:900\r\nmaxmemory:50\r\n"), Some(50));
         assert_eq!(limit("total_system_memory:900\r\nmaxmemory:0\r\n"), Some(900));
         assert_eq!(limit("maxmemory:0\r\n"), None);
@@ -57,7 +75,9 @@ mod tests {
 
     #[test]
     fn growth_of_the_hash_table_is_reserved() {
-        let space = parse("used_memory:1\r\nmaxmemory:9\r\ndb0:keys=2,expires=0\r\ndb3:keys=65530,expires=0\r\n");
+        let space = parse(
+            "used_memory:1\r\nmaxmemory:9\r\ndb0:keys=2,expires=0\r\ndb3:keys=65530,expires=0\r\n",
+        );
         assert_eq!(space.map(|space| space.leap), Some(1_048_480));
     }
 }

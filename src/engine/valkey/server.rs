@@ -1,4 +1,5 @@
-//! Server information. ACLs class `INFO` as dangerous, so many users cannot run it, but anyone can run `HELLO`.
+//! Server information. ACLs class `INFO` as dangerous, so many users cannot run it, but anyone can
+//! run `HELLO`.
 
 use kvsim_sim::api::Error;
 
@@ -20,9 +21,14 @@ impl Server {
         let (mode, version, role) = match &info {
             Some(info) => {
                 // Valkey also reports the version of Redis that it is compatible with.
-                let either = |valkey, redis| field(info, valkey).or(field(info, redis)).map(str::to_owned);
+                let either =
+                    |valkey, redis| field(info, valkey).or(field(info, redis)).map(str::to_owned);
                 let role = field(info, "role").map(str::to_owned);
-                (either("server_mode", "redis_mode"), either("valkey_version", "redis_version"), role)
+                (
+                    either("server_mode", "redis_mode"),
+                    either("valkey_version", "redis_version"),
+                    role,
+                )
             }
             None => {
                 let hello = connection.ask_if_allowed(&["HELLO", "2"])?;
@@ -33,7 +39,10 @@ impl Server {
 
         if mode.as_deref() == Some("sentinel") {
             let message = format!("{} is a Sentinel, which holds no keys", connection.node.name);
-            return Err(unsupported(message, "give --connect the primary's address: SENTINEL MASTERS shows it"));
+            return Err(unsupported(
+                message,
+                "give --connect the primary's address: SENTINEL MASTERS shows it",
+            ));
         }
         let is_cluster = mode.as_deref() == Some("cluster");
         Ok(Server { info, version, is_cluster, is_replica: role.map(|role| role != "master") })

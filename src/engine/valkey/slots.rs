@@ -1,4 +1,5 @@
-//! A node's view of its cluster: which primary serves each of the 16,384 hash slots, and which nodes replicate it.
+//! A node's view of its cluster: which primary serves each of the 16,384 hash slots, and which
+//! nodes replicate it.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -19,7 +20,8 @@ pub struct SlotMap {
     pub members: Vec<Endpoint>,
     /// The shards that own slots, ordered by their first slot.
     pub shards: Vec<Shard>,
-    /// True if the node serves requests: it reaches a majority of primaries, and every slot has one.
+    /// True if the node serves requests: it reaches a majority of primaries, and every slot has
+    /// one.
     pub is_ok: bool,
     /// The number of nodes that should hold a key. `None` if the user may not see the other nodes.
     pub copies: Option<usize>,
@@ -36,7 +38,8 @@ pub struct Shard {
 }
 
 impl SlotMap {
-    /// Fetches a node's slot map and updates `access`. A server that is not in cluster mode counts as one shard.
+    /// Fetches a node's slot map and updates `access`. A server that is not in cluster mode counts
+    /// as one shard.
     pub fn fetch(connection: &mut Connection, access: &Access) -> Result<SlotMap, Error> {
         let server = Server::ask(connection)?;
         let asked = &connection.node.clone();
@@ -48,7 +51,9 @@ impl SlotMap {
             SlotMap { is_ok, ..nodes.map_or_else(|| SlotMap::alone(asked), parse) }
         } else {
             match &server.info {
-                Some(info) if server.is_replica == Some(true) => SlotMap::of_replica(info, asked, access)?,
+                Some(info) if server.is_replica == Some(true) => {
+                    SlotMap::of_replica(info, asked, access)?
+                }
                 Some(info) => SlotMap::of_primary(info, asked),
                 None => SlotMap::alone(asked),
             }
@@ -60,7 +65,8 @@ impl SlotMap {
                 [shard] => format!("its primary {}", shard.nodes[0].name),
                 _ => "the primaries of its cluster".to_owned(),
             };
-            let detour = format!("{} is a replica: writes and reads go to {primaries}", asked.address);
+            let detour =
+                format!("{} is a replica: writes and reads go to {primaries}", asked.address);
             *locked(&access.detour) = (server.is_replica == Some(true)).then_some(detour);
         }
         Ok(map)
@@ -81,14 +87,17 @@ impl SlotMap {
         let mut nodes = vec![Endpoint { id: replication_id(info, "master"), ..primary.clone() }];
         // A line such as `slave0:ip=10.0.0.2,port=6379,state=online`.
         let replica = |number| {
-            let (host, rest) = field(info, &format!("slave{number}"))?.strip_prefix("ip=")?.split_once(",port=")?;
+            let (host, rest) = field(info, &format!("slave{number}"))?
+                .strip_prefix("ip=")?
+                .split_once(",port=")?;
             Some((host, rest.split(',').next()?))
         };
         // A client that only fetches a backup has no port.
         for (host, port) in (0..).map_while(replica).filter(|(_, port)| *port != "0") {
             let address = join(host, port);
             // Replicas share an id, so trust only the first one at each address.
-            let id = replication_id(info, "slave").filter(|_| nodes[1..].iter().all(|node| node.address != address));
+            let id = replication_id(info, "slave")
+                .filter(|_| nodes[1..].iter().all(|node| node.address != address));
             nodes.push(advertised(address, id, &nodes));
         }
         SlotMap::of_shard(nodes)
@@ -100,12 +109,17 @@ impl SlotMap {
             ["master_host", "master_port", "tcp_port"].map(|name| field(info, name).unwrap_or(""));
         let id = replication_id(info, "master");
         let known = access.endpoints().into_iter().find(|node| node.id == id);
-        let primary = known.unwrap_or_else(|| advertised(join(host, port), id, std::slice::from_ref(replica)));
+        let primary = known
+            .unwrap_or_else(|| advertised(join(host, port), id, std::slice::from_ref(replica)));
         let mut connection = match Connection::open(&primary, access) {
             Err(failure)
-                if failure.code() == ErrorCode::NodeState && field(info, "master_link_status") != Some("up") =>
+                if failure.code() == ErrorCode::NodeState
+                    && field(info, "master_link_status") != Some("up") =>
             {
-                let message = format!("{} is a replica that has not synchronized with its primary", replica.name);
+                let message = format!(
+                    "{} is a replica that has not synchronized with its primary",
+                    replica.name
+                );
                 return Err(error(
                     ErrorCode::NoLeader,
                     message,
@@ -119,21 +133,30 @@ impl SlotMap {
             return Err(unproven(&primary));
         }
 
-        // The primary may know this replica by another host, and does not list it while their link is down.
+        // The primary may know this replica by another host, and does not list it while their link
+        // is down.
         let mut nodes = SlotMap::of_primary(&primary_info, &primary).members;
         let own_port = format!(":{own_port}");
         let at_address = (1..nodes.len()).find(|at| nodes[*at].address == replica.address);
-        let listed = at_address.or_else(|| (1..nodes.len()).find(|at| nodes[*at].address.ends_with(&own_port)));
+        let listed = at_address
+            .or_else(|| (1..nodes.len()).find(|at| nodes[*at].address.ends_with(&own_port)));
         let itself = Endpoint { id: replication_id(info, "slave"), ..replica.clone() };
         match listed {
             Some(at)
-                if at_address.is_some() || nodes[at + 1..].iter().all(|node| !node.address.ends_with(&own_port)) =>
+                if at_address.is_some()
+                    || nodes[at + 1..].iter().all(|node| !node.address.ends_with(&own_port)) =>
             {
                 nodes[at] = Endpoint { name: nodes[at].name.clone(), ..itself };
             }
             _ if field(info, "master_link_status") != Some("up") => nodes.push(itself),
-            // Its entry is ambiguous. Keep it as an extra member, because the URL must remain the first contact.
-            _ => return Ok(SlotMap { members: [&nodes[..], &[itself]].concat(), ..SlotMap::of_shard(nodes) }),
+            // Its entry is ambiguous. Keep it as an extra member, because the URL must remain the
+            // first contact.
+            _ => {
+                return Ok(SlotMap {
+                    members: [&nodes[..], &[itself]].concat(),
+                    ..SlotMap::of_shard(nodes)
+                });
+            }
         }
         Ok(SlotMap::of_shard(nodes))
     }
@@ -156,25 +179,35 @@ impl SlotMap {
             nodes.insert(0, primary.endpoint.clone());
             Shard { slots: primary.slots.clone(), nodes }
         };
-        let mut shards: Vec<Shard> = lines.iter().filter(|line| !line.slots.is_empty()).map(shard).collect();
+        let mut shards: Vec<Shard> =
+            lines.iter().filter(|line| !line.slots.is_empty()).map(shard).collect();
         shards.sort_by_key(|shard| *shard.slots[0].start());
 
-        // A replaced primary is listed without a shard. Count it anyway, or the quorum would shrink.
-        let replaced = lines.iter().filter(|line| line.is_down && line.primary == "-" && line.slots.is_empty()).count();
+        // A replaced primary is listed without a shard. Count it anyway, or the quorum would
+        // shrink.
+        let replaced = lines
+            .iter()
+            .filter(|line| line.is_down && line.primary == "-" && line.slots.is_empty())
+            .count();
         let sizes = || shards.iter().map(|shard| shard.nodes.len());
         let mean = (sizes().sum::<usize>() + replaced).div_ceil(shards.len().max(1));
         let copies = Some(sizes().max().unwrap_or(1).max(mean));
 
-        let receiver =
-            |(slot, id): &(u16, &str)| Some((*slot, lines.iter().find(|line| line.id == *id)?.endpoint.clone()));
-        let migrating = lines.iter().flat_map(|line| &line.migrating).filter_map(receiver).collect();
+        let receiver = |(slot, id): &(u16, &str)| {
+            Some((*slot, lines.iter().find(|line| line.id == *id)?.endpoint.clone()))
+        };
+        let migrating =
+            lines.iter().flat_map(|line| &line.migrating).filter_map(receiver).collect();
         let members = lines.iter().map(|line| line.endpoint.clone()).collect();
         SlotMap { members, shards, is_ok: false, copies, migrating }
     }
 
     /// Returns `node` with its current id. Replication ids can change, for example on restart.
     pub fn current<'a>(&'a self, node: &'a Endpoint) -> &'a Endpoint {
-        self.members.iter().find(|member| member.name == node.name && !node.is_named).unwrap_or(node)
+        self.members
+            .iter()
+            .find(|member| member.name == node.name && !node.is_named)
+            .unwrap_or(node)
     }
 
     pub fn shard_of(&self, key: &Key) -> Option<&Shard> {
@@ -211,25 +244,31 @@ impl<'a> NodeLine<'a> {
     /// Returns `None` for a node that is not a member yet.
     fn parse(line: &'a str, asked: &Endpoint, known: &[Endpoint]) -> Option<NodeLine<'a>> {
         let words: Vec<&'a str> = line.split(' ').collect();
-        let [id, address, flags, primary, _ping, _pong, _epoch, _link, slots @ ..] = &words[..] else { return None };
+        let [id, address, flags, primary, _ping, _pong, _epoch, _link, slots @ ..] = &words[..]
+        else {
+            return None;
+        };
         if flags.contains("handshake") {
             return None;
         }
 
         let address = normalized(address.split('@').next()?, asked);
-        // Local nodes are matched by address. Behind a load balancer, the URL may reach a different node each time, so
-        // `asked`'s name is reserved for the node that replied.
+        // Local nodes are matched by address. Behind a load balancer, the URL may reach a different
+        // node each time, so `asked`'s name is reserved for the node that replied.
         let is_it = |node: &&Endpoint| match &node.id {
             Some(known_id) => known_id == id,
             None => node.address == address,
         };
         let endpoint = match known.iter().filter(|node| node.name != asked.name).find(is_it) {
-            _ if flags.contains("myself") => Endpoint { id: Some((*id).to_owned()), ..asked.clone() },
+            _ if flags.contains("myself") => {
+                Endpoint { id: Some((*id).to_owned()), ..asked.clone() }
+            }
             Some(node) if node.is_named => node.clone(),
             Some(node) => Endpoint { address, ..node.clone() },
             None => advertised(address, Some((*id).to_owned()), known),
         };
-        // A slot that is being moved is listed once more, in brackets. That does not parse, and is left out.
+        // A slot that is being moved is listed once more, in brackets. That does not parse, and is
+        // left out.
         let range = |word: &&str| {
             let (first, last) = word.split_once('-').unwrap_or((word, word));
             Some(first.parse().ok()?..=last.parse().ok()?)
@@ -244,7 +283,8 @@ impl<'a> NodeLine<'a> {
     }
 }
 
-/// Returns an unverified endpoint named after its address, with a numeric suffix if that name is taken.
+/// Returns an unverified endpoint named after its address, with a numeric suffix if that name is
+/// taken.
 fn advertised(address: String, id: Option<String>, others: &[Endpoint]) -> Endpoint {
     let mut name = address.clone();
     let mut number = 1;
@@ -301,20 +341,29 @@ c localhost:7001@1 master - 0 0 3 connected 200-16383
 ";
         let map = SlotMap::parse(text, &Endpoint::named("localhost:7001", "localhost:7001"), &[]);
         let nodes = Vec::from_iter(map.members.iter().map(|node| (&*node.name, node.is_named)));
-        assert_eq!(nodes, [("localhost:7001-2", false), ("localhost:7001", true), ("localhost:7001-3", false)]);
+        assert_eq!(
+            nodes,
+            [("localhost:7001-2", false), ("localhost:7001", true), ("localhost:7001-3", false)]
+        );
     }
 
     #[test]
     fn replaced_primary_counts_as_a_copy() {
-        let text = "a :1@1 myself,master - 0 0 2 connected 0-16383\nb db:2@1 master,fail - 0 0 1 disconnected";
+        let text = "a :1@1 myself,master - 0 0 2 connected 0-16383\n\
+                    b db:2@1 master,fail - 0 0 1 disconnected";
         assert_eq!(SlotMap::parse(text, &Endpoint::named("a", "db:1"), &[]).copies, Some(2));
     }
 
     #[test]
     fn backup_client_is_no_replica() {
-        let info = "master_replid:7\nslave0:ip=a,port=0,state=online\nslave1:ip=a,port=1,x\nslave2:ip=a,port=1,x";
+        let info = "master_replid:7\nslave0:ip=a,port=0,state=online\nslave1:ip=a,port=1,x\n\
+                    slave2:ip=a,port=1,x";
         let map = SlotMap::of_primary(info, &Endpoint::named("p", "p:1"));
-        let nodes = Vec::from_iter(map.members.iter().map(|node| (&*node.name, node.id.as_deref())));
-        assert_eq!(nodes, [("p", Some("master of 7")), ("a:1", Some("slave of 7")), ("a:1-2", None)]);
+        let nodes =
+            Vec::from_iter(map.members.iter().map(|node| (&*node.name, node.id.as_deref())));
+        assert_eq!(
+            nodes,
+            [("p", Some("master of 7")), ("a:1", Some("slave of 7")), ("a:1-2", None)]
+        );
     }
 }

@@ -10,7 +10,9 @@ use crate::command::render::{ProofDiagram, operation_label};
 /// Draws a proof. The horizontal axis shows order, not elapsed time.
 pub fn violation(violation: &Proof) -> PlotImage {
     let diagram = ProofDiagram::of(violation);
-    let x = |tick: u64| LEFT + (RIGHT - LEFT) * diagram.column(tick) as f64 / diagram.ticks.len() as f64;
+    let x = |tick: u64| {
+        LEFT + (RIGHT - LEFT) * diagram.column(tick) as f64 / diagram.ticks.len() as f64
+    };
     let bottom = TOP + ROW * diagram.rows.len() as f64;
 
     let mut svg = Svg::new(RIGHT + 24.0, bottom + 30.0, &diagram.claim);
@@ -45,7 +47,10 @@ fn circumstances(operation: &RecordedOp) -> String {
     if matches!(operation.action, Action::Initial(_)) {
         return "before the first request".to_owned();
     }
-    let node = operation.node.as_ref().map_or(String::new(), |node| format!(" to {}", short(node.as_bytes(), 21)));
+    let node = operation
+        .node
+        .as_ref()
+        .map_or(String::new(), |node| format!(" to {}", short(node.as_bytes(), 21)));
     format!("client {}{node} at {} s", operation.client, precise_clock(operation.start.time))
 }
 

@@ -23,7 +23,10 @@ pub fn plots(headline: &str, plots: &[Plot]) -> String {
 pub fn plot(plot: &Plot) -> PlotImage {
     let mut sheet = Sheet::new();
     sheet.plot(plot);
-    PlotImage { title: escape::escaped(plot.title.as_bytes()), svg: sheet.finish(&plot.title).into() }
+    PlotImage {
+        title: escape::escaped(plot.title.as_bytes()),
+        svg: sheet.finish(&plot.title).into(),
+    }
 }
 
 /// A picture that grows downwards.
@@ -40,7 +43,10 @@ impl Sheet {
 
     fn finish(self, title: &str) -> String {
         let mut svg = Svg::new(RIGHT + LEFT, self.y + 20.0, &escape::escaped(title.as_bytes()));
-        svg.add("<style>.headline { font-size: 19px; font-weight: 600 } .small { font-size: 14px }</style>");
+        svg.add(
+            "<style>.headline { font-size: 19px; font-weight: 600 } .small { font-size: 14px \
+             }</style>",
+        );
         svg.add(self.body.0.trim_end());
         svg.finish()
     }
@@ -79,7 +85,12 @@ impl Sheet {
             self.band((x(*from), x(*to)), bottom, label);
         }
         for (place, label) in &layout.y_ticks {
-            self.stroke(&[(left, y(*place)), (right, y(*place))], if *place == 0.0 { AXIS } else { GRID }, 1.0, SOLID);
+            self.stroke(
+                &[(left, y(*place)), (right, y(*place))],
+                if *place == 0.0 { AXIS } else { GRID },
+                1.0,
+                SOLID,
+            );
             self.body.text((left - GAP, y(*place)), "end dim", label);
         }
         for (place, label) in &layout.x_ticks {
@@ -89,7 +100,8 @@ impl Sheet {
 
         for ((_, parts), (color, dashes)) in layout.curves.iter().zip(PENS) {
             for places in parts {
-                let points: Vec<Point> = places.iter().map(|place| (x(place.0), y(place.1))).collect();
+                let points: Vec<Point> =
+                    places.iter().map(|place| (x(place.0), y(place.1))).collect();
                 self.stroke(&points, color, 2.5, dashes);
                 if points.len() <= MAX_DOTS {
                     for point in &points {
@@ -102,13 +114,16 @@ impl Sheet {
         self.y = bottom + 50.0;
     }
 
-    /// Shades a span from the next row down to `bottom`. The label is left-aligned with it if it fits.
+    /// Shades a span from the next row down to `bottom`. The label is left-aligned with it if it
+    /// fits.
     fn band(&mut self, (from, to): (f64, f64), bottom: f64, label: &str) {
         let y = self.row(ROW);
         let top = y - ROW / 2.0;
         let label = clipped(label, 60);
         let size = format!(r#"width="{:.1}" height="{:.1}""#, (to - from).max(1.0), bottom - top);
-        self.body.add(&format!(r#"<rect x="{from:.1}" y="{top:.1}" {size} fill="{AXIS}" fill-opacity="0.2"/>"#));
+        self.body.add(&format!(
+            r#"<rect x="{from:.1}" y="{top:.1}" {size} fill="{AXIS}" fill-opacity="0.2"/>"#
+        ));
         self.body.text(((from + 4.0).min(RIGHT - width([&label])), y), "small", &label);
     }
 
@@ -127,8 +142,10 @@ impl Sheet {
     }
 
     fn stroke(&mut self, points: &[Point], color: &str, width: f64, dashes: &str) {
-        let points = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect::<Vec<_>>().join(" ");
-        let pen = format!(r#"stroke="{color}" stroke-width="{width:.1}" stroke-dasharray="{dashes}""#);
+        let points =
+            points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect::<Vec<_>>().join(" ");
+        let pen =
+            format!(r#"stroke="{color}" stroke-width="{width:.1}" stroke-dasharray="{dashes}""#);
         self.body.add(&format!(r#"<polyline points="{points}" fill="none" {pen}/>"#));
     }
 }

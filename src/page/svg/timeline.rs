@@ -1,12 +1,16 @@
-//! A whole history on a time axis: the faults, the operations of the proofs, and the requests to each node.
+//! A whole history on a time axis: the faults, the operations of the proofs, and the requests to
+//! each node.
 //!
-//! Requests are bucketed into a fixed number of columns and the rows are capped, so the image size is bounded.
+//! Requests are bucketed into a fixed number of columns and the rows are capped, so the image size
+//! is bounded.
 
 use std::collections::BTreeMap;
 
 use kvsim_core::types::Duration;
 use kvsim_sim::api::recording::PlotImage;
-use kvsim_sim::history::{Action, HistoryFault, Moment, OpStatus, Proof, RecordedHistory, RecordedOp};
+use kvsim_sim::history::{
+    Action, HistoryFault, Moment, OpStatus, Proof, RecordedHistory, RecordedOp,
+};
 
 use super::{COLORS, INK, Svg, short};
 use crate::command::findings::Scale;
@@ -32,11 +36,16 @@ pub fn timeline(history: &RecordedHistory, violations: &[Proof]) -> Option<PlotI
     sheet.axis(&axis);
     sheet.legend(most_done);
 
-    let title = if history.faults.is_empty() { "requests over time" } else { "faults and requests over time" };
+    let title = if history.faults.is_empty() {
+        "requests over time"
+    } else {
+        "faults and requests over time"
+    };
     let mut svg = Svg::new(RIGHT + LEFT, sheet.y, title);
     svg.text((24.0, 32.0), "bold", title);
     // The shade lies behind all rows, so that the eye can follow a fault down to the requests.
-    let shade = axis.spans(&history.faults).into_iter().map(|(from, to)| rectangle(from, to, TOP, bottom));
+    let shade =
+        axis.spans(&history.faults).into_iter().map(|(from, to)| rectangle(from, to, TOP, bottom));
     fill(&mut svg, SHADE, shade);
     svg.add(sheet.body.0.trim_end());
     Some(PlotImage { title: title.to_owned(), svg: svg.finish().into() })
@@ -56,13 +65,15 @@ impl TimeAxis {
     fn of(history: &RecordedHistory) -> Option<TimeAxis> {
         // Faults alone are not worth a picture.
         requests(history).next()?;
-        let of_faults = history.faults.iter().flat_map(|fault| [Some(fault.from), fault.to]).flatten();
+        let of_faults =
+            history.faults.iter().flat_map(|fault| [Some(fault.from), fault.to]).flatten();
         let moments = requests(history).flat_map(|it| [it.start, it.end]).chain(of_faults);
         let times = moments.map(|moment| moment.time.0);
         let first = times.clone().min()?;
         let last = times.max()?.max(first + 1);
 
-        // A short history late in a session would get long labels that differ only in their last digits.
+        // A short history late in a session would get long labels that differ only in their last
+        // digits.
         let second = Duration::SECOND.as_micros();
         let seconds_before = if first / 1_000 > last - first { first / second } else { 0 };
         let label = match seconds_before {
@@ -74,7 +85,8 @@ impl TimeAxis {
         let layout = PlotLayout::new(Scale::Linear, &[], &whole, 8);
         let x = |place: f64| LEFT + place * (RIGHT - LEFT);
         let (left, right, _) = layout.bands.first()?;
-        let ticks = layout.x_ticks.iter().map(|(place, label)| (x(*place), label.clone())).collect();
+        let ticks =
+            layout.x_ticks.iter().map(|(place, label)| (x(*place), label.clone())).collect();
         Some(TimeAxis { ends: (first, last), edges: (x(*left), x(*right)), ticks, label })
     }
 
@@ -139,12 +151,19 @@ fn lanes(history: &RecordedHistory, axis: &TimeAxis) -> Vec<Lane> {
     let mut lanes: BTreeMap<(usize, &str), Lane> = BTreeMap::new();
     for operation in requests(history) {
         let key = match operation.node.as_deref() {
-            Some(node) if lanes.len() < MAX_LANES || lanes.contains_key(&(node.len(), node)) => (node.len(), node),
+            Some(node) if lanes.len() < MAX_LANES || lanes.contains_key(&(node.len(), node)) => {
+                (node.len(), node)
+            }
             Some(_) => (usize::MAX - 1, "other nodes"),
             None => (usize::MAX, "no node"),
         };
         let none = [0; COLUMNS];
-        let new = || Lane { name: short(key.1.as_bytes(), 30), done: none, failed: none, indeterminate: none };
+        let new = || Lane {
+            name: short(key.1.as_bytes(), 30),
+            done: none,
+            failed: none,
+            indeterminate: none,
+        };
         let lane = lanes.entry(key).or_insert_with(new);
         let counts = match operation.outcome {
             OpStatus::Ok => &mut lane.done,
@@ -172,21 +191,29 @@ impl Sheet {
     }
 
     fn proof(&mut self, violation: &Proof, axis: &TimeAxis) {
-        let places: Vec<f64> = ProofDiagram::of(violation).rows.iter().map(|it| axis.x(it.start)).collect();
+        let places: Vec<f64> =
+            ProofDiagram::of(violation).rows.iter().map(|it| axis.x(it.start)).collect();
         let key = short(&violation.key, 40);
-        self.caption(places.first().copied().unwrap_or(LEFT), &format!("operations of the proof for key {key}"));
+        self.caption(
+            places.first().copied().unwrap_or(LEFT),
+            &format!("operations of the proof for key {key}"),
+        );
         for x in places {
             self.body.dot((x, self.y + 6.0), 6.0, INK);
         }
         self.y += 16.0;
     }
 
-    /// Draws successful requests as bars. The others get fixed-size marks, because they are often rare.
+    /// Draws successful requests as bars. The others get fixed-size marks, because they are often
+    /// rare.
     fn lane(&mut self, lane: &Lane, most_done: u64) {
-        let [done, failed, indeterminate] =
-            [lane.done, lane.failed, lane.indeterminate].map(|counts| grouped(counts.iter().sum::<u64>()));
+        let [done, failed, indeterminate] = [lane.done, lane.failed, lane.indeterminate]
+            .map(|counts| grouped(counts.iter().sum::<u64>()));
         self.y += 6.0;
-        self.caption(LEFT, &format!("{}: {done} done, {failed} failed, {indeterminate} indeterminate", lane.name));
+        self.caption(
+            LEFT,
+            &format!("{}: {done} done, {failed} failed, {indeterminate} indeterminate", lane.name),
+        );
 
         let base = self.y + BAR_HEIGHT;
         let height = |count: u64| (BAR_HEIGHT * count as f64 / most_done as f64).max(MIN_WIDTH);
@@ -204,7 +231,11 @@ impl Sheet {
             let (top, bottom) = extent(*count);
             rectangle(left, left + COLUMN_WIDTH, top, bottom)
         };
-        fill(&mut self.body, color, counts.iter().enumerate().filter(|(_, count)| **count > 0).map(column));
+        fill(
+            &mut self.body,
+            color,
+            counts.iter().enumerate().filter(|(_, count)| **count > 0).map(column),
+        );
     }
 
     fn axis(&mut self, axis: &TimeAxis) {
@@ -221,14 +252,21 @@ impl Sheet {
     fn legend(&mut self, most_done: u64) {
         let y = self.y + 12.0;
         let done = format!("done (the highest bar: {})", grouped(most_done));
-        let entries =
-            [(0.0, DONE, &*done), (290.0, FAILED, "some failed"), (440.0, INDETERMINATE, "some indeterminate")];
+        let entries = [
+            (0.0, DONE, &*done),
+            (290.0, FAILED, "some failed"),
+            (440.0, INDETERMINATE, "some indeterminate"),
+        ];
         for (indent, color, meaning) in entries {
             let x = LEFT + indent;
             fill(&mut self.body, color, [rectangle(x, x + 12.0, y - 6.0, y + 6.0)]);
             self.body.text((x + 18.0, y), "dim", meaning);
         }
-        self.body.text((LEFT, y + 24.0), "dim", "A request counts at its start. The times with a fault are shaded.");
+        self.body.text(
+            (LEFT, y + 24.0),
+            "dim",
+            "A request counts at its start. The times with a fault are shaded.",
+        );
         self.y = y + 48.0;
     }
 

@@ -39,7 +39,10 @@ fn roles_complete_after_at_sign() {
 
 #[test]
 fn flags_and_flag_values_complete() {
-    assert_eq!(offered("put a 1 --"), ["--ttl", "--consistency", "--via", "--if", "--if-absent", "--if-version"]);
+    assert_eq!(
+        offered("put a 1 --"),
+        ["--ttl", "--consistency", "--via", "--if", "--if-absent", "--if-version"]
+    );
     assert_eq!(offered("put a 1 --via n"), ["node1", "Node3"]);
     assert_eq!(offered("put --consistency quorum ap"), ["apple"], "a flag's value is no argument");
     assert_eq!(offered("removenode n --f"), ["--force"]);
@@ -69,7 +72,18 @@ fn hint_shows_remaining_arguments() {
 
 #[test]
 fn odd_input_does_not_panic() {
-    for text in ["\u{e9}", "put \u{e9}", "'", "\"", ";", "put ;", "\\", "mput", "put a --ttl", "\u{1f980} \u{1f980}"] {
+    for text in [
+        "\u{e9}",
+        "put \u{e9}",
+        "'",
+        "\"",
+        ";",
+        "put ;",
+        "\\",
+        "mput",
+        "put a --ttl",
+        "\u{1f980} \u{1f980}",
+    ] {
         offered(text);
         word_at_end(text).hint();
     }
@@ -97,6 +111,7 @@ fn completed_file_name_parses() {
     for _ in 0..2 {
         line = format!("load {}", word_at_end(&line).files()[0].1);
     }
-    let statement = crate::command::split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
+    let statement =
+        crate::command::split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
     assert_eq!(crate::command::parse(statement).unwrap().files, [file]);
 }

@@ -1,4 +1,5 @@
-//! Estimates the space that `fill` and `load` need. A guest checks its quota up front, to avoid stopping halfway.
+//! Estimates the space that `fill` and `load` need. A guest checks its quota up front, to avoid
+//! stopping halfway.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
@@ -15,7 +16,9 @@ pub fn of(command: &Command) -> Option<Demand> {
             Some(Demand::of_puts(*keys as u64, (*keys as u64).saturating_mul(FILL_BYTES)))
         }
         // `load` itself reports a file that it cannot read.
-        Command::Bulk(BulkCommand::Load { path, .. }) => Some(of_file(path).unwrap_or(Demand::of_puts(1, 0))),
+        Command::Bulk(BulkCommand::Load { path, .. }) => {
+            Some(of_file(path).unwrap_or(Demand::of_puts(1, 0)))
+        }
         _ => None,
     }
 }

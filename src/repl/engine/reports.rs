@@ -10,21 +10,29 @@ use crate::command::render::frequent_error;
 use crate::command::{Response, escape};
 use crate::engine::EngineCluster;
 
-/// Returns the first lines of a session: the engine, and the addresses at which other programs can reach it.
+/// Returns the first lines of a session: the engine, and the addresses at which other programs can
+/// reach it.
 pub fn opening(cluster: &mut EngineCluster) -> Vec<String> {
     let addresses = cluster.addresses();
     let place = match cluster.directory() {
-        Some(directory) => format!("on this machine, until the session ends; files in {}", escape::path(directory)),
+        Some(directory) => {
+            format!("on this machine, until the session ends; files in {}", escape::path(directory))
+        }
         None => format!("not started by kvsim; its own keys begin with {}", cluster.prefix),
     };
     let nodes = plural(addresses.len(), "node");
     let first = format!("{}, {nodes}, consistency {}; {place}", cluster.title(), levels(cluster));
-    let line = |(name, address): (String, String)| if name == address { name } else { format!("{name} {address}") };
+    let line = |(name, address): (String, String)| {
+        if name == address { name } else { format!("{name} {address}") }
+    };
     vec![first, Vec::from_iter(addresses.into_iter().map(line)).join(", ")]
 }
 
 fn levels(cluster: &mut EngineCluster) -> String {
-    cluster.administration().map(|administration| administration.default_levels().to_string()).unwrap_or_default()
+    cluster
+        .administration()
+        .map(|administration| administration.default_levels().to_string())
+        .unwrap_or_default()
 }
 
 pub fn removed_keys(count: u64, prefix: &str) -> String {
@@ -42,7 +50,9 @@ pub fn benchmark(
         for metrics in &report.operations {
             let OperationMetrics { kind, ok, failed, indeterminate, p50, p99, .. } = *metrics;
             let name = kind.name();
-            let time = |field, heading, time: Duration| Figure::new(field, heading, time.as_micros(), timespan(time));
+            let time = |field, heading, time: Duration| {
+                Figure::new(field, heading, time.as_micros(), timespan(time))
+            };
             if ok + failed + indeterminate > 0 {
                 rows.push(vec![
                     Figure::words("workload", "workload", workload),
@@ -50,7 +60,8 @@ pub fn benchmark(
                     Figure::count(
                         "per_second",
                         "ops/s",
-                        ok.saturating_mul(Duration::SECOND.as_micros()) / report.took.as_micros().max(1),
+                        ok.saturating_mul(Duration::SECOND.as_micros())
+                            / report.took.as_micros().max(1),
                     ),
                     time("p50_us", "p50", p50),
                     time("p99_us", "p99", p99),
@@ -60,11 +71,21 @@ pub fn benchmark(
         }
     }
 
-    let headline = format!("{} with {}, consistency {}", cluster.title(), plural(clients, "client"), levels(cluster));
-    let mut remarks =
-        vec!["Each client waits for its answer. There are 1,000 keys, and values of about 12 bytes.".to_owned()];
+    let headline = format!(
+        "{} with {}, consistency {}",
+        cluster.title(),
+        plural(clients, "client"),
+        levels(cluster)
+    );
+    let mut remarks = vec![
+        "Each client waits for its answer. There are 1,000 keys, and values of about 12 bytes."
+            .to_owned(),
+    ];
     if cluster.directory().is_some() {
-        remarks.push("The nodes and the clients share this machine, and all their traffic passes a proxy.".to_owned());
+        remarks.push(
+            "The nodes and the clients share this machine, and all their traffic passes a proxy."
+                .to_owned(),
+        );
     }
     let mut findings = with_table(headline, rows, remarks);
     if let Some((run, frequent)) = most_frequent_error(reports) {
@@ -76,7 +97,10 @@ pub fn benchmark(
 
 /// Returns the error that occurred most often within one run, with that run's index.
 pub fn most_frequent_error(reports: &[ClientsReport]) -> Option<(usize, &FrequentError)> {
-    let errors = reports.iter().enumerate().filter_map(|(run, report)| Some((run, report.frequent_error.as_ref()?)));
+    let errors = reports
+        .iter()
+        .enumerate()
+        .filter_map(|(run, report)| Some((run, report.frequent_error.as_ref()?)));
     errors.max_by_key(|(_, frequent)| frequent.count)
 }
 
@@ -91,19 +115,33 @@ pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)])
             Figure::words("engine", "engine", engine),
             Figure::words("version", "version", version),
             Figure::count("acknowledged_writes", "writes\ndone", verdict.done_writes),
-            Figure::count("indeterminate_writes", "writes\nindeterminate", verdict.indeterminate_writes),
+            Figure::count(
+                "indeterminate_writes",
+                "writes\nindeterminate",
+                verdict.indeterminate_writes,
+            ),
             Figure::count("lost_writes", "writes\nlost", verdict.anomalies.lost_writes),
-            Figure::count("unchecked_writes", "writes\nunchecked", verdict.anomalies.unchecked_writes),
+            Figure::count(
+                "unchecked_writes",
+                "writes\nunchecked",
+                verdict.anomalies.unchecked_writes,
+            ),
             Figure::count("stale_reads", "stale\nreads", verdict.anomalies.stale_reads),
             Figure::new("linearizable", "linearizable", is_linearizable, word),
         ]
     };
     let mut remarks = vec![
-        "Each row is one run on one machine. A run can show a loss, but cannot prove that there is none.".to_owned(),
+        "Each row is one run on one machine. A run can show a loss, but cannot prove that there \
+         is none."
+            .to_owned(),
     ];
-    for (engine, _, verdict) in runs.iter().filter(|(.., verdict)| verdict.anomalies.unread_keys > 0) {
+    for (engine, _, verdict) in
+        runs.iter().filter(|(.., verdict)| verdict.anomalies.unread_keys > 0)
+    {
         let keys = counted(verdict.anomalies.unread_keys, "key");
-        remarks.push(format!("On {engine}, {keys} could not be read at the end, so more writes may be lost."));
+        remarks.push(format!(
+            "On {engine}, {keys} could not be read at the end, so more writes may be lost."
+        ));
     }
     let headline = format!("the verdicts of {}", plural(runs.len(), "engine"));
     let outage = |(engine, _, verdict): &(&str, String, Verdict)| {
@@ -116,7 +154,8 @@ pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)])
     remarks.extend(left_out.iter().map(|(engine, why)| format!("{engine} is left out: {why}")));
     let fields = vec![("left_out", left_out.iter().map(|(engine, _)| *engine).collect())];
     let findings = with_table(headline, runs.iter().map(row).collect(), remarks);
-    let has_failed = !left_out.is_empty() || runs.iter().any(|(.., verdict)| verdict.is_linearizable() != Some(true));
+    let has_failed = !left_out.is_empty()
+        || runs.iter().any(|(.., verdict)| verdict.is_linearizable() != Some(true));
     Response::Findings(Box::new(Findings { fields, has_failed, ..findings }))
 }
 

@@ -1,7 +1,8 @@
-//! Parses chapters. A chapter is an ordinary script with marked comments, so `kvsim run` can run it too.
+//! Parses chapters. A chapter is an ordinary script with marked comments, so `kvsim run` can run it
+//! too.
 //!
-//! The guide describes the marks: [`demo`](crate::guide::demo), and [`lessons`](crate::guide::lessons) for questions
-//! and exercises.
+//! The guide describes the marks: [`demo`](crate::guide::demo), and
+//! [`lessons`](crate::guide::lessons) for questions and exercises.
 
 use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 use kvsim_sim::cluster::ClusterConfig;
@@ -60,7 +61,8 @@ pub struct Exercise {
 pub struct AllowedCommand {
     /// The name of the command.
     pub name: &'static str,
-    /// The required arguments. An uppercase word is a wildcard, and an empty list allows any arguments.
+    /// The required arguments. An uppercase word is a wildcard, and an empty list allows any
+    /// arguments.
     arguments: Vec<String>,
 }
 
@@ -74,7 +76,8 @@ impl AllowedCommand {
                 let mut words = form.split_whitespace();
                 let Some(name) = words.next() else { continue };
                 let name = grammar::find(name).ok_or(format!("there is no command '{name}'"))?.name;
-                allowed.push(AllowedCommand { name, arguments: words.map(str::to_owned).collect() });
+                allowed
+                    .push(AllowedCommand { name, arguments: words.map(str::to_owned).collect() });
             }
         }
         Ok(allowed)
@@ -83,7 +86,11 @@ impl AllowedCommand {
     fn accepts(&self, name: &str, arguments: &[&str]) -> bool {
         let is_placeholder = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase());
         let has_form = self.arguments.len() == arguments.len()
-            && self.arguments.iter().zip(arguments).all(|(wanted, given)| wanted == given || is_placeholder(wanted));
+            && self
+                .arguments
+                .iter()
+                .zip(arguments)
+                .all(|(wanted, given)| wanted == given || is_placeholder(wanted));
         self.name == name && (self.arguments.is_empty() || has_form)
     }
 
@@ -103,13 +110,15 @@ impl AllowedCommand {
 impl Exercise {
     /// Returns true if the command `name` may change the cluster with these arguments.
     pub(crate) fn allows(&self, name: &str, arguments: &[&str]) -> bool {
-        self.allowed.is_empty() || self.allowed.iter().any(|allowed| allowed.accepts(name, arguments))
+        self.allowed.is_empty()
+            || self.allowed.iter().any(|allowed| allowed.accepts(name, arguments))
     }
 
     /// Returns the allowed commands, separated by commas.
     pub(crate) fn allowed_commands(&self) -> String {
         // Omit specific forms if the bare name is allowed. They exist only as buttons for the page.
-        let needed = self.allowed.iter().filter(|it| it.arguments.is_empty() || !self.allows(it.name, &[]));
+        let needed =
+            self.allowed.iter().filter(|it| it.arguments.is_empty() || !self.allows(it.name, &[]));
         needed.map(AllowedCommand::text).collect::<Vec<_>>().join(", ")
     }
 
@@ -118,7 +127,11 @@ impl Exercise {
         if self.allowed.is_empty() {
             return self.text.clone();
         }
-        format!("{} (Commands: {}; show, advance and back always work.)", self.text, self.allowed_commands())
+        format!(
+            "{} (Commands: {}; show, advance and back always work.)",
+            self.text,
+            self.allowed_commands()
+        )
     }
 }
 
@@ -132,15 +145,18 @@ impl ChapterStep {
         }
     }
 
-    /// Converts the step to a recording event. Command lines have none, because they are recorded when they run.
+    /// Converts the step to a recording event. Command lines have none, because they are recorded
+    /// when they run.
     pub(crate) fn event(&self) -> Option<RecordedEvent> {
         Some(match self.clone() {
             ChapterStep::Say(text) => RecordedEvent::Say { text, conclusion: false },
             ChapterStep::Conclude(text) => RecordedEvent::Say { text, conclusion: true },
             ChapterStep::Question(question) => RecordedEvent::Question(question),
-            ChapterStep::Exercise(exercise) => {
-                RecordedEvent::Exercise { text: exercise.task(), hint: exercise.hint, solution: exercise.solution }
-            }
+            ChapterStep::Exercise(exercise) => RecordedEvent::Exercise {
+                text: exercise.task(),
+                hint: exercise.hint,
+                solution: exercise.solution,
+            },
             ChapterStep::Type(..) => return None,
         })
     }
@@ -152,10 +168,17 @@ impl ChapterStep {
             ChapterStep::Conclude(text) => vec![format!("=> {text}")],
             ChapterStep::Type(line, _) => vec![format!("kvsim> {line}")],
             ChapterStep::Question(question) => {
-                let choices = ('a'..).zip(&question.choices).map(|(letter, choice)| format!("  {letter}) {choice}"));
-                [String::new(), format!("Question: {}", question.text)].into_iter().chain(choices).collect()
+                let choices = ('a'..)
+                    .zip(&question.choices)
+                    .map(|(letter, choice)| format!("  {letter}) {choice}"));
+                [String::new(), format!("Question: {}", question.text)]
+                    .into_iter()
+                    .chain(choices)
+                    .collect()
             }
-            ChapterStep::Exercise(exercise) => vec![String::new(), format!("Exercise: {}", exercise.task())],
+            ChapterStep::Exercise(exercise) => {
+                vec![String::new(), format!("Exercise: {}", exercise.task())]
+            }
         }
     }
 }
@@ -184,9 +207,15 @@ impl Chapter {
         let text = text.to_owned();
 
         match (mark, self.steps.last_mut()) {
-            ("#:" | "#=", Some(Step::Say(begun) | Step::Conclude(begun))) if has_same_mark => append(begun),
-            ("# question:", Some(Step::Question(question))) if has_same_mark => append(&mut question.text),
-            ("# exercise:", Some(Step::Exercise(exercise))) if has_same_mark => append(&mut exercise.text),
+            ("#:" | "#=", Some(Step::Say(begun) | Step::Conclude(begun))) if has_same_mark => {
+                append(begun)
+            }
+            ("# question:", Some(Step::Question(question))) if has_same_mark => {
+                append(&mut question.text)
+            }
+            ("# exercise:", Some(Step::Exercise(exercise))) if has_same_mark => {
+                append(&mut exercise.text)
+            }
             ("# with:", _) if self.continues => {
                 return Err("`# with:` cannot change the cluster of a continued chapter".to_owned());
             }
@@ -194,23 +223,35 @@ impl Chapter {
             ("#:", _) => self.steps.push(Step::Say(text)),
             ("#=", _) => self.steps.push(Step::Conclude(text)),
             ("# question:", _) => {
-                self.steps.push(Step::Question(QuizQuestion { text, correct: NOT_GIVEN, ..QuizQuestion::default() }));
+                self.steps.push(Step::Question(QuizQuestion {
+                    text,
+                    correct: NOT_GIVEN,
+                    ..QuizQuestion::default()
+                }));
             }
-            ("# exercise:", _) => self.steps.push(Step::Exercise(Exercise { text, ..Exercise::default() })),
+            ("# exercise:", _) => {
+                self.steps.push(Step::Exercise(Exercise { text, ..Exercise::default() }))
+            }
             ("# wrong:", Some(Step::Question(question))) => question.choices.push(text),
             ("# right:", Some(Step::Question(question))) if question.correct == NOT_GIVEN => {
                 question.correct = question.choices.len();
                 question.choices.push(text);
             }
-            ("# right:", Some(Step::Question(_))) => return Err("a question has only one right answer".to_owned()),
+            ("# right:", Some(Step::Question(_))) => {
+                return Err("a question has only one right answer".to_owned());
+            }
             ("# why:", Some(Step::Question(question))) => append(&mut question.why),
-            ("# goal:", Some(Step::Exercise(exercise))) => exercise.goals.push(ExerciseGoal::parse(&text)?),
+            ("# goal:", Some(Step::Exercise(exercise))) => {
+                exercise.goals.push(ExerciseGoal::parse(&text)?)
+            }
             ("# hint:", Some(Step::Exercise(exercise))) => append(&mut exercise.hint),
             ("# solution:", Some(Step::Exercise(exercise))) => exercise.solution.push(text),
             ("# allowed:", Some(Step::Exercise(exercise))) => {
                 exercise.allowed.extend(AllowedCommand::parse_all(&text)?);
             }
-            ("# wrong:" | "# right:" | "# why:", _) => return Err(format!("`{mark}` has to follow `# question:`")),
+            ("# wrong:" | "# right:" | "# why:", _) => {
+                return Err(format!("`{mark}` has to follow `# question:`"));
+            }
             _ => return Err(format!("`{mark}` has to follow `# exercise:`")),
         }
         Ok(())
@@ -235,8 +276,12 @@ pub(crate) fn first_on_cluster(chapters: &[Chapter], index: usize) -> usize {
 
 /// Returns true if a script has a question, an exercise or several chapters.
 pub(crate) fn is_lesson(script: &str) -> bool {
-    let count =
-        |mark| script.lines().filter(|line| line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with(mark)).count();
+    let count = |mark| {
+        script
+            .lines()
+            .filter(|line| line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with(mark))
+            .count()
+    };
     count("# question:") + count("# exercise:") > 0 || count("# chapter:") > 1
 }
 
@@ -245,11 +290,13 @@ pub(crate) fn hides_answers(line: &str) -> bool {
     line.ends_with("# answers not shown")
 }
 
-/// Returns the mark that a comment resembles. A misspelt goal would count as a comment, and let wrong solutions pass.
+/// Returns the mark that a comment resembles. A misspelt goal would count as a comment, and let
+/// wrong solutions pass.
 fn misspelt_mark(comment: &str) -> Option<&'static str> {
     let word = comment.strip_prefix('#')?.split_once(':')?.0.trim().to_lowercase();
     // The marks `#:` and `#=` have no name that could be misspelt.
-    let is_near = |name: &str| name.len() > 1 && strsim::osa_distance(&word, name) <= name.len() / 3;
+    let is_near =
+        |name: &str| name.len() > 1 && strsim::osa_distance(&word, name) <= name.len() / 3;
     MARKS.into_iter().find(|mark| is_near(mark.trim_matches(['#', ' ', ':'])))
 }
 
@@ -258,7 +305,11 @@ fn misspelt_mark(comment: &str) -> Option<&'static str> {
 /// # Errors
 /// Returns a description of the first error, with its line number.
 pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter>, String> {
-    let new = |title: &str| Chapter { title: title.to_owned(), access: access.clone(), ..Chapter::default() };
+    let new = |title: &str| Chapter {
+        title: title.to_owned(),
+        access: access.clone(),
+        ..Chapter::default()
+    };
     let mut chapters = Vec::new();
     let mut chapter = new(name);
     let mut last_mark = None;
@@ -274,16 +325,25 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
                 chapter.title = title.to_owned();
                 chapter.continues = false;
             }
-            Some(("# chapter:", title)) => chapters.push(std::mem::replace(&mut chapter, new(title))),
+            Some(("# chapter:", title)) => {
+                chapters.push(std::mem::replace(&mut chapter, new(title)))
+            }
             Some(("# continue:", _)) if chapter.steps.is_empty() => {
                 return Err(located("`# continue:` has to follow a chapter".to_owned()));
             }
             Some(("# continue:", title)) => {
-                chapters.push(std::mem::replace(&mut chapter, Chapter { continues: true, ..new(title) }));
+                chapters.push(std::mem::replace(
+                    &mut chapter,
+                    Chapter { continues: true, ..new(title) },
+                ));
             }
-            Some((mark, text)) => chapter.add(mark, text, last_mark == Some(mark)).map_err(located)?,
+            Some((mark, text)) => {
+                chapter.add(mark, text, last_mark == Some(mark)).map_err(located)?
+            }
             None if is_lesson && let Some(mark) = misspelt_mark(line) => {
-                return Err(located(format!("this comment looks like `{mark}`, which has to be written exactly so")));
+                return Err(located(format!(
+                    "this comment looks like `{mark}`, which has to be written exactly so"
+                )));
             }
             None if line.is_empty() || line.starts_with('#') => {}
             None => chapter.steps.push(ChapterStep::Type(line.to_owned(), hides_answers(line))),
@@ -303,7 +363,9 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
             ChapterStep::Question(QuizQuestion { text, choices, correct, .. })
                 if *correct == NOT_GIVEN || !(2..=26).contains(&choices.len()) =>
             {
-                return Err(format!("the question '{text}' needs one `# right:` and 1 to 25 `# wrong:`"));
+                return Err(format!(
+                    "the question '{text}' needs one `# right:` and 1 to 25 `# wrong:`"
+                ));
             }
             ChapterStep::Exercise(Exercise { text, goals, .. }) if goals.is_empty() => {
                 return Err(format!("the exercise '{text}' needs a `# goal:`"));
@@ -316,8 +378,8 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
 
 #[rustfmt::skip]
 const MARKS: [&str; 14] = [
-    "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:", "# wrong:", "# why:",
-    "# exercise:", "# allowed:", "# goal:", "# hint:", "# solution:",
+    "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:", "# wrong:",
+    "# why:", "# exercise:", "# allowed:", "# goal:", "# hint:", "# solution:",
 ];
 /// Placeholder until `# right:` is parsed.
 const NOT_GIVEN: usize = usize::MAX;

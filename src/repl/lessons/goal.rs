@@ -46,20 +46,31 @@ type NamedCounter = (&'static str, &'static str, fn(&Cluster) -> u64);
 
 const COUNTERS: [NamedCounter; 11] = [
     ("reads", "successful reads", |cluster| succeeded(cluster, &[OperationKind::Get])),
-    ("writes", "acknowledged writes", |cluster| succeeded(cluster, &[OperationKind::Put, OperationKind::Delete])),
-    ("commits", "committed transactions", |cluster| succeeded(cluster, &[OperationKind::Transaction])),
+    ("writes", "acknowledged writes", |cluster| {
+        succeeded(cluster, &[OperationKind::Put, OperationKind::Delete])
+    }),
+    ("commits", "committed transactions", |cluster| {
+        succeeded(cluster, &[OperationKind::Transaction])
+    }),
     ("failed", "failed requests", |cluster| {
         let counts = cluster.world_view().operation_counts();
         counts.failed + counts.indeterminate
     }),
     ("stale_reads", "stale reads", |cluster| cluster.world_view().stale_reads()),
     ("lost_writes", "lost writes", |cluster| {
-        cluster.inspect().metrics().lost_to_conflict.count + cluster.inspect().metrics().lost_to_skew.count
+        cluster.inspect().metrics().lost_to_conflict.count
+            + cluster.inspect().metrics().lost_to_skew.count
     }),
-    ("lost_to_skew", "writes lost to clock skew", |cluster| cluster.inspect().metrics().lost_to_skew.count),
-    ("hints_delivered", "delivered hints", |cluster| cluster.inspect().metrics().hints.ended(HintOutcome::Delivered)),
+    ("lost_to_skew", "writes lost to clock skew", |cluster| {
+        cluster.inspect().metrics().lost_to_skew.count
+    }),
+    ("hints_delivered", "delivered hints", |cluster| {
+        cluster.inspect().metrics().hints.ended(HintOutcome::Delivered)
+    }),
     ("read_repairs", "read repairs", |cluster| cluster.inspect().metrics().read_repairs),
-    ("cache_misses", "cache misses", |cluster| cluster.inspect().nodes().iter().map(|node| node.cache_misses).sum()),
+    ("cache_misses", "cache misses", |cluster| {
+        cluster.inspect().nodes().iter().map(|node| node.cache_misses).sum()
+    }),
     ("terms", "new election terms", |cluster| cluster.inspect().leader().term),
 ];
 
@@ -87,7 +98,8 @@ impl Baseline {
     fn moved(&self, cluster: &Cluster) -> f64 {
         // The copies of a key that was created after the baseline are new, but have not moved.
         let keys: BTreeSet<_> = self.copies.iter().map(|(key, _)| key).collect();
-        let moved = copies(cluster).difference(&self.copies).filter(|(key, _)| keys.contains(key)).count();
+        let moved =
+            copies(cluster).difference(&self.copies).filter(|(key, _)| keys.contains(key)).count();
         100.0 * moved as f64 / self.copies.len().max(1) as f64
     }
 }
@@ -96,7 +108,9 @@ impl ExerciseGoal {
     /// Parses `MEASURE COMPARISON VALUE`. Returns an error message if the goal is invalid.
     pub(super) fn parse(text: &str) -> Result<ExerciseGoal, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
-        let [measure @ .., comparison, wanted] = words.as_slice() else { return Err(FORM.to_owned()) };
+        let [measure @ .., comparison, wanted] = words.as_slice() else {
+            return Err(FORM.to_owned());
+        };
         let (accepts, must): (fn(Ordering) -> bool, _) = match *comparison {
             "=" => (Ordering::is_eq, "must be"),
             "!=" => (Ordering::is_ne, "must not be"),
@@ -107,24 +121,38 @@ impl ExerciseGoal {
             _ => return Err(FORM.to_owned()),
         };
 
-        let gauge = |things: &str, count: fn(&Cluster) -> usize| (Measure::Gauge(count), format!("number of {things}"));
+        let gauge = |things: &str, count: fn(&Cluster) -> usize| {
+            (Measure::Gauge(count), format!("number of {things}"))
+        };
         let (measure, subject) = match *measure {
             [name] if let Some(at) = COUNTERS.iter().position(|(known, ..)| *known == name) => {
                 (Measure::Counter(at), format!("number of {}", COUNTERS[at].1))
             }
             ["nodes"] => gauge("nodes", |cluster| cluster.inspect().ring().owners.len()),
-            ["nodes_down"] => gauge("nodes that are down", |cluster| cluster.world_view().down_nodes().len()),
+            ["nodes_down"] => {
+                gauge("nodes that are down", |cluster| cluster.world_view().down_nodes().len())
+            }
             ["faults"] => gauge("active faults", |cluster| cluster.inspect().faults().len()),
-            ["orphaned_commits"] => gauge("commits that have an intent and a dead coordinator", orphaned_commits),
-            ["seconds"] => (Measure::Seconds, "number of virtual seconds that have passed".to_owned()),
+            ["orphaned_commits"] => {
+                gauge("commits that have an intent and a dead coordinator", orphaned_commits)
+            }
+            ["seconds"] => {
+                (Measure::Seconds, "number of virtual seconds that have passed".to_owned())
+            }
             ["sync"] => (Measure::Sync, "sync policy".to_owned()),
-            ["cached", key, "on", node] => return ExerciseGoal::cached(key, node, comparison, wanted),
+            ["cached", key, "on", node] => {
+                return ExerciseGoal::cached(key, node, comparison, wanted);
+            }
             ["moved"] => (Measure::Moved, "share of moved copies".to_owned()),
             ["largest_share"] => (Measure::LargestShare, "largest share of the ring".to_owned()),
-            ["goodput"] => (Measure::Goodput, "successes per second of the last clients".to_owned()),
+            ["goodput"] => {
+                (Measure::Goodput, "successes per second of the last clients".to_owned())
+            }
             ["leader"] => (Measure::Leader, "leader".to_owned()),
             ["primary", "of", key] => (Measure::Primary(key.to_owned()), measure.join(" ")),
-            ["value", "of", key, "on", node] => (Measure::Value(key.to_owned(), node.to_owned()), measure.join(" ")),
+            ["value", "of", key, "on", node] => {
+                (Measure::Value(key.to_owned(), node.to_owned()), measure.join(" "))
+            }
             _ => return Err(format!("there is no measure '{}'", measure.join(" "))),
         };
 
@@ -139,7 +167,12 @@ impl ExerciseGoal {
         })
     }
 
-    fn cached(key: &str, node: &str, comparison: &str, wanted: &str) -> Result<ExerciseGoal, String> {
+    fn cached(
+        key: &str,
+        node: &str,
+        comparison: &str,
+        wanted: &str,
+    ) -> Result<ExerciseGoal, String> {
         let must = match (comparison, wanted) {
             ("=", "yes") => "must",
             ("=", "no") => "must not",
@@ -184,7 +217,11 @@ impl Measure {
     fn is_number(&self) -> bool {
         !matches!(
             self,
-            Measure::Sync | Measure::Leader | Measure::Primary(_) | Measure::Value(..) | Measure::Cached(..)
+            Measure::Sync
+                | Measure::Leader
+                | Measure::Primary(_)
+                | Measure::Value(..)
+                | Measure::Cached(..)
         )
     }
 
@@ -196,23 +233,40 @@ impl Measure {
                 count(cluster).saturating_sub(baseline.counters[*at]).to_string()
             }
             Measure::Gauge(gauge) => gauge(cluster).to_string(),
-            Measure::Seconds => format!("{:.3}", cluster.now().since(baseline.time).as_micros() as f64 / 1e6),
+            Measure::Seconds => {
+                format!("{:.3}", cluster.now().since(baseline.time).as_micros() as f64 / 1e6)
+            }
             Measure::Sync => cluster.config().sync.name().to_owned(),
             Measure::Cached(key, node) => {
                 let values = cluster.inspect().cache_report(node, usize::MAX).ok()?.newest;
-                if values.iter().any(|cached| cached.key.bytes() == key.as_bytes()) { "yes" } else { "no" }.to_owned()
+                if values.iter().any(|cached| cached.key.bytes() == key.as_bytes()) {
+                    "yes"
+                } else {
+                    "no"
+                }
+                .to_owned()
             }
             Measure::Moved => format!("{:.1}%", baseline.moved(cluster)),
             Measure::LargestShare => {
-                let largest = cluster.inspect().ring().owners.iter().map(|owner| owner.primary).reduce(f64::max)?;
+                let largest = cluster
+                    .inspect()
+                    .ring()
+                    .owners
+                    .iter()
+                    .map(|owner| owner.primary)
+                    .reduce(f64::max)?;
                 format!("{:.1}%", 100.0 * largest)
             }
-            Measure::Goodput => format!("{:.0}", cluster.inspect().workload().goodput_after(baseline.client_runs)?),
-            Measure::Leader => cluster.inspect().leader().leader?,
-            Measure::Primary(key) => cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?,
-            Measure::Value(key, node) => {
-                cluster.peek(node, key.as_bytes())?.map_or("(nil)".to_owned(), |value| escape::abbreviated(&value))
+            Measure::Goodput => {
+                format!("{:.0}", cluster.inspect().workload().goodput_after(baseline.client_runs)?)
             }
+            Measure::Leader => cluster.inspect().leader().leader?,
+            Measure::Primary(key) => {
+                cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?
+            }
+            Measure::Value(key, node) => cluster
+                .peek(node, key.as_bytes())?
+                .map_or("(nil)".to_owned(), |value| escape::abbreviated(&value)),
         })
     }
 }
@@ -222,13 +276,27 @@ fn number(text: &str) -> Option<f64> {
 }
 
 fn succeeded(cluster: &Cluster, kinds: &[OperationKind]) -> u64 {
-    cluster.inspect().metrics().operations.iter().filter(|it| kinds.contains(&it.kind)).map(|it| it.ok).sum()
+    cluster
+        .inspect()
+        .metrics()
+        .operations
+        .iter()
+        .filter(|it| kinds.contains(&it.kind))
+        .map(|it| it.ok)
+        .sum()
 }
 
-/// Counts the commits in flight whose coordinator has died after a replica stored one of their intents.
+/// Counts the commits in flight whose coordinator has died after a replica stored one of their
+/// intents.
 fn orphaned_commits(cluster: &Cluster) -> usize {
-    let has_intent = |request: &InFlightReport| request.intents.iter().any(|intent| !intent.nodes.is_empty());
-    cluster.inspect().requests_in_flight().iter().filter(|request| request.is_orphan && has_intent(request)).count()
+    let has_intent =
+        |request: &InFlightReport| request.intents.iter().any(|intent| !intent.nodes.is_empty());
+    cluster
+        .inspect()
+        .requests_in_flight()
+        .iter()
+        .filter(|request| request.is_orphan && has_intent(request))
+        .count()
 }
 
 /// Returns each key with each of its replicas.

@@ -1,8 +1,8 @@
 //! Runs a lesson in its own session.
 //!
-//! A lesson runs until it reaches a question or an exercise, and then the user's driver reads input as usual. It
-//! therefore works the same way at the prompt, in a pipe and in the browser. The demo is a lesson that never waits
-//! within a chapter.
+//! A lesson runs until it reaches a question or an exercise, and then the user's driver reads input
+//! as usual. It therefore works the same way at the prompt, in a pipe and in the browser. The demo
+//! is a lesson that never waits within a chapter.
 
 use std::rc::Rc;
 use std::{io, mem};
@@ -14,7 +14,9 @@ use super::goal::Baseline;
 use super::{LESSON_SEED, MAX_WIDTH};
 use crate::command::grammar::{self, HelpSubject, SessionCommand, TimeCommand, TransactionCommand};
 use crate::command::wrap::fold;
-use crate::command::{Command, CommandError, CommandResult, Effect, FileAccess, ParsedCommand, Response, UsageError};
+use crate::command::{
+    Command, CommandError, CommandResult, Effect, FileAccess, ParsedCommand, Response, UsageError,
+};
 use crate::repl::console::{Console, Ran};
 use crate::repl::driver::{Driver, not_here};
 use crate::repl::input::{Input, parse_line};
@@ -29,7 +31,8 @@ pub struct Lesson {
     pub is_over: bool,
     pub(super) course: Course,
     pub(super) chapter: usize,
-    /// The index of the step that is waiting for the user, or past the last step at the end of a chapter.
+    /// The index of the step that is waiting for the user, or past the last step at the end of a
+    /// chapter.
     pub(super) step: usize,
     baseline: Baseline,
     attempt: Attempt,
@@ -72,17 +75,24 @@ impl Course {
         let chapters = Rc::clone(&self.chapters);
         let first = chapters::first_on_cluster(&chapters, chapter);
         let config = chapters[first].config(self.seed);
-        let options = SessionOptions { nodes: Some(config.nodes), config, ..SessionOptions::default() };
-        let (mut simulation, _) = Simulation::open(&options, None, self.records, console.interrupt.clone())?;
+        let options =
+            SessionOptions { nodes: Some(config.nodes), config, ..SessionOptions::default() };
+        let (mut simulation, _) =
+            Simulation::open(&options, None, self.records, console.interrupt.clone())?;
         simulation.title.clone_from(&chapters[first].title);
         console.last_key = None;
 
         let baseline = Baseline::of(simulation.cluster());
         let session = Session::Simulated(Box::new(simulation));
         let attempt = Attempt::default();
-        let mut lesson = Lesson { session, is_over: false, course: self, chapter, step: 0, baseline, attempt };
+        let mut lesson =
+            Lesson { session, is_over: false, course: self, chapter, step: 0, baseline, attempt };
         // The chapter needs the state that the earlier chapters on its cluster leave behind.
-        for line in chapters[first..chapter].iter().flat_map(|earlier| &earlier.steps).flat_map(Step::commands) {
+        for line in chapters[first..chapter]
+            .iter()
+            .flat_map(|earlier| &earlier.steps)
+            .flat_map(Step::commands)
+        {
             lesson.run_own_line(line, true, console)?;
         }
         lesson.play_chapter(chapter, console)?;
@@ -98,7 +108,8 @@ impl Lesson {
         records: bool,
         console: &mut Console,
     ) -> Result<Lesson, CommandError> {
-        Course { chapters: chapters.into(), seed: LESSON_SEED, is_demo: false, records }.open(chapter, console)
+        Course { chapters: chapters.into(), seed: LESSON_SEED, is_demo: false, records }
+            .open(chapter, console)
     }
 
     /// Runs a student's statement, and continues the lesson if that solves the exercise.
@@ -114,8 +125,10 @@ impl Lesson {
             self.attempt.has_acted |= parsed.effect != Effect::Looks;
             Ok(())
         });
-        let asks_for_help =
-            matches!(input.command(), Some(Command::Session(SessionCommand::Help { about: HelpSubject::Basics })));
+        let asks_for_help = matches!(
+            input.command(),
+            Some(Command::Session(SessionCommand::Help { about: HelpSubject::Basics }))
+        );
         let ran = console.run(&mut self.session, input, driver)?;
         // The lesson's next steps may take long.
         console.output.flush()?;
@@ -123,11 +136,15 @@ impl Lesson {
         if asks_for_help {
             self.say(LESSON_COMMANDS, console)?;
         }
-        // A hyphen does not end a word: a flag such as `--consistency` is not the command of that name.
+        // A hyphen does not end a word: a flag such as `--consistency` is not the command of that
+        // name.
         if let Some(hint) = ran.error.as_ref().and_then(|error| error.diagnostic().hint)
             && let Some(name) = hint.split([' ', ',', ';', ':']).find(|word| self.refuses(word))
         {
-            self.say(&format!("This exercise does not allow {name}. To start over, type again."), console)?;
+            self.say(
+                &format!("This exercise does not allow {name}. To start over, type again."),
+                console,
+            )?;
         }
         if ran.flow == Flow::Continue {
             self.check_exercise(console)?;
@@ -135,7 +152,8 @@ impl Lesson {
         Ok(ran)
     }
 
-    /// Handles an answer to a question, or a lesson command such as `hint` or `next`. Returns false for other input.
+    /// Handles an answer to a question, or a lesson command such as `hint` or `next`. Returns false
+    /// for other input.
     pub fn on_word(&mut self, text: &str, console: &mut Console) -> Result<bool, CommandError> {
         use LessonWord::{Again, Choice, Hint, Leave, Next, Solution};
         let Some(word) = self.parse_word(text) else { return Ok(false) };
@@ -144,14 +162,23 @@ impl Lesson {
             (Choice(at), Some(Step::Question(question))) if at < question.choices.len() => {
                 self.reveal(&question, Some(at), console)?;
             }
-            (Next | Solution, Some(Step::Question(question))) => self.reveal(&question, None, console)?,
+            (Next | Solution, Some(Step::Question(question))) => {
+                self.reveal(&question, None, console)?
+            }
             (Hint, Some(Step::Exercise(Exercise { hint, .. }))) => {
                 let missing = self.unmet_goals().join(", and ");
                 self.reset_attempt();
-                self.say(format!("{hint} To solve it, {missing}. To start over, type again.").trim_start(), console)?;
+                self.say(
+                    format!("{hint} To solve it, {missing}. To start over, type again.")
+                        .trim_start(),
+                    console,
+                )?;
             }
             (Hint, Some(Step::Question(_))) => {
-                self.say("A question has no hint. Type a letter, or next for the answer.", console)?;
+                self.say(
+                    "A question has no hint. Type a letter, or next for the answer.",
+                    console,
+                )?;
             }
             (Again, Some(Step::Exercise(_))) => {
                 self.simulation().return_to_checkpoint()?;
@@ -168,7 +195,9 @@ impl Lesson {
                 self.check_exercise(console)?;
             }
             (Next, Some(_)) => self.play_from(self.step + 1, console)?,
-            (Next, None) if self.has_next_chapter() => self.go_to_chapter(self.chapter + 1, console)?,
+            (Next, None) if self.has_next_chapter() => {
+                self.go_to_chapter(self.chapter + 1, console)?
+            }
             (Again, _) => self.go_to_chapter(self.chapter, console)?,
             (Next | Leave, _) => {
                 self.is_over = true;
@@ -179,23 +208,29 @@ impl Lesson {
         Ok(true)
     }
 
-    /// Reports the unmet goals after a student's line, if their values changed or several lines have left them
-    /// unchanged.
+    /// Reports the unmet goals after a student's line, if their values changed or several lines
+    /// have left them unchanged.
     pub fn report_attempt(&mut self, console: &mut Console) -> io::Result<()> {
         if !mem::take(&mut self.attempt.has_acted) {
             return Ok(());
         }
         let missing = self.unmet_goals();
         self.attempt.silent_lines += 1;
-        if missing.is_empty() || (missing == self.attempt.known_goals && self.attempt.silent_lines <= MAX_SILENT_LINES)
+        if missing.is_empty()
+            || (missing == self.attempt.known_goals
+                && self.attempt.silent_lines <= MAX_SILENT_LINES)
         {
             return Ok(());
         }
 
         self.reset_attempt();
         let missing = missing.join(", and ");
-        let back = if self.simulation().can_go_back() { "back to undo the last change, or " } else { "" };
-        self.say(&format!("Not solved yet: {missing}. If you are stuck, use {back}again to start over."), console)
+        let back =
+            if self.simulation().can_go_back() { "back to undo the last change, or " } else { "" };
+        self.say(
+            &format!("Not solved yet: {missing}. If you are stuck, use {back}again to start over."),
+            console,
+        )
     }
 
     /// Continues the lesson if its exercise is solved.
@@ -212,13 +247,19 @@ impl Lesson {
         // Ignore aliases such as `set`, which appear in hints as ordinary words.
         let spec = grammar::find(name).filter(|spec| spec.name == name);
         let (Some(exercise), Some(spec)) = (self.exercise(), spec) else { return false };
-        let is_listed = exercise.allowed.is_empty() || exercise.allowed.iter().any(|allowed| allowed.name == spec.name);
+        let is_listed = exercise.allowed.is_empty()
+            || exercise.allowed.iter().any(|allowed| allowed.name == spec.name);
         !is_listed && matches!(spec.effect, Effect::Reads | Effect::Writes)
     }
 
-    /// Returns the words of each command that the current exercise allows. An empty list allows all commands.
+    /// Returns the words of each command that the current exercise allows. An empty list allows all
+    /// commands.
     pub fn allowed(&self) -> Vec<Vec<String>> {
-        self.exercise().iter().flat_map(|exercise| &exercise.allowed).map(AllowedCommand::words).collect()
+        self.exercise()
+            .iter()
+            .flat_map(|exercise| &exercise.allowed)
+            .map(AllowedCommand::words)
+            .collect()
     }
 
     /// Returns `question`, `exercise` or `end`.
@@ -230,9 +271,14 @@ impl Lesson {
         }
     }
 
-    pub(super) fn go_to_chapter(&mut self, chapter: usize, console: &mut Console) -> Result<(), CommandError> {
+    pub(super) fn go_to_chapter(
+        &mut self,
+        chapter: usize,
+        console: &mut Console,
+    ) -> Result<(), CommandError> {
         if chapter == self.chapter + 1 && self.course.chapters[chapter].continues {
-            // The chapter was written for the cluster as the previous one left it, without the user's later commands.
+            // The chapter was written for the cluster as the previous one left it, without the
+            // user's later commands.
             self.simulation().return_to_checkpoint()?;
             return self.play_chapter(chapter, console);
         }
@@ -254,7 +300,11 @@ impl Lesson {
     }
 
     /// Runs the steps starting at `first`, until one waits for the user.
-    pub(super) fn play_from(&mut self, first: usize, console: &mut Console) -> Result<(), CommandError> {
+    pub(super) fn play_from(
+        &mut self,
+        first: usize,
+        console: &mut Console,
+    ) -> Result<(), CommandError> {
         self.step = first;
         while let Some(step) = self.step().cloned() {
             // The counters in a goal count from the start of the exercise.
@@ -269,7 +319,10 @@ impl Lesson {
                     self.say("[kvsim lesson FILE waits for your answer here]", console)?;
                 }
                 Step::Exercise(_) if self.unmet_goals().is_empty() => {
-                    self.show(&Step::Conclude("Solved: its goals were already met.".to_owned()), console)?;
+                    self.show(
+                        &Step::Conclude("Solved: its goals were already met.".to_owned()),
+                        console,
+                    )?;
                 }
                 Step::Question(_) | Step::Exercise(_) => break,
                 Step::Say(_) | Step::Conclude(_) => {}
@@ -284,7 +337,11 @@ impl Lesson {
     }
 
     /// Runs the lesson's own solution, and warns if that does not solve the exercise.
-    pub(super) fn play_solution(&mut self, solution: &[String], console: &mut Console) -> Result<(), CommandError> {
+    pub(super) fn play_solution(
+        &mut self,
+        solution: &[String],
+        console: &mut Console,
+    ) -> Result<(), CommandError> {
         for line in solution {
             print(&format!("kvsim> {line}"), console)?;
             self.run_own_line(line, chapters::hides_answers(line), console)?;
@@ -296,8 +353,14 @@ impl Lesson {
         Ok(())
     }
 
-    fn run_own_line(&mut self, line: &str, is_quiet: bool, console: &mut Console) -> Result<(), CommandError> {
-        let mut teacher = Teacher { access: self.course.chapters[self.chapter].access.clone(), is_quiet };
+    fn run_own_line(
+        &mut self,
+        line: &str,
+        is_quiet: bool,
+        console: &mut Console,
+    ) -> Result<(), CommandError> {
+        let mut teacher =
+            Teacher { access: self.course.chapters[self.chapter].access.clone(), is_quiet };
         for mut input in parse_line(line.as_bytes()) {
             input.check(|parsed, text| Ok(self.allow(parsed, text)?));
             input.typed.comment = TYPED_BY_LESSON;
@@ -336,16 +399,21 @@ impl Lesson {
     /// Parses a lesson command, or a choice given by letter or text.
     fn parse_word(&self, text: &str) -> Option<LessonWord> {
         Some(match text.to_ascii_lowercase().as_bytes() {
-            [letter @ b'a'..=b'z'] | [letter @ b'a'..=b'z', b')'] => LessonWord::Choice(usize::from(letter - b'a')),
+            [letter @ b'a'..=b'z'] | [letter @ b'a'..=b'z', b')'] => {
+                LessonWord::Choice(usize::from(letter - b'a'))
+            }
             b"hint" => LessonWord::Hint,
             b"solution" => LessonWord::Solution,
             b"again" => LessonWord::Again,
             b"next" => LessonWord::Next,
             b"leave" => LessonWord::Leave,
             _ => {
-                let Step::Question(QuizQuestion { choices, .. }) = self.step()? else { return None };
-                let is_typed =
-                    |choice: &String| choice.trim_end_matches('.').eq_ignore_ascii_case(text.trim_end_matches('.'));
+                let Step::Question(QuizQuestion { choices, .. }) = self.step()? else {
+                    return None;
+                };
+                let is_typed = |choice: &String| {
+                    choice.trim_end_matches('.').eq_ignore_ascii_case(text.trim_end_matches('.'))
+                };
                 match choices.iter().position(is_typed) {
                     Some(at) => LessonWord::Choice(at),
                     // Other numbers are ambiguous, so prompt for a letter.
@@ -356,10 +424,16 @@ impl Lesson {
         })
     }
 
-    /// Refuses a command that the exercise does not allow. Looking, waiting and going back are always allowed.
-    fn allow(&self, ParsedCommand { spec, command, effect, .. }: &ParsedCommand, text: &str) -> Result<(), UsageError> {
+    /// Refuses a command that the exercise does not allow. Looking, waiting and going back are
+    /// always allowed.
+    fn allow(
+        &self,
+        ParsedCommand { spec, command, effect, .. }: &ParsedCommand,
+        text: &str,
+    ) -> Result<(), UsageError> {
         if let Command::Session(SessionCommand::Reset { .. }) = command {
-            let instead = "type again to start over, or leave to return to your own cluster".to_owned();
+            let instead =
+                "type again to start over, or leave to return to your own cluster".to_owned();
             return Err(UsageError::NotHere { command: "reset", place: "a lesson", instead });
         }
         let Some(exercise) = self.exercise() else { return Ok(()) };
@@ -375,14 +449,17 @@ impl Lesson {
             return Ok(());
         }
 
-        let instead = format!("use only {}, or type again to start over", exercise.allowed_commands());
+        let instead =
+            format!("use only {}, or type again to start over", exercise.allowed_commands());
         let has_other_form = exercise.allowed.iter().any(|allowed| allowed.name == name);
         let place = if has_other_form { "this form in this exercise" } else { "this exercise" };
         Err(UsageError::NotHere { command: name, place, instead })
     }
 
     pub(super) fn simulation(&mut self) -> &mut Simulation {
-        let Some(simulation) = self.session.simulation() else { unreachable!("a lesson opens a simulated cluster") };
+        let Some(simulation) = self.session.simulation() else {
+            unreachable!("a lesson opens a simulated cluster")
+        };
         simulation
     }
 
@@ -399,10 +476,15 @@ impl Lesson {
     }
 
     pub(super) fn unmet_goals(&self) -> Vec<String> {
-        let (Some(exercise), Session::Simulated(simulation)) = (self.exercise(), &self.session) else {
+        let (Some(exercise), Session::Simulated(simulation)) = (self.exercise(), &self.session)
+        else {
             return Vec::new();
         };
-        exercise.goals.iter().filter_map(|goal| goal.unmet(simulation.cluster(), &self.baseline)).collect()
+        exercise
+            .goals
+            .iter()
+            .filter_map(|goal| goal.unmet(simulation.cluster(), &self.baseline))
+            .collect()
     }
 
     fn reset_attempt(&mut self) {
@@ -414,7 +496,9 @@ impl Lesson {
             _ if self.course.is_demo => "",
             Some(Step::Question(_)) => "[type a letter; or next, leave]",
             Some(_) => "[type commands; or hint, back, again, solution, next, leave]",
-            None if self.has_next_chapter() => "[end of the lesson: try more commands; or next, again, leave]",
+            None if self.has_next_chapter() => {
+                "[end of the lesson: try more commands; or next, again, leave]"
+            }
             None => "[end of the last lesson: try more commands; or again, leave]",
         }
     }
@@ -446,14 +530,23 @@ struct Teacher {
 impl Driver for Teacher {
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         match &parsed.command {
-            command if command.needs_terminal() || command.runs_lines() || command.written_file().is_some() => {
+            command
+                if command.needs_terminal()
+                    || command.runs_lines()
+                    || command.written_file().is_some() =>
+            {
                 Err(not_here(parsed.spec.name, "a chapter"))
             }
             _ => self.access.check(parsed),
         }
     }
 
-    fn show(&mut self, output: &mut Printer, name: Option<&str>, result: &CommandResult) -> io::Result<()> {
+    fn show(
+        &mut self,
+        output: &mut Printer,
+        name: Option<&str>,
+        result: &CommandResult,
+    ) -> io::Result<()> {
         match result {
             // A mistake in the lesson itself is never hidden.
             Ok(_) | Err(CommandError::Cluster(_)) if self.is_quiet => Ok(()),
@@ -466,10 +559,13 @@ impl Driver for Teacher {
     fn note(&mut self, _: &mut Printer, _: &str) {}
 }
 
-/// The trailing comment that marks the lesson's own lines in a saved script. Grading skips these lines.
+/// The trailing comment that marks the lesson's own lines in a saved script. Grading skips these
+/// lines.
 pub(super) const TYPED_BY_LESSON: &str = "  # typed by the lesson";
 pub(super) const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
-const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and hint and solution help with an exercise. \
-    Also: again starts over, next skips ahead, and leave returns to your own cluster.";
-/// The number of lines without progress allowed before a reminder, since solutions take several steps.
+const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and hint and solution \
+                               help with an exercise. Also: again starts over, next skips ahead, \
+                               and leave returns to your own cluster.";
+/// The number of lines without progress allowed before a reminder, since solutions take several
+/// steps.
 const MAX_SILENT_LINES: usize = 2;

@@ -12,7 +12,8 @@ use crate::repl::lines::{Script, unreadable};
 use crate::repl::progress::NoProgress;
 use crate::repl::save::SessionExport;
 
-/// Runs the demo, or just chapter `only`, counted from 1. With an `editor`, prompts between chapters.
+/// Runs the demo, or just chapter `only`, counted from 1. With an `editor`, prompts between
+/// chapters.
 pub fn play_demo(
     chapters: Vec<Chapter>,
     only: Option<usize>,
@@ -29,7 +30,9 @@ pub fn play_demo(
         match next_chapter(editor.as_deref_mut()) {
             NextChapter::Forward => demo.go_to_chapter(demo.chapter + 1, console)?,
             NextChapter::Back => demo.go_to_chapter(demo.chapter.saturating_sub(1), console)?,
-            NextChapter::Chapter(number) if (1..=count).contains(&number) => demo.go_to_chapter(number - 1, console)?,
+            NextChapter::Chapter(number) if (1..=count).contains(&number) => {
+                demo.go_to_chapter(number - 1, console)?
+            }
             NextChapter::End => break,
             NextChapter::List | NextChapter::Chapter(_) => {
                 titles(&demo.course.chapters).try_for_each(|line| print(&line, console))?;
@@ -39,13 +42,15 @@ pub fn play_demo(
     Ok(())
 }
 
-/// Runs all chapters with their solutions, and exports them for `--save`. Also returns a warning per unmet goal.
+/// Runs all chapters with their solutions, and exports them for `--save`. Also returns a warning
+/// per unmet goal.
 pub fn export(
     chapters: Vec<Chapter>,
     seed: u64,
     console: &mut Console,
 ) -> Result<(SessionExport, Vec<String>), CommandError> {
-    let mut lesson = Course { chapters: chapters.into(), seed, is_demo: false, records: true }.open(0, console)?;
+    let mut lesson = Course { chapters: chapters.into(), seed, is_demo: false, records: true }
+        .open(0, console)?;
     let mut earlier = Vec::new();
     let mut warnings = Vec::new();
     loop {
@@ -57,7 +62,9 @@ pub fn export(
                 }
                 lesson.say("Pause here to think. A solution follows.", console)?;
                 lesson.play_solution(&solution, console)?;
-                warnings.extend(lesson.unmet_goals().iter().map(|goal| format!("{MISSES_GOAL}: {goal}")));
+                warnings.extend(
+                    lesson.unmet_goals().iter().map(|goal| format!("{MISSES_GOAL}: {goal}")),
+                );
             }
             lesson.play_from(lesson.step + 1, console)?;
         }
@@ -87,7 +94,11 @@ pub fn skip_to_exercise(lesson: &mut Lesson, console: &mut Console) -> Result<bo
 }
 
 /// Runs a script as the solution to the exercises of a lesson, and returns the verdict.
-pub fn grade(mut lesson: Lesson, script: Script, console: &mut Console) -> Result<Response, CommandError> {
+pub fn grade(
+    mut lesson: Lesson,
+    script: Script,
+    console: &mut Console,
+) -> Result<Response, CommandError> {
     'lines: for (number, line) in (1..).zip(script.input) {
         let line = line.map_err(|error| unreadable(&script.name, &error, number - 1))?;
         // The lesson types these lines itself, so they would run twice.
@@ -105,13 +116,23 @@ pub fn grade(mut lesson: Lesson, script: Script, console: &mut Console) -> Resul
         }
     }
 
-    // The lesson waits at its first unsolved exercise, so all exercises before this step are solved.
+    // The lesson waits at its first unsolved exercise, so all exercises before this step are
+    // solved.
     let chapters = &lesson.course.chapters;
-    let count = |steps: &[ChapterStep]| steps.iter().filter(|step| matches!(step, ChapterStep::Exercise(_))).count();
-    let total = |chapters: &[Chapter]| chapters.iter().map(|chapter| count(&chapter.steps)).sum::<usize>();
-    let solved = total(&chapters[..lesson.chapter]) + count(&chapters[lesson.chapter].steps[..lesson.step]);
+    let count = |steps: &[ChapterStep]| {
+        steps.iter().filter(|step| matches!(step, ChapterStep::Exercise(_))).count()
+    };
+    let total =
+        |chapters: &[Chapter]| chapters.iter().map(|chapter| count(&chapter.steps)).sum::<usize>();
+    let solved =
+        total(&chapters[..lesson.chapter]) + count(&chapters[lesson.chapter].steps[..lesson.step]);
     let unsolved = lesson.exercise().map(|exercise| exercise.text.clone());
-    Ok(Response::Marked { solved, exercises: total(chapters), unsolved, missing: lesson.unmet_goals() })
+    Ok(Response::Marked {
+        solved,
+        exercises: total(chapters),
+        unsolved,
+        missing: lesson.unmet_goals(),
+    })
 }
 
 /// The driver of a solution that is being graded.

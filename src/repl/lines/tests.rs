@@ -37,7 +37,9 @@ fn endless_line_ends_the_script() {
 fn batch_does_not_wait_for_unfinished_line() {
     let input = b"a\n\nb\nc".chain(&b"d\n"[..]).chain(&b"e\nf"[..]);
     let text = |line: io::Result<Vec<u8>>| String::from_utf8(line.unwrap()).unwrap();
-    let all = Vec::from_iter(batches(BufReader::new(input)).map(|batch| Vec::from_iter(batch.into_iter().map(text))));
+    let all = Vec::from_iter(
+        batches(BufReader::new(input)).map(|batch| Vec::from_iter(batch.into_iter().map(text))),
+    );
     assert_eq!(all, [&["a", "", "b"][..], &["cd"], &["e"], &["f"]]);
 }
 

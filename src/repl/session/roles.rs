@@ -1,4 +1,5 @@
-//! Roles let a script name a node that varies between runs: `@leader`, `@primary:KEY`, `@replica:KEY` and `@last`.
+//! Roles let a script name a node that varies between runs: `@leader`, `@primary:KEY`,
+//! `@replica:KEY` and `@last`.
 //!
 //! A role is resolved just before its command runs. Node names never begin with `@`.
 
@@ -13,7 +14,9 @@ pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Error
     for name in command.nodes_mut() {
         if name.starts_with('@') {
             *name = node(name, session)?;
-        } else if ["leader", "primary", "replica"].contains(&&**name) && !session.nodes().contains(name) {
+        } else if ["leader", "primary", "replica"].contains(&&**name)
+            && !session.nodes().contains(name)
+        {
             let unknown = Diagnostic::new(ErrorCode::UnknownNode, format!("unknown node '{name}'"));
             return Err(Error::Relayed(unknown.hint(ROLES)));
         }
@@ -27,15 +30,21 @@ pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Error
 /// Returns the node that a `kill`, `pause` or `partition` names first.
 fn faulted_node(command: &Command) -> Option<String> {
     match command {
-        Command::Fault(FaultCommand::Kill { id, .. } | FaultCommand::Pause { id }) => Some(id.clone()),
-        Command::Fault(FaultCommand::Partition { sides, .. }) => sides.iter().flatten().next().cloned(),
+        Command::Fault(FaultCommand::Kill { id, .. } | FaultCommand::Pause { id }) => {
+            Some(id.clone())
+        }
+        Command::Fault(FaultCommand::Partition { sides, .. }) => {
+            sides.iter().flatten().next().cloned()
+        }
         _ => None,
     }
 }
 
 fn node(role: &str, session: &mut Session) -> Result<String, Error> {
     let nobody = |why: &str, hint: &str| {
-        Error::Relayed(Diagnostic::new(ErrorCode::UnknownNode, format!("no node is {role}{why}")).hint(hint))
+        Error::Relayed(
+            Diagnostic::new(ErrorCode::UnknownNode, format!("no node is {role}{why}")).hint(hint),
+        )
     };
     match role.split_once(':') {
         None if role == "@last"
@@ -43,12 +52,13 @@ fn node(role: &str, session: &mut Session) -> Result<String, Error> {
         {
             Err(nobody(": kvsim causes no faults here", "name the node: nodes lists them"))
         }
-        None if role == "@last" => {
-            session.last_faulted().ok_or_else(|| nobody("", "it names the node of the last kill, pause or partition"))
-        }
+        None if role == "@last" => session
+            .last_faulted()
+            .ok_or_else(|| nobody("", "it names the node of the last kill, pause or partition")),
         None if role == "@leader" => session.leader(),
         Some((kind @ ("@primary" | "@replica"), key)) => {
-            let node = session.replicas(key.as_bytes())?.into_iter().nth(usize::from(kind == "@replica"));
+            let node =
+                session.replicas(key.as_bytes())?.into_iter().nth(usize::from(kind == "@replica"));
             node.ok_or_else(|| nobody(": the key has too few replicas", "where KEY lists them"))
         }
         _ => Err(nobody("", ROLES)),
@@ -83,7 +93,11 @@ fn leader(backend: &mut impl Backend) -> Result<String, Error> {
     if let Ok(servers) = backend.servers() {
         return servers.leader();
     }
-    let absent = || Error::Relayed(Diagnostic::new(ErrorCode::NoLeader, "no leader is elected").hint("wait failover"));
+    let absent = || {
+        Error::Relayed(
+            Diagnostic::new(ErrorCode::NoLeader, "no leader is elected").hint("wait failover"),
+        )
+    };
     backend.inspection()?.leader_report()?.leader.ok_or_else(absent)
 }
 

@@ -1,7 +1,8 @@
 //! The data directory of a session.
 //!
-//! A replay starts from a snapshot of the session's initial files, and runs inside a [`rewrite`], so a crash leaves
-//! either the old files or the new ones. After a failure, the session continues with the old cluster and the old files.
+//! A replay starts from a snapshot of the session's initial files, and runs inside a [`rewrite`],
+//! so a crash leaves either the old files or the new ones. After a failure, the session continues
+//! with the old cluster and the old files.
 
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -40,7 +41,9 @@ impl DataDir {
         let disk = Arc::new(TrackedDisk::new(locked.disk));
         locked.disk = Arc::clone(&disk) as Arc<dyn Disk>;
         Ok(DataDir {
-            _timer: disk.start_timer().map_err(|error| StorageError::creating(&escape::path(path), &error))?,
+            _timer: disk
+                .start_timer()
+                .map_err(|error| StorageError::creating(&escape::path(path), &error))?,
             disk,
             path: path.to_owned(),
             locked,
@@ -54,7 +57,8 @@ impl DataDir {
         escape::path(&self.path)
     }
 
-    /// Returns the storage for a cluster. The flags `replicas` and `vnodes` must match the directory.
+    /// Returns the storage for a cluster. The flags `replicas` and `vnodes` must match the
+    /// directory.
     pub fn backing(&self, replicas: Option<u8>, vnodes: Option<u16>) -> Backing {
         Backing::Directory { locked: self.locked.clone(), replicas, vnodes, new_uid: self.new_uid }
     }
@@ -64,7 +68,8 @@ impl DataDir {
         self.start.as_ref().is_ok_and(|start| start.files.is_empty())
     }
 
-    /// Fails after a rewrite that was neither committed nor rolled back. The next start might discard new writes.
+    /// Fails after a rewrite that was neither committed nor rolled back. The next start might
+    /// discard new writes.
     pub fn check_usable(&self) -> Result<(), CommandError> {
         self.lost_by.clone().map_or(Ok(()), |why| Err(CommandError::UndoFailed { why }))
     }
@@ -97,7 +102,12 @@ impl DataDir {
     ) -> Result<T, ReplayError> {
         // Use a new id, so that old WAL backups are not mistaken for this cluster's.
         let new_uid = boot_id::random();
-        let backing = Backing::Directory { locked: self.locked.clone(), replicas: None, vnodes: None, new_uid };
+        let backing = Backing::Directory {
+            locked: self.locked.clone(),
+            replicas: None,
+            vnodes: None,
+            new_uid,
+        };
         let built = self.rewrite(nodes, |_| build(backing))?;
         self.start = Ok(Snapshot::empty());
         self.new_uid = new_uid;
@@ -116,7 +126,10 @@ impl DataDir {
         let disk = Arc::clone(&self.disk);
         rewrite::clean_up(&*disk).map_err(|error| {
             let why = format!("the old files of the last undo cannot be removed ({error})");
-            ReplayError::impossible(why, "close other programs that use the data directory, and try again")
+            ReplayError::impossible(
+                why,
+                "close other programs that use the data directory, and try again",
+            )
         })?;
         self.check_only_own_directories(nodes)?;
 
@@ -157,11 +170,14 @@ impl DataDir {
     fn check_only_own_directories(&self, nodes: &[String]) -> Result<(), ReplayError> {
         let names = self.disk.list("").map_err(disk_failed)?;
         // A rewrite does not touch what recovery has moved aside.
-        let is_own = |name: &str| nodes.iter().any(|node| node == name) || name.starts_with("_ASIDE.");
+        let is_own =
+            |name: &str| nodes.iter().any(|node| node == name) || name.starts_with("_ASIDE.");
         match names.iter().filter_map(|name| name.strip_suffix('/')).find(|name| !is_own(name)) {
             Some(name) => {
-                let why =
-                    format!("that could delete {}, which belongs to no node", escape::abbreviated(name.as_bytes()));
+                let why = format!(
+                    "that could delete {}, which belongs to no node",
+                    escape::abbreviated(name.as_bytes())
+                );
                 Err(ReplayError::impossible(why, "move that directory out of the data directory"))
             }
             None => Ok(()),
@@ -177,7 +193,10 @@ fn roll_back(disk: &dyn Disk) -> io::Result<()> {
 }
 
 pub fn disk_failed(error: impl ToString) -> ReplayError {
-    ReplayError::impossible(error, "free some space: the new files are written before the old ones are removed")
+    ReplayError::impossible(
+        error,
+        "free some space: the new files are written before the old ones are removed",
+    )
 }
 
 /// A copy of a data directory's files, held in memory or, if large, in an anonymous temporary file.
@@ -207,7 +226,8 @@ impl Snapshot {
         Ok(Snapshot { files, bytes })
     }
 
-    /// Writes the files to `disk`, which must have none of them. They are not synced: [`rewrite::commit`] does that.
+    /// Writes the files to `disk`, which must have none of them. They are not synced:
+    /// [`rewrite::commit`] does that.
     fn restore(&mut self, disk: &dyn Disk, interrupt: &CtrlC) -> io::Result<()> {
         self.bytes.rewind()?;
         let mut buffer = vec![0; CHUNK_BYTES];

@@ -6,9 +6,9 @@
 //! detour:                  +-- back 2  get a         <- typed since; `redo` drops them
 //! ```
 //!
-//! The cluster has run the *past*: the entries before the cursor, and then the detour. The next change discards the
-//! undone entries, and the detour takes their place. A `goto` into a command leaves that command undone, and starts the
-//! detour with a copy that stops early.
+//! The cluster has run the *past*: the entries before the cursor, and then the detour. The next
+//! change discards the undone entries, and the detour takes their place. A `goto` into a command
+//! leaves that command undone, and starts the detour with a copy that stops early.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -87,7 +87,8 @@ pub struct Outcome {
     pub result: ResultDigest,
     /// The transactions that its failure has spoiled.
     pub spoiled: Option<Spoils>,
-    /// The ring and the final event hash, which a replay on that ring must match. `None` before the first run.
+    /// The ring and the final event hash, which a replay on that ring must match. `None` before the
+    /// first run.
     pub proof: Option<(RingShape, u64)>,
 }
 
@@ -97,9 +98,11 @@ pub enum Impact {
     /// An inspection, which only a recording needs.
     #[default]
     None,
-    /// A read or a refusal, which may change caches and counters. A replay needs it, and `back` names it.
+    /// A read or a refusal, which may change caches and counters. A replay needs it, and `back`
+    /// names it.
     Read,
-    /// A write that has certainly failed, or a read or a refusal that has changed a transaction. `back` counts it.
+    /// A write that has certainly failed, or a read or a refusal that has changed a transaction.
+    /// `back` counts it.
     Attempt,
     /// A change, which discards the undone entries.
     Change,
@@ -181,7 +184,9 @@ impl Journal {
 
     /// Returns the last failed `begin` or `switch` in the detour.
     pub fn failed_begin(&self) -> Option<&Entry> {
-        self.detour.iter().rfind(|entry| entry.outcome.spoiled.is_some() && entered_by(entry.text()).is_some())
+        self.detour
+            .iter()
+            .rfind(|entry| entry.outcome.spoiled.is_some() && entered_by(entry.text()).is_some())
     }
 
     /// Discards the undone entries, and moves the detour into their place.
@@ -201,7 +206,8 @@ impl Journal {
         self.checkpoint = self.cursor;
     }
 
-    /// Adopts a replayed `past`: the entries before `cursor` with their new outcomes, then the detour.
+    /// Adopts a replayed `past`: the entries before `cursor` with their new outcomes, then the
+    /// detour.
     pub fn move_to(&mut self, cursor: usize, mut past: Vec<Entry>) {
         self.detour = past.split_off(cursor);
         self.entries.splice(..cursor, past);
@@ -216,7 +222,8 @@ pub fn missing_commands<'a>(
     others: impl IntoIterator<Item = &'a Entry>,
 ) -> Vec<String> {
     let others: BTreeSet<u64> = others.into_iter().map(|entry| entry.id).collect();
-    let is_missing = |entry: &&Entry| entry.outcome.impact > Impact::None && !others.contains(&entry.id);
+    let is_missing =
+        |entry: &&Entry| entry.outcome.impact > Impact::None && !others.contains(&entry.id);
     entries.into_iter().filter(is_missing).map(|entry| entry.text().to_owned()).collect()
 }
 
@@ -234,7 +241,8 @@ impl Entry {
         escape::abbreviated(self.text().as_bytes())
     }
 
-    /// Returns the time at which `goto` stopped the entry. On a different ring it may have finished earlier.
+    /// Returns the time at which `goto` stopped the entry. On a different ring it may have finished
+    /// earlier.
     pub fn stopped_at(&self) -> Option<Time> {
         let Outcome { began, ended, .. } = self.outcome;
         (self.stop == Some(Stop::After(ended.since(began)))).then_some(ended)
@@ -246,7 +254,9 @@ impl Entry {
 
     fn bytes(&self) -> usize {
         // Count the text twice, because the parsed command holds a copy.
-        ENTRY_BYTES + 2 * self.text().len() + self.answer.as_ref().map_or(0, |answer| answer.bytes())
+        ENTRY_BYTES
+            + 2 * self.text().len()
+            + self.answer.as_ref().map_or(0, |answer| answer.bytes())
     }
 }
 

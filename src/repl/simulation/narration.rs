@@ -31,11 +31,14 @@ impl Narration {
     /// Describes a result that `cluster` just returned.
     pub fn of(result: &CommandResult, cluster: &Cluster) -> Narration {
         let key = match result {
-            Ok(Response::Where { key, .. } | Response::KeyCopies { key, .. }) => Some(Key::new(key).ok()),
+            Ok(Response::Where { key, .. } | Response::KeyCopies { key, .. }) => {
+                Some(Key::new(key).ok())
+            }
             Ok(Response::Ring { key, .. }) => Some(key.clone()),
             _ => None,
         };
-        let focus = key.map(|key| RecordedEvent::Focus { key: key.map(|key| AsText(ShortKey(key))) });
+        let focus =
+            key.map(|key| RecordedEvent::Focus { key: key.map(|key| AsText(ShortKey(key))) });
         let events = focus.into_iter().chain([answer(result, cluster)]).collect();
         Narration { events, picture: result.as_ref().ok().and_then(picture) }
     }
@@ -59,7 +62,8 @@ fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
             (text, plots.iter().map(svg::plot).collect())
         }
         Ok(Response::Judged { verdict, notes, .. }) => {
-            let (text, pictures) = page::verdict_with_pictures(&cluster.inspect().history().history(), verdict, notes);
+            let (text, pictures) =
+                page::verdict_with_pictures(&cluster.inspect().history().history(), verdict, notes);
             (text.into_bytes(), pictures)
         }
         Ok(response) => (text::render(response, style), Vec::new()),

@@ -1,5 +1,5 @@
-//! Runs journal entries on a cluster. A typed command and its replay take the same path, so they have the same effects
-//! and make the same recording.
+//! Runs journal entries on a cluster. A typed command and its replay take the same path, so they
+//! have the same effects and make the same recording.
 
 use std::hash::{Hash, Hasher};
 use std::iter;
@@ -14,7 +14,9 @@ use super::narration::{self, Narration, Picture};
 use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand, TransactionCommand};
 use crate::command::numbers::plural;
 use crate::command::response::{PutResponse, TransactionResponse};
-use crate::command::{self, Command, CommandError, CommandResult, Effect, ProgressFn, Response, UsageError};
+use crate::command::{
+    self, Command, CommandError, CommandResult, Effect, ProgressFn, Response, UsageError,
+};
 use crate::repl::input::LostStep;
 use crate::repl::progress::Report;
 use crate::repl::{CtrlC, verdict};
@@ -36,7 +38,8 @@ impl Player {
         records: bool,
         interrupt: &CtrlC,
     ) -> Result<(Player, OpenReport), Error> {
-        let (mut cluster, opened) = Cluster::open_with(config, test_options, backing, interrupt.flag())?;
+        let (mut cluster, opened) =
+            Cluster::open_with(config, test_options, backing, interrupt.flag())?;
         cluster.await_effects();
         cluster.records().start_history();
         if records {
@@ -87,39 +90,54 @@ impl Player {
         progress: ProgressFn<'_>,
     ) -> CommandResult {
         // Never stop a transaction step halfway, or the commit could apply a partial transaction.
-        let is_step = matches!(command, Command::Data(_)) && self.cluster.transactions().current().is_some();
+        let is_step =
+            matches!(command, Command::Data(_)) && self.cluster.transactions().current().is_some();
         self.begin(entry, !is_step);
         let hash = self.cluster.inspect().event_hash();
         let changes = self.cluster.transactions().changes();
         let was_spoiled = self.cluster.transactions().failed_step().is_some();
 
         let (mut result, effect) = match command {
-            Command::Session(SessionCommand::CheckHistory) => (self.check_history(progress), Effect::Reads),
+            Command::Session(SessionCommand::CheckHistory) => {
+                (self.check_history(progress), Effect::Reads)
+            }
             command => (command::execute(&mut self.cluster, command.clone(), progress), effect),
         };
-        let is_cut_off = entry.stop == Some(Stop::After(self.cluster.now().since(entry.outcome.began)));
+        let is_cut_off =
+            entry.stop == Some(Stop::After(self.cluster.now().since(entry.outcome.began)));
         self.cluster.await_effects();
-        if let Ok(Response::Put(PutResponse { report, .. }) | Response::Deleted(report)) = &mut result {
+        if let Ok(Response::Put(PutResponse { report, .. }) | Response::Deleted(report)) =
+            &mut result
+        {
             self.cluster.inspect().add_late_replicas(report);
         }
 
-        let lost = result.as_ref().err().and_then(|error| LostStep::of_command(command, entry.text(), error));
+        let lost = result
+            .as_ref()
+            .err()
+            .and_then(|error| LostStep::of_command(command, entry.text(), error));
         entry.outcome.spoiled = lost.and_then(|step| self.spoil(&step));
         entry.outcome.result = digest(&result);
 
-        let has_played = self.cluster.now() != entry.outcome.began || self.cluster.inspect().event_hash() != hash;
+        let has_played = self.cluster.now() != entry.outcome.began
+            || self.cluster.inspect().event_hash() != hash;
         entry.outcome.impact = impact(effect, &result, has_played);
         if self.cluster.transactions().changes() != changes {
             entry.outcome.impact = entry.outcome.impact.max(Impact::Attempt);
         }
         // Aborting a spoiled transaction must not discard the redo history.
-        if was_spoiled && matches!(command, Command::Transaction(TransactionCommand::Abort { .. })) {
+        if was_spoiled && matches!(command, Command::Transaction(TransactionCommand::Abort { .. }))
+        {
             entry.outcome.impact = entry.outcome.impact.min(Impact::Attempt);
         }
 
         // A file error may have cut the dump short, so record where the replay must stop.
         let (stopped, polls) = self.cluster.session().stopped();
-        let last_poll = if matches!(command, Command::Bulk(BulkCommand::Dump { .. })) { Some(polls) } else { stopped };
+        let last_poll = if matches!(command, Command::Bulk(BulkCommand::Dump { .. })) {
+            Some(polls)
+        } else {
+            stopped
+        };
         entry.stop = entry.stop.or(last_poll.map(Stop::Poll));
         self.end(entry, (!is_cut_off).then_some(&result));
         result
@@ -132,10 +150,12 @@ impl Player {
         }
         let now = self.cluster.now();
         entry.outcome.began = now;
-        self.cluster.session().begin_command(entry.stop.filter(|_| may_stop).map(|stop| match stop {
-            Stop::Poll(poll) => ReplayPoint::Poll(poll),
-            Stop::After(duration) => ReplayPoint::Time(now.plus(duration)),
-        }));
+        self.cluster.session().begin_command(entry.stop.filter(|_| may_stop).map(
+            |stop| match stop {
+                Stop::Poll(poll) => ReplayPoint::Poll(poll),
+                Stop::After(duration) => ReplayPoint::Time(now.plus(duration)),
+            },
+        ));
     }
 
     /// Completes the outcome of an entry, and records its response.
@@ -149,7 +169,9 @@ impl Player {
             return;
         }
         match (&entry.answer, result) {
-            (Some(answer), _) if entry.stopped_at().is_none() => self.narrate(|_| (**answer).clone()),
+            (Some(answer), _) if entry.stopped_at().is_none() => {
+                self.narrate(|_| (**answer).clone())
+            }
             (None, Some(result)) => self.narrate(|cluster| Narration::of(result, cluster)),
             // There is no response, or `goto` stopped the entry first.
             _ => {}
@@ -161,15 +183,23 @@ impl Player {
     pub fn take_ended(&mut self) -> Vec<Report> {
         let mut ended = Vec::from_iter(iter::from_fn(|| command::take_ended(&mut self.cluster)));
         // A stopped `fill` or `load` leaves many puts in flight, so summarise them.
-        let more = Vec::from_iter(ended.extract_if(MAX_SHOWN_REQUESTS.min(ended.len()).., |(name, _)| *name == "put"));
+        let more = Vec::from_iter(
+            ended.extract_if(MAX_SHOWN_REQUESTS.min(ended.len()).., |(name, _)| *name == "put"),
+        );
         let mut notes = self.cluster.session().take_restores();
         if !more.is_empty() {
             let acknowledged = more.iter().filter(|(_, result)| result.is_ok()).count();
-            notes.push(format!("{} ended, {acknowledged} acknowledged", plural(more.len(), "more put")));
+            notes.push(format!(
+                "{} ended, {acknowledged} acknowledged",
+                plural(more.len(), "more put")
+            ));
         }
 
         if let Some((command, result)) = self.cluster.session().take_ring_change() {
-            ended.push((command::admin_name(&command), result.map(Response::Admin).map_err(CommandError::from)));
+            ended.push((
+                command::admin_name(&command),
+                result.map(Response::Admin).map_err(CommandError::from),
+            ));
         }
         if let Some(report) = self.cluster.clients().take_report() {
             ended.push(("clients", Ok(Response::ClientsEnded(Box::new(report)))));
@@ -209,7 +239,12 @@ impl Player {
     fn check_history(&mut self, progress: ProgressFn<'_>) -> CommandResult {
         if self.cluster.transactions().current().is_some() {
             let instead = "commit or abort first, or leave it open with switch".to_owned();
-            return Err(UsageError::NotHere { command: "check --history", place: "a transaction", instead }.into());
+            return Err(UsageError::NotHere {
+                command: "check --history",
+                place: "a transaction",
+                instead,
+            }
+            .into());
         }
         let keys = self.cluster.inspect().history().keys().iter().map(|key| key.to_vec()).collect();
         // A write at level one may be on a single replica.
@@ -226,13 +261,16 @@ impl Player {
 /// Classifies a command's impact. `has_played` is true if time passed or an event ran.
 fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
     match (effect, result) {
-        // `back` must name the steps that a spoiled transaction has refused, so that the user repeats them.
+        // `back` must name the steps that a spoiled transaction has refused, so that the user
+        // repeats them.
         (_, Err(error)) if error.code() == Some(ErrorCode::StepFailed) => Impact::Read,
         (Effect::Looks, _) => Impact::None,
         (_, Err(CommandError::Usage(_) | CommandError::File { .. })) if !has_played => Impact::None,
         (Effect::Reads, _) => Impact::Read,
         (_, Err(_)) if !has_played => Impact::Read,
-        (_, Err(CommandError::Cluster(error))) if error.diagnostic().says_unchanged => Impact::Attempt,
+        (_, Err(CommandError::Cluster(error))) if error.diagnostic().says_unchanged => {
+            Impact::Attempt
+        }
         (_, Ok(response)) if !response.ok() && !has_played => Impact::Attempt,
         _ => Impact::Change,
     }
@@ -246,8 +284,12 @@ fn digest(result: &CommandResult) -> ResultDigest {
     let values: Vec<Option<&[u8]>> = match response {
         Response::Get { read, .. } | Response::Exists(read) => vec![read.value.as_deref()],
         Response::Put(put) => vec![put.report.value.as_deref()],
-        Response::GetMany(reads) => reads.iter().map(|read| read.result.as_ref().ok()?.value.as_deref()).collect(),
-        Response::PutMany(puts) => puts.iter().map(|put| put.result.is_ok().then_some(&*put.key)).collect(),
+        Response::GetMany(reads) => {
+            reads.iter().map(|read| read.result.as_ref().ok()?.value.as_deref()).collect()
+        }
+        Response::PutMany(puts) => {
+            puts.iter().map(|put| put.result.is_ok().then_some(&*put.key)).collect()
+        }
         Response::Transaction(TransactionResponse::Accessed { accesses, .. }) => {
             accesses.iter().map(|access| access.value.as_deref()).collect()
         }

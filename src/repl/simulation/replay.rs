@@ -1,7 +1,8 @@
 //! Rebuilds a cluster from journal entries.
 //!
-//! A run is determined by its seed, initial files and commands. After each entry, the event hash verifies that the
-//! replay is exact. On a different ring that check is skipped, and the entries get new outcomes.
+//! A run is determined by its seed, initial files and commands. After each entry, the event hash
+//! verifies that the replay is exact. On a different ring that check is skipped, and the entries
+//! get new outcomes.
 
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
@@ -56,13 +57,18 @@ pub fn replay(
         check_interrupt(interrupt)?;
 
         if is_same_ring && entry.outcome.proof != proof {
-            let why = format!("'{}' has a different result when it is replayed", entry.short_text());
+            let why =
+                format!("'{}' has a different result when it is replayed", entry.short_text());
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
-        // A stopped admin command continues only if it started a ring change. Otherwise it would be lost.
+        // A stopped admin command continues only if it started a ring change. Otherwise it would be
+        // lost.
         let is_operator = matches!(entry.action, Action::Execute(Command::Operator(_), _));
-        let vanishes =
-            || is_operator && entry.outcome.result.has_failed && player.cluster.inspect().change_under_way().is_none();
+        let vanishes = || {
+            is_operator
+                && entry.outcome.result.has_failed
+                && player.cluster.inspect().change_under_way().is_none()
+        };
         let is_new_stop = proof.is_none() && entry.stop.is_some();
         if is_new_stop && (entry.stopped_at().is_none() || vanishes()) {
             return Err(ReplayError::CannotStop);
@@ -76,12 +82,15 @@ pub fn check_files(entries: &[Entry]) -> Result<(), ReplayError> {
     for entry in entries {
         for file in &entry.files {
             if file.is_pipe() {
-                let why = format!("'{}' has read a pipe, so it cannot be replayed", entry.short_text());
+                let why =
+                    format!("'{}' has read a pipe, so it cannot be replayed", entry.short_text());
                 return Err(ReplayError::impossible(why, "next time, read the data from a file"));
             }
             if file.has_changed() {
-                let why =
-                    format!("{} has changed since it was read, so it cannot be replayed", escape::path(&file.path));
+                let why = format!(
+                    "{} has changed since it was read, so it cannot be replayed",
+                    escape::path(&file.path)
+                );
                 return Err(ReplayError::impossible(why, "restore the file"));
             }
         }
@@ -102,7 +111,9 @@ impl ReplayError {
     pub fn trying_to(self, action: &'static str) -> CommandError {
         match self {
             ReplayError::Interrupted | ReplayError::CannotStop => interrupt::stopped("the replay"),
-            ReplayError::Impossible { why, remedy } => CommandError::CannotReplay { action, why, remedy },
+            ReplayError::Impossible { why, remedy } => {
+                CommandError::CannotReplay { action, why, remedy }
+            }
             ReplayError::DirectoryLost(why) => CommandError::UndoFailed { why },
         }
     }

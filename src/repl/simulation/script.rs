@@ -19,15 +19,19 @@ pub fn write(simulation: &Simulation) -> SavedScript {
     let mut text = header(start);
     let mut caveats = flag_caveats(start);
     if directory.as_ref().is_some_and(|directory| !directory.is_new()) {
-        let caveat =
-            "the script is not a backup: it lacks what the data directory held at the start; dump saves all keys";
+        let caveat = "the script is not a backup: it lacks what the data directory held at the \
+                      start; dump saves all keys";
         caveats.insert(caveat.to_owned());
     }
     if directory.as_ref().is_some_and(|directory| directory.disk.error().is_some()) {
-        caveats.insert("the disk failed during this session, and the script does not repeat that".to_owned());
+        caveats.insert(
+            "the disk failed during this session, and the script does not repeat that".to_owned(),
+        );
     }
     if journal.is_full() {
-        caveats.insert(format!("the script ends where the commands had filled the journal of {MAX_JOURNAL_MIB} MiB"));
+        caveats.insert(format!(
+            "the script ends where the commands had filled the journal of {MAX_JOURNAL_MIB} MiB"
+        ));
     }
 
     let mut vnodes = start.vnodes;
@@ -45,7 +49,8 @@ pub fn write(simulation: &Simulation) -> SavedScript {
             vnodes = player.ring().vnodes;
             text += &format!("config vnodes {vnodes}{comment}\n");
         }
-        text += &format!("{line}{comment}\ngoto {}{comment}\n", duration_literal(time.since_start()));
+        text +=
+            &format!("{line}{comment}\ngoto {}{comment}\n", duration_literal(time.since_start()));
     }
 
     text.extend(caveats.iter().map(|caveat| format!("# note: {caveat}\n")));
@@ -57,7 +62,9 @@ fn line(entry: &Entry) -> Option<String> {
     match &entry.action {
         Action::Nothing => None,
         _ if entry.outcome.result.has_failed && entry.outcome.impact == Impact::None => None,
-        Action::Execute(..) | Action::ReadAll(_) | Action::SetVnodes(_) => Some(entry.text().to_owned()),
+        Action::Execute(..) | Action::ReadAll(_) | Action::SetVnodes(_) => {
+            Some(entry.text().to_owned())
+        }
         Action::Spoil(step) => {
             // The original step might succeed in a script, so emit a placeholder that always fails.
             let word = escape::quoted(format!("failed: {}", step.text()).as_bytes());
@@ -84,9 +91,11 @@ fn caveat(entry: &Entry) -> Option<String> {
 }
 
 fn header(config: &ClusterConfig) -> String {
-    let ClusterConfig { nodes, replicas, vnodes, seed, levels: Levels { read, write }, .. } = config;
+    let ClusterConfig { nodes, replicas, vnodes, seed, levels: Levels { read, write }, .. } =
+        config;
     let usual = ClusterConfig::default();
-    let mut text = format!("# with: --nodes {nodes} --replicas {replicas} --vnodes {vnodes} --seed {seed}");
+    let mut text =
+        format!("# with: --nodes {nodes} --replicas {replicas} --vnodes {vnodes} --seed {seed}");
     if config.latency != usual.latency {
         text += &format!(" --latency {}", config.latency);
     }

@@ -1,4 +1,5 @@
-//! Persists the `sync` and `cache-entries` settings in a data directory, as a file of `NAME VALUE` lines.
+//! Persists the `sync` and `cache-entries` settings in a data directory, as a file of `NAME VALUE`
+//! lines.
 
 use std::io;
 
@@ -12,7 +13,8 @@ use crate::command::settings;
 
 const STORED: [SettingName; 2] = [SettingName::Sync, SettingName::CacheEntries];
 
-/// Applies the stored settings, unless `flags` override them. Returns a warning if the file is corrupt.
+/// Applies the stored settings, unless `flags` override them. Returns a warning if the file is
+/// corrupt.
 pub fn load(
     disk: &dyn Disk,
     flags: &[SettingName],
@@ -25,8 +27,10 @@ pub fn load(
             Some(Setting::Sync(policy)) => config.sync = policy,
             Some(Setting::CacheEntries(entries)) => config.cache_entries = entries,
             _ => {
-                warning =
-                    Some("a stored setting is corrupt and was ignored: set sync and cache-entries again with config")
+                warning = Some(
+                    "a stored setting is corrupt and was ignored: set sync and cache-entries again \
+                     with config",
+                )
             }
         }
     }
@@ -46,7 +50,9 @@ pub fn store(disk: &dyn Disk, setting: Setting) -> io::Result<bool> {
 
 /// Returns `NAME VALUE` for each of these settings that differs from its default.
 pub fn unusual(config: &ClusterConfig) -> Vec<String> {
-    let values = |config: &ClusterConfig| [Setting::Sync(config.sync), Setting::CacheEntries(config.cache_entries)];
+    let values = |config: &ClusterConfig| {
+        [Setting::Sync(config.sync), Setting::CacheEntries(config.cache_entries)]
+    };
     let defaults = values(&ClusterConfig::default());
     values(config).into_iter().filter(|setting| !defaults.contains(setting)).map(line).collect()
 }

@@ -28,7 +28,8 @@ impl World {
         // Small segments make the nodes compact their WALs.
         let test_options = TestOptions { segment_bytes: 16 << 10, ..TestOptions::default() };
         let config = ClusterConfig { vnodes: 16, ..ClusterConfig::default() };
-        let options = SessionOptions { config, test_options, nodes: Some(4), ..SessionOptions::default() };
+        let options =
+            SessionOptions { config, test_options, nodes: Some(4), ..SessionOptions::default() };
         World {
             simulation: Simulation::open(&options, directory, false, CtrlC::default()).unwrap().0,
             ended: Vec::new(),
@@ -64,7 +65,9 @@ impl World {
 
     /// Returns the commands that `line` has undone or redone.
     fn travel(&mut self, line: &str) -> Vec<String> {
-        let Response::Travelled { commands, .. } = self.run(line).unwrap() else { panic!("{line} has not travelled") };
+        let Response::Travelled { commands, .. } = self.run(line).unwrap() else {
+            panic!("{line} has not travelled")
+        };
         commands
     }
 
@@ -139,7 +142,10 @@ fn back_restores_state_for_new_commands() {
     world.run("removenode node1").unwrap();
     assert_eq!(world.cluster().members(), ["node2", "node3", "node4"]);
     assert_eq!(world.back(2), ["put apple 1", "removenode node1"]);
-    assert_eq!(world.cluster().inspect().event_hash(), World::new().cluster().inspect().event_hash());
+    assert_eq!(
+        world.cluster().inspect().event_hash(),
+        World::new().cluster().inspect().event_hash()
+    );
     let error = world.run("back").unwrap_err();
     assert!(error.to_string().starts_with("KV-E401 there is nothing to undo"), "{error}");
 }
@@ -152,7 +158,11 @@ fn goto_restores_past_state() {
     other.run_all(&["put apple 1", "kill node2", "clients 5 --for 1s"]);
     let start = other.cluster().now();
     other.cluster().advance(Time(3_000_000).since(start));
-    assert_eq!(world.go_to(3_000_000), Vec::<String>::new(), "the command under way was stopped there");
+    assert_eq!(
+        world.go_to(3_000_000),
+        Vec::<String>::new(),
+        "the command under way was stopped there"
+    );
     assert_eq!(world.cluster().now(), Time(3_000_000));
     assert_eq!(world.cluster().members(), other.cluster().members());
     // From there on it goes as it did.
@@ -160,8 +170,14 @@ fn goto_restores_past_state() {
     world.cluster().advance(rest);
     other.cluster().advance(rest);
     assert_eq!(world.cluster().inspect().event_hash(), other.cluster().inspect().event_hash());
-    assert_eq!(world.go_to(session_start()), ["put apple 1", "kill node2", "clients 5 --for 1s", "advance 10s"]);
-    assert_eq!(world.cluster().inspect().event_hash(), World::new().cluster().inspect().event_hash());
+    assert_eq!(
+        world.go_to(session_start()),
+        ["put apple 1", "kill node2", "clients 5 --for 1s", "advance 10s"]
+    );
+    assert_eq!(
+        world.cluster().inspect().event_hash(),
+        World::new().cluster().inspect().event_hash()
+    );
 }
 
 #[test]
@@ -169,12 +185,17 @@ fn goto_restores_past_state() {
 fn goto_never_stays_behind_its_time() {
     let mut world = World::new();
     world.run_all(&LINES);
-    let mut starts = Vec::from_iter(world.simulation.journal.past().map(|entry| entry.outcome.began.0));
+    let mut starts =
+        Vec::from_iter(world.simulation.journal.past().map(|entry| entry.outcome.began.0));
     starts.push(world.cluster().now().0);
     for &[start, end] in starts.array_windows().rev().filter(|[start, end]| end - start > 1) {
         let middle = start.midpoint(end);
         world.go_to(middle);
-        assert!([start, middle].contains(&world.cluster().now().0), "{:?} for {middle}", world.cluster().now());
+        assert!(
+            [start, middle].contains(&world.cluster().now().0),
+            "{:?} for {middle}",
+            world.cluster().now()
+        );
     }
 }
 
@@ -188,10 +209,16 @@ fn stopped_request_goes_on_as_it_did() {
 
         world.go_to(began.0.midpoint(ended.0));
         assert_eq!(world.cluster().inspect().requests_in_flight().len(), 1, "{line}");
-        while world.cluster().now() < ended || !world.cluster().inspect().requests_in_flight().is_empty() {
+        while world.cluster().now() < ended
+            || !world.cluster().inspect().requests_in_flight().is_empty()
+        {
             assert!(world.cluster().step());
         }
-        assert_eq!((world.cluster().now(), world.cluster().inspect().event_hash()), (ended, hash), "{line}");
+        assert_eq!(
+            (world.cluster().now(), world.cluster().inspect().event_hash()),
+            (ended, hash),
+            "{line}"
+        );
         assert!(take_ended(world.cluster()).is_some_and(|(_, answer)| answer.is_ok()), "{line}");
     }
 }
@@ -224,7 +251,8 @@ fn stopped_request_answers_for_its_command() {
         world.cluster().advance(Duration::from_millis(20));
 
         let (command, answer) = take_ended(world.cluster()).unwrap();
-        let printed = String::from_utf8(text::render(&answer.unwrap(), TextStyle::default())).unwrap() + "\n";
+        let printed =
+            String::from_utf8(text::render(&answer.unwrap(), TextStyle::default())).unwrap() + "\n";
         assert!(command == name && printed.starts_with(start), "{line}: {command} {printed}");
     }
 }
@@ -274,11 +302,20 @@ fn sum_holds_wherever_the_coordinator_dies() {
         world.run_all(&TRANSFER);
         world.go_to(time);
         let coordinator = world.cluster().inspect().requests_in_flight().remove(0).coordinator;
-        assert!(world.run("commit t1").is_err_and(|error| error.to_string().contains("still in flight")));
+        assert!(
+            world
+                .run("commit t1")
+                .is_err_and(|error| error.to_string().contains("still in flight"))
+        );
         world.run_all(&[&format!("kill {coordinator}"), "advance 3s"]);
-        assert!(matches!(&world.ended[..], [Err(CommandError::Cluster(error))] if error.is_indeterminate()));
+        assert!(matches!(
+            &world.ended[..],
+            [Err(CommandError::Cluster(error))] if error.is_indeterminate()
+        ));
 
-        let Ok(Response::GetMany(reads)) = world.run("mget a b") else { panic!("no answer at {time}") };
+        let Ok(Response::GetMany(reads)) = world.run("mget a b") else {
+            panic!("no answer at {time}")
+        };
         let values = reads.into_iter().map(|read| read.result.unwrap().value.unwrap().to_vec());
         balances.push(String::from_utf8(values.collect::<Vec<_>>().join(&b' ')).unwrap());
     }
@@ -341,7 +378,10 @@ fn replay_rereads_loads_and_skips_dumps() {
     world.run("put c 3").unwrap();
     fs::remove_file(&dumped).unwrap();
     assert_eq!(world.back(1), ["put c 3"]);
-    assert_eq!((world.cluster().inspect().event_hash(), dumped.exists()), (world.outcome(1).proof.unwrap().1, false));
+    assert_eq!(
+        (world.cluster().inspect().event_hash(), dumped.exists()),
+        (world.outcome(1).proof.unwrap().1, false)
+    );
     fs::write(&loaded, "a\t1\nb\t3\n").unwrap();
     world.run("put c 4").unwrap();
     let error = world.run("back").unwrap_err().to_string();
@@ -359,7 +399,13 @@ fn replay_is_exact_after_every_example() {
         let mut world = World::new();
         world.run("advance 4ms").unwrap();
         spec.example.split("; ").for_each(|line| drop(world.run(line)));
-        world.run_all(&["disk node1 full", "disk node2 full", "disk node3 full", "mget a b c", "advance 1ms"]);
+        world.run_all(&[
+            "disk node1 full",
+            "disk node2 full",
+            "disk node3 full",
+            "mget a b c",
+            "advance 1ms",
+        ]);
         assert_eq!(world.back(1), ["advance 1ms"], "{}", spec.example);
     }
 }
@@ -395,7 +441,8 @@ fn every_explain_names_a_moment_inside_its_request() {
     ] {
         let mut world = World::new();
         world.run_all(&["put a 1", "advance 1s"]);
-        let explained = Vec::from_iter(lines.split("; ").map(|line| world.run(line).unwrap())).pop().unwrap();
+        let explained =
+            Vec::from_iter(lines.split("; ").map(|line| world.run(line).unwrap())).pop().unwrap();
         let printed = String::from_utf8(text::render(&explained, TextStyle::default())).unwrap();
         let goto = printed.lines().find_map(|line| line.split_once(" goes back")).unwrap().0;
         assert_eq!(world.travel(goto), [""; 0]);
@@ -413,7 +460,10 @@ fn goto_keeps_the_ring() {
     assert_eq!(world.back(1), ["config vnodes 4"]);
     assert_eq!((world.cluster().config().vnodes, world.cluster().now()), (16, Time(20_000)));
     world.travel("redo");
-    assert_eq!((world.cluster().config().vnodes, world.cluster().inspect().event_hash()), (4, hash));
+    assert_eq!(
+        (world.cluster().config().vnodes, world.cluster().inspect().event_hash()),
+        (4, hash)
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! `back`, `goto`, `redo` and `config vnodes`. Each chooses a new past from the journal, and replays it.
+//! `back`, `goto`, `redo` and `config vnodes`. Each chooses a new past from the journal, and
+//! replays it.
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::recording::RecordedEvent;
@@ -6,7 +7,9 @@ use kvsim_sim::api::{Setting, SettingChange};
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
 use super::Simulation;
-use super::journal::{Action, Entry, Impact, MAX_JOURNAL_MIB, ResultDigest, RingShape, Stop, missing_commands};
+use super::journal::{
+    Action, Entry, Impact, MAX_JOURNAL_MIB, ResultDigest, RingShape, Stop, missing_commands,
+};
 use super::replay::{NEW_SESSION, ReplayError, check_files};
 use crate::command::numbers::{counted, duration_literal, timespan};
 use crate::command::response::Direction;
@@ -19,17 +22,22 @@ impl Simulation {
         let past = self.past().map_err(cannot_go_back)?;
         let changes = changes(&past, self.journal.checkpoint());
         let first = changes.iter().nth_back(count - 1);
-        let &first = first.ok_or(UsageError::NothingToUndo { asked: count, there: changes.len() })?;
+        let &first =
+            first.ok_or(UsageError::NothingToUndo { asked: count, there: changes.len() })?;
         self.undo(&past, first, [], progress).map_err(cannot_go_back)?;
         Ok(self.went_back(&past))
     }
 
-    /// Goes back to `time`. The command that was running then stops there, or is undone if it cannot stop.
+    /// Goes back to `time`. The command that was running then stops there, or is undone if it
+    /// cannot stop.
     pub(super) fn go_back_to(&mut self, time: Time, progress: &mut dyn Progress) -> CommandResult {
         let past = self.past().map_err(cannot_go_back)?;
         if time < self.earliest() {
-            let [time, earliest] = [time, self.earliest()].map(|time| duration_literal(time.since_start()));
-            let why = format!("{time} is before {earliest}, the earliest time that this session can return to");
+            let [time, earliest] =
+                [time, self.earliest()].map(|time| duration_literal(time.since_start()));
+            let why = format!(
+                "{time} is before {earliest}, the earliest time that this session can return to"
+            );
             return Err(cannot_go_back(ReplayError::impossible(
                 why,
                 "choose a later time; clock shows the current time",
@@ -57,17 +65,24 @@ impl Simulation {
         let redone = &undone[..changes.get(asked).copied().unwrap_or(undone.len())];
         let commands = missing_commands(redone, []);
         let past = [self.journal.done(), redone].concat();
-        self.rebuild(self.config_for(&past), past.len(), past, progress).map_err(|error| error.trying_to("redo"))?;
+        self.rebuild(self.config_for(&past), past.len(), past, progress)
+            .map_err(|error| error.trying_to("redo"))?;
         Ok(self.travelled(Direction::Forward, commands))
     }
 
-    /// Blocks time travel inside a transaction whose `begin` failed since the last undo. `redo` could not restore the
-    /// transaction, so its remaining steps would run non-atomically.
+    /// Blocks time travel inside a transaction whose `begin` failed since the last undo. `redo`
+    /// could not restore the transaction, so its remaining steps would run non-atomically.
     fn check_may_travel(&self) -> Result<(), ReplayError> {
         match self.journal.failed_begin() {
             Some(begin) if self.cluster().transactions().failed_step().is_some() => {
-                let why = format!("'{}' has failed, and its transaction is still open", begin.short_text());
-                Err(ReplayError::impossible(why, "type abort first; that keeps the undone commands"))
+                let why = format!(
+                    "'{}' has failed, and its transaction is still open",
+                    begin.short_text()
+                );
+                Err(ReplayError::impossible(
+                    why,
+                    "type abort first; that keeps the undone commands",
+                ))
             }
             _ => Ok(()),
         }
@@ -86,42 +101,70 @@ impl Simulation {
         !self.journal.undone().is_empty()
     }
 
-    /// Returns a confirmation prompt if `goto` would undo or discard several commands in a data directory.
+    /// Returns a confirmation prompt if `goto` would undo or discard several commands in a data
+    /// directory.
     pub fn question_before_goto(&self, time: Time) -> Option<String> {
         let directory = self.directory.as_ref()?.name();
         if time > self.cluster().now() {
             // The user may mistake a forward `goto` for `redo`.
-            let undone =
-                self.journal.describe_undone().filter(|_| missing_commands(self.journal.undone(), []).len() > 1)?;
+            let undone = self
+                .journal
+                .describe_undone()
+                .filter(|_| missing_commands(self.journal.undone(), []).len() > 1)?;
             return Some(format!("Discard {undone} instead of using redo?"));
         }
         let is_reachable = (self.earliest()..self.cluster().now()).contains(&time);
-        let later = self.journal.past().filter(|entry| entry.outcome.ended > time || entry.outcome.began == time);
+        let later = self
+            .journal
+            .past()
+            .filter(|entry| entry.outcome.ended > time || entry.outcome.began == time);
         let count = missing_commands(later, []).len();
-        (is_reachable && count > 1).then(|| format!("Undo {} in {directory}?", counted(count as u64, "command")))
+        (is_reachable && count > 1)
+            .then(|| format!("Undo {} in {directory}?", counted(count as u64, "command")))
     }
 
-    /// Goes back to a point on the page's timeline: after `commands` of the recorded commands, and at `time`.
+    /// Goes back to a point on the page's timeline: after `commands` of the recorded commands, and
+    /// at `time`.
     ///
     /// Returns a summary of what was undone, unless that point is the present.
-    pub fn continue_from(&mut self, commands: usize, time: Time) -> Result<Option<String>, CommandError> {
+    pub fn continue_from(
+        &mut self,
+        commands: usize,
+        time: Time,
+    ) -> Result<Option<String>, CommandError> {
         self.stop_time();
         let past = self.past().map_err(cannot_go_back)?;
         // A long recording has dropped its first commands, so they are counted from the end.
         let events = self.recording().events;
-        let recorded = events.iter().filter(|timed| matches!(timed.event, RecordedEvent::Command { .. })).count();
+        let recorded = events
+            .iter()
+            .filter(|timed| matches!(timed.event, RecordedEvent::Command { .. }))
+            .count();
         let typed = (0..past.len()).filter(|at| past[*at].typed.is_some());
-        let end = typed.clone().rev().take(recorded.saturating_sub(commands)).last().unwrap_or(past.len());
-        if !self.undo_after(&past, end, time.max(self.earliest()), &mut NoProgress).map_err(cannot_go_back)? {
+        let end = typed
+            .clone()
+            .rev()
+            .take(recorded.saturating_sub(commands))
+            .last()
+            .unwrap_or(past.len());
+        if !self
+            .undo_after(&past, end, time.max(self.earliest()), &mut NoProgress)
+            .map_err(cannot_go_back)?
+        {
             return Ok(None);
         }
 
-        let dropped = typed.count() - self.journal.past().filter(|entry| entry.typed.is_some()).count();
+        let dropped =
+            typed.count() - self.journal.past().filter(|entry| entry.typed.is_some()).count();
         let now = self.cluster().now().since_start();
         if self.journal.past().next_back().is_some_and(|last| last.stopped_at().is_some()) {
             self.add(Entry::new(format!("goto {}", duration_literal(now)).into(), Action::Nothing));
         }
-        let what = if dropped == 0 { "the time after it".to_owned() } else { counted(dropped as u64, "later command") };
+        let what = if dropped == 0 {
+            "the time after it".to_owned()
+        } else {
+            counted(dropped as u64, "later command")
+        };
         Ok(Some(format!("Continued from {}, and dropped {what}.", timespan(now))))
     }
 
@@ -135,9 +178,11 @@ impl Simulation {
     pub fn return_to_checkpoint(&mut self) -> Result<bool, CommandError> {
         self.stop_time();
         let mut past = self.past().map_err(cannot_go_back)?;
-        let has_changed = !missing_commands(&past.split_off(self.journal.checkpoint()), []).is_empty();
+        let has_changed =
+            !missing_commands(&past.split_off(self.journal.checkpoint()), []).is_empty();
         if has_changed {
-            self.rebuild(self.config_for(&past), past.len(), past, &mut NoProgress).map_err(cannot_go_back)?;
+            self.rebuild(self.config_for(&past), past.len(), past, &mut NoProgress)
+                .map_err(cannot_go_back)?;
         }
         self.journal.discard_undone();
         Ok(has_changed)
@@ -149,20 +194,31 @@ impl Simulation {
         let share_before = largest_share(self.cluster());
         let mut change = SettingChange::new(Setting::Vnodes(old.vnodes), Setting::Vnodes(vnodes));
         change.notes = self.replay_on(RingShape { vnodes, ..old }, progress)?;
-        let commands = missing_commands(self.journal.past().filter(|entry| entry.vnodes().is_none()), []).len();
-        Ok(Response::Replayed { change, commands, largest_share: [share_before, largest_share(self.cluster())] })
+        let commands =
+            missing_commands(self.journal.past().filter(|entry| entry.vnodes().is_none()), [])
+                .len();
+        Ok(Response::Replayed {
+            change,
+            commands,
+            largest_share: [share_before, largest_share(self.cluster())],
+        })
     }
 
-    /// Replays the session as if kvsim had been started with this ring. Returns notes on the results that differ.
+    /// Replays the session as if kvsim had been started with this ring. Returns notes on the
+    /// results that differ.
     pub fn restart_with(&mut self, vnodes: u16, replicas: u8) -> Result<Vec<String>, CommandError> {
         self.stop_time();
         let mut notes = self.replay_on(RingShape { vnodes, replicas }, &mut NoProgress)?;
         self.start = ClusterConfig { vnodes, replicas, ..self.start.clone() };
-        notes.extend(self.journal.describe_undone().map(|undone| format!("this discards {undone}")));
+        notes
+            .extend(self.journal.describe_undone().map(|undone| format!("this discards {undone}")));
         self.journal.discard_undone();
         // Otherwise an earlier `config vnodes` would decide the ring of the next replay.
         if self.config_for(self.journal.done()).vnodes != vnodes {
-            self.add(Entry::new(format!("config vnodes {vnodes}").into(), Action::SetVnodes(vnodes)));
+            self.add(Entry::new(
+                format!("config vnodes {vnodes}").into(),
+                Action::SetVnodes(vnodes),
+            ));
         }
         Ok(notes)
     }
@@ -170,7 +226,8 @@ impl Simulation {
     /// Returns a copy of the past, unless the journal is incomplete.
     pub(super) fn past(&self) -> Result<Vec<Entry>, ReplayError> {
         if self.journal.is_full() {
-            let why = format!("this session's commands have filled the journal of {MAX_JOURNAL_MIB} MiB");
+            let why =
+                format!("this session's commands have filled the journal of {MAX_JOURNAL_MIB} MiB");
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
         Ok(self.journal.past().cloned().collect())
@@ -183,10 +240,14 @@ impl Simulation {
     }
 
     fn earliest(&self) -> Time {
-        self.journal.past().nth(self.journal.checkpoint()).map_or(self.cluster().now(), |first| first.outcome.began)
+        self.journal
+            .past()
+            .nth(self.journal.checkpoint())
+            .map_or(self.cluster().now(), |first| first.outcome.began)
     }
 
-    /// Undoes the entries from `end` on, and all that happened after `time`. Returns false if there is nothing to undo.
+    /// Undoes the entries from `end` on, and all that happened after `time`. Returns false if there
+    /// is nothing to undo.
     fn undo_after(
         &mut self,
         past: &[Entry],
@@ -194,7 +255,9 @@ impl Simulation {
         time: Time,
         progress: &mut dyn Progress,
     ) -> Result<bool, ReplayError> {
-        let whole = past[..end].partition_point(|entry| entry.outcome.ended <= time).max(self.journal.checkpoint());
+        let whole = past[..end]
+            .partition_point(|entry| entry.outcome.ended <= time)
+            .max(self.journal.checkpoint());
         let Some(running) = past.get(whole) else { return Ok(false) };
         // Keep the current ring, because `time` is only valid on it.
         let ring = past[whole..].iter().rfind(|entry| entry.vnodes().is_some());
@@ -222,7 +285,9 @@ impl Simulation {
         self.check_may_travel()?;
         check_files(&past[count..])?;
         if let Some(error) = self.directory.as_ref().and_then(|directory| directory.disk.error()) {
-            let why = format!("the disk failed during this session ({error}), and a replay cannot repeat that");
+            let why = format!(
+                "the disk failed during this session ({error}), and a replay cannot repeat that"
+            );
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
         let past = Vec::from_iter(past[..count].iter().cloned().chain(detour));
@@ -230,12 +295,19 @@ impl Simulation {
     }
 
     /// Replays the past on another ring. Returns a note on each command whose result differs.
-    fn replay_on(&mut self, ring: RingShape, progress: &mut dyn Progress) -> Result<Vec<String>, CommandError> {
+    fn replay_on(
+        &mut self,
+        ring: RingShape,
+        progress: &mut dyn Progress,
+    ) -> Result<Vec<String>, CommandError> {
         let RingShape { vnodes, replicas } = ring;
         let refusal = |error: ReplayError| error.trying_to("replay the session on another ring");
         if self.directory.is_some() {
             let remedy = format!("type exit, then run kvsim --ephemeral --vnodes {vnodes}");
-            return Err(refusal(ReplayError::impossible("a data directory keeps its ring", remedy)));
+            return Err(refusal(ReplayError::impossible(
+                "a data directory keeps its ring",
+                remedy,
+            )));
         }
 
         let past = self.past().map_err(refusal)?;
@@ -243,10 +315,14 @@ impl Simulation {
         let config = ClusterConfig { vnodes, replicas, ..self.start.clone() };
         self.rebuild(config, self.journal.done().len(), past, progress).map_err(refusal)?;
 
-        let mut differences = self.journal.past().zip(results).filter_map(|(entry, old)| difference(entry, old));
+        let mut differences =
+            self.journal.past().zip(results).filter_map(|(entry, old)| difference(entry, old));
         let mut notes = Vec::from_iter(differences.by_ref().take(MAX_DIFFERENCES));
         if let more @ 1.. = differences.count() {
-            notes.push(format!("the result also differs for {}", counted(more as u64, "more command")));
+            notes.push(format!(
+                "the result also differs for {}",
+                counted(more as u64, "more command")
+            ));
         }
         Ok(notes)
     }

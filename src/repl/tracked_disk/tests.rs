@@ -51,7 +51,10 @@ fn round_follows_renames_and_removals() {
 
     assert_eq!(Vec::from_iter(lock(&disk.files).keys()), ["aside/log", "node10/log"]);
     disk.sync_written();
-    assert_eq!((below.synced("node10/log").unwrap(), disk.has_failed.load(Ordering::Acquire)), (5, false));
+    assert_eq!(
+        (below.synced("node10/log").unwrap(), disk.has_failed.load(Ordering::Acquire)),
+        (5, false)
+    );
 }
 
 /// The disk below reports the error only once, and then lies.

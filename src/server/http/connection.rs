@@ -1,4 +1,5 @@
-//! Serves one connection: hyper parses each request, and this module validates it and passes it to the router.
+//! Serves one connection: hyper parses each request, and this module validates it and passes it to
+//! the router.
 
 use std::convert::Infallible;
 use std::io;
@@ -23,7 +24,8 @@ use super::counters::HostileKind;
 use super::error::HttpError;
 use super::stream::{self, Phase, SharedPhase, TimedStream};
 use super::{
-    HttpLimits, HttpServer, ISOLATION_HEADERS, MAX_HEAD_BYTES, MAX_PEER_BODY, head, identity, request, routes,
+    HttpLimits, HttpServer, ISOLATION_HEADERS, MAX_HEAD_BYTES, MAX_PEER_BODY, head, identity,
+    request, routes,
 };
 use crate::engine::live::transaction::MAX_TRANSACTION_BODY;
 use crate::server::service::ClientConnection;
@@ -74,7 +76,9 @@ pub async fn serve(
         }
         Some(kind) => HttpError::hostile(kind, "timed out reading the request headers"),
         None if error.is_incomplete_message() => HttpError::truncated(),
-        None if error.is_parse_version_h2() => HttpError::malformed("the request is not valid HTTP/1.1"),
+        None if error.is_parse_version_h2() => {
+            HttpError::malformed("the request is not valid HTTP/1.1")
+        }
         None if error.is_parse() => {
             count_invalid_head(&server, &error);
             return stream::close(socket).await;
@@ -112,7 +116,8 @@ fn hyper_settings() -> http1::Builder {
     settings.header_read_timeout(None);
     settings.max_header_size(MAX_HEAD_BYTES);
     settings.max_buf_size(MAX_BUFFER_BYTES);
-    // Otherwise hyper copies each body into a buffer that the connection keeps, outside the memory budget.
+    // Otherwise hyper copies each body into a buffer that the connection keeps, outside the memory
+    // budget.
     settings.writev(true);
     settings
 }
@@ -167,10 +172,12 @@ impl Client<'_> {
         Ok(response)
     }
 
-    /// Returns false if the connection is reserved for other nodes, and the request is not from one.
+    /// Returns false if the connection is reserved for other nodes, and the request is not from
+    /// one.
     fn admit(&self, request: &Request<Incoming>) -> bool {
         let Some(is_peer) = &self.is_peer else { return true };
-        let is_from_peer = request.method() == Method::POST && request.uri().path().starts_with("/peer/");
+        let is_from_peer =
+            request.method() == Method::POST && request.uri().path().starts_with("/peer/");
         if is_from_peer {
             is_peer.store(true, Relaxed);
         }
@@ -178,12 +185,15 @@ impl Client<'_> {
     }
 }
 
-/// Runs the handler of a request, unless it is from another origin or for another node. Counts the response.
+/// Runs the handler of a request, unless it is from another origin or for another node. Counts the
+/// response.
 async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Response, Infallible> {
     let guarded = request::check_origin(request.method(), request.uri(), request.headers());
     // Do not reveal the node's identity to cross-origin pages.
     let identity = if guarded.is_ok() { server.identity_headers.as_slice() } else { &[] };
-    let checked = guarded.and_then(|()| server.identity.map_or(Ok(()), |own| identity::check(own, request.headers())));
+    let checked = guarded.and_then(|()| {
+        server.identity.map_or(Ok(()), |own| identity::check(own, request.headers()))
+    });
     let (uri, mut response) = match checked {
         Ok(()) => (Some(request.uri().clone()), call_within_memory(server, request).await?),
         Err(error) => (None, error.into_response()),
@@ -191,24 +201,36 @@ async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Respon
 
     response.headers_mut().extend(identity.iter().cloned());
     let route = uri.as_ref().and_then(|uri| routes::pattern(uri.path(), &response));
-    server.counters.count_response(route, response.status().as_u16(), response.extensions().get().copied());
+    server.counters.count_response(
+        route,
+        response.status().as_u16(),
+        response.extensions().get().copied(),
+    );
     Ok(response)
 }
 
-/// Runs a request's handler within the memory budget, which covers its body and the response to a GET.
-async fn call_within_memory(server: &HttpServer, request: Request<Incoming>) -> Result<Response, Infallible> {
-    let (memory, max_body) = if request.uri().path().starts_with("/peer/") && server.identity.is_some() {
-        (&server.peer_memory, MAX_PEER_BODY)
-    } else if request.uri().path() == "/txn" {
-        (&server.client_memory, MAX_TRANSACTION_BODY)
-    } else {
-        (&server.client_memory, server.limits.max_value)
+/// Runs a request's handler within the memory budget, which covers its body and the response to a
+/// GET.
+async fn call_within_memory(
+    server: &HttpServer,
+    request: Request<Incoming>,
+) -> Result<Response, Infallible> {
+    let (memory, max_body) =
+        if request.uri().path().starts_with("/peer/") && server.identity.is_some() {
+            (&server.peer_memory, MAX_PEER_BODY)
+        } else if request.uri().path() == "/txn" {
+            (&server.client_memory, MAX_TRANSACTION_BODY)
+        } else {
+            (&server.client_memory, server.limits.max_value)
+        };
+    let refusal = || {
+        HttpError::busy("other request bodies are using all available memory", "try again")
+            .into_response()
     };
-    let refusal =
-        || HttpError::busy("other request bodies are using all available memory", "try again").into_response();
 
     // A chunked body may become as long as the handler allows.
-    let announced = request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
+    let announced =
+        request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
     let body_length = announced.map_or(max_body, |length| length.min(max_body));
     let reserved = if body_length > SMALL_BODY { body_length } else { 0 };
     let Some(_body_permit) = memory.reserve(reserved) else { return Ok(refusal()) };
@@ -224,12 +246,15 @@ async fn call_within_memory(server: &HttpServer, request: Request<Incoming>) -> 
     let Some(permit) = memory.reserve(length) else { return Ok(refusal()) };
     let (parts, body) = response.into_parts();
     // A body of known length is in memory already, so this neither waits nor copies.
-    let Ok(body) = body.collect().await else { return Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response()) };
+    let Ok(body) = body.collect().await else {
+        return Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response());
+    };
     let body = Bytes::from_owner(ReservedBytes { bytes: body.to_bytes(), _permit: permit });
     Ok(Response::from_parts(parts, Body::from(body)))
 }
 
-/// The body of a response, which keeps its part of the memory budget until hyper has sent and dropped it.
+/// The body of a response, which keeps its part of the memory budget until hyper has sent and
+/// dropped it.
 struct ReservedBytes {
     bytes: Bytes,
     _permit: OwnedSemaphorePermit,
@@ -241,7 +266,8 @@ impl AsRef<[u8]> for ReservedBytes {
     }
 }
 
-/// Bodies up to this size bypass the memory budget, because the connection limit already bounds their total.
+/// Bodies up to this size bypass the memory budget, because the connection limit already bounds
+/// their total.
 const SMALL_BODY: usize = 16 << 10;
 
 /// The size limit of hyper's per-connection buffer, which is outside the memory budget.

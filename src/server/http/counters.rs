@@ -38,7 +38,8 @@ pub struct HttpCounters(Mutex<HttpCounts>);
 
 #[derive(Debug, Default)]
 pub struct HttpCounts {
-    /// Answered requests by route and status. A route is a pattern, so clients cannot create new ones.
+    /// Answered requests by route and status. A route is a pattern, so clients cannot create new
+    /// ones.
     requests: BTreeMap<String, BTreeMap<u16, u64>>,
     pub hostile: BTreeMap<HostileKind, u64>,
     /// Connections turned away because there were too many.
@@ -71,13 +72,21 @@ impl HttpCounters {
     pub fn text(&self) -> String {
         let HttpCounts { requests, hostile, refused } = &*self.lock();
         let answered = requests.iter().flat_map(|(route, by_status)| {
-            by_status.iter().map(move |(status, count)| (format!("{{route=\"{route}\",status=\"{status}\"}}"), *count))
+            by_status.iter().map(move |(status, count)| {
+                (format!("{{route=\"{route}\",status=\"{status}\"}}"), *count)
+            })
         });
-        let sample = |kind: HostileKind| (format!("{{kind=\"{}\"}}", kind.name()), *hostile.get(&kind).unwrap_or(&0));
+        let sample = |kind: HostileKind| {
+            (format!("{{kind=\"{}\"}}", kind.name()), *hostile.get(&kind).unwrap_or(&0))
+        };
         let hostile = HostileKind::ALL.map(sample);
 
         family("http_requests_total", "Requests answered, by route and status.", answered)
-            + &family("http_hostile_requests_total", "Requests refused or cut off, by kind.", hostile)
+            + &family(
+                "http_hostile_requests_total",
+                "Requests refused or cut off, by kind.",
+                hostile,
+            )
             + &figure(
                 "http_connections_refused_total",
                 "Connections refused because of the connection limit.",

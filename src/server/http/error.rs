@@ -45,11 +45,17 @@ impl HttpError {
     /// Returns the error for a request that no well-behaved client makes.
     pub fn hostile(kind: HostileKind, what: &str) -> HttpError {
         let (status, remedy) = match kind {
-            HostileKind::Malformed => (StatusCode::BAD_REQUEST, "send one well-formed HTTP/1.1 request at a time"),
+            HostileKind::Malformed => {
+                (StatusCode::BAD_REQUEST, "send one well-formed HTTP/1.1 request at a time")
+            }
             HostileKind::Truncated => (StatusCode::BAD_REQUEST, "send the complete request"),
             HostileKind::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "send less at once"),
-            HostileKind::TooManyHeaders => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "send fewer headers"),
-            HostileKind::ForeignHost => (StatusCode::MISDIRECTED_REQUEST, "use 127.0.0.1, [::1] or localhost"),
+            HostileKind::TooManyHeaders => {
+                (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "send fewer headers")
+            }
+            HostileKind::ForeignHost => {
+                (StatusCode::MISDIRECTED_REQUEST, "use 127.0.0.1, [::1] or localhost")
+            }
             HostileKind::ForeignOrigin => (StatusCode::FORBIDDEN, ORIGIN_REMEDY),
             HostileKind::SlowHead | HostileKind::SlowBody | HostileKind::SlowReader => {
                 (StatusCode::REQUEST_TIMEOUT, "send the request without pausing")
@@ -74,12 +80,15 @@ impl HttpError {
         HttpError { kind: Some(kind), ..self }
     }
 
-    /// Encodes a complete response with `Connection: close`, for a request that hyper has not parsed.
+    /// Encodes a complete response with `Connection: close`, for a request that hyper has not
+    /// parsed.
     pub fn encode(&self) -> Vec<u8> {
         let status = self.status;
         let body = self.body();
-        let fields = format!("content-type: {JSON}\r\ncontent-length: {}\r\nconnection: close", body.len());
-        let isolation = ISOLATION_HEADERS.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
+        let fields =
+            format!("content-type: {JSON}\r\ncontent-length: {}\r\nconnection: close", body.len());
+        let isolation =
+            ISOLATION_HEADERS.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
         let head = format!("HTTP/1.1 {status}\r\n{isolation}{fields}\r\n\r\n");
         [head.into_bytes(), body].concat()
     }
@@ -92,13 +101,16 @@ impl HttpError {
 impl From<Error> for HttpError {
     fn from(error: Error) -> HttpError {
         let status = match error.code() {
-            ErrorCode::InvalidKey | ErrorCode::InvalidName | ErrorCode::Usage => StatusCode::BAD_REQUEST,
+            ErrorCode::InvalidKey | ErrorCode::InvalidName | ErrorCode::Usage => {
+                StatusCode::BAD_REQUEST
+            }
             ErrorCode::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             ErrorCode::ConditionFailed => StatusCode::PRECONDITION_FAILED,
             ErrorCode::UnknownNode => StatusCode::NOT_FOUND,
-            ErrorCode::NotANumber | ErrorCode::NodeExists | ErrorCode::ChangeInProgress | ErrorCode::LastNode => {
-                StatusCode::CONFLICT
-            }
+            ErrorCode::NotANumber
+            | ErrorCode::NodeExists
+            | ErrorCode::ChangeInProgress
+            | ErrorCode::LastNode => StatusCode::CONFLICT,
             ErrorCode::NoNodes
             | ErrorCode::NodeState
             | ErrorCode::NoQuorum

@@ -1,8 +1,8 @@
 //! Validates a parsed request head against the rules that hyper leaves to the server.
 //!
-//! hyper accepts three forms that RFC 9112 tolerates: bare LF line endings, a repeated identical `Content-Length`, and
-//! `Content-Length` with `Transfer-Encoding`. In the last case, hyper ignores `Content-Length` and closes the
-//! connection after the request.
+//! hyper accepts three forms that RFC 9112 tolerates: bare LF line endings, a repeated identical
+//! `Content-Length`, and `Content-Length` with `Transfer-Encoding`. In the last case, hyper ignores
+//! `Content-Length` and closes the connection after the request.
 
 use axum::http::header::{HOST, TRANSFER_ENCODING};
 use axum::http::{Method, Request};
@@ -11,7 +11,8 @@ use super::MAX_HEADERS;
 use super::counters::HostileKind;
 use super::error::HttpError;
 
-/// Rejects a request that has too many headers, is ambiguous, or is meant for a proxy or another host.
+/// Rejects a request that has too many headers, is ambiguous, or is meant for a proxy or another
+/// host.
 pub fn check<B>(request: &Request<B>) -> Result<(), HttpError> {
     let headers = request.headers();
     if headers.len() > MAX_HEADERS {
@@ -40,7 +41,10 @@ pub fn check<B>(request: &Request<B>) -> Result<(), HttpError> {
 /// Rejects a request for another host.
 fn check_host(host: &str) -> Result<(), HttpError> {
     if !is_local(host) {
-        return Err(HttpError::hostile(HostileKind::ForeignHost, "the request is for another host"));
+        return Err(HttpError::hostile(
+            HostileKind::ForeignHost,
+            "the request is for another host",
+        ));
     }
     Ok(())
 }

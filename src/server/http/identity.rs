@@ -9,7 +9,8 @@ use crate::engine::live::identity::{CLUSTER, Identity, NODE};
 pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), HttpError> {
     match Identity::from_headers(headers) {
         None if headers.contains_key(CLUSTER) || headers.contains_key(NODE) => {
-            let remedy = "give the cluster ID as 16 hexadecimal digits, and the node ID as a number";
+            let remedy =
+                "give the cluster ID as 16 hexadecimal digits, and the node ID as a number";
             Err(HttpError::bad_request("invalid kvsim-cluster or kvsim-node header", remedy))
         }
         Some(wanted) if !own.matches(wanted) => {

@@ -25,21 +25,31 @@ pub fn check_origin(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(
     if is_link || is_own_origin(headers) { Ok(()) } else { Err(HttpError::foreign_origin()) }
 }
 
-/// Returns true for a request from a program, the address bar, or this server's own page. A different port is a
-/// different origin.
+/// Returns true for a request from a program, the address bar, or this server's own page. A
+/// different port is a different origin.
 fn is_own_origin(headers: &HeaderMap) -> bool {
-    let is_own =
-        |origin: &[u8]| headers.get(HOST).is_some_and(|host| origin.strip_prefix(b"http://") == Some(host.as_bytes()));
+    let is_own = |origin: &[u8]| {
+        headers
+            .get(HOST)
+            .is_some_and(|host| origin.strip_prefix(b"http://") == Some(host.as_bytes()))
+    };
     let names_own = headers.get_all(ORIGIN).iter().all(|origin| is_own(origin.as_bytes()));
     // A browser sends no `Origin` for a script, an image or a frame.
-    names_own && headers.get_all("sec-fetch-site").iter().all(|site| site == "same-origin" || site == "none")
+    names_own
+        && headers
+            .get_all("sec-fetch-site")
+            .iter()
+            .all(|site| site == "same-origin" || site == "none")
 }
 
 /// Decodes `%XX` escapes. Unlike `percent_encoding`, it rejects a `%` that begins no escape.
 pub fn decoded(text: &str) -> Result<Vec<u8>, HttpError> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
-        return Err(HttpError::bad_request("invalid percent-encoding", "write %25 for a literal %"));
+        return Err(HttpError::bad_request(
+            "invalid percent-encoding",
+            "write %25 for a literal %",
+        ));
     }
     Ok(percent_encoding::percent_decode_str(text).collect())
 }
@@ -79,7 +89,10 @@ impl Parameters {
                 return Err(HttpError::bad_request(&what, &allowed(known)));
             }
             if seen.contains(&name) {
-                return Err(HttpError::bad_request(&format!("the parameter '{name}' is given twice"), "give it once"));
+                return Err(HttpError::bad_request(
+                    &format!("the parameter '{name}' is given twice"),
+                    "give it once",
+                ));
             }
             seen.push(name);
             parameters.set(name, &decoded(value)?)?;
@@ -88,7 +101,8 @@ impl Parameters {
     }
 
     fn set(&mut self, name: &str, value: &[u8]) -> Result<(), HttpError> {
-        // Only `after` may be binary. Elsewhere, invalid UTF-8 becomes an empty string, which is rejected.
+        // Only `after` may be binary. Elsewhere, invalid UTF-8 becomes an empty string, which is
+        // rejected.
         let text = str::from_utf8(value).unwrap_or_default();
         let invalid = |expected: &str| {
             let what = format!("{name}: '{}' is not {expected}", escape::abbreviated(value));
@@ -100,11 +114,17 @@ impl Parameters {
         let limit = text.parse().ok().filter(|limit| (1..=MAX_KEYS).contains(limit));
         match name {
             "consistency" => {
-                self.options.level = Some(grammar::level(text).ok_or_else(|| invalid(ArgKind::Level.name()))?);
+                self.options.level =
+                    Some(grammar::level(text).ok_or_else(|| invalid(ArgKind::Level.name()))?);
             }
             "timeout" => self.timeout = Some(timeout.ok_or_else(|| invalid(TIMEOUTS))?),
-            "ttl" => self.options.ttl = Some(duration.ok_or_else(|| invalid(ArgKind::Lifetime.name()))?.into()),
-            "increment" => self.increment = Some(text.parse().map_err(|_| invalid(ArgKind::Integer.name()))?),
+            "ttl" => {
+                self.options.ttl =
+                    Some(duration.ok_or_else(|| invalid(ArgKind::Lifetime.name()))?.into())
+            }
+            "increment" => {
+                self.increment = Some(text.parse().map_err(|_| invalid(ArgKind::Integer.name()))?)
+            }
             "cache" => {
                 self.options.cache = match text {
                     "fill" => CacheMode::Fill,
@@ -128,7 +148,11 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
 const MAX_KEYS: usize = 10_000;
 
 fn allowed(known: &[&str]) -> String {
-    if known.is_empty() { "omit it".to_owned() } else { format!("valid parameters: {}", known.join(", ")) }
+    if known.is_empty() {
+        "omit it".to_owned()
+    } else {
+        format!("valid parameters: {}", known.join(", "))
+    }
 }
 
 /// Returns true if `If-None-Match` says that the client has this entity tag already.
@@ -145,7 +169,10 @@ pub fn has_version(headers: &HeaderMap, etag: &str) -> bool {
 pub fn condition(headers: &HeaderMap) -> Result<Option<Condition>, HttpError> {
     let tags = |name| -> Vec<&[u8]> {
         let lists = headers.get_all(name).into_iter();
-        lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii).collect()
+        lists
+            .flat_map(|list| list.as_bytes().split(|byte| *byte == b','))
+            .map(<[u8]>::trim_ascii)
+            .collect()
     };
     Ok(Some(match (&tags(IF_MATCH)[..], &tags(IF_NONE_MATCH)[..]) {
         ([], []) => return Ok(None),
@@ -157,14 +184,22 @@ pub fn condition(headers: &HeaderMap) -> Result<Option<Condition>, HttpError> {
             Condition::Version(version.unwrap_or(Version::MAX))
         }
         _ => {
-            let remedy = "send If-Match with * or one ETag in its double quotes, or else If-None-Match: *";
-            return Err(HttpError::bad_request("this precondition is not supported for writes", remedy));
+            let remedy =
+                "send If-Match with * or one ETag in its double quotes, or else If-None-Match: *";
+            return Err(HttpError::bad_request(
+                "this precondition is not supported for writes",
+                remedy,
+            ));
         }
     }))
 }
 
 /// Reads a value of at most `max` bytes.
-pub async fn value(body: Body, max: usize, within: std::time::Duration) -> Result<Vec<u8>, HttpError> {
+pub async fn value(
+    body: Body,
+    max: usize,
+    within: std::time::Duration,
+) -> Result<Vec<u8>, HttpError> {
     limited_body(body, max, within, |announced| {
         let mut error = LimitError::Value { len: announced.unwrap_or_default(), max }.diagnostic();
         if announced.is_none() {
@@ -181,7 +216,9 @@ pub async fn transaction(body: Body, within: std::time::Duration) -> Result<Vec<
     limited_body(body, MAX_TRANSACTION_BODY, within, |announced| {
         let mut error = body_too_large(announced.unwrap_or_default()).diagnostic();
         if announced.is_none() {
-            error.message = format!("the transaction is too large (more than {MAX_TRANSACTION_BODY} bytes of JSON)");
+            error.message = format!(
+                "the transaction is too large (more than {MAX_TRANSACTION_BODY} bytes of JSON)"
+            );
         }
         HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error)
     })
@@ -189,7 +226,11 @@ pub async fn transaction(body: Body, within: std::time::Duration) -> Result<Vec<
 }
 
 /// Reads a body of at most `max` bytes that is neither a value nor a transaction.
-pub async fn body(body: Body, max: usize, within: std::time::Duration) -> Result<Vec<u8>, HttpError> {
+pub async fn body(
+    body: Body,
+    max: usize,
+    within: std::time::Duration,
+) -> Result<Vec<u8>, HttpError> {
     limited_body(body, max, within, |_| {
         let what = format!("the request body exceeds {max} bytes");
         HttpError::hostile(HostileKind::TooLarge, &what)
@@ -197,9 +238,11 @@ pub async fn body(body: Body, max: usize, within: std::time::Duration) -> Result
     .await
 }
 
-/// Reads a body of at most `max` bytes, or fails with `too_large`, which gets the announced length if any.
+/// Reads a body of at most `max` bytes, or fails with `too_large`, which gets the announced length
+/// if any.
 ///
-/// Memory grows only with the bytes received, and an announced length that is too large is rejected before any is read.
+/// Memory grows only with the bytes received, and an announced length that is too large is rejected
+/// before any is read.
 async fn limited_body(
     mut body: Body,
     max: usize,
@@ -217,7 +260,8 @@ async fn limited_body(
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(broken)?;
             let Ok(data) = frame.into_data() else { continue };
-            // A chunked body announces no length, so the limit is checked again as the bytes arrive.
+            // A chunked body announces no length, so the limit is checked again as the bytes
+            // arrive.
             if data.len() > max - bytes.len() {
                 return Err(too_large(None));
             }
@@ -233,7 +277,8 @@ async fn limited_body(
 /// Returns the error for a body that ends early, or whose chunks are malformed.
 fn broken(error: axum::Error) -> HttpError {
     let causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    let mut kinds = causes.filter_map(|cause| cause.downcast_ref::<io::Error>().map(io::Error::kind));
+    let mut kinds =
+        causes.filter_map(|cause| cause.downcast_ref::<io::Error>().map(io::Error::kind));
     let is_truncated = kinds.any(|kind| kind == io::ErrorKind::UnexpectedEof);
     if is_truncated {
         HttpError::truncated()

@@ -11,7 +11,8 @@ use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
 use kvsim_core::types::{Duration, Value, Version};
 use kvsim_sim::api::{
-    AdminCommand, Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, OpReport, WriteReport,
+    AdminCommand, Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, OpReport,
+    WriteReport,
 };
 use serde::Serialize;
 
@@ -22,7 +23,9 @@ use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
 use crate::command::escape;
 use crate::command::render::json;
 use crate::engine::live::Identity;
-use crate::engine::live::messages::{EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, encode};
+use crate::engine::live::messages::{
+    EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, encode,
+};
 use crate::engine::live::transaction::{decode_request, encode_response};
 use crate::page::{LiveState, PageData, html};
 use crate::server::service::{ClientConnection, Service};
@@ -48,7 +51,8 @@ struct Unrouted;
 pub fn server<S: Service>(service: S, limits: HttpLimits) -> HttpServer {
     let counters = Arc::<HttpCounters>::default();
     let state = Arc::new(AppState { service, limits, counters: Arc::clone(&counters) });
-    let router = routes().method_not_allowed_fallback(wrong_method).fallback(not_found).with_state(state);
+    let router =
+        routes().method_not_allowed_fallback(wrong_method).fallback(not_found).with_state(state);
     HttpServer::with_router(router, limits, counters)
 }
 
@@ -61,7 +65,10 @@ fn routes<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/kv/{*key}", key)
         .route("/", get(async || ui::page(html(&PageData::Watch).into())))
         .route("/updates", get(updates))
-        .route("/layer", post(async |app: App<S>, body| ui::layer(&app.service.snapshot().await?, body).await))
+        .route(
+            "/layer",
+            post(async |app: App<S>, body| ui::layer(&app.service.snapshot().await?, body).await),
+        )
         .route("/status", get(async |app: App<S>, uri| page(uri, app.service.status()).await))
         .route("/ring", get(async |app: App<S>, uri| page(uri, app.service.ring()).await))
         .route("/members", get(async |app: App<S>, uri| page(uri, app.service.members()).await))
@@ -77,7 +84,12 @@ fn routes<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/peer/join", post(admit))
 }
 
-async fn read<S: Service>(app: App<S>, client: Client, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
+async fn read<S: Service>(
+    app: App<S>,
+    client: Client,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout", "cache"])?;
     let key = request::key(&uri)?;
     let request = KeyRequest { key: key.clone(), action: KeyAction::Get, options: query.options };
@@ -86,15 +98,18 @@ async fn read<S: Service>(app: App<S>, client: Client, uri: Uri, headers: Header
     let quorum = Quorum { replicas: read.replicas, acks: read.acks, needed: read.needed }.headers();
     let Some((value, version)) = read.value.zip(read.version) else {
         let what = format!("key not found: {}", escape::abbreviated(key.bytes()));
-        return Ok((quorum, HttpError::new(StatusCode::NOT_FOUND, Diagnostic::new(None, what))).into_response());
+        return Ok((quorum, HttpError::new(StatusCode::NOT_FOUND, Diagnostic::new(None, what)))
+            .into_response());
     };
 
     let etag = etag(version);
     if request::has_version(&headers, &etag) {
         return Ok((StatusCode::NOT_MODIFIED, quorum, [(ETAG, etag)]).into_response());
     }
-    let expires =
-        read.expires.zip(read.ttl).map(|(time, ttl)| [(EXPIRES, time.0), (TTL, Duration::from(ttl).as_micros())]);
+    let expires = read
+        .expires
+        .zip(read.ttl)
+        .map(|(time, ttl)| [(EXPIRES, time.0), (TTL, Duration::from(ttl).as_micros())]);
     // Bytes are sent as application/octet-stream.
     Ok((quorum, [(ETAG, etag)], expires, Bytes::from_owner(value)).into_response())
 }
@@ -112,25 +127,44 @@ async fn write<S: Service>(
 
     let action = match (query.increment, request::condition(&headers)?) {
         (None, None) => KeyAction::Put(value),
-        (None, Some(condition)) => KeyAction::Change(KeyChange::Write { value: Some(value), condition }),
+        (None, Some(condition)) => {
+            KeyAction::Change(KeyChange::Write { value: Some(value), condition })
+        }
         (Some(by), None) if value.is_empty() && query.options.ttl.is_none() => {
             KeyAction::Change(KeyChange::Increment(by))
         }
-        (Some(_), _) => return Err(HttpError::bad_request("an increment has no body, condition or ttl", "omit them")),
+        (Some(_), _) => {
+            return Err(HttpError::bad_request(
+                "an increment has no body, condition or ttl",
+                "omit them",
+            ));
+        }
     };
-    let written = write_key(&app, KeyRequest { key, action, options: query.options }, query.timeout, client).await?;
-    let sum = query.increment.and(written.value.as_deref()).map(|sum| String::from_utf8_lossy(sum).into_owned());
+    let written =
+        write_key(&app, KeyRequest { key, action, options: query.options }, query.timeout, client)
+            .await?;
+    let sum = query
+        .increment
+        .and(written.value.as_deref())
+        .map(|sum| String::from_utf8_lossy(sum).into_owned());
     Ok(acknowledged(sum, None, written))
 }
 
-async fn transaction<S: Service>(app: App<S>, client: Client, uri: Uri, body: Body) -> Result<Response, HttpError> {
+async fn transaction<S: Service>(
+    app: App<S>,
+    client: Client,
+    uri: Uri,
+    body: Body,
+) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
     let transaction = decode_request(&request::transaction(body, app.limits.body).await?)?;
     transaction.check_limits(app.limits.max_value).map_err(Error::Limit)?;
 
     let reads = transaction.reads.clone();
     let values = match KeyRequest::transaction(transaction, &query.options) {
-        Some(request) => app.service.request(request, query.timeout, client.0).await?.into_committed().values,
+        Some(request) => {
+            app.service.request(request, query.timeout, client.0).await?.into_committed().values
+        }
         None => Vec::new(),
     };
     Ok(json(&encode_response(&reads, &values)))
@@ -163,12 +197,16 @@ async fn write_key<S: Service>(
     result.map(OpReport::into_written).map_err(|error| action.with_own_hint(error))
 }
 
-async fn page(uri: Uri, page: impl Future<Output = Result<impl Serialize, Error>>) -> Result<Response, HttpError> {
+async fn page(
+    uri: Uri,
+    page: impl Future<Output = Result<impl Serialize, Error>>,
+) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     Ok(json(&page.await?))
 }
 
-/// Sends one event and closes, so the stream cannot delay shutdown. The browser reconnects after a second.
+/// Sends one event and closes, so the stream cannot delay shutdown. The browser reconnects after a
+/// second.
 async fn updates<S: Service>(app: App<S>) -> Result<Response, HttpError> {
     let state = LiveState { recording: app.service.snapshot().await?, ..LiveState::default() };
     Ok(ui::event_stream(format!("retry: 1000\n{}", state.update(&LiveState::default())).into()))
@@ -180,7 +218,11 @@ async fn remove<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
     let names = part.strip_suffix("/remove").unwrap_or(part);
     // Split before decoding, so that an encoded comma is not a separator.
     let labels = names.split(',').map(request::label).collect::<Result<_, _>>()?;
-    Ok(json(&app.service.change(AdminCommand::RemoveNodes { labels, force: query.force }, client.0).await?))
+    Ok(json(
+        &app.service
+            .change(AdminCommand::RemoveNodes { labels, force: query.force }, client.0)
+            .await?,
+    ))
 }
 
 /// Returns the report, with 503 if nodes were skipped, because scripts check only the status.
@@ -191,8 +233,12 @@ async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
         complete => return Ok(json(&complete)),
     };
 
-    let message = format!("the repair skipped {} (not answering, or unable to write)", report.left_out.join(" "));
-    let skipped = Diagnostic::new(ErrorCode::NodeState, message).hint("bring all nodes back, then repair again");
+    let message = format!(
+        "the repair skipped {} (not answering, or unable to write)",
+        report.left_out.join(" ")
+    );
+    let skipped = Diagnostic::new(ErrorCode::NodeState, message)
+        .hint("bring all nodes back, then repair again");
     // The other nodes have been repaired.
     let mut error = ErrorReply::new(&Diagnostic { is_indeterminate: true, ..skipped });
     error.command = None;
@@ -207,14 +253,16 @@ async fn clear<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Resp
 
 async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["after", "limit"])?;
-    let (listed, more) = app.service.keys(query.after, query.limit.unwrap_or(DEFAULT_LIMIT)).await?;
+    let (listed, more) =
+        app.service.keys(query.after, query.limit.unwrap_or(DEFAULT_LIMIT)).await?;
     Ok(([(CONTENT_TYPE, JSON)], json::line(&encode(&KeysPage::new(&listed, more)))).into_response())
 }
 
 async fn health<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     // Load balancers and scripts expect this status, whatever the reason.
-    let unavailable = |error: Error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.diagnostic());
+    let unavailable =
+        |error: Error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.diagnostic());
     app.service.health().await.map_err(unavailable)?;
     Ok("ok\n".into_response())
 }
@@ -229,20 +277,36 @@ async fn metrics<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpErro
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
 }
 
-async fn frames<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Body) -> Result<Response, HttpError> {
+async fn frames<S: Service>(
+    app: App<S>,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     if Identity::from_headers(&headers).is_none() {
-        return Err(HttpError::bad_request("the kvsim-cluster header is missing", "set it to the cluster ID"));
+        return Err(HttpError::bad_request(
+            "the kvsim-cluster header is missing",
+            "set it to the cluster ID",
+        ));
     }
 
     let frames = request::body(body, MAX_PEER_BODY, app.limits.body).await?;
     if app.service.receive_frames(frames).await {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    Err(HttpError::bad_request("this node cannot decode these frames", "run the same version of kvsim on all nodes"))
+    Err(HttpError::bad_request(
+        "this node cannot decode these frames",
+        "run the same version of kvsim on all nodes",
+    ))
 }
 
-async fn admit<S: Service>(app: App<S>, client: Client, uri: Uri, body: Body) -> Result<Response, HttpError> {
+async fn admit<S: Service>(
+    app: App<S>,
+    client: Client,
+    uri: Uri,
+    body: Body,
+) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     let joiner = request::body(body, MAX_PEER_BODY, app.limits.body).await?;
     let response = app.service.admit(joiner, client.0).await?;
@@ -258,7 +322,8 @@ async fn not_found() -> impl IntoResponse {
     (Extension(Unrouted), HttpError::usage(StatusCode::NOT_FOUND, "unknown path", remedy))
 }
 
-/// Returns the matched route pattern, for metrics. Getting it from the router would add a layer to every request.
+/// Returns the matched route pattern, for metrics. Getting it from the router would add a layer to
+/// every request.
 pub(super) fn pattern<'a>(path: &'a str, response: &Response) -> Option<&'a str> {
     if response.extensions().get::<Unrouted>().is_some() {
         return None;
@@ -277,9 +342,11 @@ fn etag(version: Version) -> String {
 
 fn acknowledged(sum: Option<String>, existed: Option<bool>, write: WriteReport) -> Response {
     let WriteReport { replicas, acks, needed, version, .. } = write;
-    let body = json::line(&encode(&WriteReply { value: sum, existed, version: version.to_string() }));
+    let body =
+        json::line(&encode(&WriteReply { value: sum, existed, version: version.to_string() }));
     let quorum = Quorum { replicas, acks, needed }.headers();
-    (quorum, [(CONTENT_TYPE, HeaderValue::from_static(JSON))], [(ETAG, etag(version))], body).into_response()
+    (quorum, [(CONTENT_TYPE, HeaderValue::from_static(JSON))], [(ETAG, etag(version))], body)
+        .into_response()
 }
 
 /// Returns a response with a line of JSON, whose objects have their keys sorted.

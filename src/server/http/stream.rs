@@ -24,17 +24,20 @@ use super::error::HttpError;
 /// ```
 #[derive(Clone, Copy, Debug)]
 pub enum Phase {
-    /// Ready for another request. The idle timer starts at hyper's next read, after the response is sent.
+    /// Ready for another request. The idle timer starts at hyper's next read, after the response is
+    /// sent.
     Ready,
     /// The first byte of a request is due by this time.
     Idle(Instant),
     /// The rest of the head is due by this time.
     Head(Instant),
-    /// A request is being served, or the connection is closing. The handler enforces the body timeout.
+    /// A request is being served, or the connection is closing. The handler enforces the body
+    /// timeout.
     Request,
 }
 
-/// The phase, shared by a connection's stream and handler. Both run in one task, so the lock is never contended.
+/// The phase, shared by a connection's stream and handler. Both run in one task, so the lock is
+/// never contended.
 pub struct SharedPhase(Mutex<Phase>);
 
 impl SharedPhase {
@@ -62,7 +65,11 @@ pub struct TimedStream<'a> {
 }
 
 impl<'a> TimedStream<'a> {
-    pub fn new(socket: &'a mut TcpStream, limits: &'a HttpLimits, phase: &'a SharedPhase) -> TimedStream<'a> {
+    pub fn new(
+        socket: &'a mut TcpStream,
+        limits: &'a HttpLimits,
+        phase: &'a SharedPhase,
+    ) -> TimedStream<'a> {
         TimedStream {
             socket,
             limits,
@@ -81,7 +88,11 @@ impl<'a> TimedStream<'a> {
 }
 
 impl hyper::rt::Read for TimedStream<'_> {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, mut buf: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        mut buf: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
         let stream = self.get_mut();
         let mut phase = stream.phase.lock();
         if let Phase::Ready = *phase {
@@ -92,7 +103,8 @@ impl hyper::rt::Read for TimedStream<'_> {
         let mut received = ReadBuf::new(&mut stream.received[..room]);
         if Pin::new(&mut *stream.socket).poll_read(cx, &mut received)?.is_ready() {
             buf.put_slice(received.filled());
-            // Only the first bytes set the deadline, so sending a byte now and then does not extend it.
+            // Only the first bytes set the deadline, so sending a byte now and then does not extend
+            // it.
             if let Phase::Idle(_) = *phase {
                 *phase = Phase::Head(Instant::now() + stream.limits.head);
             }
@@ -110,7 +122,11 @@ impl hyper::rt::Read for TimedStream<'_> {
 }
 
 impl hyper::rt::Write for TimedStream<'_> {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
@@ -149,7 +165,8 @@ pub async fn reject(mut socket: TcpStream, error: &HttpError, within: Duration) 
     }
 }
 
-/// Performs a lingering close. Unread bytes would trigger a TCP reset, which can overtake the response.
+/// Performs a lingering close. Unread bytes would trigger a TCP reset, which can overtake the
+/// response.
 pub async fn close(mut socket: TcpStream) {
     if socket.shutdown().await.is_ok() {
         _ = timeout(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await;

@@ -37,7 +37,10 @@ fn put_get_delete_round_trip() {
     assert_eq!(server.ask("POST", "/kv/apple", "green").status, 200);
     assert_eq!(server.ask("GET", "/kv/apple", "").body, b"green");
     let deleted = server.ask("DELETE", "/kv/apple", "");
-    assert_eq!((deleted.status, deleted.json()), (200, serde_json::json!({ "version": "7.7.0", "existed": true })));
+    assert_eq!(
+        (deleted.status, deleted.json()),
+        (200, serde_json::json!({ "version": "7.7.0", "existed": true }))
+    );
     assert_eq!(server.ask("DELETE", "/kv/apple", "").json()["existed"], false);
     assert_eq!(server.ask("HEAD", "/kv/apple", "").status, 404);
 }
@@ -45,7 +48,9 @@ fn put_get_delete_round_trip() {
 #[test]
 fn response_headers_list_replicas_and_acks() {
     let server = server();
-    for (method, status) in [("GET", 404), ("PUT", 200), ("GET", 200), ("HEAD", 200), ("DELETE", 200)] {
+    for (method, status) in
+        [("GET", 404), ("PUT", 200), ("GET", 200), ("HEAD", 200), ("DELETE", 200)]
+    {
         let reply = server.ask(method, "/kv/apple", "");
         assert_eq!(reply.status, status);
         let fields = ["kvsim-replicas", "kvsim-acks", "kvsim-needed"].map(|name| reply.field(name));
@@ -64,7 +69,13 @@ fn requests_are_counted_by_pattern() {
         ("/members/a/b", "none"),
     ] {
         let status = server.ask("GET", path, "").status;
-        assert!(server.counters.text().contains(&format!("{{route=\"{pattern}\",status=\"{status}\"}} 1")), "{path}");
+        assert!(
+            server
+                .counters
+                .text()
+                .contains(&format!("{{route=\"{pattern}\",status=\"{status}\"}} 1")),
+            "{path}"
+        );
     }
 }
 
@@ -72,7 +83,10 @@ fn requests_are_counted_by_pattern() {
 fn read_errors_omit_nothing_changed_note() {
     let server = server();
     for path in ["/kv/", "/kv/%", "/kv/k?ttl=1s", "/keys?limit=0", "/nowhere", "/clear"] {
-        assert!(!server.ask("GET", path, "").json()["message"].as_str().unwrap().contains("changed"), "{path}");
+        assert!(
+            !server.ask("GET", path, "").json()["message"].as_str().unwrap().contains("changed"),
+            "{path}"
+        );
     }
 }
 
@@ -85,7 +99,9 @@ fn key_listing_is_paginated() {
     let (mut seen, mut after) = (Vec::new(), String::new());
     loop {
         let page = server.ask("GET", &format!("/keys?limit=1{after}"), "").json();
-        let [listed] = page["keys"].as_array().unwrap().as_slice() else { panic!("one key: {page}") };
+        let [listed] = page["keys"].as_array().unwrap().as_slice() else {
+            panic!("one key: {page}")
+        };
         assert_eq!((&listed["value"], listed["version"].is_string()), (&true.into(), true));
         seen.push(listed["key"].as_str().map_or(listed["key_base64"].to_string(), str::to_owned));
         after = match (page["next"].as_str(), page["next_base64"].as_str()) {
@@ -109,7 +125,8 @@ fn matching_etag_returns_304() {
         (version.replace('"', ""), 200),
     ] {
         for method in ["GET", "HEAD"] {
-            let reply = server.connect().ask(method, "/kv/k", &format!("If-None-Match: {tags}\r\n"), "");
+            let reply =
+                server.connect().ask(method, "/kv/k", &format!("If-None-Match: {tags}\r\n"), "");
             assert_eq!((reply.status, reply.field("etag")), (status, version.as_str()), "{tags}");
         }
     }
@@ -119,13 +136,19 @@ fn matching_etag_returns_304() {
 #[test]
 fn writes_obey_their_preconditions() {
     let server = server();
-    let ask = |method, field: &str| server.connect().ask(method, "/kv/k", &format!("{field}\r\n"), "v");
+    let ask =
+        |method, field: &str| server.connect().ask(method, "/kv/k", &format!("{field}\r\n"), "v");
     assert_eq!(ask("PUT", "If-Match: *").status, 412);
     let first = ask("PUT", "If-None-Match: *").field("etag").to_owned();
     assert_eq!(ask("PUT", "If-None-Match: *").json()["code"], "KV-E139");
     assert_eq!(ask("PUT", "If-Match: \"foreign\"").status, 412);
 
-    let unsupported = [format!("W/{first}"), format!("{first}, \"1.1.1\""), first.replace('"', ""), String::new()];
+    let unsupported = [
+        format!("W/{first}"),
+        format!("{first}, \"1.1.1\""),
+        first.replace('"', ""),
+        String::new(),
+    ];
     for tags in unsupported {
         assert_eq!(ask("PUT", &format!("If-Match: {tags}")).status, 400, "{tags}");
     }
@@ -148,8 +171,16 @@ fn query_parameters_are_validated_and_forwarded() {
         ("PUT", "/kv/k?ttl=%31%30ms", "put Some(10ms) None"),
         ("DELETE", "/kv/k?consistency=quorum", "delete Some(Quorum)"),
         ("DELETE", "/members/node1?force=true", "RemoveNodes { labels: [\"node1\"], force: true }"),
-        ("POST", "/members/node1/remove?force=false", "RemoveNodes { labels: [\"node1\"], force: false }"),
-        ("POST", "/members/node1,b/remove?force=true", "RemoveNodes { labels: [\"node1\", \"b\"], force: true }"),
+        (
+            "POST",
+            "/members/node1/remove?force=false",
+            "RemoveNodes { labels: [\"node1\"], force: false }",
+        ),
+        (
+            "POST",
+            "/members/node1,b/remove?force=true",
+            "RemoveNodes { labels: [\"node1\", \"b\"], force: true }",
+        ),
         ("POST", "/members/%6eode%31/remove", "RemoveNodes { labels: [\"node1\"], force: false }"),
         ("POST", "/repair", "Repair"),
         ("POST", "/clear", "ClearData"),
@@ -184,7 +215,11 @@ fn query_parameters_are_validated_and_forwarded() {
         ("POST", "/peer/join?x=1"),
     ] {
         let reply = server.ask(method, target, "");
-        assert_eq!((reply.status, reply.code().as_deref()), (400, Some("KV-E401")), "{method} {target}");
+        assert_eq!(
+            (reply.status, reply.code().as_deref()),
+            (400, Some("KV-E401")),
+            "{method} {target}"
+        );
     }
     assert_eq!(server.ask("GET", "/keys?after=", "").code().as_deref(), Some("KV-E130"));
     assert_eq!(server.fake.calls.lock().unwrap().len(), calls, "none of it got as far as the node");
@@ -218,7 +253,11 @@ fn key_is_percent_decoded_path_suffix() {
 #[test]
 fn serves_status_health_and_metrics() {
     let server = server();
-    for (path, page) in [("/status", samples::status()), ("/ring", samples::ring()), ("/members", samples::members())] {
+    for (path, page) in [
+        ("/status", samples::status()),
+        ("/ring", samples::ring()),
+        ("/members", samples::members()),
+    ] {
         let reply = server.ask("GET", path, "");
         assert_eq!((reply.status, reply.json()), (200, page));
     }
@@ -233,7 +272,8 @@ fn serves_status_health_and_metrics() {
     let text = String::from_utf8(metrics.body).unwrap();
     let (fake, own) = text.split_once('\n').unwrap();
     assert_eq!(fake, "kvsim_fake 1");
-    let requests: Vec<&str> = own.lines().filter(|line| line.starts_with("kvsim_http_requests")).collect();
+    let requests: Vec<&str> =
+        own.lines().filter(|line| line.starts_with("kvsim_http_requests")).collect();
     assert_eq!(
         requests,
         [
@@ -255,7 +295,12 @@ fn peer_routes_validate_and_forward_requests() {
     let hear = |fields: &str| server.connect().ask("POST", "/peer/frames", fields, &frames);
     assert_eq!(hear("kvsim-cluster: 0000000000000abc\r\n").status, 204);
     assert_eq!(server.fake.last_call(), "hear 100000");
-    let other = server.connect().ask("POST", "/peer/frames", "kvsim-cluster: 0000000000000abc\r\n", b"another version");
+    let other = server.connect().ask(
+        "POST",
+        "/peer/frames",
+        "kvsim-cluster: 0000000000000abc\r\n",
+        b"another version",
+    );
     assert_eq!((other.status, other.code().as_deref()), (400, Some("KV-E401")));
     for fields in [
         "",
@@ -274,7 +319,8 @@ fn peer_routes_validate_and_forward_requests() {
     assert_eq!((reply.status, reply.code().as_deref()), (503, Some("KV-E135")));
 }
 
-/// Another node may have taken over an address. A request can therefore name the cluster and node that it expects.
+/// Another node may have taken over an address. A request can therefore name the cluster and node
+/// that it expects.
 #[test]
 fn wrong_cluster_or_node_returns_421() {
     let server = server();
@@ -282,14 +328,28 @@ fn wrong_cluster_or_node_returns_421() {
     for fields in [String::new(), cluster.to_owned(), format!("{cluster}{node}")] {
         let reply = server.connect().ask("PUT", "/kv/k", &fields, b"v");
         assert_eq!(reply.status, 200, "{fields}");
-        assert_eq!((reply.field("kvsim-cluster"), reply.field("kvsim-node")), ("0000000000000abc", "7"));
+        assert_eq!(
+            (reply.field("kvsim-cluster"), reply.field("kvsim-node")),
+            ("0000000000000abc", "7")
+        );
     }
     let calls = server.fake.calls.lock().unwrap().len();
-    for fields in ["kvsim-cluster: 0000000000000abd\r\n".to_owned(), format!("{cluster}kvsim-node: 8\r\n")] {
-        for (method, target) in [("PUT", "/kv/k"), ("GET", "/kv/k"), ("GET", "/nowhere"), ("POST", "/peer/frames")] {
+    for fields in
+        ["kvsim-cluster: 0000000000000abd\r\n".to_owned(), format!("{cluster}kvsim-node: 8\r\n")]
+    {
+        for (method, target) in
+            [("PUT", "/kv/k"), ("GET", "/kv/k"), ("GET", "/nowhere"), ("POST", "/peer/frames")]
+        {
             let reply = server.connect().ask(method, target, &fields, b"v");
-            assert_eq!((reply.status, reply.code().as_deref()), (421, Some("KV-E401")), "{method} {target} {fields}");
-            assert_eq!((reply.field("kvsim-cluster"), reply.field("kvsim-node")), ("0000000000000abc", "7"));
+            assert_eq!(
+                (reply.status, reply.code().as_deref()),
+                (421, Some("KV-E401")),
+                "{method} {target} {fields}"
+            );
+            assert_eq!(
+                (reply.field("kvsim-cluster"), reply.field("kvsim-node")),
+                ("0000000000000abc", "7")
+            );
         }
     }
     assert_eq!(server.fake.calls.lock().unwrap().len(), calls, "none of it got as far as the node");
@@ -307,7 +367,8 @@ fn node_errors_map_to_http_statuses() {
         let reply = server.ask(method, target, "");
         assert_eq!((reply.status, reply.code().as_deref()), (status, Some(code)), "{target}");
     }
-    let timeout = || Error::ReadTimeout { needed: 2, acks: Vec::new(), missing: Vec::new(), remedy: None };
+    let timeout =
+        || Error::ReadTimeout { needed: 2, acks: Vec::new(), missing: Vec::new(), remedy: None };
     let full = StorageError::DiskFull { file: "f".to_owned() };
     let failed = StorageError::FlushFailed { file: "f".to_owned(), why: "w".to_owned() };
     for (error, status) in [
@@ -336,10 +397,16 @@ fn unknown_methods_and_paths_are_rejected() {
         ("BREW", "/healthz", "GET,HEAD"),
     ] {
         let reply = server.ask(method, target, "");
-        assert_eq!((reply.status, reply.code().as_deref()), (405, Some("KV-E401")), "{method} {target}");
+        assert_eq!(
+            (reply.status, reply.code().as_deref()),
+            (405, Some("KV-E401")),
+            "{method} {target}"
+        );
         assert_eq!(reply.field("allow"), allowed, "{method} {target}");
     }
-    for target in ["/x", "/kv", "/status/", "//status", "/members/", "/peer", "*", "/metrics/x", "/KV/k"] {
+    for target in
+        ["/x", "/kv", "/status/", "//status", "/members/", "/peer", "*", "/metrics/x", "/KV/k"]
+    {
         let reply = server.ask("GET", target, "");
         assert_eq!((reply.status, reply.code().as_deref()), (404, Some("KV-E401")), "{target}");
     }
@@ -354,23 +421,28 @@ fn keep_alive_and_pipelining_work() {
         assert_eq!(client.ask("GET", "/kv/k", "", "").body, round.to_string().as_bytes());
         assert_eq!(client.ask("GET", "/kv/absent", "", "").status, 404);
     }
-    let put =
-        |body: &str| format!("PUT /kv/k HTTP/1.1\r\nHost: [::1]:80\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let put = |body: &str| {
+        format!(
+            "PUT /kv/k HTTP/1.1\r\nHost: [::1]:80\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
+    };
     let get = "GET http://localhost/kv/k HTTP/1.1\r\nHost: LocalHost\r\n\r\n";
     client.send([&put("one"), get, "\r\n", &put("two"), get].concat());
     let bodies = [(); 4].map(|()| String::from_utf8(client.reply(false).unwrap().body).unwrap());
     assert_eq!((bodies[1].as_str(), bodies[3].as_str()), ("one", "two"));
 }
 
-/// The server closes after `Connection: close`, HTTP/1.0, an unread body or a chunked body. It does not answer a
-/// pipelined request.
+/// The server closes after `Connection: close`, HTTP/1.0, an unread body or a chunked body. It does
+/// not answer a pipelined request.
 #[test]
 fn non_reusable_connection_is_closed() {
     let server = server();
     let closing = "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: x, Close\r\n\r\n";
     let old = "GET /healthz HTTP/1.0\r\nHost: localhost\r\nConnection: keep-alive\r\n\r\n";
     let unread = "GET /healthz HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\n";
-    let chunked = "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1;x=y\r\nc\r\n0\r\nt: u\r\n\r\n";
+    let chunked = "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n\
+                   2\r\nab\r\n1;x=y\r\nc\r\n0\r\nt: u\r\n\r\n";
     for request in [closing, old, unread, chunked] {
         let mut client = server.connect();
         // What follows is not answered: it could be what the first one's body was to hide.
@@ -399,7 +471,10 @@ fn head_is_complete_only_at_blank_line() {
 fn expect_100_continue_is_honored() {
     let server = server();
     let mut client = server.connect();
-    client.send("PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n");
+    client.send(
+        "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\
+         Expect: 100-continue\r\n\r\n",
+    );
     assert!(client.hears(std::time::Duration::from_secs(10)));
     client.send("v");
     assert_eq!(client.reply(false).unwrap().status, 200);
@@ -425,14 +500,22 @@ fn requests_exactly_at_limits_are_accepted() {
 fn too_large_value_has_size_only_if_announced() {
     let server = server();
     let announced = server.ask("PUT", "/kv/k", [0; 5000]).json();
-    assert!(announced["message"].as_str().unwrap().contains("(5000 bytes, the limit is 1000)"), "{announced}");
+    assert!(
+        announced["message"].as_str().unwrap().contains("(5000 bytes, the limit is 1000)"),
+        "{announced}"
+    );
 
     let mut client = server.connect();
     let chunks = format!("258\r\n{}\r\n", "v".repeat(600)).repeat(5);
-    client
-        .send(format!("PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n{chunks}0\r\n\r\n"));
+    client.send(format!(
+        "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n\
+         {chunks}0\r\n\r\n"
+    ));
     let chunked = client.reply(false).unwrap().json();
-    assert!(chunked["message"].as_str().unwrap().contains("(more than the limit of 1000 bytes)"), "{chunked}");
+    assert!(
+        chunked["message"].as_str().unwrap().contains("(more than the limit of 1000 bytes)"),
+        "{chunked}"
+    );
     for field in ["code", "hint", "indeterminate"] {
         assert_eq!(chunked[field], announced[field], "{field}");
     }
@@ -457,12 +540,18 @@ fn excess_connections_get_503() {
     // The places of those who were turned away are free again, sooner or later.
     let node = || {
         let tries = std::iter::repeat_with(|| server.connect()).take(10_000);
-        let mut tries = tries.map(|mut node| (node.ask("POST", "/peer/frames", frames, "").status, node));
+        let mut tries =
+            tries.map(|mut node| (node.ask("POST", "/peer/frames", frames, "").status, node));
         tries.find(|(status, _)| *status == 204).expect("clients do not keep nodes out")
     };
-    let nodes: Vec<(u16, Client)> = (0..HttpLimits::default().peer_connections).map(|_| node()).collect();
+    let nodes: Vec<(u16, Client)> =
+        (0..HttpLimits::default().peer_connections).map(|_| node()).collect();
     let told = server.connect().reply(false).unwrap();
-    assert_eq!(told.code().as_deref(), Some("KV-E203"), "without a word when there are too many of all");
+    assert_eq!(
+        told.code().as_deref(),
+        Some("KV-E203"),
+        "without a word when there are too many of all"
+    );
     drop(nodes);
     let [first, second, third] = &mut clients;
     assert_eq!(first.ask("GET", "/healthz", "", "").status, 200);
@@ -472,7 +561,8 @@ fn excess_connections_get_503() {
     assert!(third.is_closed());
     for _ in 0..2 {
         // Both places are free again, sooner or later.
-        let freed = std::iter::repeat_with(|| server.connect().ask("GET", "/healthz", "", "").status);
+        let freed =
+            std::iter::repeat_with(|| server.connect().ask("GET", "/healthz", "", "").status);
         assert!(freed.take(10_000).any(|status| status == 200));
     }
 }
@@ -480,8 +570,15 @@ fn excess_connections_get_503() {
 #[test]
 fn idle_clients_do_not_block_peers() {
     let idle = Duration::from_secs(3_600);
-    let server = Server::start(HttpLimits { connections: 2, peer_connections: 2, idle, ..HttpLimits::default() });
-    let post = |node: &mut Client| node.ask("POST", "/peer/frames", "Kvsim-Cluster: 0000000000000abc\r\n", "").status;
+    let server = Server::start(HttpLimits {
+        connections: 2,
+        peer_connections: 2,
+        idle,
+        ..HttpLimits::default()
+    });
+    let post = |node: &mut Client| {
+        node.ask("POST", "/peer/frames", "Kvsim-Cluster: 0000000000000abc\r\n", "").status
+    };
     let mut clients: Vec<Client> = (0..10).map(|_| server.connect()).collect();
     let mut node = server.connect();
     assert_eq!(post(&mut node), 204);
@@ -529,7 +626,8 @@ fn shutdown_drains_in_flight_requests() {
 
 #[test]
 fn shutdown_gives_up_after_timeout() {
-    let mut server = Server::start(HttpLimits { finish: Duration::from_millis(50), ..HttpLimits::default() });
+    let mut server =
+        Server::start(HttpLimits { finish: Duration::from_millis(50), ..HttpLimits::default() });
     let mut client = server.connect();
     client.send("GET /kv/wait HTTP/1.1\r\nHost: localhost\r\n\r\n");
     wait_until("the request arrives", || server.fake.last_call().starts_with("get"));
@@ -549,14 +647,40 @@ fn handler_panic_closes_only_its_connection() {
 
 #[test]
 fn only_loopback_hosts_are_local() {
-    for host in ["localhost", "LOCALHOST", "127.0.0.1", "[::1]", "localhost:1", "127.0.0.1:65535", "[::1]:80"] {
+    for host in [
+        "localhost",
+        "LOCALHOST",
+        "127.0.0.1",
+        "[::1]",
+        "localhost:1",
+        "127.0.0.1:65535",
+        "[::1]:80",
+    ] {
         assert!(head::is_local(host), "{host}");
     }
-    for host in ["", ":", ":80", "::1", "[::1", "[::1]x", "[::1]:", "localhost:", "localhost:+80", "localhost:65536"] {
+    for host in [
+        "",
+        ":",
+        ":80",
+        "::1",
+        "[::1",
+        "[::1]x",
+        "[::1]:",
+        "localhost:",
+        "localhost:+80",
+        "localhost:65536",
+    ] {
         assert!(!head::is_local(host), "{host}");
     }
-    for host in ["localhost.", "localhost:80:80", "a@localhost", "localhost/", "127.1", "0.0.0.0", "[::ffff:127.0.0.1]"]
-    {
+    for host in [
+        "localhost.",
+        "localhost:80:80",
+        "a@localhost",
+        "localhost/",
+        "127.1",
+        "0.0.0.0",
+        "[::ffff:127.0.0.1]",
+    ] {
         assert!(!head::is_local(host), "{host}");
     }
 }
@@ -568,7 +692,11 @@ fn shared() -> &'static Server {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 300,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     /// Any percent-encoding of a key names the same key.
     #[test]
@@ -576,7 +704,8 @@ proptest! {
         key in prop::collection::vec(any::<(u8, bool)>(), 1..60),
         value in prop::collection::vec(any::<u8>(), 0..300),
     ) {
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/+:@!$&'()*,;=".contains(&byte);
+        let plain =
+            |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/+:@!$&'()*,;=".contains(&byte);
         let escaped = |(byte, is_bare): &(u8, bool)| match byte {
             byte if *is_bare && plain(*byte) => char::from(*byte).to_string(),
             byte if *is_bare => format!("%{byte:02x}"),

@@ -1,4 +1,5 @@
-//! The `kvsim ui` server. It forwards input to a session, and streams the session's state to the page.
+//! The `kvsim ui` server. It forwards input to a session, and streams the session's state to the
+//! page.
 //!
 //! | request | answer |
 //! |---|---|
@@ -8,8 +9,8 @@
 //! | `POST /complete`, `/layer`, `/preview` | JSON |
 //! | `POST /save` | the session as a page of its own |
 //!
-//! Every request needs a secret `?token=`, because other users of the machine can connect too. Cross-origin requests
-//! are rejected, as on [every server](super).
+//! Every request needs a secret `?token=`, because other users of the machine can connect too.
+//! Cross-origin requests are rejected, as on [every server](super).
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -138,8 +139,14 @@ impl UiServer {
     /// # Errors
     ///
     /// If the port is taken or not allowed.
-    pub fn start(port: u16, html: String, interrupt: Arc<AtomicBool>, complete: Completer) -> io::Result<UiServer> {
-        let runtime = runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    pub fn start(
+        port: u16,
+        html: String,
+        interrupt: Arc<AtomicBool>,
+        complete: Completer,
+    ) -> io::Result<UiServer> {
+        let runtime =
+            runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port)))?;
         let termination = runtime.block_on(async { catch_termination() })?;
         let port = listener.local_addr()?.port();
@@ -162,17 +169,27 @@ impl UiServer {
             .route("/updates", get(updates))
             .route("/command", post(async |ui: Ui, body| ui.send_line(read(body).await)))
             .route("/speed", post(speed))
-            .route("/continue", post(async |ui: Ui, body| ui.send(PageInput::Continue(parse(body).await?))))
+            .route(
+                "/continue",
+                post(async |ui: Ui, body| ui.send(PageInput::Continue(parse(body).await?))),
+            )
             .route("/undo", post(async |ui: Ui| ui.send(PageInput::Undo)))
-            .route("/replay", post(async |ui: Ui, body| ui.send(PageInput::Replay(other_ring(body).await?))))
+            .route(
+                "/replay",
+                post(async |ui: Ui, body| ui.send(PageInput::Replay(other_ring(body).await?))),
+            )
             .route("/preview", post(preview))
-            .route("/layer", post(async |ui: Ui, body| layer(&ui.present().1.recording, body).await))
+            .route(
+                "/layer",
+                post(async |ui: Ui, body| layer(&ui.present().1.recording, body).await),
+            )
             .route("/save", post(save))
             .route("/complete", post(completions))
             .route("/stop", post(async |ui: Ui| ui.stop()))
             .layer(middleware::from_fn_with_state(Arc::clone(&shared), authorize))
             .with_state(Arc::clone(&shared));
-        let server = HttpServer::with_router(router, HttpLimits::default().within_system(), Arc::default());
+        let server =
+            HttpServer::with_router(router, HttpLimits::default().within_system(), Arc::default());
         runtime.spawn(async move { server.serve(listener, future::pending()).await });
 
         let ui = Arc::clone(&shared);
@@ -188,7 +205,8 @@ impl UiServer {
         format!("http://127.0.0.1:{}/?{}", self.port, self.shared.query)
     }
 
-    /// Marks an input as running, so that pages offer to stop it, until the next state is published.
+    /// Marks an input as running, so that pages offer to stop it, until the next state is
+    /// published.
     pub fn begin_input(&self) {
         self.shared.is_running.store(true, Ordering::Relaxed);
     }
@@ -197,7 +215,9 @@ impl UiServer {
     pub fn publish(&self, state: LiveState) {
         // Clear this first, so that every `running` event is followed by a state.
         self.shared.is_running.store(false, Ordering::Relaxed);
-        self.shared.state.send_modify(|(number, shown)| (*number, *shown) = (*number + 1, Arc::new(state)));
+        self.shared
+            .state
+            .send_modify(|(number, shown)| (*number, *shown) = (*number + 1, Arc::new(state)));
     }
 
     /// Returns true after a termination signal.
@@ -217,7 +237,12 @@ impl UiState {
     }
 
     fn send(&self, input: PageInput) -> Result<StatusCode, HttpError> {
-        let busy = |_| HttpError::busy("too many commands are queued", "wait for the running command, or stop it");
+        let busy = |_| {
+            HttpError::busy(
+                "too many commands are queued",
+                "wait for the running command, or stop it",
+            )
+        };
         self.inputs.try_send(input).map_err(busy)?;
         Ok(StatusCode::NO_CONTENT)
     }
@@ -229,13 +254,15 @@ impl UiState {
             Ok(line) => (String::from_utf8_lossy(line).into_owned(), ErrorCode::Unavailable),
             Err(_) => ("an incomplete line".to_owned(), ErrorCode::Usage),
         };
-        let sent = line.and_then(|line| self.send(PageInput::Line { line, refused: refused.clone() }));
+        let sent =
+            line.and_then(|line| self.send(PageInput::Line { line, refused: refused.clone() }));
         *refused = sent.is_err().then(|| {
             // The earlier lines may have had a `begin`.
             let earlier = refused.take().map_or(String::new(), |earlier| earlier.text + "\n");
             let all = earlier + &text;
             RefusedLines {
-                text: all[all.ceil_char_boundary(all.len().saturating_sub(MAX_LINE_BYTES))..].to_owned(),
+                text: all[all.ceil_char_boundary(all.len().saturating_sub(MAX_LINE_BYTES))..]
+                    .to_owned(),
                 code,
             }
         });
@@ -260,14 +287,20 @@ impl UiState {
 async fn authorize(ui: Ui, request: Request, next: Next) -> Result<Response, HttpError> {
     let query = request.uri().query().unwrap_or_default();
     // Compare in constant time, so that timing does not leak the token.
-    let difference = query.bytes().zip(ui.query.bytes()).fold(0, |all, (given, own)| all | (given ^ own));
+    let difference =
+        query.bytes().zip(ui.query.bytes()).fold(0, |all, (given, own)| all | (given ^ own));
     if query.len() != ui.query.len() || difference != 0 {
         // People open `/`, so respond with HTML instead of JSON.
         if request.uri().path() == "/" {
-            return Ok((StatusCode::FORBIDDEN, page(Bytes::from_static(NO_TOKEN_PAGE.as_bytes()))).into_response());
+            return Ok((StatusCode::FORBIDDEN, page(Bytes::from_static(NO_TOKEN_PAGE.as_bytes())))
+                .into_response());
         }
         let remedy = "open the full URL that kvsim ui printed";
-        return Err(HttpError::usage(StatusCode::FORBIDDEN, "the token is missing or wrong", remedy));
+        return Err(HttpError::usage(
+            StatusCode::FORBIDDEN,
+            "the token is missing or wrong",
+            remedy,
+        ));
     }
     Ok(next.run(request).await)
 }
@@ -282,16 +315,21 @@ pub(super) fn event_stream(body: Body) -> Response {
     ([(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")], body).into_response()
 }
 
-/// Responds with the layer named in the body, or with `null` if its data is no longer in the recording.
+/// Responds with the layer named in the body, or with `null` if its data is no longer in the
+/// recording.
 pub(super) async fn layer(recording: &Recording, body: Body) -> Result<Response, HttpError> {
     let name = read(body).await?;
-    Ok(([(CONTENT_TYPE, JSON)], json(&layers::draw(recording, &String::from_utf8_lossy(&name)))).into_response())
+    Ok(([(CONTENT_TYPE, JSON)], json(&layers::draw(recording, &String::from_utf8_lossy(&name))))
+        .into_response())
 }
 
 async fn save(ui: Ui) -> Result<Response, HttpError> {
     let (_, state) = ui.present();
     // Rendering is slow, so keep it off the server's only worker thread.
-    let html = tokio::task::spawn_blocking(move || html(&PageData::saved(slice::from_ref(&state.recording)))).await;
+    let html = tokio::task::spawn_blocking(move || {
+        html(&PageData::saved(slice::from_ref(&state.recording)))
+    })
+    .await;
     let html = html.map_err(|_| HttpError::busy("the file could not be created", "try again"))?;
     Ok(page(html.into()))
 }
@@ -306,9 +344,12 @@ async fn updates(ui: Ui, headers: HeaderMap) -> Response {
     // Browsers allow only six connections per server across all tabs, so extra tabs poll instead.
     if ui.state.receiver_count() >= MAX_STREAMS {
         let (number, state) = ui.present();
-        let is_known = headers.get("last-event-id").is_some_and(|known| *known == number.to_string());
+        let is_known =
+            headers.get("last-event-id").is_some_and(|known| *known == number.to_string());
         let update = if is_known { "\n".to_owned() } else { state.update(&LiveState::default()) };
-        return event_stream(format!("retry: 300\nid: {number}\n{update}{}", ui.heartbeat()).into());
+        return event_stream(
+            format!("retry: 300\nid: {number}\n{update}{}", ui.heartbeat()).into(),
+        );
     }
 
     let (sender, receiver) = mpsc::channel(1);
@@ -324,7 +365,8 @@ async fn updates(ui: Ui, headers: HeaderMap) -> Response {
                 Err(_) => ui.heartbeat().to_owned(),
                 Ok(Err(_)) => return,
                 Ok(Ok(())) => {
-                    let old = std::mem::replace(&mut known, Arc::clone(&states.borrow_and_update().1));
+                    let old =
+                        std::mem::replace(&mut known, Arc::clone(&states.borrow_and_update().1));
                     format!("retry: 1000\n{}", known.update(&old))
                 }
             };
@@ -340,7 +382,10 @@ impl hyper::body::Body for ChannelBody {
     type Data = Bytes;
     type Error = Infallible;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         self.0.poll_recv(cx).map(|text| text.map(|text| Ok(Frame::data(text.into()))))
     }
 }
@@ -356,7 +401,8 @@ async fn speed(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
 async fn completions(ui: Ui, body: Body) -> Result<Response, HttpError> {
     let line = read(body).await?;
     let completion = (ui.complete)(&String::from_utf8_lossy(&line));
-    Ok(([(CONTENT_TYPE, JSON)], serde_json::to_string(&completion).unwrap_or_default()).into_response())
+    Ok(([(CONTENT_TYPE, JSON)], serde_json::to_string(&completion).unwrap_or_default())
+        .into_response())
 }
 
 async fn other_ring(body: Body) -> Result<OtherRing, HttpError> {
@@ -364,7 +410,10 @@ async fn other_ring(body: Body) -> Result<OtherRing, HttpError> {
     if (1..=MAX_VNODES).contains(&ring.vnodes) && (1..=MAX_COPIES).contains(&ring.replicas.into()) {
         return Ok(ring);
     }
-    Err(HttpError::bad_request("the ring is invalid", "send 1 to 4,096 virtual nodes, and 1 to 7 replicas"))
+    Err(HttpError::bad_request(
+        "the ring is invalid",
+        "send 1 to 4,096 virtual nodes, and 1 to 7 replicas",
+    ))
 }
 
 async fn parse<T: DeserializeOwned>(body: Body) -> Result<T, HttpError> {
@@ -376,10 +425,11 @@ async fn read(body: Body) -> Result<Vec<u8>, HttpError> {
     request::body(body, MAX_LINE_BYTES, HttpLimits::default().body).await
 }
 
-const NO_TOKEN_PAGE: &str = "<!doctype html><html lang=en><meta name=viewport content='width=device-width'>\
-    <title>kvsim</title><p style='max-width:32em;margin:20vh auto;padding:1em;font:1.2em/1.5 system-ui'>\
-    This address lacks the token of the session: open the whole address that <code>kvsim ui</code> printed in its \
-    terminal.";
+const NO_TOKEN_PAGE: &str = "<!doctype html><html lang=en><meta name=viewport \
+                             content='width=device-width'><title>kvsim</title><p \
+                             style='max-width:32em;margin:20vh auto;padding:1em;font:1.2em/1.5 \
+                             system-ui'>This address lacks the token of the session: open the \
+                             whole address that <code>kvsim ui</code> printed in its terminal.";
 /// The interval between heartbeats while the state is unchanged.
 const HEARTBEAT: Duration = Duration::from_millis(400);
 /// The maximum number of open update streams.

@@ -1,9 +1,10 @@
 //! The peer addresses that this node has learned or loaded from its data directory.
 //!
-//! Each address has a timestamp, and the latest wins. Any node can therefore relay addresses, and a node that restarts
-//! at a new address can be found through any peer.
+//! Each address has a timestamp, and the latest wins. Any node can therefore relay addresses, and a
+//! node that restarts at a new address can be found through any peer.
 //!
-//! A node connects to every address in its book, so the book accepts only [valid node addresses](is_node_address).
+//! A node connects to every address in its book, so the book accepts only
+//! [valid node addresses](is_node_address).
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ use crate::engine::live::is_node_address;
 pub struct AddressBook(pub BTreeMap<NodeId, PeerAddr>);
 
 impl AddressBook {
-    /// Merges addresses from a peer or a file, ignoring invalid ones. Returns the nodes whose entry changed.
+    /// Merges addresses from a peer or a file, ignoring invalid ones. Returns the nodes whose entry
+    /// changed.
     pub fn merge(&mut self, heard: &[PeerAddr]) -> Vec<NodeId> {
         let mut changed = Vec::new();
         for peer in heard {
@@ -56,11 +58,14 @@ impl AddressBook {
 
     /// Serializes the book, one line per node.
     pub fn to_text(&self) -> String {
-        let line = |peer: &PeerAddr| format!("{} {} {} {}\n", peer.node.0, peer.label, peer.address, peer.since.0);
+        let line = |peer: &PeerAddr| {
+            format!("{} {} {} {}\n", peer.node.0, peer.label, peer.address, peer.since.0)
+        };
         self.0.values().map(line).collect()
     }
 
-    /// Parses a saved book. An invalid line is skipped: the other nodes will send that address again.
+    /// Parses a saved book. An invalid line is skipped: the other nodes will send that address
+    /// again.
     pub fn from_text(text: &str) -> AddressBook {
         let peers: Vec<PeerAddr> = text.lines().filter_map(parse_line).collect();
         let mut book = AddressBook::default();
@@ -84,15 +89,29 @@ mod tests {
     use super::*;
 
     fn peer(node: u32, address: &str, since: u64) -> PeerAddr {
-        PeerAddr { node: NodeId(node), label: format!("n{node}"), address: address.to_owned(), since: Time(since) }
+        PeerAddr {
+            node: NodeId(node),
+            label: format!("n{node}"),
+            address: address.to_owned(),
+            since: Time(since),
+        }
     }
 
     #[test]
     fn newest_address_wins() {
         let mut addresses = AddressBook::default();
-        assert_eq!(addresses.merge(&[peer(1, "127.0.0.1:1", 5), peer(2, "127.0.0.1:2", 5)]), [NodeId(1), NodeId(2)]);
-        assert_eq!(addresses.merge(&[peer(1, "127.0.0.1:91", 4), peer(3, "127.0.0.1:3", 1)]), [NodeId(3)]);
-        assert_eq!(addresses.merge(&[peer(1, "127.0.0.1:1", 5), peer(2, "127.0.0.1:92", 6)]), [NodeId(2)]);
+        assert_eq!(
+            addresses.merge(&[peer(1, "127.0.0.1:1", 5), peer(2, "127.0.0.1:2", 5)]),
+            [NodeId(1), NodeId(2)]
+        );
+        assert_eq!(
+            addresses.merge(&[peer(1, "127.0.0.1:91", 4), peer(3, "127.0.0.1:3", 1)]),
+            [NodeId(3)]
+        );
+        assert_eq!(
+            addresses.merge(&[peer(1, "127.0.0.1:1", 5), peer(2, "127.0.0.1:92", 6)]),
+            [NodeId(2)]
+        );
         assert_eq!(addresses.merge(&[peer(2, "127.0.0.1:92", 6)]), []);
         let known: Vec<&str> = addresses.0.values().map(|peer| &*peer.address).collect();
         assert_eq!(known, ["127.0.0.1:1", "127.0.0.1:92", "127.0.0.1:3"]);
@@ -113,7 +132,14 @@ mod tests {
         let mut addresses = AddressBook::default();
         addresses.merge(&[peer(1, "127.0.0.1:1", 0)]);
         let before = addresses.clone();
-        for wrong in ["", "10.0.0.1:80", "127.9.9.9:80", "example.org:80", "127.0.0.1:0", "127.0.0.1:1\r\nx: y"] {
+        for wrong in [
+            "",
+            "10.0.0.1:80",
+            "127.9.9.9:80",
+            "example.org:80",
+            "127.0.0.1:0",
+            "127.0.0.1:1\r\nx: y",
+        ] {
             assert_eq!(addresses.merge(&[peer(1, wrong, 9), peer(2, wrong, 9)]), [], "{wrong}");
         }
         addresses.merge(&[PeerAddr { label: "x\n9 y".to_owned(), ..peer(2, "127.0.0.1:2", 0) }]);

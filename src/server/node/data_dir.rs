@@ -1,16 +1,16 @@
 //! A node's data directory, whose contents decide how the node starts.
 //!
-//! | the directory | with `--join` | without |
-//! |---|---|---|
-//! | is missing or empty | it joins | it starts a new cluster |
-//! | has a WAL that names the node as a member | it returns, and asks there too | it returns |
-//! | has a WAL without the node: a join was interrupted or aborted | it joins again | it joins again through the nodes it knows |
-//! | the same, but the node was a member | it has left: refused | refused |
-//! | has lost the WAL of a member | refused; with `--recover` it returns to be rebuilt | the same |
-//! | is missing, and `--recover` is given | it is rebuilt if the cluster has its name, or else joins | refused |
+//! - Missing or empty: the node joins with `--join`, and otherwise starts a new cluster.
+//! - A WAL that names the node as a member: the node returns. With `--join` it asks there too.
+//! - A WAL without the node, because a join was interrupted or aborted: the node joins again.
+//!   Without `--join` it does so through the nodes it knows.
+//! - A WAL without the node, which was a member: the node has left, and is refused.
+//! - The WAL of a member is lost: the node is refused. With `--recover` it returns to be rebuilt.
+//! - Missing, and `--recover` is given: with `--join` the node is rebuilt if the cluster has its
+//!   name, or else joins. Without `--join` it is refused.
 //!
-//! The FORMAT file records that the node is a member (`nodes: some`) once its join can no longer be aborted. A node
-//! that joins again gets a new ID and an empty WAL.
+//! The FORMAT file records that the node is a member (`nodes: some`) once its join can no longer be
+//! aborted. A node that joins again gets a new ID and an empty WAL.
 
 use std::sync::Arc;
 
@@ -50,8 +50,12 @@ pub struct NodeDir {
 }
 
 impl NodeDir {
-    /// Opens the directory. A new one is for the cluster that was `joined`, or else for a new cluster.
-    pub fn open(settings: &NodeSettings, joined: Option<&JoinResponse>) -> Result<NodeDir, NodeError> {
+    /// Opens the directory. A new one is for the cluster that was `joined`, or else for a new
+    /// cluster.
+    pub fn open(
+        settings: &NodeSettings,
+        joined: Option<&JoinResponse>,
+    ) -> Result<NodeDir, NodeError> {
         let copies = joined.map_or(settings.config.replicas, |joined| joined.copies);
         let vnodes = joined.map_or(settings.config.vnodes, |joined| joined.vnodes);
         let joined_uid = joined.map(|joined| joined.cluster.0);
@@ -68,8 +72,19 @@ impl NodeDir {
         let label: Arc<str> = match &labels[..] {
             [] => given.into(),
             [kept] if settings.flags.id.is_none() || *kept == given => kept.as_str().into(),
-            [kept] => return Err(NodeError::OtherId { given, kept: kept.clone(), directory: settings.place() }),
-            _ => return Err(NodeError::SeveralNodes { labels: labels.join(", "), directory: settings.place() }),
+            [kept] => {
+                return Err(NodeError::OtherId {
+                    given,
+                    kept: kept.clone(),
+                    directory: settings.place(),
+                });
+            }
+            _ => {
+                return Err(NodeError::SeveralNodes {
+                    labels: labels.join(", "),
+                    directory: settings.place(),
+                });
+            }
         };
         let has_wal = Wal::exists(&*directory.disk, &label)?;
         let mut dir = NodeDir {
@@ -99,7 +114,8 @@ impl NodeDir {
         Ok(dir)
     }
 
-    /// Recovers a member's ID from the address book, if a WAL rollback lost the topology that named it.
+    /// Recovers a member's ID from the address book, if a WAL rollback lost the topology that named
+    /// it.
     fn number_from_addresses(&self, is_rolled_back: bool) -> Result<NodeId, NodeError> {
         let label = self.label.to_string();
         let directory = self.settings.place();
@@ -107,7 +123,8 @@ impl NodeDir {
 
         // An earlier node of the same name has a lower number.
         let own = self.load_addresses()?.0.into_values().rfind(|peer| peer.label == label);
-        // A number below `next_node` was given out before this topology, so that node has been removed.
+        // A number below `next_node` was given out before this topology, so that node has been
+        // removed.
         if is_rolled_back
             && let Some(own) = own
             && own.node >= topology.record().next_node
@@ -120,7 +137,8 @@ impl NodeDir {
         }
     }
 
-    /// Turns a new directory into that of a member that lost all its files. `addresses` contains the member's ID.
+    /// Turns a new directory into that of a member that lost all its files. `addresses` contains
+    /// the member's ID.
     pub fn become_lost_member(self, addresses: &AddressBook) -> Result<(), StorageError> {
         Wal::mark_lost(&*self.directory.disk, &self.label)?;
         self.save_addresses(addresses)?;
@@ -144,7 +162,11 @@ impl NodeDir {
 
     fn wal_options(&self) -> WalOptions {
         let config = &self.settings.config;
-        WalOptions { sync: config.sync, recover_prefix: config.recover_prefix, ..WalOptions::default() }
+        WalOptions {
+            sync: config.sync,
+            recover_prefix: config.recover_prefix,
+            ..WalOptions::default()
+        }
     }
 
     pub fn load_addresses(&self) -> Result<AddressBook, StorageError> {
@@ -155,12 +177,14 @@ impl NodeDir {
         self.directory.write_note(Note::Peers, &addresses.to_text())
     }
 
-    /// Saves the WAL marks that `node` has seen. Errors are ignored, because stale marks only detect fewer rollbacks.
+    /// Saves the WAL marks that `node` has seen. Errors are ignored, because stale marks only
+    /// detect fewer rollbacks.
     pub fn save_marks(&self, node: &Node) {
         let _ = self.directory.update_note(Note::Marks, &node.witness().to_text());
     }
 
-    /// Opens node `id`, which joins through `contact`. If it `is_founder`, the new cluster is durable on return.
+    /// Opens node `id`, which joins through `contact`. If it `is_founder`, the new cluster is
+    /// durable on return.
     pub fn open_node(
         &self,
         id: NodeId,
@@ -174,7 +198,11 @@ impl NodeDir {
             id,
             label: Arc::clone(&self.label),
             uid: self.directory.wal_identity(&self.label).uid,
-            store: StoreOptions { wal: self.wal_options(), cache: CacheLimit::Entries(cache_entries), shards: SHARDS },
+            store: StoreOptions {
+                wal: self.wal_options(),
+                cache: CacheLimit::Entries(cache_entries),
+                shards: SHARDS,
+            },
             opened: None,
             topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,
@@ -204,7 +232,8 @@ impl NodeDir {
         Ok(node)
     }
 
-    /// Returns the initial topology: a one-node ring for a founder, otherwise empty. A newer one in the WAL wins.
+    /// Returns the initial topology: a one-node ring for a founder, otherwise empty. A newer one in
+    /// the WAL wins.
     fn first_topology(&self, id: NodeId, is_founder: bool) -> TopologyRecord {
         let Manifest { copies, vnodes, .. } = self.directory.format;
         let empty = Topology::empty(copies, vnodes).record().clone();
@@ -212,14 +241,20 @@ impl NodeDir {
             return empty;
         }
         let members = vec![Member { id, label: Arc::clone(&self.label), vnodes }];
-        TopologyRecord { epoch: Epoch(1), next_node: NodeId(id.0 + 1), members, voters: vec![id], ..empty }
+        TopologyRecord {
+            epoch: Epoch(1),
+            next_node: NodeId(id.0 + 1),
+            members,
+            voters: vec![id],
+            ..empty
+        }
     }
 }
 
 /// The shards of the node's table. Only one thread uses it.
 const SHARDS: usize = 16;
-/// How long a ring change waits for a silent node before aborting or skipping it. Generous, because the processes share
-/// one machine and disk.
+/// How long a ring change waits for a silent node before aborting or skipping it. Generous, because
+/// the processes share one machine and disk.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
@@ -235,17 +270,35 @@ mod tests {
     fn recover_alone_makes_last_member_voter() {
         let (directory, left, me) = (tempfile::tempdir().unwrap(), NodeId(1), NodeId(2));
         let start = |is_alone| {
-            let (flags, data_dir) =
-                (NodeFlags { port: 1, id: None, join: None, advertise: None }, Some(directory.path().into()));
+            let (flags, data_dir) = (
+                NodeFlags { port: 1, id: None, join: None, advertise: None },
+                Some(directory.path().into()),
+            );
             let (config, print) = (ClusterSettings::default(), |_: &str| {});
-            let settings = NodeSettings { flags, data_dir, copies: None, vnodes: None, config, is_alone, print };
+            let settings = NodeSettings {
+                flags,
+                data_dir,
+                copies: None,
+                vnodes: None,
+                config,
+                is_alone,
+                print,
+            };
             let dir = NodeDir::open(&settings, None).unwrap();
-            dir.open_node(me, dir.number.is_none(), None, Now::new(Time(0), Time::after_start(Duration::SECOND)))
-                .unwrap()
+            dir.open_node(
+                me,
+                dir.number.is_none(),
+                None,
+                Now::new(Time(0), Time::after_start(Duration::SECOND)),
+            )
+            .unwrap()
         };
         let node = start(false);
-        let record = TopologyRecord { voters: vec![left], ..node.replica().topology().next_record() };
-        node.replica().stage(Time(0), &Request::Fence { topology: Arc::new(Topology::new(record)) }).unwrap();
+        let record =
+            TopologyRecord { voters: vec![left], ..node.replica().topology().next_record() };
+        node.replica()
+            .stage(Time(0), &Request::Fence { topology: Arc::new(Topology::new(record)) })
+            .unwrap();
         node.replica().mark_rolled_back().unwrap();
         node.replica().store().sync().unwrap();
         drop(node);
@@ -253,6 +306,9 @@ mod tests {
         let node = start(true);
         assert_eq!(node.replica().topology().record().voters, [me]);
         // It has its vote again, and waits for no other node.
-        assert!(matches!(node.outage(), Some(kvsim_core::node::NodeOutage::Recovering(wait)) if wait.nodes.is_empty()));
+        assert!(matches!(
+            node.outage(),
+            Some(kvsim_core::node::NodeOutage::Recovering(wait)) if wait.nodes.is_empty()
+        ));
     }
 }

@@ -1,7 +1,9 @@
-//! The event loop: passes all queued inputs to the [`Node`], does one group commit, and sends the outputs.
+//! The event loop: passes all queued inputs to the [`Node`], does one group commit, and sends the
+//! outputs.
 //!
-//! Every request is answered: when its operation ends, at its deadline, or when the node stops. No output leaves before
-//! the commit that it depends on. The thread blocks only on the disk; meanwhile inputs wait in a bounded queue.
+//! Every request is answered: when its operation ends, at its deadline, or when the node stops. No
+//! output leaves before the commit that it depends on. The thread blocks only on the disk;
+//! meanwhile inputs wait in a bounded queue.
 
 mod changes;
 mod operations;
@@ -93,7 +95,12 @@ impl NodeLoop {
         let clock = MonotonicClock::start();
         let now = Now::new(clock.now(), wall_clock());
         let mut addresses = dir.load_addresses()?;
-        let own = PeerAddr { node: me, label: dir.label.to_string(), address: address.into(), since: now.wall };
+        let own = PeerAddr {
+            node: me,
+            label: dir.label.to_string(),
+            address: address.into(),
+            since: now.wall,
+        };
         addresses.set_own(own);
 
         let others = || addresses.0.values().filter(|peer| peer.node != me);
@@ -161,7 +168,9 @@ impl NodeLoop {
     fn print_outage(&mut self) {
         let outage = self.outage();
         if outage != self.printed_outage {
-            let line = outage.as_ref().map_or("serving clients".to_owned(), |outage| format!("not serving: {outage}"));
+            let line = outage
+                .as_ref()
+                .map_or("serving clients".to_owned(), |outage| format!("not serving: {outage}"));
             (self.dir.settings.print)(&line);
             self.printed_outage = outage;
         }
@@ -218,7 +227,8 @@ impl NodeLoop {
         }
 
         if self.left_at.is_none() {
-            // It may know of its removal only from gossip. Fetch the topology, so that its next start knows too.
+            // It may know of its removal only from gossip. Fetch the topology, so that its next
+            // start knows too.
             for &to in self.addresses.0.keys().filter(|node| **node != me) {
                 let body = Body::Agent(AgentMessage::Fetch);
                 self.send_all(&[Envelope {
@@ -275,7 +285,9 @@ impl NodeLoop {
             NodeInput::Frames(frames, _permit) => {
                 for frame in frames {
                     match frame {
-                        Frame::Envelope(envelope) => self.node.receive(&self.now(), Box::new(envelope)),
+                        Frame::Envelope(envelope) => {
+                            self.node.receive(&self.now(), Box::new(envelope))
+                        }
                         Frame::Peers(PeerList(heard)) => self.merge_addresses(&heard),
                     }
                 }
@@ -322,7 +334,8 @@ impl NodeLoop {
                 self.addresses.0.remove(&node);
             }
         }
-        self.removed = self.addresses.0.keys().copied().filter(|node| self.is_removed(*node)).collect();
+        self.removed =
+            self.addresses.0.keys().copied().filter(|node| self.is_removed(*node)).collect();
 
         let mut frame = Vec::new();
         if PeerList(self.addresses.to_vec()).encode(&mut frame).is_ok() {
@@ -332,7 +345,8 @@ impl NodeLoop {
         }
     }
 
-    /// Alternates between handling outputs and committing until both are done, then sends the messages.
+    /// Alternates between handling outputs and committing until both are done, then sends the
+    /// messages.
     fn flush_outputs(&mut self) {
         let mut envelopes = Vec::new();
         let mut outputs = Vec::new();
@@ -341,16 +355,23 @@ impl NodeLoop {
             let is_quiet = outputs.is_empty();
             for output in outputs.drain(..) {
                 match output {
-                    NodeOutput::Send(envelope) if envelope.to == self.me() => self.node.receive(&self.now(), envelope),
+                    NodeOutput::Send(envelope) if envelope.to == self.me() => {
+                        self.node.receive(&self.now(), envelope)
+                    }
                     NodeOutput::Send(envelope) => envelopes.push(*envelope),
                     NodeOutput::Answer(answer) => self.on_answer(*answer),
-                    NodeOutput::Conclusion(operation, conclusion) => self.on_conclusion(operation, *conclusion),
+                    NodeOutput::Conclusion(operation, conclusion) => {
+                        self.on_conclusion(operation, *conclusion)
+                    }
                     NodeOutput::Event(NodeEvent::Agent(event)) => self.on_agent_event(event),
-                    NodeOutput::Event(NodeEvent::RolledBack { witness }) => (self.dir.settings.print)(&format!(
-                        "note: {} has seen a newer log of this node, so this one may be from a backup. \
-                         The node recovers the rest from other replicas, if there are any.",
-                        self.name(witness)
-                    )),
+                    NodeOutput::Event(NodeEvent::RolledBack { witness }) => {
+                        (self.dir.settings.print)(&format!(
+                            "note: {} has seen a newer log of this node, so this one may be from a \
+                             backup. The node recovers the rest from other replicas, if there \
+                             are any.",
+                            self.name(witness)
+                        ))
+                    }
                     NodeOutput::Event(_) => {}
                 }
             }

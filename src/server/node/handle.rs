@@ -1,4 +1,5 @@
-//! The HTTP server's handle to a running node. It queues each request for the event loop, and awaits the response.
+//! The HTTP server's handle to a running node. It queues each request for the event loop, and
+//! awaits the response.
 
 use std::sync::mpsc::SyncSender;
 
@@ -12,7 +13,9 @@ use tokio::sync::oneshot;
 use super::event_loop::{NodeInput, NodeLoop, QueuedRequest, RpcReply, no_leader};
 use super::peers::MAX_QUEUED_BYTES;
 use super::rpc::RpcError;
-use crate::engine::live::messages::{MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode};
+use crate::engine::live::messages::{
+    MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode,
+};
 use crate::engine::live::{Identity, never_connected};
 use crate::server::limits::ByteBudget;
 use crate::server::service::{ClientConnection, KeyListing, Service};
@@ -35,7 +38,8 @@ impl NodeHandle {
         let _ = self.inputs.send(NodeInput::Run(Box::new(NodeLoop::stop)));
     }
 
-    /// Runs `task` on the node's thread, and awaits what it sends. Fails if the node is overloaded or gone.
+    /// Runs `task` on the node's thread, and awaits what it sends. Fails if the node is overloaded
+    /// or gone.
     async fn run<T: Send + 'static>(
         &self,
         task: impl FnOnce(&mut NodeLoop, oneshot::Sender<T>) + Send + 'static,
@@ -43,18 +47,24 @@ impl NodeHandle {
         self.queue(task)?.await.map_err(|_| OVERLOADED)
     }
 
-    /// Queues `task` for the node's thread. The receiver fails if the node ends before the task has sent its result.
+    /// Queues `task` for the node's thread. The receiver fails if the node ends before the task has
+    /// sent its result.
     fn queue<T: Send + 'static>(
         &self,
         task: impl FnOnce(&mut NodeLoop, oneshot::Sender<T>) + Send + 'static,
     ) -> Result<oneshot::Receiver<T>, Error> {
         let (reply, answer) = oneshot::channel();
         // `send` would block a thread of the HTTP server while the queue is full.
-        self.inputs.try_send(NodeInput::Run(Box::new(|node| task(node, reply)))).map_err(|_| OVERLOADED)?;
+        self.inputs
+            .try_send(NodeInput::Run(Box::new(|node| task(node, reply))))
+            .map_err(|_| OVERLOADED)?;
         Ok(answer)
     }
 
-    async fn inspect<T: Send + 'static>(&self, read: impl FnOnce(&NodeLoop) -> T + Send + 'static) -> Result<T, Error> {
+    async fn inspect<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&NodeLoop) -> T + Send + 'static,
+    ) -> Result<T, Error> {
         self.run(|node, reply| drop(reply.send(read(node)))).await
     }
 
@@ -75,9 +85,14 @@ impl NodeHandle {
         let forwarded = tokio::task::spawn_blocking(move || rpc.forward(&address, identity));
         // The RPC timeout is minutes long, so use gossip to detect a hung leader.
         let answer = tokio::select! {
-            answer = forwarded => answer.map_err(|_| unanswered("forwarding to the leader was interrupted"))?,
+            answer = forwarded => {
+                answer.map_err(|_| unanswered("forwarding to the leader was interrupted"))?
+            }
             () = self.await_down(leader.node) => {
-                return Err(unanswered(&format!("the leader at {} stopped responding", leader.address)));
+                return Err(unanswered(&format!(
+                    "the leader at {} stopped responding",
+                    leader.address
+                )));
             }
         };
         answer.map_err(|error| forwarding_error(error, &leader.address))
@@ -88,7 +103,10 @@ impl NodeHandle {
         loop {
             tokio::time::sleep(LEADER_POLL).await;
             let members = self.members().await.map(|page| page.members).unwrap_or_default();
-            if members.iter().any(|member| member.number == node && member.state == MemberState::Down) {
+            if members
+                .iter()
+                .any(|member| member.number == node && member.state == MemberState::Down)
+            {
                 return;
             }
         }
@@ -99,17 +117,28 @@ impl NodeHandle {
 fn forwarding_error(error: RpcError, address: &str) -> Error {
     let why = format!("{address} does not answer: {error}");
     match error {
-        RpcError::Refused(diagnostic) | RpcError::Malformed(diagnostic) => Error::Relayed(diagnostic),
+        RpcError::Refused(diagnostic) | RpcError::Malformed(diagnostic) => {
+            Error::Relayed(diagnostic)
+        }
         RpcError::OtherNode => no_leader(&why, TRY_AGAIN),
-        RpcError::Transport(error) if never_connected(&error).is_some() => no_leader(&why, TRY_AGAIN),
+        RpcError::Transport(error) if never_connected(&error).is_some() => {
+            no_leader(&why, TRY_AGAIN)
+        }
         RpcError::Transport(_) => unanswered(&why),
     }
 }
 
-/// Returns E204 for an RPC that the leader may have received. It must not say that nothing was changed.
+/// Returns E204 for an RPC that the leader may have received. It must not say that nothing was
+/// changed.
 fn unanswered(why: &str) -> Error {
-    let error = Diagnostic::new(ErrorCode::NoLeader, format!("{why}: the change may or may not take effect"));
-    Error::Relayed(Diagnostic { is_indeterminate: true, ..error.hint("check /ring, then try again") })
+    let error = Diagnostic::new(
+        ErrorCode::NoLeader,
+        format!("{why}: the change may or may not take effect"),
+    );
+    Error::Relayed(Diagnostic {
+        is_indeterminate: true,
+        ..error.hint("check /ring, then try again")
+    })
 }
 
 impl Service for NodeHandle {
@@ -129,10 +158,18 @@ impl Service for NodeHandle {
         match outcome.await {
             Ok(result) => result,
             // The event loop exited without responding, so the outcome is unknown.
-            Err(_) if is_read => {
-                Err(Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), remedy: None })
-            }
-            Err(_) => Err(Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), remedy: None }),
+            Err(_) if is_read => Err(Error::ReadTimeout {
+                needed: 1,
+                acks: Vec::new(),
+                missing: Vec::new(),
+                remedy: None,
+            }),
+            Err(_) => Err(Error::WriteTimeout {
+                needed: 1,
+                acks: Vec::new(),
+                missing: Vec::new(),
+                remedy: None,
+            }),
         }
     }
 
@@ -163,11 +200,19 @@ impl Service for NodeHandle {
         }
     }
 
-    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {
+    async fn keys(
+        &self,
+        after: Option<Key>,
+        limit: usize,
+    ) -> Result<(Vec<KeyListing>, bool), Error> {
         self.inspect(move |node| node.keys(after.as_ref(), limit)).await
     }
 
-    async fn change(&self, change: AdminCommand, client: ClientConnection) -> Result<RpcResponse, Error> {
+    async fn change(
+        &self,
+        change: AdminCommand,
+        client: ClientConnection,
+    ) -> Result<RpcResponse, Error> {
         self.call(Rpc::new(RpcRequest::Change(change)), client).await
     }
 
@@ -185,7 +230,8 @@ impl Service for NodeHandle {
     }
 
     async fn admit(&self, body: Vec<u8>, client: ClientConnection) -> Result<Vec<u8>, Error> {
-        let rpc = decode(&body).map_err(|why| no_leader(&format!("invalid request: {why}"), TRY_AGAIN))?;
+        let rpc = decode(&body)
+            .map_err(|why| no_leader(&format!("invalid request: {why}"), TRY_AGAIN))?;
         Ok(encode(&self.call(rpc, client).await?).to_string().into_bytes())
     }
 }
@@ -202,10 +248,13 @@ mod tests {
 
     #[test]
     fn forwarded_change_is_indeterminate_once_connected() {
-        let error = |kind: ErrorKind| forwarding_error(RpcError::Transport(ureq::Error::Io(kind.into())), "leader");
+        let error = |kind: ErrorKind| {
+            forwarding_error(RpcError::Transport(ureq::Error::Io(kind.into())), "leader")
+        };
         assert!(error(ErrorKind::ConnectionReset).is_indeterminate());
         assert!(!error(ErrorKind::ConnectionRefused).is_indeterminate());
-        let timeout = |step| forwarding_error(RpcError::Transport(ureq::Error::Timeout(step)), "leader");
+        let timeout =
+            |step| forwarding_error(RpcError::Transport(ureq::Error::Timeout(step)), "leader");
         assert!(timeout(ureq::Timeout::RecvResponse).is_indeterminate());
         assert!(!timeout(ureq::Timeout::Connect).is_indeterminate());
     }

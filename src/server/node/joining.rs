@@ -1,4 +1,5 @@
-//! Determines a starting node's identity: from its directory, by joining a cluster, or by founding one.
+//! Determines a starting node's identity: from its directory, by joining a cluster, or by founding
+//! one.
 
 use std::sync::mpsc::channel;
 use std::thread;
@@ -19,7 +20,8 @@ use super::{NodeError, NodeSettings};
 use crate::engine::live::Identity;
 use crate::engine::live::messages::{JoinResponse, Rpc, RpcRequest};
 
-/// Opens the data directory, and returns it with the node's ID, or with `None` if the node founds a new cluster.
+/// Opens the data directory, and returns it with the node's ID, or with `None` if the node founds a
+/// new cluster.
 ///
 /// The node listens at `address`. If it `rejoins`, the ID in its WAL is ignored.
 pub fn find_identity(
@@ -30,7 +32,8 @@ pub fn find_identity(
     let mut exists = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
     if !exists && settings.config.recover_prefix {
         let Some(contact) = &settings.flags.join else {
-            // Founding a cluster here would accidentally create a second one that acknowledges writes.
+            // Founding a cluster here would accidentally create a second one that acknowledges
+            // writes.
             return Err(NodeError::NothingToRecover { directory: settings.place() });
         };
         exists = reclaim_identity(settings, contact, address)?;
@@ -53,7 +56,9 @@ pub fn find_identity(
             return Ok((dir, Some(number)));
         }
         if !exists || (!dir.has_wal && contacts.is_empty()) {
-            (settings.print)(&format!("starting a new cluster; to add a node: kvsim node PORT --join {address}"));
+            (settings.print)(&format!(
+                "starting a new cluster; to add a node: kvsim node PORT --join {address}"
+            ));
             return Ok((dir, None));
         }
 
@@ -72,15 +77,25 @@ pub fn find_identity(
 }
 
 /// Recreates a member's lost directory. Returns false if the cluster has no member with that name.
-fn reclaim_identity(settings: &NodeSettings, contact: &str, address: &str) -> Result<bool, NodeError> {
+fn reclaim_identity(
+    settings: &NodeSettings,
+    contact: &str,
+    address: &str,
+) -> Result<bool, NodeError> {
     let no_contact = |why: String| NodeError::NoContact { address: contact.to_owned(), why };
-    let member = find_member(contact, &settings.label()).map_err(|error| no_contact(error.to_string()))?;
+    let member =
+        find_member(contact, &settings.label()).map_err(|error| no_contact(error.to_string()))?;
     let Some(member) = member else { return Ok(false) };
 
     let mut addresses = AddressBook::default();
     addresses.merge(&member.book);
     // Prefer the address known to the cluster, to detect a process still running there.
-    let own = PeerAddr { node: member.number, label: settings.label(), address: address.to_owned(), since: Time(0) };
+    let own = PeerAddr {
+        node: member.number,
+        label: settings.label(),
+        address: address.to_owned(),
+        since: Time(0),
+    };
     addresses.merge(&[own]);
     NodeDir::open(settings, Some(&member))?.become_lost_member(&addresses)?;
     Ok(true)
@@ -91,8 +106,12 @@ fn find_member(contact: &str, label: &str) -> Result<Option<JoinResponse>, RpcEr
     Rpc::new(RpcRequest::Identify { label: label.to_owned() }).send(contact, None)
 }
 
-/// Fetches current addresses for a restarting node, and checks that it is not already running elsewhere.
-#[expect(clippy::disallowed_methods, reason = "only trying again can find a process that is starting")]
+/// Fetches current addresses for a restarting node, and checks that it is not already running
+/// elsewhere.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "only trying again can find a process that is starting"
+)]
 fn find_peers(
     dir: &NodeDir,
     mut known: AddressBook,
@@ -140,13 +159,19 @@ fn find_peers(
     }
 
     // If the node has moved, its earlier process may still run at the old address.
-    if let Some(PeerAddr { label, address, .. }) = known.get(number).filter(|own| own.address != address).cloned() {
-        // A process that was started together with this one, from a copy of the directory, may not listen yet.
+    if let Some(PeerAddr { label, address, .. }) =
+        known.get(number).filter(|own| own.address != address).cloned()
+    {
+        // A process that was started together with this one, from a copy of the directory, may not
+        // listen yet.
         for nth in 0..DUPLICATE_TRIES {
             if nth > 0 {
                 thread::sleep(RETRY_DELAY);
             }
-            if matches!(ask(&address, Some(number)), Ok(_) | Err(RpcError::Refused(_) | RpcError::Malformed(_))) {
+            if matches!(
+                ask(&address, Some(number)),
+                Ok(_) | Err(RpcError::Refused(_) | RpcError::Malformed(_))
+            ) {
                 return Err(NodeError::Running { label, address, directory });
             }
         }
@@ -161,7 +186,8 @@ fn find_peers(
 
 /// Polls `contact` for peer addresses until it responds, and passes them to the running node.
 ///
-/// The contact may have been down when this node started. If all peers have moved, it is the only way to find them.
+/// The contact may have been down when this node started. If all peers have moved, it is the only
+/// way to find them.
 #[expect(clippy::disallowed_methods, reason = "only trying again can find a process that is back")]
 pub fn keep_asking(contact: &str, node: &NodeHandle) {
     let cluster = Identity { node: None, ..node.identity };
@@ -169,7 +195,9 @@ pub fn keep_asking(contact: &str, node: &NodeHandle) {
         match Rpc::new(RpcRequest::Peers).send(contact, Some(cluster)) {
             Ok(peers) => break peers,
             Err(RpcError::OtherNode) => return,
-            Err(RpcError::Transport(_) | RpcError::Refused(_) | RpcError::Malformed(_)) => thread::sleep(RETRY_DELAY),
+            Err(RpcError::Transport(_) | RpcError::Refused(_) | RpcError::Malformed(_)) => {
+                thread::sleep(RETRY_DELAY)
+            }
         }
     };
     // This fails only if the node has ended.
@@ -179,7 +207,10 @@ pub fn keep_asking(contact: &str, node: &NodeHandle) {
 /// Asks the contacts to add this node, retrying until the join starts, is rejected, or times out.
 ///
 /// A node that has a directory already joins only that directory's cluster.
-#[expect(clippy::disallowed_methods, reason = "only trying again can find out when the cluster is ready")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "only trying again can find out when the cluster is ready"
+)]
 fn join(
     settings: &NodeSettings,
     contacts: &[String],
@@ -209,14 +240,17 @@ fn join(
                         return Err(NodeError::NameTaken { label, address });
                     }
 
-                    let is_transient = refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code));
+                    let is_transient =
+                        refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code));
                     if !is_transient || clock.elapsed() >= JOIN_TIMEOUT {
                         return Err(NodeError::Refused(refusal));
                     }
                     (settings.print)(&format!("{address} replied: {refusal}; retrying"));
                     None
                 }
-                Err(RpcError::OtherNode) => Some(NodeError::OtherCluster { address, directory: settings.place() }),
+                Err(RpcError::OtherNode) => {
+                    Some(NodeError::OtherCluster { address, directory: settings.place() })
+                }
                 Err(error) => Some(NodeError::NoContact { address, why: error.to_string() }),
             };
         }
@@ -231,8 +265,12 @@ fn join(
 }
 
 /// Transient errors: there is no leader yet, or the ring is changing.
-const TRANSIENT_CODES: [ErrorCode; 4] =
-    [ErrorCode::NodeState, ErrorCode::Unavailable, ErrorCode::NoLeader, ErrorCode::ChangeInProgress];
+const TRANSIENT_CODES: [ErrorCode; 4] = [
+    ErrorCode::NodeState,
+    ErrorCode::Unavailable,
+    ErrorCode::NoLeader,
+    ErrorCode::ChangeInProgress,
+];
 /// How long a joining node waits for an election or another ring change.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// The longest wait for a contact that does not answer.

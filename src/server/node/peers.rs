@@ -1,10 +1,12 @@
-//! Sends frames to the other nodes. Each peer has a thread that posts batches over one persistent connection.
+//! Sends frames to the other nodes. Each peer has a thread that posts batches over one persistent
+//! connection.
 //!
-//! Sending never blocks. A batch is dropped if it cannot be delivered immediately, or if the peer's queue is full. That
-//! is safe, because the protocol tolerates message loss and resends what it needs.
+//! Sending never blocks. A batch is dropped if it cannot be delivered immediately, or if the peer's
+//! queue is full. That is safe, because the protocol tolerates message loss and resends what it
+//! needs.
 //!
-//! An unresponsive peer stalls a batch for up to [`TIMEOUT`], or twice that if it does not even read. The batches
-//! queued behind it are dropped.
+//! An unresponsive peer stalls a batch for up to [`TIMEOUT`], or twice that if it does not even
+//! read. The batches queued behind it are dropped.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -59,7 +61,10 @@ impl Peers {
         let thread = thread::spawn(move || deliver(&agent, &waiting, &peer, identity, print));
         let budget = ByteBudget::new(MAX_QUEUED_BYTES);
         // This drops the link to the old address, whose thread then ends.
-        self.links.insert(node, PeerLink { address, queue, budget, has_reported_unsent: Cell::new(false), thread });
+        self.links.insert(
+            node,
+            PeerLink { address, queue, budget, has_reported_unsent: Cell::new(false), thread },
+        );
     }
 
     /// Queues frames for a node. They are lost if its address is unknown or its queue is full.
@@ -85,7 +90,8 @@ impl Peers {
     /// Drains the queues, and stops the threads.
     pub fn finish(self) {
         // All queues are closed first, so that the threads finish at the same time.
-        let threads: Vec<JoinHandle<()>> = self.links.into_values().map(|link| link.thread).collect();
+        let threads: Vec<JoinHandle<()>> =
+            self.links.into_values().map(|link| link.thread).collect();
         for thread in threads {
             let _ = thread.join();
         }
@@ -93,7 +99,13 @@ impl Peers {
 }
 
 /// Posts queued frames to a peer until the queue is closed. Repeated rejections are printed once.
-fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, identity: Identity, print: fn(&str)) {
+fn deliver(
+    agent: &Agent,
+    queue: &Receiver<QueuedFrames>,
+    peer: &PeerAddr,
+    identity: Identity,
+    print: fn(&str),
+) {
     let mut last_status = ACCEPTED;
     while let Ok((mut batch, _)) = queue.recv() {
         while batch.len() < BATCH_BYTES
@@ -113,7 +125,9 @@ fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, ident
         last_status = status;
 
         let why = match status {
-            400 => "it cannot decode this node's messages; run the same version of kvsim on all nodes",
+            400 => {
+                "it cannot decode this node's messages; run the same version of kvsim on all nodes"
+            }
             421 => "a different node is listening at that address",
             _ => continue,
         };
@@ -121,12 +135,19 @@ fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, ident
     }
 }
 
-/// Posts a batch, and returns the HTTP status of the answer. After an error the peer may or may not have the batch.
-fn post(agent: &Agent, address: &str, identity: Identity, batch: Vec<u8>) -> Result<u16, ureq::Error> {
+/// Posts a batch, and returns the HTTP status of the answer. After an error the peer may or may not
+/// have the batch.
+fn post(
+    agent: &Agent,
+    address: &str,
+    identity: Identity,
+    batch: Vec<u8>,
+) -> Result<u16, ureq::Error> {
     let request = NodeRequest { body: batch, ..NodeRequest::new("POST", "/peer/frames") };
     let send = || request.send(agent, address, Some(identity));
     let response = match send() {
-        // The peer may have just closed the idle connection. Retry, since duplicate frames are harmless.
+        // The peer may have just closed the idle connection. Retry, since duplicate frames are
+        // harmless.
         Err(ureq::Error::Io(error)) if CLOSED.contains(&error.kind()) => send()?,
         result => result?,
     };
@@ -136,8 +157,12 @@ fn post(agent: &Agent, address: &str, identity: Identity, batch: Vec<u8>) -> Res
 /// The status for a batch that was accepted.
 const ACCEPTED: u16 = 204;
 /// The errors of a connection that the other side has closed.
-const CLOSED: [ErrorKind; 4] =
-    [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::ConnectionAborted, ErrorKind::BrokenPipe];
+const CLOSED: [ErrorKind; 4] = [
+    ErrorKind::UnexpectedEof,
+    ErrorKind::ConnectionReset,
+    ErrorKind::ConnectionAborted,
+    ErrorKind::BrokenPipe,
+];
 /// The maximum total size of the keys, values and frames in one queue.
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 const MAX_QUEUED_BATCHES: usize = 4_096;
@@ -207,7 +232,8 @@ mod tests {
     fn reconnects_after_close_or_error_status() {
         let (listener, address) = listener();
         let peer = thread::spawn(move || {
-            let refusal: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-length: 2\r\nconnection: close\r\n\r\nno";
+            let refusal: &[u8] =
+                b"HTTP/1.1 400 Bad Request\r\ncontent-length: 2\r\nconnection: close\r\n\r\nno";
             for (batch, answer) in [(b"1", ANSWER), (b"2", refusal), (b"3", ANSWER)] {
                 let (mut connection, _) = listener.accept().unwrap();
                 expect_request(&mut connection, batch);
@@ -243,7 +269,8 @@ mod tests {
     fn silent_peer_times_out() {
         let (_listener, address) = listener();
         let agent = peer_agent(Duration::from_millis(50));
-        // The larger batch does not fit into the buffers of the sockets, so it times out while it is sent.
+        // The larger batch does not fit into the buffers of the sockets, so it times out while it
+        // is sent.
         for length in [1, 16 << 20] {
             let error = post(&agent, &address, NODE, vec![0; length]).unwrap_err();
             assert!(matches!(error, ureq::Error::Timeout(_)), "{error}");
@@ -254,12 +281,22 @@ mod tests {
     fn unsent_message_is_reported_once() {
         static LINES: std::sync::Mutex<Vec<String>> = std::sync::Mutex::new(Vec::new());
         let print = |line: &str| LINES.lock().unwrap().push(line.to_owned());
-        let (mut peers, node) =
-            (Peers { cluster: 1, own_address: String::new(), links: BTreeMap::new(), print }, NodeId(2));
+        let (mut peers, node) = (
+            Peers { cluster: 1, own_address: String::new(), links: BTreeMap::new(), print },
+            NodeId(2),
+        );
         let since = kvsim_core::types::Time(0);
-        peers.set_address(PeerAddr { node, label: "b".into(), address: "127.0.0.1:1".into(), since });
+        peers.set_address(PeerAddr {
+            node,
+            label: "b".into(),
+            address: "127.0.0.1:1".into(),
+            since,
+        });
         (0..2).for_each(|_| peers.report_unsent(node, "b", FrameError::TooLong));
-        assert_eq!(*LINES.lock().unwrap(), [format!("a message to node b was not sent: {}", FrameError::TooLong)]);
+        assert_eq!(
+            *LINES.lock().unwrap(),
+            [format!("a message to node b was not sent: {}", FrameError::TooLong)]
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Blocking RPCs between nodes: joins, admin commands for the leader, and address lookups.
 //!
-//! RPCs use JSON, because they are rare and are sent before both sides know that their frame formats match.
-//! [`peers`](super::peers) sends the frames.
+//! RPCs use JSON, because they are rare and are sent before both sides know that their frame
+//! formats match. [`peers`](super::peers) sends the frames.
 
 use std::time::Duration;
 
@@ -30,15 +30,21 @@ impl Rpc {
         Rpc { request, forwards: 0 }
     }
 
-    /// Sends the request to `node` at `address`, and waits for the answer. Without `node`, any node may answer.
-    pub fn send<T: DeserializeOwned>(&self, address: &str, node: Option<Identity>) -> Result<T, RpcError> {
+    /// Sends the request to `node` at `address`, and waits for the answer. Without `node`, any node
+    /// may answer.
+    pub fn send<T: DeserializeOwned>(
+        &self,
+        address: &str,
+        node: Option<Identity>,
+    ) -> Result<T, RpcError> {
         let body = encode(self).to_string();
         let request = NodeRequest { body: body.into(), ..NodeRequest::new("POST", "/peer/join") };
         let response = request.send(&peer_agent(self.timeout()), address, node)?;
         if !response.is_from(node) {
             return Err(RpcError::OtherNode);
         }
-        let response = response.into_success().map_err(|error| RpcError::Refused(error.diagnostic()))?;
+        let response =
+            response.into_success().map_err(|error| RpcError::Refused(error.diagnostic()))?;
         response.parse().map_err(|error| RpcError::Malformed(error.diagnostic()))
     }
 
@@ -47,12 +53,22 @@ impl Rpc {
         let rpc = Rpc { forwards: 1, ..self };
         let leader = Some(leader);
         Ok(match rpc.request {
-            RpcRequest::Join { .. } | RpcRequest::Identify { .. } => RpcResponse::Joined(rpc.send(address, leader)?),
+            RpcRequest::Join { .. } | RpcRequest::Identify { .. } => {
+                RpcResponse::Joined(rpc.send(address, leader)?)
+            }
             RpcRequest::Peers => RpcResponse::Peers(rpc.send(address, leader)?),
-            RpcRequest::Change(AdminCommand::RemoveNodes { .. }) => RpcResponse::Removed(rpc.send(address, leader)?),
-            RpcRequest::Change(AdminCommand::Repair) => RpcResponse::Repaired(rpc.send(address, leader)?),
-            RpcRequest::Change(AdminCommand::ClearData) => RpcResponse::Cleared(rpc.send(address, leader)?),
-            RpcRequest::Change(command @ (AdminCommand::AddNode { .. } | AdminCommand::Restart { .. })) => {
+            RpcRequest::Change(AdminCommand::RemoveNodes { .. }) => {
+                RpcResponse::Removed(rpc.send(address, leader)?)
+            }
+            RpcRequest::Change(AdminCommand::Repair) => {
+                RpcResponse::Repaired(rpc.send(address, leader)?)
+            }
+            RpcRequest::Change(AdminCommand::ClearData) => {
+                RpcResponse::Cleared(rpc.send(address, leader)?)
+            }
+            RpcRequest::Change(
+                command @ (AdminCommand::AddNode { .. } | AdminCommand::Restart { .. }),
+            ) => {
                 unreachable!("no RPC carries {command:?}")
             }
         })

@@ -1,7 +1,8 @@
 //! The backend traits. [`Backend`] serves keys, and the other traits are optional capabilities.
 //!
-//! A caller asks for the capability that it needs, such as [`Backend::faults`], and gets E147 if the backend lacks it.
-//! Virtual time, tracing and dry runs exist only in the simulator, so they are plain methods of its `Cluster`.
+//! A caller asks for the capability that it needs, such as [`Backend::faults`], and gets E147 if
+//! the backend lacks it. Virtual time, tracing and dry runs exist only in the simulator, so they
+//! are plain methods of its `Cluster`.
 
 use std::any::Any;
 
@@ -10,17 +11,17 @@ use kvsim_core::types::{Duration, Levels, MAX_VALUE_CAP};
 use super::Error;
 use super::open_transactions::OpenTransactions;
 use super::report::{
-    ClientsOptions, ClientsReport, FailoverReport, Fault, FaultReport, HealReport, HealScope, LeaderReport,
-    MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingReport,
-    ServersReport, StatsReport, StatusReport,
+    ClientsOptions, ClientsReport, FailoverReport, Fault, FaultReport, HealReport, HealScope,
+    LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport,
+    ReadReport, ReplicaCopy, RingReport, ServersReport, StatsReport, StatusReport,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
 
-/// A key-value store. Only [`start`](Backend::start), [`wait_for`](Backend::wait_for) and [`scan`](Backend::scan) are
-/// required.
+/// A key-value store. Only [`start`](Backend::start), [`wait_for`](Backend::wait_for) and
+/// [`scan`](Backend::scan) are required.
 ///
-/// Starting a request is separate from waiting for it, so that one thread can have many in flight. A blocking backend
-/// does all its work in `start`, and uses the reply as its `Pending`.
+/// Starting a request is separate from waiting for it, so that one thread can have many in flight.
+/// A blocking backend does all its work in `start`, and uses the reply as its `Pending`.
 pub trait Backend: Any {
     /// A request in flight.
     type Pending;
@@ -28,8 +29,9 @@ pub trait Backend: Any {
     /// Starts a request.
     ///
     /// # Errors
-    /// E147 if the backend cannot run the request atomically, or does not support its TTL. Other errors may come from
-    /// here or from `wait_for`. [`Error::is_indeterminate`] tells whether the request may have taken effect.
+    /// E147 if the backend cannot run the request atomically, or does not support its TTL. Other
+    /// errors may come from here or from `wait_for`. [`Error::is_indeterminate`] tells whether the
+    /// request may have taken effect.
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error>;
 
     /// Waits for the reply to a request.
@@ -50,18 +52,20 @@ pub trait Backend: Any {
         self.wait_for(pending)
     }
 
-    /// Returns the maximum batch size for [`put_batch`](Backend::put_batch); 1 if the backend does not batch.
+    /// Returns the maximum batch size for [`put_batch`](Backend::put_batch); 1 if the backend does
+    /// not batch.
     fn max_batch(&mut self) -> usize {
         1
     }
 
-    /// Executes puts to distinct keys, and returns their replies in order. After a failure, the remaining puts may fail
-    /// without being sent, or get no reply.
+    /// Executes puts to distinct keys, and returns their replies in order. After a failure, the
+    /// remaining puts may fail without being sent, or get no reply.
     fn put_batch(&mut self, puts: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
         puts.into_iter().map(|put| self.call(put)).collect()
     }
 
-    /// Executes a get, and reports the value's [TTL](ReadReport::ttl) even if that takes another request.
+    /// Executes a get, and reports the value's [TTL](ReadReport::ttl) even if that takes another
+    /// request.
     fn read_with_ttl(&mut self, get: KeyRequest) -> Result<ReadReport, Error> {
         Ok(self.call(get)?.into_read())
     }
@@ -81,7 +85,8 @@ pub trait Backend: Any {
         Err(unsupported("a transaction"))
     }
 
-    /// Returns false if the backend rejects `begin`, and only tracks the resulting spoiled transactions.
+    /// Returns false if the backend rejects `begin`, and only tracks the resulting spoiled
+    /// transactions.
     fn runs_transactions(&mut self) -> bool {
         true
     }
@@ -118,8 +123,13 @@ pub struct Scanned<T> {
 
 /// Admin commands and settings.
 pub trait Administration {
-    /// Runs a command to completion. A long ring change may call `progress` with the percentage done.
-    fn administer(&mut self, command: AdminCommand, progress: &mut dyn FnMut(u8)) -> Result<AdminResult, Error>;
+    /// Runs a command to completion. A long ring change may call `progress` with the percentage
+    /// done.
+    fn administer(
+        &mut self,
+        command: AdminCommand,
+        progress: &mut dyn FnMut(u8),
+    ) -> Result<AdminResult, Error>;
 
     /// Returns the default consistency levels.
     fn default_levels(&mut self) -> Levels;
@@ -163,7 +173,8 @@ pub trait Inspection {
     fn metrics_report(&mut self) -> Result<MetricsView, Error>;
 }
 
-/// The servers of a real store, which run in real time. kvsim's own nodes also support [`Inspection`].
+/// The servers of a real store, which run in real time. kvsim's own nodes also support
+/// [`Inspection`].
 pub trait Servers {
     /// Returns the node names, without contacting the nodes.
     fn server_names(&mut self) -> Vec<String>;
@@ -180,9 +191,12 @@ pub trait Servers {
     /// Waits, and calls `progress` with the time so far. Returns false after an interrupt.
     fn wait(&mut self, duration: Duration, progress: &mut dyn FnMut(Duration)) -> bool;
 
-    /// Waits until the live nodes agree on a live leader or live primaries. Calls `progress` with the elapsed time and
-    /// the timeout.
-    fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Duration, Duration)) -> Result<FailoverReport, Error>;
+    /// Waits until the live nodes agree on a live leader or live primaries. Calls `progress` with
+    /// the elapsed time and the timeout.
+    fn wait_for_failover(
+        &mut self,
+        progress: &mut dyn FnMut(Duration, Duration),
+    ) -> Result<FailoverReport, Error>;
 
     /// Starts background clients, and returns their effective options.
     fn start_clients(&mut self, options: ClientsOptions) -> Result<ClientsOptions, Error>;
@@ -209,7 +223,12 @@ pub trait FaultInjection {
     fn heal_faults(&mut self, scope: HealScope) -> HealReport;
 }
 
-/// Returns E147 for a capability that a backend lacks. A session rewords the error, because it knows the command.
+/// Returns E147 for a capability that a backend lacks. A session rewords the error, because it
+/// knows the command.
 pub fn unsupported(what: &'static str) -> Error {
-    Error::Unsupported { what, on: "this cluster", instead: "run kvsim in your shell for a simulated cluster" }
+    Error::Unsupported {
+        what,
+        on: "this cluster",
+        instead: "run kvsim in your shell for a simulated cluster",
+    }
 }

@@ -1,7 +1,8 @@
 //! Measures how evenly rings with different numbers of virtual nodes spread keys.
 //!
-//! Each row comes from a [`Ring`] like the one that the nodes use, so it agrees with `stats` and `addnode` on a cluster
-//! with those settings. Without keys, the shares are exact fractions of the hash space.
+//! Each row comes from a [`Ring`] like the one that the nodes use, so it agrees with `stats` and
+//! `addnode` on a cluster with those settings. Without keys, the shares are exact fractions of the
+//! hash space.
 //!
 //! Tests: `tests/integration/cli/balance.rs`.
 
@@ -33,7 +34,8 @@ pub struct BalanceReport {
     pub ids: Vec<String>,
     /// The number of replicas per key.
     pub replicas: u8,
-    /// True if every node holds every key. All rings would then look the same, so the rows count only primaries.
+    /// True if every node holds every key. All rings would then look the same, so the rows count
+    /// only primaries.
     pub primaries_only: bool,
     /// The number of keys, or `None` if the rows cover the whole hash space.
     pub keys: Option<u64>,
@@ -41,7 +43,8 @@ pub struct BalanceReport {
     pub joiner: String,
     /// One row for each number of virtual nodes, then one for `hash mod N`.
     pub rows: Vec<BalanceRow>,
-    /// The index of the row with the cluster's own number of virtual nodes, or else with the highest number.
+    /// The index of the row with the cluster's own number of virtual nodes, or else with the
+    /// highest number.
     #[serde(skip)]
     pub main_row: usize,
     /// Names the nodes whose keys could not be counted.
@@ -70,8 +73,12 @@ pub struct BalanceRow {
 impl BalanceReport {
     /// Measures rings without a cluster, using the default settings.
     pub fn without_cluster(options: &BalanceOptions) -> Result<BalanceReport, Error> {
-        let input =
-            BalanceInput { members: Vec::new(), vnodes: DEFAULT_VNODES, replicas: DEFAULT_COPIES, keys: Vec::new() };
+        let input = BalanceInput {
+            members: Vec::new(),
+            vnodes: DEFAULT_VNODES,
+            replicas: DEFAULT_COPIES,
+            keys: Vec::new(),
+        };
         input.measure(options, &|| Ok(()))
     }
 }
@@ -125,7 +132,8 @@ impl BalanceInput {
         joiner: &Member,
         check_interrupt: &dyn Fn() -> Result<(), Error>,
     ) -> Result<BalanceRow, Error> {
-        let mut members: Vec<Member> = self.members.iter().map(|member| self.scaled(member, vnodes)).collect();
+        let mut members: Vec<Member> =
+            self.members.iter().map(|member| self.scaled(member, vnodes)).collect();
         // As in `stats`, a fair share follows from the virtual nodes that a member really gets.
         let weights: Vec<f64> = members.iter().map(|member| f64::from(member.vnodes)).collect();
         let held = self.held_by_node(&members, self.counted_replicas());
@@ -145,7 +153,10 @@ impl BalanceInput {
             return shares(&ring, replicas.into());
         }
         let copies = copies_by_node(&self.keys, &ring, replicas.into());
-        copies.into_iter().map(|(node, copies)| (node, copies as f64 / self.keys.len() as f64)).collect()
+        copies
+            .into_iter()
+            .map(|(node, copies)| (node, copies as f64 / self.keys.len() as f64))
+            .collect()
     }
 
     fn modulo_row(&self, joiner: &Member) -> BalanceRow {
@@ -155,7 +166,8 @@ impl BalanceInput {
         after.insert(before.partition_point(|member| member.label < joiner.label), joiner.clone());
 
         let tokens: Vec<Token> = if self.keys.is_empty() {
-            // The placements on N and N + 1 nodes repeat after N(N + 1) hashes, so these stand for all hashes.
+            // The placements on N and N + 1 nodes repeat after N(N + 1) hashes, so these stand for
+            // all hashes.
             (0..(before.len() * after.len()) as u64).map(Token).collect()
         } else {
             self.keys.iter().map(Key::token).collect()
@@ -164,7 +176,8 @@ impl BalanceInput {
         let mut held = BTreeMap::new();
         let mut moved = 0_u64;
         for &token in &tokens {
-            for node in owners_by_modulo(&before, self.counted_replicas().into(), token).as_slice() {
+            for node in owners_by_modulo(&before, self.counted_replicas().into(), token).as_slice()
+            {
                 *held.entry(*node).or_default() += 1.0;
             }
             if owners_by_modulo(&before, 1, token) != owners_by_modulo(&after, 1, token) {
@@ -177,7 +190,13 @@ impl BalanceInput {
     }
 
     /// Summarizes the amounts that the nodes hold, which may be in any unit.
-    fn row(&self, vnodes: Option<u16>, held: &BTreeMap<NodeId, f64>, weights: &[f64], keys_moved: f64) -> BalanceRow {
+    fn row(
+        &self,
+        vnodes: Option<u16>,
+        held: &BTreeMap<NodeId, f64>,
+        weights: &[f64],
+        keys_moved: f64,
+    ) -> BalanceRow {
         let total: f64 = held.values().sum();
         let share_of = |member: &Member| held.get(&member.id).map_or(0.0, |amount| amount / total);
         let shares: Vec<f64> = self.members.iter().map(share_of).collect();
@@ -203,7 +222,8 @@ impl BalanceInput {
         counts
     }
 
-    /// Returns `member` with the same weight, on a ring where weight 1 stands for `vnodes` virtual nodes.
+    /// Returns `member` with the same weight, on a ring where weight 1 stands for `vnodes` virtual
+    /// nodes.
     fn scaled(&self, member: &Member, vnodes: u16) -> Member {
         let weight = f64::from(member.vnodes) / f64::from(self.vnodes);
         let scaled = (weight * f64::from(vnodes)).round() as u16;
@@ -212,7 +232,9 @@ impl BalanceInput {
 
     /// Returns the next `nodeN` whose label is free.
     fn joiner(&self) -> Member {
-        let is_taken = |label: &str| self.members.iter().any(|member| member.label.eq_ignore_ascii_case(label));
+        let is_taken = |label: &str| {
+            self.members.iter().any(|member| member.label.eq_ignore_ascii_case(label))
+        };
         let mut number = self.members.len() as u32 + 1;
         while is_taken(&self.numbered_member(number).label) {
             number += 1;

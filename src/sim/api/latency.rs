@@ -1,7 +1,7 @@
 //! Latency distributions, sampled in whole microseconds.
 //!
-//! The simulated network and disks have a minimum and an exponential tail. Other distributions are written as one line,
-//! with times in milliseconds:
+//! The simulated network and disks have a minimum and an exponential tail. Other distributions are
+//! written as one line, with times in milliseconds:
 //!
 //! | description | time |
 //! |---|---|
@@ -11,11 +11,12 @@
 //! | `pareto:XM,ALPHA` | at least XM, and beyond `x` with the probability (XM/`x`)^ALPHA |
 //! | `mix:P%PART+P%PART..` | each part, one of those above, with its share of 100 % |
 //!
-//! Bailis et al. describe production systems with the last three ("Probabilistically Bounded Staleness for Practical
-//! Partial Quorums", 2012). [`Latency::measured`] samples from measured times.
+//! Bailis et al. describe production systems with the last three ("Probabilistically Bounded
+//! Staleness for Practical Partial Quorums", 2012). [`Latency::measured`] samples from measured
+//! times.
 //!
-//! No sample exceeds [`MAX_LATENCY`]. Logarithms and powers come from `libm`, whose results do not depend on the
-//! platform.
+//! No sample exceeds [`MAX_LATENCY`]. Logarithms and powers come from `libm`, whose results do not
+//! depend on the platform.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -39,7 +40,8 @@ pub enum Latency {
     Pareto { least: f64, alpha: f64 },
     /// `mix:P%PART+..`: parts with their percentages.
     Mix(Vec<(f64, Latency)>),
-    /// `file:PATH`: one of the `times` from the file `name`, in microseconds. There is at least one.
+    /// `file:PATH`: one of the `times` from the file `name`, in microseconds. There is at least
+    /// one.
     Measured { name: String, times: Arc<[u64]> },
 }
 
@@ -54,11 +56,14 @@ pub struct LatencyParseError {
 
 impl Latency {
     /// One-way network latency: 0.5 ms on average.
-    pub const NETWORK: Latency = Latency::Tailed { least: Duration::from_micros(300), tail_us: 200.0 };
+    pub const NETWORK: Latency =
+        Latency::Tailed { least: Duration::from_micros(300), tail_us: 200.0 };
     /// Handing a batch to the operating system: 75 us on average.
-    pub(crate) const WRITE: Latency = Latency::Tailed { least: Duration::from_micros(50), tail_us: 25.0 };
+    pub(crate) const WRITE: Latency =
+        Latency::Tailed { least: Duration::from_micros(50), tail_us: 25.0 };
     /// Writing and syncing a batch: 1 ms on average.
-    pub(crate) const SYNC: Latency = Latency::Tailed { least: Duration::from_micros(700), tail_us: 300.0 };
+    pub(crate) const SYNC: Latency =
+        Latency::Tailed { least: Duration::from_micros(700), tail_us: 300.0 };
 
     /// Parses any description but `file:`.
     pub fn parse(text: &str) -> Result<Latency, LatencyParseError> {
@@ -81,13 +86,17 @@ impl Latency {
         let mut times = Vec::new();
         let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
         for (line, at) in lines.zip(1..).filter(|(line, _)| !line.is_empty()) {
-            let ms = parse_ms(line, 0.0, MILLISECONDS).map_err(|(_, expected)| LatencyParseError { at, expected })?;
+            let ms = parse_ms(line, 0.0, MILLISECONDS)
+                .map_err(|(_, expected)| LatencyParseError { at, expected })?;
             // The cast drops a fraction of a microsecond.
             times.push((ms * US) as u64);
         }
 
         if times.is_empty() {
-            return Err(LatencyParseError { at: 1, expected: "at least one line with a number of milliseconds" });
+            return Err(LatencyParseError {
+                at: 1,
+                expected: "at least one line with a number of milliseconds",
+            });
         }
         Ok(Latency::Measured { name: name.to_owned(), times: times.into() })
     }
@@ -100,7 +109,9 @@ impl Latency {
 
     fn sample_us(&self, rng: &mut Rng) -> f64 {
         match self {
-            Latency::Tailed { least, tail_us } => least.as_micros() as f64 + (exponential(rng) * tail_us).floor(),
+            Latency::Tailed { least, tail_us } => {
+                least.as_micros() as f64 + (exponential(rng) * tail_us).floor()
+            }
             Latency::Constant { ms } => ms * US,
             Latency::Uniform { from, to } => (from + (to - from) * rng.unit()) * US,
             Latency::Exponential { rate } => exponential(rng) / rate * US,
@@ -118,13 +129,15 @@ impl Latency {
                 parts.last().map_or(0.0, |(_, part)| part.sample_us(rng))
             }
             Latency::Measured { times, .. } => {
-                times.get(rng.below(times.len() as u64) as usize).copied().unwrap_or_default() as f64
+                times.get(rng.below(times.len() as u64) as usize).copied().unwrap_or_default()
+                    as f64
             }
         }
     }
 }
 
-/// Formats the description that the user would type. [`Latency::Tailed`] has none, so it is written as prose.
+/// Formats the description that the user would type. [`Latency::Tailed`] has none, so it is written
+/// as prose.
 impl fmt::Display for Latency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -141,7 +154,8 @@ impl fmt::Display for Latency {
             Latency::Exponential { rate } => write!(f, "exp:{rate}"),
             Latency::Pareto { least, alpha } => write!(f, "pareto:{least},{alpha}"),
             Latency::Mix(parts) => {
-                let parts: Vec<String> = parts.iter().map(|(percent, part)| format!("{percent}%{part}")).collect();
+                let parts: Vec<String> =
+                    parts.iter().map(|(percent, part)| format!("{percent}%{part}")).collect();
                 write!(f, "mix:{}", parts.join("+"))
             }
             Latency::Measured { name, .. } => write!(f, "file:{name}"),
@@ -155,8 +169,10 @@ type LatencyResult<'a, T> = Result<T, (&'a str, &'static str)>;
 fn parse_mix(text: &str) -> LatencyResult<'_, Latency> {
     let mut parts = Vec::new();
     for part in text.split('+') {
-        let (percent, shape) = split_pair(part, '%', "a percentage and a part, such as 90%const:1")?;
-        let percent = parse_number(percent, MIN_POSITIVE..=100.0, "a percentage above 0, up to 100")?;
+        let (percent, shape) =
+            split_pair(part, '%', "a percentage and a part, such as 90%const:1")?;
+        let percent =
+            parse_number(percent, MIN_POSITIVE..=100.0, "a percentage above 0, up to 100")?;
         if parts.len() == MAX_PARTS {
             return Err((part, "no more than 16 parts"));
         }
@@ -164,7 +180,11 @@ fn parse_mix(text: &str) -> LatencyResult<'_, Latency> {
     }
 
     let error = parts.iter().map(|(percent, _)| percent).sum::<f64>() - 100.0;
-    if error.abs() > MAX_ROUNDING { Err((text, "percentages that add up to 100")) } else { Ok(Latency::Mix(parts)) }
+    if error.abs() > MAX_ROUNDING {
+        Err((text, "percentages that add up to 100"))
+    } else {
+        Ok(Latency::Mix(parts))
+    }
 }
 
 fn parse_shape(text: &str) -> LatencyResult<'_, Latency> {
@@ -173,10 +193,13 @@ fn parse_shape(text: &str) -> LatencyResult<'_, Latency> {
         Some(("uniform", bounds)) => {
             let (from, to) = split_pair(bounds, ',', "two numbers, FROM,TO")?;
             let from = parse_ms(from, 0.0, MILLISECONDS)?;
-            let to = parse_ms(to, from, "a number of milliseconds up to 3600000, not below the first")?;
+            let to =
+                parse_ms(to, from, "a number of milliseconds up to 3600000, not below the first")?;
             Latency::Uniform { from, to }
         }
-        Some(("exp", rate)) => Latency::Exponential { rate: parse_number(rate, MIN_POSITIVE..=MAX_MS, POSITIVE)? },
+        Some(("exp", rate)) => {
+            Latency::Exponential { rate: parse_number(rate, MIN_POSITIVE..=MAX_MS, POSITIVE)? }
+        }
         Some(("pareto", parameters)) => {
             let (least, alpha) = split_pair(parameters, ',', "two numbers, XM,ALPHA")?;
             let least = parse_ms(least, MIN_POSITIVE, POSITIVE)?;
@@ -187,8 +210,14 @@ fn parse_shape(text: &str) -> LatencyResult<'_, Latency> {
     })
 }
 
-fn split_pair<'a>(text: &'a str, separator: char, expected: &'static str) -> LatencyResult<'a, (&'a str, &'a str)> {
-    text.split_once(separator).filter(|(_, second)| !second.contains(separator)).ok_or((text, expected))
+fn split_pair<'a>(
+    text: &'a str,
+    separator: char,
+    expected: &'static str,
+) -> LatencyResult<'a, (&'a str, &'a str)> {
+    text.split_once(separator)
+        .filter(|(_, second)| !second.contains(separator))
+        .ok_or((text, expected))
 }
 
 /// Parses a time of at least `min` milliseconds. Without a unit the number is in milliseconds.
@@ -203,7 +232,11 @@ fn parse_ms<'a>(text: &'a str, min: f64, expected: &'static str) -> LatencyResul
 }
 
 /// Parses a decimal number without sign or exponent.
-fn parse_number<'a>(text: &'a str, range: RangeInclusive<f64>, expected: &'static str) -> LatencyResult<'a, f64> {
+fn parse_number<'a>(
+    text: &'a str,
+    range: RangeInclusive<f64>,
+    expected: &'static str,
+) -> LatencyResult<'a, f64> {
     // The parser of `f64` also accepts signs, exponents, "inf" and "NaN".
     let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     text.parse().ok().filter(|number| is_plain && range.contains(number)).ok_or((text, expected))
@@ -215,7 +248,8 @@ pub(crate) fn exponential(rng: &mut Rng) -> f64 {
     -libm::log(1.0 - rng.unit())
 }
 
-/// The longest sample: an hour, far beyond any timeout. Without a limit a heavy tail could stall a run for ever.
+/// The longest sample: an hour, far beyond any timeout. Without a limit a heavy tail could stall a
+/// run for ever.
 pub const MAX_LATENCY: Duration = Duration::from_secs(3_600);
 /// Microseconds in a millisecond.
 const US: f64 = 1_000.0;
@@ -228,7 +262,8 @@ const MAX_ROUNDING: f64 = 0.1;
 /// Every sample searches the parts of a mixture, so they must be few.
 const MAX_PARTS: usize = 16;
 
-const SHAPES: &str = "const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+P%PART or file:PATH";
+const SHAPES: &str =
+    "const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+P%PART or file:PATH";
 const MILLISECONDS: &str = "a number of milliseconds up to 3600000";
 const POSITIVE: &str = "a number above 0, up to 3600000";
 

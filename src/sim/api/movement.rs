@@ -1,8 +1,10 @@
-//! The data movement of a ring change: the necessary minimum, the prediction of a dry run, and the actual transfers.
+//! The data movement of a ring change: the necessary minimum, the prediction of a dry run, and the
+//! actual transfers.
 //!
-//! The minimum is counted over the keys that have a value at the start. It uses the naive owner function,
-//! which shares no code with the ring, so it also checks the ring. The comparison with `hash mod N` uses the keys from
-//! before or after the change, whichever have more copies, because clients may write in between.
+//! The minimum is counted over the keys that have a value at the start. It uses the naive owner
+//! function, which shares no code with the ring, so it also checks the ring. The comparison with
+//! `hash mod N` uses the keys from before or after the change, whichever have more copies, because
+//! clients may write in between.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +14,14 @@ use kvsim_core::protocol::ring_change::{Change, TransferStats};
 use kvsim_core::ring::naive::NaiveRing;
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::ring::{Member, Ring};
-use kvsim_core::types::{Duration, Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value};
+use kvsim_core::types::{
+    Duration, Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value,
+};
 
 use super::summary::{balance, copies_by_node, fair_shares, primary_shares};
 use crate::api::{
-    Error, NewPrimaries, PairReport, PlannedMember, PlannedStatus, PlannedTraffic, RepairReport, RingChangeReport,
-    RingPlan, StoredKeys,
+    Error, NewPrimaries, PairReport, PlannedMember, PlannedStatus, PlannedTraffic, RepairReport,
+    RingChangeReport, RingPlan, StoredKeys,
 };
 
 /// With fewer keys, the share that gets a new primary is mostly noise.
@@ -62,7 +66,8 @@ impl PrimaryMoves {
 }
 
 impl MoveTracker {
-    /// Starts tracking a change of the ring of `topology`. Returns `None` if no node joins or leaves.
+    /// Starts tracking a change of the ring of `topology`. Returns `None` if no node joins or
+    /// leaves.
     pub fn open(topology: &Topology, change: &Change, stored: &StoredKeys) -> Option<MoveTracker> {
         let before = &topology.record().members;
         let mut after = before.clone();
@@ -76,24 +81,35 @@ impl MoveTracker {
     }
 
     /// Counts the keys that must move when the members `before` become the members `after`.
-    pub fn new(before: &[Member], after: &[Member], copies: u8, stored: &StoredKeys) -> MoveTracker {
-        let (smaller, larger) = if before.len() > after.len() { (after, before) } else { (before, after) };
-        let members: Vec<Member> = larger.iter().filter(|member| !smaller.contains(member)).cloned().collect();
+    pub fn new(
+        before: &[Member],
+        after: &[Member],
+        copies: u8,
+        stored: &StoredKeys,
+    ) -> MoveTracker {
+        let (smaller, larger) =
+            if before.len() > after.len() { (after, before) } else { (before, after) };
+        let members: Vec<Member> =
+            larger.iter().filter(|member| !smaller.contains(member)).cloned().collect();
         let old = MemberSet::new(before, copies);
         let new = MemberSet::new(after, copies);
         let keys = &stored.keys;
 
         let KeyMoves { moved_keys, minimum, modulo_moved, primaries } = old.moves_to(&new, keys);
-        // The report names all moved keys or none. One key more than the limit shows that there are too many.
-        let is_moved = |key: &&Key| gained(old.ring.owners(key.token()), new.ring.owners(key.token())) > 0;
+        // The report names all moved keys or none. One key more than the limit shows that there are
+        // too many.
+        let is_moved =
+            |key: &&Key| gained(old.ring.owners(key.token()), new.ring.owners(key.token())) > 0;
         let named_keys = keys.iter().filter(is_moved).take(NAMED_KEYS + 1);
         let mut named_keys: Vec<Vec<u8>> = named_keys.map(|key| key.bytes().to_vec()).collect();
         named_keys.sort_unstable();
 
-        let tokens = |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
+        let tokens =
+            |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
         let weights = Vec::from_iter(larger.iter().map(|member| f64::from(member.vnodes)));
         let shares = larger.iter().zip(fair_shares(&weights, copies.into()));
-        let fair_share = shares.filter(|(member, _)| members.contains(member)).map(|(_, share)| share).sum();
+        let fair_share =
+            shares.filter(|(member, _)| members.contains(member)).map(|(_, share)| share).sum();
 
         // With no more nodes than copies, every node holds every key, whatever its weight.
         let all_hold_all = larger.len() <= usize::from(copies);
@@ -143,8 +159,11 @@ impl MoveTracker {
 
             let old = self.before.ring.owners(token);
             let new = self.after.ring.owners(token);
-            // A copy is necessary if its receiver is the joiner, or if a leaving node was a replica of the key.
-            let causes_it = |member: &Member| member.id == to || (old.contains(member.id) && !new.contains(member.id));
+            // A copy is necessary if its receiver is the joiner, or if a leaving node was a replica
+            // of the key.
+            let causes_it = |member: &Member| {
+                member.id == to || (old.contains(member.id) && !new.contains(member.id))
+            };
             if new.contains(to) && old.contains(to) {
                 self.caught_up.insert((key.clone(), to));
             } else if !new.contains(to) || !self.members.iter().any(causes_it) {
@@ -166,7 +185,8 @@ impl MoveTracker {
         let copies = stored.copies.values().sum();
         if self.has_grown(copies) {
             // These numbers are compared, so they must cover the same keys.
-            let KeyMoves { modulo_moved, primaries, .. } = self.before.moves_to(&self.after, &stored.keys);
+            let KeyMoves { modulo_moved, primaries, .. } =
+                self.before.moves_to(&self.after, &stored.keys);
             self.expected.copies = copies;
             self.expected.modulo_moved = modulo_moved;
             self.expected.new_primaries = self.expected.new_primaries.map(|_| primaries.totals());
@@ -190,7 +210,8 @@ impl MoveTracker {
         let expired = report.copied.min(self.expired.len() as u64);
         report.copied -= expired;
 
-        let counted = |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
+        let counted =
+            |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
         report.notes.extend(lost_keys_note(&report.nodes.join(", "), lost));
 
         let wanted = usize::from(topology.record().copies);
@@ -207,17 +228,22 @@ impl MoveTracker {
             report.notes.push(format!("{values} sent too, but not counted as moved"));
         }
         if !self.caught_up.is_empty() {
-            let copies = counted(self.caught_up.len(), "copy went to a replica", "copies went to replicas");
+            let copies =
+                counted(self.caught_up.len(), "copy went to a replica", "copies went to replicas");
             report.notes.push(format!("{copies} that had missed a write"));
         }
         if report.copied < report.minimum && lost.is_empty() {
-            let copies = counted((report.minimum - report.copied) as usize, "more copy", "more copies");
-            report.notes.push(format!("{copies} had arrived already, had been deleted, or had been missing before"));
+            let copies =
+                counted((report.minimum - report.copied) as usize, "more copy", "more copies");
+            report.notes.push(format!(
+                "{copies} had arrived already, had been deleted, or had been missing before"
+            ));
         }
         report
     }
 
-    /// Returns the old and the new primary of a key: first on the ring, then with `hash mod N` placement.
+    /// Returns the old and the new primary of a key: first on the ring, then with `hash mod N`
+    /// placement.
     pub(crate) fn primaries_of(&self, key: &Key) -> Option<[(NodeId, NodeId); 2]> {
         self.before.primaries(&self.after, key)
     }
@@ -242,11 +268,14 @@ pub(crate) fn lost_keys_note(nodes: &str, lost: &[Key]) -> Option<String> {
         1 => "1 key".to_owned(),
         count => format!("{count} keys"),
     };
-    Some(format!("lost with {nodes}: the newest version of {keys} ({})", first_names(&names, NAMED_KEYS)))
+    Some(format!(
+        "lost with {nodes}: the newest version of {keys} ({})",
+        first_names(&names, NAMED_KEYS)
+    ))
 }
 
-/// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and the next ones.
-/// `members` must be sorted by label.
+/// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and
+/// the next ones. `members` must be sorted by label.
 pub(super) fn owners_by_modulo(members: &[Member], copies: usize, token: Token) -> Replicas {
     let Some(first) = token.0.checked_rem(members.len() as u64) else { return Replicas::NONE };
     let (before, from) = members.split_at(first as usize);
@@ -274,17 +303,20 @@ impl MemberSet {
         owners_by_modulo(&self.members, self.copies, key.token())
     }
 
-    /// Returns the primaries of a key here and `after`: first on the ring, then with `hash mod N` placement.
+    /// Returns the primaries of a key here and `after`: first on the ring, then with `hash mod N`
+    /// placement.
     fn primaries(&self, after: &MemberSet, key: &Key) -> Option<[(NodeId, NodeId); 2]> {
-        let pair = |old: Replicas, new: Replicas| Some((*old.as_slice().first()?, *new.as_slice().first()?));
+        let pair = |old: Replicas, new: Replicas| {
+            Some((*old.as_slice().first()?, *new.as_slice().first()?))
+        };
         let on_ring = pair(self.ring.owners(key.token()), after.ring.owners(key.token()))?;
         Some([on_ring, pair(self.by_modulo(key), after.by_modulo(key))?])
     }
 
     /// Counts the moves of `keys` from these members to those `after`.
     ///
-    /// Keys between the same tokens on both rings move together, as do keys with the same remainders under `hash mod
-    /// N`. So it suffices to group the keys and place one per group.
+    /// Keys between the same tokens on both rings move together, as do keys with the same
+    /// remainders under `hash mod N`. So it suffices to group the keys and place one per group.
     fn moves_to(&self, after: &MemberSet, keys: &[Key]) -> KeyMoves {
         let mut moves = KeyMoves::default();
         let count = |pairs: &mut BTreeMap<_, u64>, old: Replicas, new: Replicas, keys| {
@@ -345,7 +377,8 @@ struct KeyMoves {
 type ValueOf<'a> = &'a dyn Fn(NodeId, &Key) -> Result<Option<Value>, Error>;
 
 impl RingPlan {
-    /// Predicts the effect of a join or removal on the ring of `topology` and the `stored` keys. O(keys).
+    /// Predicts the effect of a join or removal on the ring of `topology` and the `stored` keys.
+    /// O(keys).
     pub(crate) fn of(
         topology: &Topology,
         change: &Change,
@@ -353,23 +386,32 @@ impl RingPlan {
         is_up: &dyn Fn(NodeId) -> bool,
         value_of: ValueOf<'_>,
     ) -> Result<RingPlan, Error> {
-        let Some(tracker) = MoveTracker::open(topology, change, stored) else { unreachable!("nodes join or leave") };
+        let Some(tracker) = MoveTracker::open(topology, change, stored) else {
+            unreachable!("nodes join or leave")
+        };
         let joins = matches!(change, Change::Add(_));
         let before = &topology.record().members;
         let mut all: Vec<&Member> = before.iter().collect();
         if joins {
             all.extend(&tracker.members);
         }
-        let after: Vec<Member> =
-            all.iter().copied().filter(|member| joins || !tracker.members.contains(member)).cloned().collect();
+        let after: Vec<Member> = all
+            .iter()
+            .copied()
+            .filter(|member| joins || !tracker.members.contains(member))
+            .cloned()
+            .collect();
         let ring = Ring::of_members(&after, topology.record().copies);
 
         let mut moved = TransferStats::default();
         for key in &stored.keys {
-            for (donor, receiver) in transfers(topology.replicas(key.token()), ring.owners(key.token()), is_up) {
+            for (donor, receiver) in
+                transfers(topology.replicas(key.token()), ring.owners(key.token()), is_up)
+            {
                 let pair = moved.pairs.entry((donor, receiver)).or_default();
                 pair.keys += 1;
-                pair.bytes += value_of(donor, key)?.map_or(0, |value| (key.bytes().len() + value.len()) as u64);
+                pair.bytes += value_of(donor, key)?
+                    .map_or(0, |value| (key.bytes().len() + value.len()) as u64);
             }
         }
 
@@ -404,9 +446,15 @@ impl RingPlan {
             balance(members.iter().map(held), topology.record().copies.into())
         };
         let mut report = tracker.with_transfers(PairReport::all(&moved, label), topology.epoch());
-        if topology.ring().ranges().any(|(_, owners)| !owners.as_slice().iter().any(|node| is_up(*node))) {
+        if topology
+            .ring()
+            .ranges()
+            .any(|(_, owners)| !owners.as_slice().iter().any(|node| is_up(*node)))
+        {
             let loss = if joins { "" } else { "; removing all replicas of a key loses it" };
-            report.notes.push(format!("no figure counts the keys whose replicas are all down{loss}"));
+            report
+                .notes
+                .push(format!("no figure counts the keys whose replicas are all down{loss}"));
         }
         Ok(RingPlan {
             joins,
@@ -449,14 +497,25 @@ impl RingPlan {
 
 /// Returns the donor and the receiver of each new copy of a key.
 ///
-/// A new owner copies from the replica that it replaces. Otherwise it merges the old replicas that are up, and the
-/// one with the lowest ID counts as the donor.
-fn transfers(old: &Replicas, new: &Replicas, is_up: &dyn Fn(NodeId) -> bool) -> Vec<(NodeId, NodeId)> {
+/// A new owner copies from the replica that it replaces. Otherwise it merges the old replicas that
+/// are up, and the one with the lowest ID counts as the donor.
+fn transfers(
+    old: &Replicas,
+    new: &Replicas,
+    is_up: &dyn Fn(NodeId) -> bool,
+) -> Vec<(NodeId, NodeId)> {
     let losers = old.without(new);
     let gainers = new.without(old);
     let up = |node: &&NodeId| is_up(**node);
-    let donor = |nth: usize| losers.as_slice().get(nth).filter(up).or_else(|| old.as_slice().iter().filter(up).min());
-    gainers.as_slice().iter().enumerate().filter_map(|(nth, gainer)| Some((*donor(nth)?, *gainer))).collect()
+    let donor = |nth: usize| {
+        losers.as_slice().get(nth).filter(up).or_else(|| old.as_slice().iter().filter(up).min())
+    };
+    gainers
+        .as_slice()
+        .iter()
+        .enumerate()
+        .filter_map(|(nth, gainer)| Some((*donor(nth)?, *gainer)))
+        .collect()
 }
 
 impl PairReport {
@@ -464,7 +523,12 @@ impl PairReport {
     pub(crate) fn all(moved: &TransferStats, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
         let mut reports = Vec::new();
         for (&(from, to), pair) in &moved.pairs {
-            reports.push(PairReport { from: label(from), to: label(to), keys: pair.keys, bytes: pair.bytes });
+            reports.push(PairReport {
+                from: label(from),
+                to: label(to),
+                keys: pair.keys,
+                bytes: pair.bytes,
+            });
         }
         reports
     }
@@ -472,8 +536,13 @@ impl PairReport {
 
 impl RepairReport {
     /// Reports a completed repair, with the nodes' labels.
-    pub(crate) fn of(moved: &TransferStats, label: impl Fn(NodeId) -> String, took: Duration) -> RepairReport {
-        let pairs = PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
+    pub(crate) fn of(
+        moved: &TransferStats,
+        label: impl Fn(NodeId) -> String,
+        took: Duration,
+    ) -> RepairReport {
+        let pairs =
+            PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
         let left_out = moved.left_out.iter().copied().map(label).collect();
         RepairReport { pairs, left_out, remedy: None, compared: moved.compared, took: took.into() }
     }

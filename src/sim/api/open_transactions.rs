@@ -2,7 +2,8 @@
 
 use kvsim_core::types::{ErrorCode, Transaction, TransactionDraft};
 
-/// A session's open transactions. They are client-side state: no node sees a transaction before its commit.
+/// A session's open transactions. They are client-side state: no node sees a transaction before its
+/// commit.
 ///
 /// A backend keeps them, so that going back in time rewinds them too.
 #[derive(Debug, Default)]
@@ -11,8 +12,8 @@ pub struct OpenTransactions {
     open: Vec<OpenTransaction>,
     /// The name of the transaction that key commands apply to.
     current: Option<String>,
-    /// The indeterminate commits by name, oldest first. They accept no more steps, because a retry must send the same
-    /// transaction.
+    /// The indeterminate commits by name, oldest first. They accept no more steps, because a retry
+    /// must send the same transaction.
     indeterminate: Vec<(String, Transaction)>,
     /// The commits that `goto` left in flight, as (name, is a retry).
     in_flight: Vec<(String, bool)>,
@@ -37,9 +38,11 @@ pub struct OpenTransaction {
 pub enum Spoils {
     /// The line was a step of the current transaction.
     Current,
-    /// The line was a `begin`. A spoiled transaction absorbs the following steps, which would otherwise autocommit.
+    /// The line was a `begin`. A spoiled transaction absorbs the following steps, which would
+    /// otherwise autocommit.
     New,
-    /// The line was a `switch` outside a transaction. The following steps could be meant for any open one.
+    /// The line was a `switch` outside a transaction. The following steps could be meant for any
+    /// open one.
     All,
 }
 
@@ -73,12 +76,14 @@ impl OpenTransactions {
         self.open[self.position(self.current()?)?].failed_step.as_ref()
     }
 
-    /// Returns a number that grows whenever a transaction begins, changes, ends or becomes the current one.
+    /// Returns a number that grows whenever a transaction begins, changes, ends or becomes the
+    /// current one.
     pub fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// Opens a transaction, and makes it the current one. Returns its name, or `None` if that is taken.
+    /// Opens a transaction, and makes it the current one. Returns its name, or `None` if that is
+    /// taken.
     pub fn begin(&mut self, name: Option<String>) -> Option<String> {
         let name = name.unwrap_or_else(|| self.new_name());
         if self.position(&name).is_some() {
@@ -89,7 +94,12 @@ impl OpenTransactions {
         // A successful `begin` replaces the placeholders of failed ones.
         self.open.retain(|open| !open.is_stand_in);
         let draft = TransactionDraft::default();
-        self.open.push(OpenTransaction { name: name.clone(), draft, failed_step: None, is_stand_in: false });
+        self.open.push(OpenTransaction {
+            name: name.clone(),
+            draft,
+            failed_step: None,
+            is_stand_in: false,
+        });
         self.changes += 1;
         Some(self.current.insert(name).clone())
     }
@@ -116,7 +126,8 @@ impl OpenTransactions {
         Some(&mut self.open[position].draft)
     }
 
-    /// Spoils transactions, and makes one of them the current one. Each keeps the first step that has failed.
+    /// Spoils transactions, and makes one of them the current one. Each keeps the first step that
+    /// has failed.
     pub fn spoil(&mut self, which: Spoils, step: &FailedStep) {
         match which {
             Spoils::Current => {}
@@ -150,7 +161,8 @@ impl OpenTransactions {
         self.indeterminate.push((name, transaction));
     }
 
-    /// Records a commit that outlives its command. Its name stays reserved, because a retry hint may refer to it.
+    /// Records a commit that outlives its command. Its name stays reserved, because a retry hint
+    /// may refer to it.
     pub fn keep_in_flight(&mut self, name: String, is_repeat: bool) {
         self.in_flight.push((name, is_repeat));
     }
@@ -180,7 +192,8 @@ impl OpenTransactions {
         loop {
             self.unnamed += 1;
             let name = format!("t{}", self.unnamed);
-            let is_kept = self.is_in_flight(&name) || self.indeterminate.iter().any(|(kept, _)| *kept == name);
+            let is_kept = self.is_in_flight(&name)
+                || self.indeterminate.iter().any(|(kept, _)| *kept == name);
             if self.position(&name).is_none() && !is_kept {
                 return name;
             }

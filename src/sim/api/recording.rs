@@ -1,7 +1,7 @@
 //! The format of a recording: the events from which the page draws a session.
 //!
-//! The page reads them as JSON. A test generates its TypeScript types, `src/page/web/src/events.ts`, from the types
-//! here.
+//! The page reads them as JSON. A test generates its TypeScript types,
+//! `src/page/web/src/events.ts`, from the types here.
 
 mod placement;
 #[cfg(test)]
@@ -37,7 +37,10 @@ pub struct Recording {
 impl Recording {
     /// Returns the recording of a single moment.
     pub fn of_state(title: String, events: Vec<RecordedEvent>) -> Recording {
-        let events = events.into_iter().map(|event| TimedEvent { virtual_us: Time(0), sequence: 0, event }).collect();
+        let events = events
+            .into_iter()
+            .map(|event| TimedEvent { virtual_us: Time(0), sequence: 0, event })
+            .collect();
         Recording { header: RecordingHeader { title, ..RecordingHeader::default() }, events }
     }
 }
@@ -107,7 +110,8 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         key: Option<AsText<ShortKey>>,
     },
-    /// The current ring, and during a ring change the `next` one. Rings that look the same have the same `id`.
+    /// The current ring, and during a ring change the `next` one. Rings that look the same have the
+    /// same `id`.
     Ring {
         id: String,
         epoch: u64,
@@ -149,7 +153,8 @@ pub enum RecordedEvent {
     Figures {
         node: Label,
         keys: u64,
-        /// The number of values with a TTL, if there are any. `keys` counts them also after they have expired.
+        /// The number of values with a TTL, if there are any. `keys` counts them also after they
+        /// have expired.
         #[serde(skip_serializing_if = "Option::is_none")]
         expiring: Option<u64>,
         log_bytes: u64,
@@ -167,9 +172,10 @@ pub enum RecordedEvent {
     },
     /// The number of requests that wait at each node. Nodes without any are left out.
     Queues { lengths: BTreeMap<Label, usize> },
-    /// The tail of a node's WAL. If it `continues`, the records directly follow those of the node's previous `Log`
-    /// event. `obsolete` lists the sequence numbers of newly obsolete records, and `synced` is that of the last fsynced
-    /// record. The first event after a crash, and the first after the restart, list the `lost` records, if any.
+    /// The tail of a node's WAL. If it `continues`, the records directly follow those of the node's
+    /// previous `Log` event. `obsolete` lists the sequence numbers of newly obsolete records, and
+    /// `synced` is that of the last fsynced record. The first event after a crash, and the first
+    /// after the restart, list the `lost` records, if any.
     Log {
         node: Label,
         total: usize,
@@ -239,7 +245,8 @@ pub enum RecordedEvent {
         #[cfg_attr(test, ts(type = "'delivered' | 'dropped' | 'cut'"))]
         fate: &'static str,
     },
-    /// A node's copy of a key changes. Without `value` it is a tombstone, and without `version` it is gone.
+    /// A node's copy of a key changes. Without `value` it is a tombstone, and without `version` it
+    /// is gone.
     Store {
         node: Label,
         key: AsText<ShortKey>,
@@ -250,7 +257,8 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         #[cfg_attr(test, ts(as = "Option<u64>"))]
         expires_us: Option<Time>,
-        /// The old value and that of the intent. Boxed, since a recording has many events and few intents.
+        /// The old value and that of the intent. Boxed, since a recording has many events and few
+        /// intents.
         #[serde(skip_serializing_if = "Option::is_none")]
         intent: Option<Box<[Option<AsText<ShortValue>>; 2]>>,
         cause: &'static str,
@@ -264,7 +272,8 @@ pub enum RecordedEvent {
     },
     /// A node stores a hint, or is done with it.
     Hint { node: Label, target: Label, key: AsText<ShortKey>, what: &'static str },
-    /// A notable moment that the page can jump to. `ops` has the lost write or stale read, then the newer write.
+    /// A notable moment that the page can jump to. `ops` has the lost write or stale read, then the
+    /// newer write.
     Mark {
         kind: MarkKind,
         text: String,
@@ -460,14 +469,19 @@ impl<T: fmt::Display> Serialize for AsText<T> {
     }
 }
 
-/// Displays a key. A long key is truncated, and gets a hash suffix to distinguish it from similar keys.
+/// Displays a key. A long key is truncated, and gets a hash suffix to distinguish it from similar
+/// keys.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ShortKey(pub Key);
 
 impl fmt::Display for ShortKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write_short(f, self.0.bytes())?;
-        if self.0.bytes().len() > MAX_TEXT { write!(f, "{:08x}..", self.0.token().0 >> 32) } else { Ok(()) }
+        if self.0.bytes().len() > MAX_TEXT {
+            write!(f, "{:08x}..", self.0.token().0 >> 32)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -490,7 +504,8 @@ impl fmt::Display for ShortValue {
 }
 
 fn write_short(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
-    // The cut must not split a UTF-8 character. One has up to three continuation bytes, each of the form 10xxxxxx.
+    // The cut must not split a UTF-8 character. One has up to three continuation bytes, each of the
+    // form 10xxxxxx.
     let is_inside_char = |at: &usize| bytes.get(*at).is_some_and(|byte| byte & 0xc0 == 0x80);
     let end = (MAX_TEXT - 3..=MAX_TEXT).rev().find(|at| !is_inside_char(at)).unwrap_or(MAX_TEXT);
 
@@ -506,10 +521,13 @@ const MAX_TEXT: usize = 64;
 /// Returns the event for the network's part of `faults`.
 pub(crate) fn network_event(faults: &[Fault]) -> RecordedEvent {
     let partitions = faults.iter().filter_map(|fault| match fault {
-        Fault::Partition { sides, is_one_way } => Some(Sides { sides: sides.clone(), one_way: *is_one_way }),
+        Fault::Partition { sides, is_one_way } => {
+            Some(Sides { sides: sides.clone(), one_way: *is_one_way })
+        }
         _ => None,
     });
-    let faults = faults.iter().filter(|fault| fault.node().is_none()).map(Fault::to_string).collect();
+    let faults =
+        faults.iter().filter(|fault| fault.node().is_none()).map(Fault::to_string).collect();
     RecordedEvent::Network { partitions: partitions.collect(), faults }
 }
 
@@ -524,13 +542,20 @@ pub fn figures_event(node: &Node, label: impl Fn(NodeId) -> Label) -> RecordedEv
     let hints = Some(hints.into_iter().map(|(target, count)| (label(target), count)).collect());
 
     let expiring = Some(stats.expiring).filter(|count| *count > 0);
-    RecordedEvent::Figures { node: label(node.id()), keys: stats.keys, expiring, log_bytes: stats.log_bytes, hints }
+    RecordedEvent::Figures {
+        node: label(node.id()),
+        keys: stats.keys,
+        expiring,
+        log_bytes: stats.log_bytes,
+        hints,
+    }
 }
 
 /// Returns a node's view of the others. `now` is its monotonic time.
 pub fn view_of(node: &Node, now: Time, label: impl Fn(NodeId) -> Label) -> NodeView {
     let agent = node.agent();
-    let members_in = |wanted| agent.membership().states(now).filter(move |(.., state)| *state == wanted);
+    let members_in =
+        |wanted| agent.membership().states(now).filter(move |(.., state)| *state == wanted);
     let labels = |state| members_in(state).map(|(id, ..)| label(id)).collect();
     let suspects = labels(MemberState::Suspect);
     let dead = labels(MemberState::Down);

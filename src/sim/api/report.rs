@@ -1,8 +1,10 @@
-//! The results of cluster operations as plain data. The `command` module renders them as text or JSON.
+//! The results of cluster operations as plain data. The `command` module renders them as text or
+//! JSON.
 //!
 //! Nodes appear by their labels. Times are virtual, unless the report comes from live nodes.
 //!
-//! Types that derive `Serialize` define the user-visible JSON, so keep their field names and order stable.
+//! Types that derive `Serialize` define the user-visible JSON, so keep their field names and order
+//! stable.
 
 mod clients;
 mod faults;
@@ -30,7 +32,9 @@ use kvsim_core::protocol::operation::Effect;
 use kvsim_core::protocol::ring_change::RepairStats;
 use kvsim_core::protocol::transaction::Phase;
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::{Duration, Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name};
+use kvsim_core::types::{
+    Duration, Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Absence, Error};
@@ -53,9 +57,11 @@ pub struct WriteReport {
     pub key: Vec<u8>,
     /// The key's preference list.
     pub replicas: Vec<Arc<str>>,
-    /// The replicas that acknowledged before the response, in arrival order. Real engines may list fewer than `needed`.
+    /// The replicas that acknowledged before the response, in arrival order. Real engines may list
+    /// fewer than `needed`.
     pub acks: Vec<Arc<str>>,
-    /// The other replicas that stored the write before its command ended. Only a simulated session knows them.
+    /// The other replicas that stored the write before its command ended. Only a simulated session
+    /// knows them.
     pub late: Vec<Arc<str>>,
     /// The replicas that could not acknowledge, each with the reason.
     pub unreachable: Vec<(Arc<str>, Absence)>,
@@ -110,7 +116,10 @@ impl WriteReport {
 
     /// Returns the nodes that are known to have stored the write, in preference order.
     pub fn stored_on(&self) -> Vec<&str> {
-        let replicas = self.replicas.iter().filter(|node| self.acks.contains(node) || self.late.contains(node));
+        let replicas = self
+            .replicas
+            .iter()
+            .filter(|node| self.acks.contains(node) || self.late.contains(node));
         // During a ring change, a new owner may acknowledge too.
         let others = self.acks.iter().filter(|node| !self.replicas.contains(node));
         replicas.chain(others).map(Arc::as_ref).collect()
@@ -126,7 +135,8 @@ pub struct ReadReport {
     pub value: Option<Value>,
     /// The key's preference list.
     pub replicas: Vec<Arc<str>>,
-    /// The replicas that answered: first the one whose version was used, then the others in order of arrival.
+    /// The replicas that answered: first the one whose version was used, then the others in order
+    /// of arrival.
     pub acks: Vec<Arc<str>>,
     /// The number of answers needed.
     pub needed: usize,
@@ -152,8 +162,8 @@ pub struct ReadReport {
 pub struct MissedWrite {
     /// The write.
     pub write: WriteSummary,
-    /// The time from its acknowledgement to the start of the read. `None` if it was loaded from a data directory, which
-    /// does not record acknowledgements.
+    /// The time from its acknowledgement to the start of the read. `None` if it was loaded from a
+    /// data directory, which does not record acknowledgements.
     pub before: Option<std::time::Duration>,
 }
 
@@ -229,15 +239,16 @@ pub struct RingChangeReport {
     pub minimum: u64,
     /// The number of copies in the cluster before or after the change, whichever is larger.
     pub copies: u64,
-    /// The share of all copies that `nodes` should hold by their weights, from 0 to 1: at most `1 / replicas` each.
+    /// The share of all copies that `nodes` should hold by their weights, from 0 to 1: at most
+    /// `1 / replicas` each.
     pub fair_share: f64,
     /// The number of `copies` that `hash mod N` placement would have moved.
     pub modulo_moved: u64,
-    /// A comparison with `hash mod N` placement. `None` if it would be meaningless: with few keys, with a single node
-    /// before or after, or with no more nodes than replicas.
+    /// A comparison with `hash mod N` placement. `None` if it would be meaningless: with few keys,
+    /// with a single node before or after, or with no more nodes than replicas.
     pub new_primaries: Option<NewPrimaries>,
-    /// The number of copies that moved needlessly between uninvolved nodes, which should be 0. `None` if uninvolved
-    /// live nodes exchanged copies, because they do not report which.
+    /// The number of copies that moved needlessly between uninvolved nodes, which should be 0.
+    /// `None` if uninvolved live nodes exchanged copies, because they do not report which.
     pub between_others: Option<u64>,
     /// The data that each donor sent to each receiver.
     pub pairs: Vec<PairReport>,
@@ -255,8 +266,8 @@ pub struct RingChangeReport {
 }
 
 impl RingChangeReport {
-    /// Returns false if the keys could not be counted, for example because the change overlapped with another one.
-    /// Then only `nodes`, `pairs`, `epoch`, `notes` and `took` are valid.
+    /// Returns false if the keys could not be counted, for example because the change overlapped
+    /// with another one. Then only `nodes`, `pairs`, `epoch`, `notes` and `took` are valid.
     pub fn is_counted(&self) -> bool {
         self.tokens > 0
     }
@@ -311,7 +322,8 @@ pub struct Explanation {
     pub started: Time,
     /// The latency of the operation.
     pub took: Duration,
-    /// The messages that are still in the trace, in the order of sending. Some may still be in flight.
+    /// The messages that are still in the trace, in the order of sending. Some may still be in
+    /// flight.
     pub messages: Vec<TracedMessage>,
     /// The phases of a transaction, or of a request that encountered an intent.
     pub phases: Vec<TracedPhase>,
@@ -429,7 +441,8 @@ pub struct StatusReport {
     pub node: NodeReport,
     /// The share of the hash space for which it is the primary, from 0 to 1.
     pub primary: f64,
-    /// The share of the hash space that it replicates, from 0 to 1. The shares add up to the number of copies.
+    /// The share of the hash space that it replicates, from 0 to 1. The shares add up to the number
+    /// of copies.
     pub owns: f64,
     /// The ID in the node's WAL segment headers.
     pub host_id: u64,
@@ -451,7 +464,8 @@ pub struct RingReport {
 }
 
 impl RingReport {
-    /// Returns the index of the token that owns a key: the first at or after its hash, wrapping around.
+    /// Returns the index of the token that owns a key: the first at or after its hash, wrapping
+    /// around.
     pub fn owner_index(&self, key: &Key) -> usize {
         self.tokens.partition_point(|token| token.token < key.token().0) % self.tokens.len().max(1)
     }
@@ -517,7 +531,8 @@ pub struct OwnerReport {
 /// A token of the ring.
 #[derive(Clone, Debug, Serialize)]
 pub struct TokenReport {
-    /// The position on the ring. It owns the hashes after the previous token, up to and including this one.
+    /// The position on the ring. It owns the hashes after the previous token, up to and including
+    /// this one.
     #[serde(serialize_with = "fields::hex")]
     pub token: u64,
     /// The preference list of these hashes. The token belongs to the first node.
@@ -564,7 +579,8 @@ pub struct PowerLossReport {
     pub node: String,
     /// The WAL bytes that were not fsynced. Some or all of them are lost.
     pub unsynced_bytes: u64,
-    /// True if the node fsyncs each write before acknowledging it, and so trusts its WAL after a restart.
+    /// True if the node fsyncs each write before acknowledging it, and so trusts its WAL after a
+    /// restart.
     pub syncs_always: bool,
 }
 
@@ -649,7 +665,8 @@ pub struct StatsReport {
     pub copies: u64,
     /// The nodes, sorted by label.
     pub nodes: Vec<NodeReport>,
-    /// The RMS deviation of the loads from 1. A node's load is its copy count divided by its fair share.
+    /// The RMS deviation of the loads from 1. A node's load is its copy count divided by its fair
+    /// share.
     pub cv: f64,
     /// The highest load among the nodes that are up.
     pub max_over_mean: f64,

@@ -21,14 +21,22 @@ pub struct KeyRequest {
 
 impl KeyRequest {
     /// Returns a request, or E130 if `key` is empty or too long.
-    pub fn new(key: &[u8], action: KeyAction, options: &RequestOptions) -> Result<KeyRequest, Error> {
+    pub fn new(
+        key: &[u8],
+        action: KeyAction,
+        options: &RequestOptions,
+    ) -> Result<KeyRequest, Error> {
         Ok(KeyRequest { key: Key::new(key)?, action, options: options.clone() })
     }
 
     /// Returns the request that commits a transaction, or `None` if it has no keys.
     pub fn transaction(transaction: Transaction, options: &RequestOptions) -> Option<KeyRequest> {
         let key = transaction.first_key()?.clone();
-        Some(KeyRequest { key, action: KeyAction::Transaction(Arc::new(transaction)), options: options.clone() })
+        Some(KeyRequest {
+            key,
+            action: KeyAction::Transaction(Arc::new(transaction)),
+            options: options.clone(),
+        })
     }
 
     /// Returns the total size of its keys and written values, in bytes.
@@ -36,7 +44,8 @@ impl KeyRequest {
         let KeyAction::Transaction(transaction) = &self.action else {
             return self.key.bytes().len() + self.action.value().map_or(0, |value| value.len());
         };
-        let values = transaction.writes.values().flat_map(|write| &write.value).map(|value| value.len());
+        let values =
+            transaction.writes.values().flat_map(|write| &write.value).map(|value| value.len());
         transaction.keys().into_iter().map(|key| key.bytes().len()).chain(values).sum()
     }
 }
@@ -66,7 +75,8 @@ impl KeyAction {
         }
     }
 
-    /// Checks that no value has more than `max_value` bytes, and that a transaction is not too large.
+    /// Checks that no value has more than `max_value` bytes, and that a transaction is not too
+    /// large.
     ///
     /// # Errors
     /// E131.
@@ -83,7 +93,8 @@ impl KeyAction {
     /// Returns the value that the client wants stored under the request's key.
     pub fn value(&self) -> Option<&Value> {
         match self {
-            KeyAction::Put(value) | KeyAction::Change(KeyChange::Write { value: Some(value), .. }) => Some(value),
+            KeyAction::Put(value)
+            | KeyAction::Change(KeyChange::Write { value: Some(value), .. }) => Some(value),
             _ => None,
         }
     }

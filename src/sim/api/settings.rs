@@ -1,14 +1,18 @@
-//! The settings that the command line gives to every kind of cluster, and those that `config` changes.
+//! The settings that the command line gives to every kind of cluster, and those that `config`
+//! changes.
 
 use kvsim_core::protocol::hints::HintOptions;
 use kvsim_core::protocol::operation::WIDEN_AFTER;
 use kvsim_core::storage::wal::SyncPolicy;
-use kvsim_core::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, Duration, Level, Levels, named_enum};
+use kvsim_core::types::{
+    DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, Duration, Level, Levels, named_enum,
+};
 use serde::Serialize;
 
 use super::report::fields;
 
-/// The settings of a live node, or of a client of live nodes. A simulated cluster has the same defaults.
+/// The settings of a live node, or of a client of live nodes. A simulated cluster has the same
+/// defaults.
 #[derive(Clone, Debug)]
 pub struct ClusterSettings {
     /// The number of replicas of a key.
@@ -50,7 +54,8 @@ impl Default for ClusterSettings {
     }
 }
 
-/// A setting of a simulated cluster that can change during a session, with its value. `None` is off.
+/// A setting of a simulated cluster that can change during a session, with its value. `None` is
+/// off.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Setting {

@@ -54,10 +54,12 @@ impl OpStats {
         }
     }
 
-    /// Returns the number of operations that took longer than `threshold`, and the sum of their latencies.
+    /// Returns the number of operations that took longer than `threshold`, and the sum of their
+    /// latencies.
     pub(crate) fn slower_than(&self, threshold: Duration) -> (u64, Duration) {
         let Some(latencies) = &self.latencies else { return (0, Duration::ZERO) };
-        // A bucket covers a range of values. The one that contains the threshold does not count as slow.
+        // A bucket covers a range of values. The one that contains the threshold does not count as
+        // slow.
         let bound = latencies.highest_equivalent(threshold.as_micros());
         let slow = latencies.iter_recorded().filter(|bucket| bucket.value_iterated_to() > bound);
 
@@ -84,10 +86,12 @@ impl OpStats {
     }
 
     pub(crate) fn report(&self, kind: OperationKind) -> OperationMetrics {
-        let of =
-            |figure: &dyn Fn(&Histogram<u64>) -> u64| Duration::from_micros(self.latencies.as_ref().map_or(0, figure));
+        let of = |figure: &dyn Fn(&Histogram<u64>) -> u64| {
+            Duration::from_micros(self.latencies.as_ref().map_or(0, figure))
+        };
         let [ok, failed, indeterminate] = self.counts;
-        let [p50, p95, p99] = [0.5, 0.95, 0.99].map(|quantile| of(&|latencies| latencies.value_at_quantile(quantile)));
+        let [p50, p95, p99] = [0.5, 0.95, 0.99]
+            .map(|quantile| of(&|latencies| latencies.value_at_quantile(quantile)));
         let mean = of(&|latencies| latencies.mean() as u64);
         let max = of(&Histogram::max);
         OperationMetrics { kind, ok, failed, indeterminate, mean, p50, p95, p99, max }

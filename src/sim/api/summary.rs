@@ -1,4 +1,5 @@
-//! Builds reports from rings and replicas. All backends share this code, so their numbers are comparable.
+//! Builds reports from rings and replicas. All backends share this code, so their numbers are
+//! comparable.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +10,8 @@ use kvsim_core::types::{Entry, Epoch, Key, NodeId, Time};
 
 use super::Error;
 use super::report::{
-    CopyState, NodeReport, NodeState, OperationCounts, OwnerReport, Placement, ReplicaCopy, RingReport, StatsReport,
-    StatusReport, TokenReport,
+    CopyState, NodeReport, NodeState, OperationCounts, OwnerReport, Placement, ReplicaCopy,
+    RingReport, StatsReport, StatusReport, TokenReport,
 };
 
 /// The keys on the nodes that are up.
@@ -39,19 +40,26 @@ impl StatsReport {
         };
 
         let nodes: Vec<_> = nodes.collect();
-        let down_ids: Vec<NodeId> =
-            nodes.iter().filter(|(_, node)| node.state == NodeState::Down).map(|(id, _)| *id).collect();
+        let down_ids: Vec<NodeId> = nodes
+            .iter()
+            .filter(|(_, node)| node.state == NodeState::Down)
+            .map(|(id, _)| *id)
+            .collect();
         let mut nodes: Vec<NodeReport> = nodes.into_iter().map(counted).collect();
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
 
         // A node without tokens has no share, so it is left out.
         let members = nodes.iter().filter(|node| node.tokens > 0);
-        let held = members.map(|node| (node.tokens, (node.state != NodeState::Down).then_some(node.keys)));
+        let held =
+            members.map(|node| (node.tokens, (node.state != NodeState::Down).then_some(node.keys)));
         let replicas = ring.ranges().next().map_or(1, |(_, owners)| owners.len());
         let (cv, max_over_mean) = balance(held, replicas);
 
-        let down: Vec<String> =
-            nodes.iter().filter(|node| node.state == NodeState::Down).map(|node| node.id.clone()).collect();
+        let down: Vec<String> = nodes
+            .iter()
+            .filter(|node| node.state == NodeState::Down)
+            .map(|node| node.id.clone())
+            .collect();
         let is_down = |id: &NodeId| down_ids.contains(id);
         let is_partial = ring.ranges().any(|(_, owners)| owners.as_slice().iter().all(is_down));
 
@@ -60,7 +68,8 @@ impl StatsReport {
         } else {
             "copies are not counted"
         };
-        let mut notes = down_note(&down, &format!("its {uncounted}"), &format!("their {uncounted}"));
+        let mut notes =
+            down_note(&down, &format!("its {uncounted}"), &format!("their {uncounted}"));
         if !down.is_empty() && nodes.iter().any(|node| node.tombstones > 0) {
             let until = "none is purged until all nodes are up, or the dead nodes are removed";
             notes.push(format!("tombstones wait for {}: {until}", down.join(", ")));
@@ -72,7 +81,8 @@ impl StatsReport {
 }
 
 impl NodeReport {
-    /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::of`] counts its keys.
+    /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::of`]
+    /// counts its keys.
     pub fn of(id: String, state: NodeState, tokens: u16, replica: Option<&Replica>) -> NodeReport {
         let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
         NodeReport {
@@ -89,7 +99,8 @@ impl NodeReport {
 }
 
 impl ReplicaCopy {
-    /// Reports the entry that a replica has at the time `now`. `found` is `None` if the replica cannot be read.
+    /// Reports the entry that a replica has at the time `now`. `found` is `None` if the replica
+    /// cannot be read.
     pub(crate) fn of(node: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
         let state = match &found {
             None => CopyState::Unknown,
@@ -128,10 +139,14 @@ impl RingReport {
         let mut owners: Vec<OwnerReport> = owners.collect();
         owners.sort_by(|one, other| one.id.cmp(&other.id));
 
-        let labels: BTreeMap<NodeId, &str> = members.iter().map(|member| (member.id, &*member.label)).collect();
-        let replicas = |token| ring.owners(token).as_slice().iter().filter_map(|id| Some(labels.get(id)?.to_string()));
-        let tokens =
-            ring.tokens().map(|(token, _)| TokenReport { token: token.0, replicas: replicas(token).collect() });
+        let labels: BTreeMap<NodeId, &str> =
+            members.iter().map(|member| (member.id, &*member.label)).collect();
+        let replicas = |token| {
+            ring.owners(token).as_slice().iter().filter_map(|id| Some(labels.get(id)?.to_string()))
+        };
+        let tokens = ring
+            .tokens()
+            .map(|(token, _)| TokenReport { token: token.0, replicas: replicas(token).collect() });
         RingReport { owners, tokens: tokens.collect(), epoch, hash: ring.fingerprint() }
     }
 }
@@ -141,15 +156,25 @@ impl Placement {
     pub(crate) fn of(key: &Key, topology: &Topology) -> Result<Placement, Error> {
         let ring = topology.ring();
         // The ring wraps around: a key past the last token belongs to the first.
-        let owner = ring.tokens().find(|(token, _)| *token >= key.token()).or_else(|| ring.tokens().next());
+        let owner =
+            ring.tokens().find(|(token, _)| *token >= key.token()).or_else(|| ring.tokens().next());
         let (token, _) = owner.ok_or(Error::NoNodes)?;
 
-        let labels = topology.replicas(key.token()).as_slice().iter().filter_map(|node| topology.label(*node));
-        Ok(Placement { hash: key.token().0, token: token.0, replicas: labels.map(|label| label.to_string()).collect() })
+        let labels = topology
+            .replicas(key.token())
+            .as_slice()
+            .iter()
+            .filter_map(|node| topology.label(*node));
+        Ok(Placement {
+            hash: key.token().0,
+            token: token.0,
+            replicas: labels.map(|label| label.to_string()).collect(),
+        })
     }
 }
 
-/// Returns a note that names the nodes which are down, followed by the text for `one` or for `several` of them.
+/// Returns a note that names the nodes which are down, followed by the text for `one` or for
+/// `several` of them.
 pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
     match down {
         [] => Vec::new(),
@@ -172,7 +197,8 @@ pub fn primary_shares(ring: &Ring) -> BTreeMap<NodeId, f64> {
 pub(super) fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
     let mut hashes: BTreeMap<NodeId, u128> = BTreeMap::new();
     for (range, owners) in ring.ranges() {
-        // A range includes both ends. The whole ring has 2^64 hashes, which is one more than a u64 holds.
+        // A range includes both ends. The whole ring has 2^64 hashes, which is one more than a u64
+        // holds.
         let span = u128::from(range.last.0 - range.first.0) + 1;
         for node in owners.as_slice().iter().take(copies) {
             *hashes.entry(*node).or_default() += span;
@@ -184,7 +210,8 @@ pub(super) fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
 /// Returns the number of `keys` for which each node is among the first `copies` replicas.
 pub fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<NodeId, u64> {
     let mut counts = BTreeMap::new();
-    for node in keys.iter().flat_map(|key| ring.owners(key.token()).as_slice().iter().take(copies)) {
+    for node in keys.iter().flat_map(|key| ring.owners(key.token()).as_slice().iter().take(copies))
+    {
         *counts.entry(*node).or_default() += 1;
     }
     counts
@@ -192,8 +219,8 @@ pub fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<Node
 
 /// Returns each node's fair share of all copies, from 0 to 1, given the nodes' positive `weights`.
 ///
-/// Shares are proportional to weights, but a node holds at most one copy of a key. So no share exceeds
-/// `1 / replicas`, and the lighter nodes divide the excess among themselves.
+/// Shares are proportional to weights, but a node holds at most one copy of a key. So no share
+/// exceeds `1 / replicas`, and the lighter nodes divide the excess among themselves.
 pub(super) fn fair_shares(weights: &[f64], replicas: usize) -> Vec<f64> {
     let replicas = replicas.min(weights.len());
     let mut heaviest_first = weights.to_vec();
@@ -215,11 +242,17 @@ pub(super) fn fair_shares(weights: &[f64], replicas: usize) -> Vec<f64> {
     weights.iter().map(|weight| (share_left * weight / weight_left).min(limit)).collect()
 }
 
-/// Returns the spread and the maximum of the nodes' loads. A load is a node's copies divided by its fair share of them.
+/// Returns the spread and the maximum of the nodes' loads. A load is a node's copies divided by its
+/// fair share of them.
 ///
-/// `members` yields each node's token and copy counts. Down nodes have no copy count and are skipped.
-pub(super) fn balance(members: impl Iterator<Item = (u16, Option<u64>)>, replicas: usize) -> (f64, f64) {
-    let (weights, copies): (Vec<f64>, Vec<_>) = members.map(|(tokens, copies)| (f64::from(tokens), copies)).unzip();
+/// `members` yields each node's token and copy counts. Down nodes have no copy count and are
+/// skipped.
+pub(super) fn balance(
+    members: impl Iterator<Item = (u16, Option<u64>)>,
+    replicas: usize,
+) -> (f64, f64) {
+    let (weights, copies): (Vec<f64>, Vec<_>) =
+        members.map(|(tokens, copies)| (f64::from(tokens), copies)).unzip();
     let nodes = copies.into_iter().zip(fair_shares(&weights, replicas));
     let (copies, shares): (Vec<f64>, Vec<f64>) =
         nodes.filter_map(|(copies, share)| Some((copies? as f64, share))).unzip();
@@ -230,12 +263,14 @@ pub(super) fn balance(members: impl Iterator<Item = (u16, Option<u64>)>, replica
 
     // The shares add up to less than 1 while a node is down.
     let total = counted / shares.iter().sum::<f64>();
-    let loads: Vec<f64> = copies.iter().zip(shares).map(|(copies, share)| copies / (share * total)).collect();
+    let loads: Vec<f64> =
+        copies.iter().zip(shares).map(|(copies, share)| copies / (share * total)).collect();
     spread_and_maximum(&loads)
 }
 
 /// Returns the standard deviation of `loads` from the fair load of 1, and the highest load.
 pub(super) fn spread_and_maximum(loads: &[f64]) -> (f64, f64) {
-    let variance = loads.iter().map(|load| (load - 1.0) * (load - 1.0)).sum::<f64>() / loads.len() as f64;
+    let variance =
+        loads.iter().map(|load| (load - 1.0) * (load - 1.0)).sum::<f64>() / loads.len() as f64;
     (variance.sqrt(), loads.iter().copied().fold(0.0, f64::max))
 }

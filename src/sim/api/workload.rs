@@ -1,16 +1,19 @@
-//! The workload of `clients`, which is the same on every backend: its requests, their retries, and the report.
+//! The workload of `clients`, which is the same on every backend: its requests, their retries, and
+//! the report.
 //!
-//! A driver draws a [request](Workload::begin), sends an [attempt](Workload::attempt), and reports the
-//! [reply](Workload::on_answer), which decides whether to retry. All times are durations since the start of the run.
+//! A driver draws a [request](Workload::begin), sends an [attempt](Workload::attempt), and reports
+//! the [reply](Workload::on_answer), which decides whether to retry. All times are durations since
+//! the start of the run.
 //!
 //! Clients write only under [`KEY_PREFIX`]: to the keys `0`, `1` and so on, and their
-//! [probes](ClientsOptions::has_probes) to `once:..` and `counter:..`. Every put attempt writes a unique value, so all
-//! keys but the counters qualify for the fast linearizability check.
+//! [probes](ClientsOptions::has_probes) to `once:..` and `counter:..`. Every put attempt writes a
+//! unique value, so all keys but the counters qualify for the fast linearizability check.
 //!
-//! A request's latency includes all its attempts, and no samples are synthesized. In a closed loop, a timeout counts
-//! with the time that its client waited. A waiting client sends nothing, so a long pause shows up as only one slow
-//! request among thousands (coordinated omission). The report therefore lists such requests separately, as a [`Stall`].
-//! An open loop has no such bias, and records latencies only for successes.
+//! A request's latency includes all its attempts, and no samples are synthesized. In a closed loop,
+//! a timeout counts with the time that its client waited. A waiting client sends nothing, so a long
+//! pause shows up as only one slow request among thousands (coordinated omission). The report
+//! therefore lists such requests separately, as a [`Stall`]. An open loop has no such bias, and
+//! records latencies only for successes.
 
 mod errors;
 mod keys;
@@ -28,7 +31,8 @@ use self::keys::KeyChooser;
 use self::timeline::Timeline;
 use super::Error;
 use super::report::{
-    ClientsOptions, ClientsReport, Load, LoadInterval, MAX_RATE, NodeUtilisation, OpReport, Stall, Ycsb,
+    ClientsOptions, ClientsReport, Load, LoadInterval, MAX_RATE, NodeUtilisation, OpReport, Stall,
+    Ycsb,
 };
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
@@ -114,7 +118,11 @@ impl Workload {
     pub fn check(options: ClientsOptions, max_value: usize) -> Result<(), Error> {
         let check = |setting, given: u64, least: usize, most: usize| {
             let given = usize::try_from(given).unwrap_or(usize::MAX);
-            if (least..=most).contains(&given) { Ok(()) } else { Err(Error::Setting { setting, given, least, most }) }
+            if (least..=most).contains(&given) {
+                Ok(())
+            } else {
+                Err(Error::Setting { setting, given, least, most })
+            }
         };
         if options.value_size > max_value {
             return Err(LimitError::Value { len: options.value_size, max: max_value }.into());
@@ -139,8 +147,9 @@ impl Workload {
             0,
             (MAX_BACKOFF.as_micros() / 1_000) as usize,
         )?;
-        let intervals =
-            options.every.map_or(1, |every| options.duration.as_micros().div_ceil(every.as_micros().max(1)));
+        let intervals = options
+            .every
+            .map_or(1, |every| options.duration.as_micros().div_ceil(every.as_micros().max(1)));
         check("--for divided by --every", intervals, 1, MAX_INTERVALS)
     }
 
@@ -174,9 +183,11 @@ impl Workload {
         self.is_stopped || at >= self.options.duration || self.keys.is_loaded()
     }
 
-    /// Draws the time of the next request of an open loop, or the end of the run if that comes first.
+    /// Draws the time of the next request of an open loop, or the end of the run if that comes
+    /// first.
     pub fn next_arrival(&mut self, rate: usize, rng: &mut Rng) -> Duration {
-        self.last_arrival_us += exponential(rng) * Duration::SECOND.as_micros() as f64 / rate as f64;
+        self.last_arrival_us +=
+            exponential(rng) * Duration::SECOND.as_micros() as f64 / rate as f64;
         Duration::from_micros(self.last_arrival_us as u64).min(self.options.duration)
     }
 
@@ -215,7 +226,9 @@ impl Workload {
                 (format!("{KEY_PREFIX}counter:{nth}"), KeyAction::Change(KeyChange::Increment(1)))
             }
             // These keys accumulate, so keep their values short.
-            Some(Probe::NewKey) => (format!("{KEY_PREFIX}once:{unique}"), KeyAction::Put(unique.as_bytes().into())),
+            Some(Probe::NewKey) => {
+                (format!("{KEY_PREFIX}once:{unique}"), KeyAction::Put(unique.as_bytes().into()))
+            }
             None => {
                 let mut value = unique.into_bytes();
                 value.resize(value.len().max(self.options.value_size), b'.');
@@ -224,8 +237,8 @@ impl Workload {
         }
     }
 
-    /// Handles the reply to an attempt, received at `now`. If the request needs another attempt, returns it with the
-    /// delay before that attempt.
+    /// Handles the reply to an attempt, received at `now`. If the request needs another attempt,
+    /// returns it with the delay before that attempt.
     pub fn on_answer(
         &mut self,
         mut request: WorkloadRequest,
@@ -238,8 +251,10 @@ impl Workload {
                 return Some((WorkloadRequest { reads_next: false, ..request }, Duration::ZERO));
             }
             Ok(report) => {
-                self.empty_reads += u64::from(matches!(report, OpReport::Read(read) if read.value.is_none()));
-                self.retry_tokens = MAX_RETRY_TOKENS.min(self.retry_tokens + self.options.retry_budget.unwrap_or(0.0));
+                self.empty_reads +=
+                    u64::from(matches!(report, OpReport::Read(read) if read.value.is_none()));
+                self.retry_tokens = MAX_RETRY_TOKENS
+                    .min(self.retry_tokens + self.options.retry_budget.unwrap_or(0.0));
                 if request.is_write {
                     self.keys.on_written(request.key);
                 }
@@ -254,7 +269,11 @@ impl Workload {
         request.was_unanswered |= error.is_unanswered();
         if request.retries < self.options.retries && !self.is_stopped && self.take_retry_token() {
             // Full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
-            let limit = self.options.backoff.times(1_u64 << request.retries.min(u32::BITS as usize)).min(MAX_BACKOFF);
+            let limit = self
+                .options
+                .backoff
+                .times(1_u64 << request.retries.min(u32::BITS as usize))
+                .min(MAX_BACKOFF);
             request.retries += 1;
             return Some((request, Duration::from_micros(rng.below(limit.as_micros()))));
         }
@@ -296,37 +315,50 @@ impl Workload {
         self.timeline.on_end((status == OpStatus::Ok).then_some(took));
     }
 
-    /// Returns the time at which the driver must call [`Workload::end_interval`]; `None` after the last interval.
+    /// Returns the time at which the driver must call [`Workload::end_interval`]; `None` after the
+    /// last interval.
     pub fn interval_end(&self) -> Option<Duration> {
         self.timeline.interval_end()
     }
 
-    /// Closes a reporting interval at `now`: either [`Workload::interval_end`] or the run's early end.
+    /// Closes a reporting interval at `now`: either [`Workload::interval_end`] or the run's early
+    /// end.
     pub fn end_interval(&mut self, now: Duration, busiest: Option<NodeUtilisation>) {
         self.timeline.end_interval(now, busiest);
     }
 
-    /// Returns the report of a run that `took` this long, without the parts that only its driver knows.
+    /// Returns the report of a run that `took` this long, without the parts that only its driver
+    /// knows.
     pub fn report(&self, took: Duration) -> ClientsReport {
         let all = OpStats::sum([&self.reads, &self.writes, &self.increments]);
         let overall = all.report(OperationKind::Any);
         let threshold = overall.p50.times(STALL_FACTOR).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
         let is_closed = matches!(self.options.load, Load::Clients(_));
-        // A closed loop keeps the cluster busy until its last answer. The load of an open loop ends with its arrivals.
+        // A closed loop keeps the cluster busy until its last answer. The load of an open loop ends
+        // with its arrivals.
         let (total, late_successes) = if is_closed {
             (LoadInterval { to: took, ..self.timeline.total() }, 0)
         } else {
             (self.timeline.total(), self.timeline.late_successes())
         };
 
-        let kind = if self.options.ycsb == Some(Ycsb::F) { OperationKind::GetAndPut } else { OperationKind::Put };
+        let kind = if self.options.ycsb == Some(Ycsb::F) {
+            OperationKind::GetAndPut
+        } else {
+            OperationKind::Put
+        };
         let writes = self.writes.report(kind);
-        let increments = self.options.has_probes.then(|| self.increments.report(OperationKind::Increment));
+        let increments =
+            self.options.has_probes.then(|| self.increments.report(OperationKind::Increment));
         ClientsReport {
             options: self.options,
             took,
-            operations: [writes].into_iter().chain(increments).chain([self.reads.report(OperationKind::Get)]).collect(),
+            operations: [writes]
+                .into_iter()
+                .chain(increments)
+                .chain([self.reads.report(OperationKind::Get)])
+                .collect(),
             stall: (is_closed && requests > 0).then_some(Stall { requests, threshold, waited }),
             stale: None,
             write_backs: None,
@@ -337,7 +369,11 @@ impl Workload {
             frequent_error: self.errors.most_frequent(),
             total,
             late_successes,
-            intervals: if self.options.every.is_some() { self.timeline.intervals().to_vec() } else { Vec::new() },
+            intervals: if self.options.every.is_some() {
+                self.timeline.intervals().to_vec()
+            } else {
+                Vec::new()
+            },
             faults: Vec::new(),
         }
     }
@@ -356,7 +392,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 const MAX_RETRY_TOKENS: f64 = 10.0;
 /// Each interval is a row of the report.
 const MAX_INTERVALS: usize = 1_000;
-/// A request stalls if it takes this many times the median. On a network that is always slow, none does.
+/// A request stalls if it takes this many times the median. On a network that is always slow, none
+/// does.
 const STALL_FACTOR: u64 = 10;
 /// The lowest threshold of a stall. It is well above a read that has to ask another replica.
 const MIN_STALL: Duration = Duration::from_millis(100);

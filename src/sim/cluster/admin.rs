@@ -1,8 +1,8 @@
 //! Admin commands: add or remove nodes, restart a node, repair the replicas, delete all data.
 //!
-//! Every command runs as an [`AdminJob`], which is polled between events. The blocking methods run events until the job
-//! is done. Campaigns poll several jobs at once, so each job receives its own result, and a job that had to wait is
-//! validated again in case the ring has changed.
+//! Every command runs as an [`AdminJob`], which is polled between events. The blocking methods run
+//! events until the job is done. Campaigns poll several jobs at once, so each job receives its own
+//! result, and a job that had to wait is validated again in case the ring has changed.
 
 pub(super) mod job;
 pub(super) mod settle;
@@ -21,39 +21,57 @@ use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, 
 impl Cluster {
     /// Removes nodes in one change and waits for it.
     ///
-    /// Several nodes can leave together only by `force`, when all of them are down. Removing them one by one may be
-    /// impossible, because each removal could need the others.
+    /// Several nodes can leave together only by `force`, when all of them are down. Removing them
+    /// one by one may be impossible, because each removal could need the others.
     #[doc(hidden)]
-    pub fn remove_nodes(&mut self, labels: &[impl AsRef<str>], force: bool) -> Result<RingChangeReport, Error> {
+    pub fn remove_nodes(
+        &mut self,
+        labels: &[impl AsRef<str>],
+        force: bool,
+    ) -> Result<RingChangeReport, Error> {
         let labels = labels.iter().map(|label| label.as_ref().to_owned()).collect();
         let result = self.run_admin(AdminCommand::RemoveNodes { labels, force })?;
-        if let AdminResult::Removed(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+        if let AdminResult::Removed(report) = result {
+            Ok(report)
+        } else {
+            unreachable!("{result:?}")
+        }
     }
 
-    /// Restarts a node that is down or whose WAL has failed. The node replays its WAL and hands over the ranges that it
-    /// no longer owns.
+    /// Restarts a node that is down or whose WAL has failed. The node replays its WAL and hands
+    /// over the ranges that it no longer owns.
     ///
     /// # Errors
-    /// E136 if the node is up, or a forced removal has given up on it. E101, E102 and others if its WAL is corrupt or
-    /// missing, in which case the node stays down.
+    /// E136 if the node is up, or a forced removal has given up on it. E101, E102 and others if its
+    /// WAL is corrupt or missing, in which case the node stays down.
     pub fn restart(&mut self, label: &str) -> Result<RestartReport, Error> {
         let result = self.run_admin(AdminCommand::Restart { label: label.to_owned() })?;
-        if let AdminResult::Restarted(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+        if let AdminResult::Restarted(report) = result {
+            Ok(report)
+        } else {
+            unreachable!("{result:?}")
+        }
     }
 
-    /// Runs anti-entropy repair: the replicas of every range compare digests and exchange the versions that differ.
+    /// Runs anti-entropy repair: the replicas of every range compare digests and exchange the
+    /// versions that differ.
     ///
-    /// Unresponsive nodes are skipped and listed in the report. Afterwards, tombstones that all replicas of a range
-    /// hold may be purged.
+    /// Unresponsive nodes are skipped and listed in the report. Afterwards, tombstones that all
+    /// replicas of a range hold may be purged.
     ///
     /// # Errors
     /// E135 if there are no nodes, E136 if none responds, E301 during a ring change.
     pub fn repair(&mut self) -> Result<RepairReport, Error> {
         let result = self.run_admin(AdminCommand::Repair)?;
-        if let AdminResult::Repaired(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+        if let AdminResult::Repaired(report) = result {
+            Ok(report)
+        } else {
+            unreachable!("{result:?}")
+        }
     }
 
-    /// Deletes all keys on all nodes with one topology entry. Returns the number of keys that were visible.
+    /// Deletes all keys on all nodes with one topology entry. Returns the number of keys that were
+    /// visible.
     #[doc(hidden)]
     pub fn clear_data(&mut self) -> Result<u64, Error> {
         let result = self.run_admin(AdminCommand::ClearData)?;
@@ -86,7 +104,12 @@ impl Cluster {
 }
 
 /// Replaces the hint of a failed command, if an injected fault would make it lead in a circle.
-pub(super) fn with_admin_remedy(world: &World, changes: &ChangeLog, command: &AdminCommand, error: Error) -> Error {
+pub(super) fn with_admin_remedy(
+    world: &World,
+    changes: &ChangeLog,
+    command: &AdminCommand,
+    error: Error,
+) -> Error {
     let hint = match (command, &error) {
         (AdminCommand::Restart { label }, _)
             if matches!(error.code(), ErrorCode::DiskFull | ErrorCode::WriteFailed)
@@ -94,11 +117,17 @@ pub(super) fn with_admin_remedy(world: &World, changes: &ChangeLog, command: &Ad
         {
             format!("end the disk fault first (at the prompt: heal disk; restart {label})")
         }
-        (_, Error::ChangeInProgress { .. }) if world.ready_leader().is_none() => changes.no_leader_reason(world).remedy,
-        (_, Error::ChangeInProgress { .. }) if !world.faults.delay_nothing() => {
-            format!("try again when it has finished (at the prompt: {})", world.commands_to_settle())
+        (_, Error::ChangeInProgress { .. }) if world.ready_leader().is_none() => {
+            changes.no_leader_reason(world).remedy
         }
-        // The node is running, so the fault may be elsewhere: a slow leader makes every node look silent.
+        (_, Error::ChangeInProgress { .. }) if !world.faults.delay_nothing() => {
+            format!(
+                "try again when it has finished (at the prompt: {})",
+                world.commands_to_settle()
+            )
+        }
+        // The node is running, so the fault may be elsewhere: a slow leader makes every node look
+        // silent.
         (
             _,
             Error::ChangeAborted { label }
@@ -107,7 +136,10 @@ pub(super) fn with_admin_remedy(world: &World, changes: &ChangeLog, command: &Ad
             | Error::LeavingNodeSuspect { label }
             | Error::ReceiverNotRestored { label },
         ) if !world.down_nodes().contains(label) => {
-            format!("repeat the command once the nodes answer in time (at the prompt: {})", world.commands_to_settle())
+            format!(
+                "repeat the command once the nodes answer in time (at the prompt: {})",
+                world.commands_to_settle()
+            )
         }
         _ => return error,
     };

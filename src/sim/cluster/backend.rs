@@ -10,19 +10,23 @@ use super::inspect::{notes_on_copies, stats_of};
 use super::replies::STOPPED;
 use super::{Cluster, ReplayPoint};
 use crate::api::{
-    AdminCommand, AdminResult, Administration, Backend, Error, FaultInjection, Inspection, KeyRequest, LeaderReport,
-    MembersReport, MetricsView, OpReport, OpenTransactions, Placement, ReplicaCopy, RingReport, Scanned, StatsReport,
-    StatusReport,
+    AdminCommand, AdminResult, Administration, Backend, Error, FaultInjection, Inspection,
+    KeyRequest, LeaderReport, MembersReport, MetricsView, OpReport, OpenTransactions, Placement,
+    ReplicaCopy, RingReport, Scanned, StatsReport, StatusReport,
 };
 
-/// The events between two reports of a ring change. They carry whole pages of keys, so they take long.
+/// The events between two reports of a ring change. They carry whole pages of keys, so they take
+/// long.
 const EVENTS_PER_REPORT: u64 = 2_000;
 
 /// Virtual time advances only while the caller waits for a reply.
 impl Backend for Cluster {
     type Pending = OperationId;
 
-    fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<OperationId, Error> {
+    fn start(
+        &mut self,
+        KeyRequest { key, action, options }: KeyRequest,
+    ) -> Result<OperationId, Error> {
         if self.replies.is_command_stopped() {
             return Err(STOPPED);
         }
@@ -38,7 +42,10 @@ impl Backend for Cluster {
     }
 
     fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
-        Ok(Scanned { found: self.world.scan_keys()?.keys.len() as u64, skipped: self.world.down_nodes() })
+        Ok(Scanned {
+            found: self.world.scan_keys()?.keys.len() as u64,
+            skipped: self.world.down_nodes(),
+        })
     }
 
     fn wait_for(&mut self, id: OperationId) -> Result<OpReport, Error> {
@@ -79,7 +86,11 @@ impl Backend for Cluster {
 }
 
 impl Administration for Cluster {
-    fn administer(&mut self, command: AdminCommand, progress: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
+    fn administer(
+        &mut self,
+        command: AdminCommand,
+        progress: &mut dyn FnMut(u8),
+    ) -> Result<AdminResult, Error> {
         let is_clear = matches!(command, AdminCommand::ClearData);
         let mut job = self
             .start_admin(command.clone())
@@ -92,7 +103,10 @@ impl Administration for Cluster {
             match self.interrupt.planned {
                 // A command that does not stop there is played on, beyond that time.
                 Some(ReplayPoint::Time(at)) if self.world.now < at => _ = self.step_until_stop(),
-                _ => assert!(self.step(), "a request without an answer has a timer or a message in the queue"),
+                _ => assert!(
+                    self.step(),
+                    "a request without an answer has a timer or a message in the queue"
+                ),
             }
             events += 1;
             if events.is_multiple_of(EVENTS_PER_REPORT)
@@ -102,7 +116,8 @@ impl Administration for Cluster {
             }
         };
 
-        // The nodes do not all drop their keys at the same moment, so the history begins after the last has.
+        // The nodes do not all drop their keys at the same moment, so the history begins after the
+        // last has.
         if is_clear && result.as_ref().err().is_none_or(Error::is_indeterminate) {
             self.observers.history.recorder.restart();
         }
@@ -146,7 +161,10 @@ impl Inspection for Cluster {
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
         let nodes = self.node_reports()?;
         let ring = self.world.ring();
-        Ok(nodes.into_iter().map(|node| StatusReport::of(self.world.config.host_id(&node.id), node, &ring)).collect())
+        Ok(nodes
+            .into_iter()
+            .map(|node| StatusReport::of(self.world.config.host_id(&node.id), node, &ring))
+            .collect())
     }
 
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {

@@ -11,7 +11,8 @@ use crate::api::Error;
 pub struct ClusterBuilder(pub(super) ClusterConfig);
 
 impl ClusterBuilder {
-    /// Sets the number of nodes, up to 1,024. They are named `node1`, `node2` and so on. The default is 3.
+    /// Sets the number of nodes, up to 1,024. They are named `node1`, `node2` and so on. The
+    /// default is 3.
     pub fn nodes(self, nodes: usize) -> ClusterBuilder {
         ClusterBuilder(ClusterConfig { nodes, ..self.0 })
     }
@@ -31,8 +32,8 @@ impl ClusterBuilder {
         ClusterBuilder(ClusterConfig { vnodes, ..self.0 })
     }
 
-    /// Sets when nodes fsync their WALs, which determines what survives a [power loss](Cluster::power_loss). The
-    /// default is [`SyncPolicy::Interval`].
+    /// Sets when nodes fsync their WALs, which determines what survives a
+    /// [power loss](Cluster::power_loss). The default is [`SyncPolicy::Interval`].
     pub fn sync(self, sync: SyncPolicy) -> ClusterBuilder {
         ClusterBuilder(ClusterConfig { sync, ..self.0 })
     }

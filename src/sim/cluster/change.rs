@@ -1,11 +1,13 @@
 //! Tracks ring changes from outside the nodes, for progress, reports and errors.
 //!
-//! The leader's [agent](kvsim_core::protocol::agent) runs one change at a time while client operations continue. A
-//! [task](LeaderTask) that the leader starts by itself also counts as a change. If the leader dies, its successor
-//! resumes at the stage in the newest committed topology. If there is no stage, the change has completed or aborted,
-//! and either way the ring is intact (MOVE-4).
+//! The leader's [agent](kvsim_core::protocol::agent) runs one change at a time while client
+//! operations continue. A [task](LeaderTask) that the leader starts by itself also counts as a
+//! change. If the leader dies, its successor resumes at the stage in the newest committed topology.
+//! If there is no stage, the change has completed or aborted, and either way the ring is intact
+//! (MOVE-4).
 //!
-//! A node that has left the ring stays up until it has replied to its clients, so a removal fails no requests.
+//! A node that has left the ring stays up until it has replied to its clients, so a removal fails
+//! no requests.
 
 mod progress;
 
@@ -35,7 +37,8 @@ pub(super) struct ChangeLog {
     retiring: Option<(ObservedChange, RingChangeReport)>,
     /// A repair that was lost with its leader. The next idle leader starts it again.
     retry: Option<ChangeWaiter>,
-    /// True while nodes that are out of the ring must keep running: see [`ChangeLog::stop_former_members`].
+    /// True while nodes that are out of the ring must keep running: see
+    /// [`ChangeLog::stop_former_members`].
     has_former_members: bool,
     /// The result of the last change that no job waited for.
     unclaimed: Option<(AdminCommand, Result<AdminResult, Error>)>,
@@ -85,7 +88,8 @@ impl ChangeLog {
 
     /// Shows a message to the tracker of the running change, if it is a request of that change.
     pub(super) fn on_send(&mut self, envelope: &Envelope, now: Time) {
-        if let (Body::Request(request), RequestId::Change { change, .. }) = (&envelope.body, envelope.request_id)
+        if let (Body::Request(request), RequestId::Change { change, .. }) =
+            (&envelope.body, envelope.request_id)
             && let Some(ObservedChange { id, tracker: Some(tracker), .. }) = &mut self.running
             && *id == change
         {
@@ -119,19 +123,31 @@ impl ChangeLog {
         self.running.as_ref().or(self.retiring.as_ref().map(|(change, _)| change))
     }
 
-    /// Returns true if no change is in progress or waiting to be retried, and no node has yet to be stopped.
+    /// Returns true if no change is in progress or waiting to be retried, and no node has yet to be
+    /// stopped.
     pub(super) fn is_idle(&self) -> bool {
         self.current().is_none() && self.retry.is_none() && !self.has_former_members
     }
 
-    pub(super) fn on_task_begun(&mut self, world: &World, leader: NodeId, id: ChangeId, task: LeaderTask) {
+    pub(super) fn on_task_begun(
+        &mut self,
+        world: &World,
+        leader: NodeId,
+        id: ChangeId,
+        task: LeaderTask,
+    ) {
         // A deposed leader may not know yet that it is deposed.
         if id.term == world.ready_term {
-            self.running = Some(ObservedChange::new(id, leader, ChangeOrigin::Task(task), world.now));
+            self.running =
+                Some(ObservedChange::new(id, leader, ChangeOrigin::Task(task), world.now));
         }
     }
 
-    pub(super) fn keep_unclaimed(&mut self, command: AdminCommand, result: Result<AdminResult, Error>) {
+    pub(super) fn keep_unclaimed(
+        &mut self,
+        command: AdminCommand,
+        result: Result<AdminResult, Error>,
+    ) {
         self.unclaimed = Some((command, result));
     }
 
@@ -144,8 +160,15 @@ impl ChangeLog {
     }
 
     /// Gives a job's command to an idle leader. The caller must then handle the leader's outputs.
-    pub(super) fn begin(&mut self, world: &mut World, observers: &mut Observers, leader: NodeId, waiter: ChangeWaiter) {
-        let answer = world.step_node(leader, |node, now| node.administer(now, &waiter.command)?.started());
+    pub(super) fn begin(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+        leader: NodeId,
+        waiter: ChangeWaiter,
+    ) {
+        let answer =
+            world.step_node(leader, |node, now| node.administer(now, &waiter.command)?.started());
         let (id, change) = match answer.unwrap_or(Err(Rejection::NotLeader(None))) {
             Ok(begun) => begun,
             Err(rejection) => {
@@ -166,7 +189,8 @@ impl ChangeLog {
         self.running = Some(observed);
     }
 
-    /// Passes a change to a new leader, which resumes or retries it. Returns the change if it is already complete.
+    /// Passes a change to a new leader, which resumes or retries it. Returns the change if it is
+    /// already complete.
     pub(super) fn take_over(
         &mut self,
         world: &World,
@@ -174,9 +198,11 @@ impl ChangeLog {
         leader: NodeId,
         resumed: Option<ChangeId>,
     ) -> Option<ObservedChange> {
-        let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeOrigin::Resumed, world.now));
+        let found =
+            resumed.map(|id| ObservedChange::new(id, leader, ChangeOrigin::Resumed, world.now));
         // The new leader finds out by itself which tasks are still needed.
-        let mut change = mem::replace(&mut self.running, found).filter(|orphan| !orphan.origin.is_task())?;
+        let mut change =
+            mem::replace(&mut self.running, found).filter(|orphan| !orphan.origin.is_task())?;
         observers.observe(world, Observation::ChangeTakenOver { leader, from: change.leader });
 
         // An old leader that is paused or partitioned has not abandoned the change yet.
@@ -185,20 +211,24 @@ impl ChangeLog {
 
         let former = mem::replace(&mut change.leader, leader);
         let joins = matches!(change.origin, ChangeOrigin::Operator(Change::Add(_)));
-        let is_done = |node: &NodeId| world.ring_members().iter().any(|member| member.id == *node) == joins;
+        let is_done =
+            |node: &NodeId| world.ring_members().iter().any(|member| member.id == *node) == joins;
         match (&change.origin, resumed) {
             // The topology names no stage for a repair, so it begins again.
             (ChangeOrigin::Operator(Change::Repair), _) => self.retry = change.waiter,
-            // A clear does not: if the second try were refused, its error would deny what the first may have done.
+            // A clear does not: if the second try were refused, its error would deny what the first
+            // may have done.
             (ChangeOrigin::Operator(Change::Clear(_)), _) => {
                 self.deliver(change, Err(Error::ClearUnconfirmed { label: world.label(former) }));
             }
             (_, Some(id)) => self.running = Some(ObservedChange { id, ..change }),
-            // The leader has found nothing to resume, so the members of the ring tell how the change has ended.
+            // The leader has found nothing to resume, so the members of the ring tell how the
+            // change has ended.
             _ if change.nodes().iter().all(is_done) => return Some(change),
             // The former leader need not be silent: it may have been deposed before it began.
             _ => {
-                observers.observe(world, Observation::ChangeLost { leader, origin: &change.origin });
+                observers
+                    .observe(world, Observation::ChangeLost { leader, origin: &change.origin });
                 let error = Error::ChangeLost { leader: world.label(former) };
                 self.deliver(change, Err(error));
             }
@@ -206,11 +236,16 @@ impl ChangeLog {
         None
     }
 
-    /// Stops the nodes that are out of the ring, and returns notes for the operator. Returns `None` if it is too early.
+    /// Stops the nodes that are out of the ring, and returns notes for the operator. Returns `None`
+    /// if it is too early.
     ///
-    /// A leader that has finished another's change may hold the new ring only in memory. After a power loss it would need
-    /// the former voters once more.
-    fn stop_former_members(&mut self, world: &mut World, observers: &mut Observers) -> Option<Vec<String>> {
+    /// A leader that has finished another's change may hold the new ring only in memory. After a
+    /// power loss it would need the former voters once more.
+    fn stop_former_members(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+    ) -> Option<Vec<String>> {
         let topology = &world.topology;
         self.has_former_members = world.nodes.keys().any(|id| topology.has_removed(*id))
             && !topology.nodes().is_empty()
@@ -230,7 +265,8 @@ impl ChangeLog {
     /// Takes the repair that was lost with its leader, if the present leader is idle.
     pub(super) fn take_retry(&mut self, world: &World) -> Option<(NodeId, ChangeWaiter)> {
         let is_free = self.running.is_none() && world.topology.stage().is_none();
-        let leader = world.ready_leader().filter(|leader| is_free && world.takes_commands(*leader))?;
+        let leader =
+            world.ready_leader().filter(|leader| is_free && world.takes_commands(*leader))?;
         Some((leader, self.retry.take()?))
     }
 
@@ -238,7 +274,8 @@ impl ChangeLog {
         self.running.take_if(|running| running.id == id)
     }
 
-    /// Ends a change. A complete removal is returned instead: its nodes must leave before [`ChangeLog::retire`].
+    /// Ends a change. A complete removal is returned instead: its nodes must leave before
+    /// [`ChangeLog::retire`].
     pub(super) fn end(
         &mut self,
         world: &mut World,
@@ -251,7 +288,10 @@ impl ChangeLog {
         }
         let ObservedChange { leader, started, .. } = change;
         let origin = &change.origin.clone();
-        observers.observe(world, Observation::ChangeEnded { leader, origin, outcome: &outcome, started });
+        observers.observe(
+            world,
+            Observation::ChangeEnded { leader, origin, outcome: &outcome, started },
+        );
 
         match (origin, outcome) {
             (ChangeOrigin::Task(task), outcome) => _ = self.tasks.insert(*task, outcome),
@@ -262,7 +302,8 @@ impl ChangeLog {
             }
             (ChangeOrigin::Operator(asked), ChangeOutcome::Complete(moved)) => {
                 let confirmed = outcome::check_confirmed(asked, &moved, &|node| world.label(node));
-                if confirmed.is_ok() && change.tracker.is_some() && !matches!(asked, Change::Add(_)) {
+                if confirmed.is_ok() && change.tracker.is_some() && !matches!(asked, Change::Add(_))
+                {
                     let nodes = change.nodes();
                     let mut lost = Vec::new();
                     if matches!(asked, Change::ForceRemove(_)) {
@@ -280,19 +321,33 @@ impl ChangeLog {
         None
     }
 
-    /// Prepares the report of a removal, which ends only when the leaving nodes have answered their clients.
-    pub(super) fn retire(&mut self, world: &World, observers: &mut Observers, mut removal: Removal) {
+    /// Prepares the report of a removal, which ends only when the leaving nodes have answered their
+    /// clients.
+    pub(super) fn retire(
+        &mut self,
+        world: &World,
+        observers: &mut Observers,
+        mut removal: Removal,
+    ) {
         let Some(tracker) = &mut removal.change.tracker else { return };
-        let mut report = move_report(world, tracker, &removal.moved, &removal.lost, removal.change.started);
+        let mut report =
+            move_report(world, tracker, &removal.moved, &removal.lost, removal.change.started);
         observers.observe(world, Observation::Moved { tracker, report: &report });
         for host in world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
-            report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
+            report
+                .notes
+                .push(format!("{} serves no reads until the leader has restored it", host.label));
         }
         self.retiring = Some((removal.change, report));
     }
 
-    /// Stops the nodes that have left the ring, once no client waits for them. Returns true if that ends their removal.
-    pub(super) fn finish_retirement(&mut self, world: &mut World, observers: &mut Observers) -> bool {
+    /// Stops the nodes that have left the ring, once no client waits for them. Returns true if that
+    /// ends their removal.
+    pub(super) fn finish_retirement(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+    ) -> bool {
         let Some((change, _)) = &self.retiring else { return false };
         if change.nodes().into_iter().any(|node| world.clients.of(node).next().is_some()) {
             return false;
@@ -308,8 +363,8 @@ impl ChangeLog {
         true
     }
 
-    /// Handles the end of a commit at some node. The nodes that are out of the ring may have waited for it.
-    /// Returns true if that ends a removal.
+    /// Handles the end of a commit at some node. The nodes that are out of the ring may have waited
+    /// for it. Returns true if that ends a removal.
     pub(super) fn on_commit(&mut self, world: &mut World, observers: &mut Observers) -> bool {
         if !self.has_former_members {
             return false;
@@ -329,7 +384,16 @@ impl ChangeLog {
 impl ObservedChange {
     fn new(id: ChangeId, leader: NodeId, origin: ChangeOrigin, started: Time) -> ObservedChange {
         let moved_before = TransferStats::default();
-        ObservedChange { id, leader, origin, tracker: None, moved_before, percent_before: 0, started, waiter: None }
+        ObservedChange {
+            id,
+            leader,
+            origin,
+            tracker: None,
+            moved_before,
+            percent_before: 0,
+            started,
+            waiter: None,
+        }
     }
 
     /// Returns the nodes that join or leave.
@@ -351,7 +415,10 @@ impl ObservedChange {
             }
             let took = world.now.since(self.started);
             let report = RepairReport::of(moved, |node| world.label(node), took);
-            return AdminResult::Repaired(RepairReport { remedy: world.repair_remedy(&moved.left_out), ..report });
+            return AdminResult::Repaired(RepairReport {
+                remedy: world.repair_remedy(&moved.left_out),
+                ..report
+            });
         };
 
         let report = move_report(world, tracker, moved, &[], self.started);
@@ -360,7 +427,8 @@ impl ObservedChange {
     }
 }
 
-/// Returns the leader's state machine for a change; `None` if the leader is down or has abandoned it.
+/// Returns the leader's state machine for a change; `None` if the leader is down or has abandoned
+/// it.
 pub(super) fn machine<'a>(world: &'a World, change: &ObservedChange) -> Option<&'a RingChange> {
     let (id, machine) = world.agent(change.leader)?.change()?;
     (id == change.id).then_some(machine)
@@ -368,7 +436,8 @@ pub(super) fn machine<'a>(world: &'a World, change: &ObservedChange) -> Option<&
 
 /// Starts tracking a change, if nodes join or leave in it.
 pub(super) fn track(world: &World, change: &Change) -> Option<MoveTracker> {
-    // `MoveTracker::open` checks this too, but only after the keys have been listed, which takes O(keys).
+    // `MoveTracker::open` checks this too, but only after the keys have been listed, which takes
+    // O(keys).
     if !matches!(change, Change::Add(_) | Change::Remove(_) | Change::ForceRemove(_)) {
         return None;
     }
@@ -383,7 +452,8 @@ pub(super) fn move_report(
     lost: &[Key],
     started: Time,
 ) -> RingChangeReport {
-    // Listing the keys takes long. The running totals include expired values, so they are never too low.
+    // Listing the keys takes long. The running totals include expired values, so they are never too
+    // low.
     if tracker.has_grown(world.held_copies()) {
         tracker.recount(&world.stored_keys());
     }
@@ -405,7 +475,12 @@ mod tests {
     /// node2 answers, but has lost its vote. The leader learns that only during the removal.
     #[test]
     fn abort_names_unrestored_node() {
-        let config = ClusterConfig { nodes: 2, vnodes: 16, recover_prefix: true, ..ClusterConfig::default() };
+        let config = ClusterConfig {
+            nodes: 2,
+            vnodes: 16,
+            recover_prefix: true,
+            ..ClusterConfig::default()
+        };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         await_leader(&mut cluster).unwrap();
         cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
@@ -414,8 +489,13 @@ mod tests {
         assert!(job.poll(&mut cluster).is_pending());
         cluster.restart_process("node2").unwrap();
         cluster.advance(Duration::from_secs(10));
-        let std::task::Poll::Ready(Err(error)) = job.poll(&mut cluster) else { panic!("the job has not failed") };
-        assert!(matches!(&error, Error::ReceiverNotRestored { label } if label == "node2"), "{error}");
+        let std::task::Poll::Ready(Err(error)) = job.poll(&mut cluster) else {
+            panic!("the job has not failed")
+        };
+        assert!(
+            matches!(&error, Error::ReceiverNotRestored { label } if label == "node2"),
+            "{error}"
+        );
         cluster.remove_node("node1", false).unwrap();
     }
 }

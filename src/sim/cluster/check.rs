@@ -1,13 +1,16 @@
-//! The invariant checkers. They consume [observations](super::world::observation) and never modify the world.
+//! The invariant checkers. They consume [observations](super::world::observation) and never modify
+//! the world.
 //!
-//! | module | checks | when |
-//! |---|---|---|
-//! | [`observe`] | that each message fits into a frame; it gives each observation to the others | always |
-//! | [`answers`], [`losses`] | the order of writes; they keep the [`ack_history`] | always |
-//! | [`guarantees`] | each reply to a client | always |
-//! | [`state`] | the present state | on [`Cluster::check`](super::Cluster::check) |
+//! The modules check the following:
 //!
-//! [`rules`] states the invariants independently of any cluster. [`truth`] and [`disks`] supply the facts.
+//! - [`observe`] (always): that each message fits into a frame; it gives each observation to the
+//!   others.
+//! - [`answers`], [`losses`] (always): the order of writes; they keep the [`ack_history`].
+//! - [`guarantees`] (always): each reply to a client.
+//! - [`state`] (on [`Cluster::check`](super::Cluster::check)): the present state.
+//!
+//! [`rules`] states the invariants independently of any cluster. [`truth`] and [`disks`] supply the
+//! facts.
 //!
 //! Checking every message and event is too slow for the prompt. That is left to the watcher in
 //! `tests/campaign/watcher.rs`, an external [`Observer`](super::observers::Observer).
@@ -50,10 +53,12 @@ pub(in crate::cluster) struct Checkers {
     pub values: ValueChecker,
     /// The first [`MAX_FINDINGS`] violations detected during the run.
     pub violations: Vec<Violation>,
-    /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed joiner is reused.
+    /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed
+    /// joiner is reused.
     had_incarnations: BTreeMap<NodeId, u64>,
     processes: BTreeMap<NodeId, ProcessNotes>,
-    /// The node that has received a get in the event that is being played, unless it has refused it.
+    /// The node that has received a get in the event that is being played, unless it has refused
+    /// it.
     reader: Option<NodeId>,
     /// The number of keys whose newest version forced removals have lost.
     lost_by_force: usize,
@@ -64,20 +69,24 @@ impl Checkers {
     pub fn report(&mut self, world: &World, violations: impl IntoIterator<Item = Violation>) {
         let room = MAX_FINDINGS - self.violations.len();
         for violation in violations.into_iter().take(room) {
-            self.violations.push(violation.with_labels(|node| world.label(node)).happened_at(world.now));
+            self.violations
+                .push(violation.with_labels(|node| world.label(node)).happened_at(world.now));
         }
     }
 }
 
-/// Tells whether a node is known to have held a version of a key, or a newer one. The checkers do not remember that.
+/// Tells whether a node is known to have held a version of a key, or a newer one. The checkers do
+/// not remember that.
 pub(in crate::cluster) type HasHeld<'a> = &'a dyn Fn(NodeId, &Key, Version) -> bool;
 
-/// The last times at which replicas got a write from a client or a hint. Replicas may differ after that (REP-2).
+/// The last times at which replicas got a write from a client or a hint. Replicas may differ after
+/// that (REP-2).
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct LastPuts {
     /// The time that counts for all keys.
     of_any_key: Time,
-    /// If present, a write counts only for its own key. That checks more, but costs a lookup for each write.
+    /// If present, a write counts only for its own key. That checks more, but costs a lookup for
+    /// each write.
     by_key: Option<BTreeMap<Key, Time>>,
 }
 
@@ -85,7 +94,8 @@ impl LastPuts {
     /// Sets whether subsequent writes are tracked per key.
     pub fn keep_by_key(&mut self, on: bool) {
         let earlier = std::mem::replace(&mut self.by_key, on.then(BTreeMap::new));
-        self.of_any_key = earlier.into_iter().flat_map(BTreeMap::into_values).fold(self.of_any_key, Time::max);
+        self.of_any_key =
+            earlier.into_iter().flat_map(BTreeMap::into_values).fold(self.of_any_key, Time::max);
     }
 
     fn on_put(&mut self, key: &Key, now: Time) {

@@ -1,11 +1,12 @@
 //! Creates a cluster in a data directory, or recovers one from its WALs.
 //!
-//! A new cluster gets its first nodes in one step. Creation is complete once all their WALs hold the first topology; an
-//! interrupted creation starts over (see [`Directory`](kvsim_core::storage::directory::Directory)).
+//! A new cluster gets its first nodes in one step. Creation is complete once all their WALs hold
+//! the first topology; an interrupted creation starts over (see
+//! [`Directory`](kvsim_core::storage::directory::Directory)).
 //!
-//! Recovery reads only the WALs. Each holds the last topology that its node adopted, and the newest wins. Every node
-//! adopts that topology, and any unfinished change resumes. A node directory that is not in the topology is left over
-//! from a removal or a failed join, and is moved aside.
+//! Recovery reads only the WALs. Each holds the last topology that its node adopted, and the newest
+//! wins. Every node adopts that topology, and any unfinished change resumes. A node directory that
+//! is not in the topology is left over from a removal or a failed join, and is moved aside.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +40,8 @@ use crate::api::{Error, OpenReport};
 struct ClusterScan {
     /// The newest topology in any log.
     newest: Option<Arc<Topology>>,
-    /// The newest appointment of voters that a node has accepted, and does not know to be committed.
+    /// The newest appointment of voters that a node has accepted, and does not know to be
+    /// committed.
     appointment: Option<Arc<Topology>>,
     /// The newest term in any log.
     term: u64,
@@ -60,8 +62,13 @@ struct ClusterScan {
 
 impl ClusterDir {
     /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
-    fn scan(&mut self, labels: &[String], options: &StoreOptions) -> Result<ClusterScan, StorageError> {
-        let mut scan = ClusterScan { closed: self.directory.closed_wals()?, ..ClusterScan::default() };
+    fn scan(
+        &mut self,
+        labels: &[String],
+        options: &StoreOptions,
+    ) -> Result<ClusterScan, StorageError> {
+        let mut scan =
+            ClusterScan { closed: self.directory.closed_wals()?, ..ClusterScan::default() };
         let mut incomplete = IncompleteWals::default();
         let mut without_wal = Vec::new();
         let mut logs = Vec::new();
@@ -76,10 +83,14 @@ impl ClusterDir {
         let open = |(disk, identity): (Arc<FaultyDisk>, WalIdentity)| {
             (identity.directory.clone(), Store::open(disk, identity, options.clone()))
         };
-        // Real logs are replayed side by side. A simulated disk numbers its steps, so there the order must be fixed.
+        // Real logs are replayed side by side. A simulated disk numbers its steps, so there the
+        // order must be fixed.
         let is_real = self.directory.is_locked();
-        let opened: Vec<_> =
-            if is_real { logs.into_par_iter().map(open).collect() } else { logs.into_iter().map(open).collect() };
+        let opened: Vec<_> = if is_real {
+            logs.into_par_iter().map(open).collect()
+        } else {
+            logs.into_iter().map(open).collect()
+        };
         for (label, opened) in opened {
             if let Err(error) = opened.and_then(|(store, state)| scan.add(&label, store, state)) {
                 incomplete.defer(&label, error)?;
@@ -97,7 +108,8 @@ impl ClusterDir {
             directory::expect_empty_cluster(Some(&self.directory), &without_wal)?;
         }
 
-        scan.leftovers = labels.iter().filter(|label| !members.contains(&label.as_str())).cloned().collect();
+        scan.leftovers =
+            labels.iter().filter(|label| !members.contains(&label.as_str())).cloned().collect();
         // Their files must be closed before they are moved aside.
         scan.stores.retain(|label, _| members.contains(&label.as_str()));
         Ok(scan)
@@ -106,7 +118,12 @@ impl ClusterDir {
 
 impl ClusterScan {
     /// Adds the log that `store` has just replayed. Fails if it comes from a copy of the directory.
-    fn add(&mut self, label: &str, store: Store, state: RecoveredState) -> Result<(), StorageError> {
+    fn add(
+        &mut self,
+        label: &str,
+        store: Store,
+        state: RecoveredState,
+    ) -> Result<(), StorageError> {
         self.time = self.time.max(state.time);
         self.clock = self.clock.max(state.clock);
         let vote = state.ballot.as_deref().and_then(HardState::decode);
@@ -116,14 +133,18 @@ impl ClusterScan {
         if let Some(topology) = &topology {
             let end = WalState::new(topology.epoch(), &topology.encode(), state.wal.last_sequence);
             self.closed.check(label, end, state.recovering)?;
-            let appointment = vote.as_ref().and_then(|vote| vote.appointment_after(topology.epoch())).cloned();
-            self.appointment = self.appointment.take().into_iter().chain(appointment).max_by_key(|it| it.epoch());
+            let appointment =
+                vote.as_ref().and_then(|vote| vote.appointment_after(topology.epoch())).cloned();
+            self.appointment =
+                self.appointment.take().into_iter().chain(appointment).max_by_key(|it| it.epoch());
         } else if state.recovering {
             self.emptied = Some(label.to_owned());
         }
 
         // `None` is below every epoch, so a log without a topology never wins.
-        if self.newest.as_ref().map(|newest| newest.epoch()) < topology.as_ref().map(|topology| topology.epoch()) {
+        if self.newest.as_ref().map(|newest| newest.epoch())
+            < topology.as_ref().map(|topology| topology.epoch())
+        {
             self.newest = topology;
         }
         self.logs.insert(label.to_owned(), state.wal.clone());
@@ -134,17 +155,22 @@ impl ClusterScan {
         Ok(())
     }
 
-    /// Gives the newest topology the voters that are to elect the first leader, if it names others or none.
+    /// Gives the newest topology the voters that are to elect the first leader, if it names others
+    /// or none.
     fn choose_voters(&mut self) {
         let Some(newest) = &self.newest else { return };
         let record = newest.record();
-        // The former voters start too. They must know of the appointment, or they would elect a leader of their own.
-        if let Some(appointment) = self.appointment.take().filter(|it| it.epoch() > record.epoch.next()) {
+        // The former voters start too. They must know of the appointment, or they would elect a
+        // leader of their own.
+        if let Some(appointment) =
+            self.appointment.take().filter(|it| it.epoch() > record.epoch.next())
+        {
             self.newest = Some(appointment);
         } else if record.voters.is_empty() && !record.members.is_empty() {
             // The embedded store has no elections.
             let voters = founding_voters(&record.members);
-            self.newest = Some(Arc::new(Topology::new(TopologyRecord { voters, ..newest.next_record() })));
+            self.newest =
+                Some(Arc::new(Topology::new(TopologyRecord { voters, ..newest.next_record() })));
         }
     }
 }
@@ -153,11 +179,17 @@ impl ClusterScan {
 pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
     let given = cluster.world.config.nodes;
     if given > MAX_NODES {
-        return Err(Error::Setting { setting: "the number of nodes", given, least: 0, most: MAX_NODES });
+        return Err(Error::Setting {
+            setting: "the number of nodes",
+            given,
+            least: 0,
+            most: MAX_NODES,
+        });
     }
 
     let member = |id| {
-        let vnodes = vnodes_of_weight(&cluster.world.topology, 1.0).map_err(|why| cluster.world.rejected(why))?;
+        let vnodes = vnodes_of_weight(&cluster.world.topology, 1.0)
+            .map_err(|why| cluster.world.rejected(why))?;
         Ok(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes })
     };
     let members = (1..).take(given).map(member).collect::<Result<Vec<_>, Error>>()?;
@@ -172,19 +204,26 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
 }
 
 /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
-pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
+pub(super) fn recover(
+    cluster: &mut Cluster,
+    labels: &[String],
+    report: &mut OpenReport,
+) -> Result<(), Error> {
     let mut options = cluster.world.store_options();
     options.wal.interrupt = Arc::clone(&cluster.world.interrupt);
     let mut scan = cluster.world.dir.scan(labels, &options)?;
     find_logs(&cluster.world, &scan, report)?;
 
-    // The note of the last close must go before any log grows. After a crash, that log would not match the note.
+    // The note of the last close must go before any log grows. After a crash, that log would not
+    // match the note.
     cluster.world.dir.directory.forget_closed()?;
-    let boots = scan.stores.iter().filter_map(|(label, (store, _))| Some((label.as_str(), store.boot()?)));
+    let boots =
+        scan.stores.iter().filter_map(|(label, (store, _))| Some((label.as_str(), store.boot()?)));
     cluster.world.dir.load_power_losses(boots, scan.closed.is_known())?;
     start_recovered(cluster, &mut scan, report)?;
 
-    // Leftovers go only now: the one log with the newest topology may belong to a node that has left.
+    // Leftovers go only now: the one log with the newest topology may belong to a node that has
+    // left.
     let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
     // The files of the last node stay as long as FORMAT says that there is one.
     if cluster.world.dir.directory.set_has_nodes(has_nodes).is_ok() || has_nodes {
@@ -197,14 +236,18 @@ pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut Ope
 
     let Some(newest) = scan.newest else { return Ok(()) };
     // The next leader may also commit a change that was only proposed.
-    let proposals = cluster.world.agents().filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
+    let proposals = cluster
+        .world
+        .agents()
+        .filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
     let current = proposals.chain([&newest]).filter(|topology| topology.epoch() >= newest.epoch());
     let unfinished = current.filter(|it| it.stage().is_some()).max_by_key(|it| it.epoch()).cloned();
     hurry_election(cluster);
     // All nodes have the newest topology now, which completes a clearing that only some logs had.
     cluster.observers.checkers.acks.on_cleared(newest.record().cleared_before);
 
-    // The leader resumes the change that the topology names. If that removes the last node, no leader remains.
+    // The leader resumes the change that the topology names. If that removes the last node, no
+    // leader remains.
     if has_nodes {
         match await_leader(cluster) {
             Err(Error::Storage(StorageError::DiskFull { file })) => {
@@ -217,7 +260,9 @@ pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut Ope
     }
     let mut timer = WaitTimer::new(cluster.world.now);
     cluster.run_until(|cluster| poll_change(cluster, &mut timer, cluster.changes.is_idle()))?;
-    report.notes.extend(unfinished.into_iter().flat_map(|found| resumed_change_notes(cluster, &found)));
+    report
+        .notes
+        .extend(unfinished.into_iter().flat_map(|found| resumed_change_notes(cluster, &found)));
 
     let nodes = cluster.world.ids_where(|_, _| true);
     let mut timer = WaitTimer::new(cluster.world.now);
@@ -228,7 +273,9 @@ pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut Ope
 
 /// Says how the ring change has ended that was in progress in the topology that was `found`.
 fn resumed_change_notes(cluster: &mut Cluster, found: &Topology) -> Vec<String> {
-    let TopologyRecord { members: old, change: Some((_, new)), dead, .. } = found.record() else { return Vec::new() };
+    let TopologyRecord { members: old, change: Some((_, new)), dead, .. } = found.record() else {
+        return Vec::new();
+    };
     let changed = found.nodes().into_iter().filter(|node| old.contains(node) != new.contains(node));
     let nodes = Vec::from_iter(changed.map(|node| node.label)).join(", ");
     let change = if new.len() > old.len() { "join" } else { "removal" };
@@ -238,27 +285,38 @@ fn resumed_change_notes(cluster: &mut Cluster, found: &Topology) -> Vec<String> 
 
     let mut notes = vec![format!("the unfinished {change} of {nodes} is now complete")];
     if !dead.is_empty() {
-        notes.extend(lost_keys_note(&nodes, &cluster.observers.checkers.write_off(&cluster.world, dead)));
+        notes.extend(lost_keys_note(
+            &nodes,
+            &cluster.observers.checkers.write_off(&cluster.world, dead),
+        ));
     }
     notes
 }
 
-/// Reports the log of each node that the newest topology names. Refuses or replaces one that is missing.
+/// Reports the log of each node that the newest topology names. Refuses or replaces one that is
+/// missing.
 fn find_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
     let Some(newest) = &scan.newest else { return Ok(()) };
     for member in newest.nodes() {
         let label = &*member.label;
         let is_joiner = !newest.record().members.contains(&member);
 
-        // A member's log holds at least a topology, so an empty log is not the one that it left, unless recovery
-        // has just set all of it aside, and recorded that loss.
-        match scan.logs.get(label).filter(|log| log.records > 0 || log.set_aside.is_some() || is_joiner) {
+        // A member's log holds at least a topology, so an empty log is not the one that it left,
+        // unless recovery has just set all of it aside, and recorded that loss.
+        match scan
+            .logs
+            .get(label)
+            .filter(|log| log.records > 0 || log.set_aside.is_some() || is_joiner)
+        {
             Some(log) => {
                 report.notes.extend(log.note(label));
                 report.recovered.push((label.to_owned(), log.records));
             }
-            // The old owners still hold all that a joiner may have acknowledged, and it is copied again.
-            None if is_joiner && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) => {
+            // The old owners still hold all that a joiner may have acknowledged, and it is copied
+            // again.
+            None if is_joiner
+                && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) =>
+            {
                 world.dir.directory.vacate_if_removed(label)?;
             }
             None => report.notes.push(world.replace_log(label)?),
@@ -268,14 +326,20 @@ fn find_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Resu
 }
 
 /// Starts every node that the newest topology names, and brings it to that topology.
-fn start_recovered(cluster: &mut Cluster, scan: &mut ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
+fn start_recovered(
+    cluster: &mut Cluster,
+    scan: &mut ClusterScan,
+    report: &mut OpenReport,
+) -> Result<(), Error> {
     let Some(newest) = &scan.newest else { return Ok(()) };
 
-    // A clean close has logged its time. A later version is from a wrong clock, and following it would expire keys.
+    // A clean close has logged its time. A later version is from a wrong clock, and following it
+    // would expire keys.
     let ended = if scan.closed.is_known() { scan.clock } else { scan.time };
     cluster.world.now = cluster.world.now.max(ended.plus(Duration::from_micros(1)));
     if scan.time > ended {
-        cluster.world.faults.skew_range.1 = scan.time.since(ended).as_micros().try_into().unwrap_or(i64::MAX);
+        cluster.world.faults.skew_range.1 =
+            scan.time.since(ended).as_micros().try_into().unwrap_or(i64::MAX);
         cluster.world.faults.skew_outlived = scan.time.plus(MAX_AHEAD);
     }
     cluster.world.reopened_after = Some((scan.time, scan.term));
@@ -288,16 +352,24 @@ fn start_recovered(cluster: &mut Cluster, scan: &mut ClusterScan, report: &mut O
         let label = &*member.label;
         cluster.world.insert_host(&member, &mut cluster.observers);
 
-        // Each node checks its own log. It needs no marks of the others, which would take memory for every pair.
+        // Each node checks its own log. It needs no marks of the others, which would take memory
+        // for every pair.
         let mut witness = marks.clone();
         witness.retain(|node| node == member.id);
         let opened = scan.stores.remove(label);
-        let config =
-            NodeConfig { newest_term: Some(scan.term), witness, opened, ..cluster.world.node_config(member.id, label) };
+        let config = NodeConfig {
+            newest_term: Some(scan.term),
+            witness,
+            opened,
+            ..cluster.world.node_config(member.id, label)
+        };
 
         let recovered = cluster.start_process(config, &mut scan.cache)?;
         report.notes.extend(recovered.rollback_note(label));
-        cluster.observers.observe(&cluster.world, Observation::Recovered { node: member.id, log: &recovered.wal });
+        cluster.observers.observe(
+            &cluster.world,
+            Observation::Recovered { node: member.id, log: &recovered.wal },
+        );
     }
 
     cluster.observers.checkers.recover_ack_history(&cluster.world)?;
@@ -307,11 +379,14 @@ fn start_recovered(cluster: &mut Cluster, scan: &mut ClusterScan, report: &mut O
     Ok(())
 }
 
-/// Makes a node adopt `topology` durably. A full disk is no error, because the other nodes may still serve.
+/// Makes a node adopt `topology` durably. A full disk is no error, because the other nodes may
+/// still serve.
 fn fence(cluster: &mut Cluster, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
     cluster.with_node(id, |node, now| node.adopt(now, topology));
-    let is_durable =
-        cluster.world.process(id).is_none_or(|process| process.replica().commit(Durability::Synced).is_ok());
+    let is_durable = cluster
+        .world
+        .process(id)
+        .is_none_or(|process| process.replica().commit(Durability::Synced).is_ok());
     if is_durable {
         return Ok(());
     }
@@ -323,9 +398,11 @@ fn fence(cluster: &mut Cluster, id: NodeId, topology: &Arc<Topology>) -> Result<
     }
 }
 
-/// Stops all logs after the shared disk had no room for `file`, and returns a note for the operator.
+/// Stops all logs after the shared disk had no room for `file`, and returns a note for the
+/// operator.
 ///
-/// Logs with a few bytes left stop too, so that no write reaches only some replicas. Reads need no leader.
+/// Logs with a few bytes left stop too, so that no write reaches only some replicas. Reads need no
+/// leader.
 fn become_read_only(world: &World, file: &str) -> &'static str {
     for (_, process) in world.processes() {
         process.replica().store().stop(file, &std::io::ErrorKind::StorageFull.into());

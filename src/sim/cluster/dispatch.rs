@@ -1,6 +1,8 @@
-//! Runs one event: delivers it to its node, and routes the node's outputs to the network, a client or the change log.
+//! Runs one event: delivers it to its node, and routes the node's outputs to the network, a client
+//! or the change log.
 //!
-//! Handling an output may call a node again. The order of these nested calls is part of the event hash.
+//! Handling an output may call a node again. The order of these nested calls is part of the event
+//! hash.
 
 use kvsim_core::node::{ClientOp, Node, NodeEvent, NodeOutput, Now};
 use kvsim_core::protocol::agent::{AgentEvent, ChangeId};
@@ -53,14 +55,18 @@ impl Cluster {
             SimEvent::Crash { node, power_loss, down_for } => {
                 if self.crash(node, power_loss) {
                     self.observers.observe(&self.world, Observation::TrapKilled);
-                    self.world.queue.schedule(self.world.now.plus(down_for), SimEvent::Reboot { node });
+                    self.world
+                        .queue
+                        .schedule(self.world.now.plus(down_for), SimEvent::Reboot { node });
                 }
             }
             // The node may have been started or removed meanwhile, and its disk may fail.
             SimEvent::Reboot { node } => {
                 drop(self.start_admin(AdminCommand::Restart { label: self.world.label(node) }))
             }
-            SimEvent::ClientTimeout(id) => self.end_request(|clients| clients.on_client_timeout(id)),
+            SimEvent::ClientTimeout(id) => {
+                self.end_request(|clients| clients.on_client_timeout(id))
+            }
             SimEvent::ClientRequest { operation, .. } => self.on_client_request(operation),
             SimEvent::ClientTurn(request) => self.on_client_turn(request),
             SimEvent::ClientInterval => self.workload.on_interval(&mut self.world),
@@ -68,14 +74,19 @@ impl Cluster {
         self.observers.observe(&self.world, Observation::Played);
     }
 
-    /// Kills a node or cuts its power. Returns false if it was down already, or if its files could not be cut.
+    /// Kills a node or cuts its power. Returns false if it was down already, or if its files could
+    /// not be cut.
     fn crash(&mut self, node: NodeId, power_loss: bool) -> bool {
         let label = self.world.label(node);
         if power_loss { self.power_loss(&label).is_ok() } else { self.kill(&label).is_ok() }
     }
 
     /// Calls `act` on a node and carries out its outputs. Returns `None` if the node is down.
-    pub(super) fn with_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
+    pub(super) fn with_node<T>(
+        &mut self,
+        id: NodeId,
+        act: impl FnOnce(&mut Node, &Now) -> T,
+    ) -> Option<T> {
         let result = self.world.step_node(id, act)?;
         self.handle_outputs(id);
         Some(result)
@@ -86,7 +97,8 @@ impl Cluster {
         // All nodes share one buffer. A nested call finds it taken, and uses a new one.
         let mut outputs = std::mem::take(&mut self.outputs);
 
-        // Handling an output may call the node again, or remove it. So each round looks the node up anew.
+        // Handling an output may call the node again, or remove it. So each round looks the node up
+        // anew.
         while let Some(process) = self.world.process_mut(id) {
             process.node.swap_outputs(&mut outputs);
             if outputs.is_empty() {
@@ -101,10 +113,11 @@ impl Cluster {
                         self.workload.on_send(&envelope);
                         self.world.send(envelope, &mut self.observers);
                     }
-                    NodeOutput::Answer(answer) => self.end_request(|clients| clients.on_outcome(id, &answer)),
-                    NodeOutput::Conclusion(operation, conclusion) => {
-                        self.end_request(|clients| clients.on_conclusion(id, operation, *conclusion))
+                    NodeOutput::Answer(answer) => {
+                        self.end_request(|clients| clients.on_outcome(id, &answer))
                     }
+                    NodeOutput::Conclusion(operation, conclusion) => self
+                        .end_request(|clients| clients.on_conclusion(id, operation, *conclusion)),
                     NodeOutput::Event(event) => self.on_node_event(id, event),
                 }
             }
@@ -116,7 +129,9 @@ impl Cluster {
         self.observers.observe(&self.world, Observation::Reported { node, event: &event });
         match event {
             NodeEvent::Agent(event) => self.on_agent_event(node, event),
-            NodeEvent::Versioned { entry, .. } => self.world.newest = self.world.newest.max(entry.version),
+            NodeEvent::Versioned { entry, .. } => {
+                self.world.newest = self.world.newest.max(entry.version)
+            }
             NodeEvent::Adopted => {
                 let Some(process) = self.world.process_mut(node) else { return };
                 process.is_serving = is_in_own_topology(&process.node);
@@ -136,19 +151,26 @@ impl Cluster {
                 self.world.ever_elected.insert(node);
             }
             AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
-            AgentEvent::Committed(topology) => self.world.commit_topology(node, topology, &mut self.observers),
-            AgentEvent::ChangeBegun { change, task } => self.changes.on_task_begun(&self.world, node, change, task),
+            AgentEvent::Committed(topology) => {
+                self.world.commit_topology(node, topology, &mut self.observers)
+            }
+            AgentEvent::ChangeBegun { change, task } => {
+                self.changes.on_task_begun(&self.world, node, change, task)
+            }
             AgentEvent::ChangeEnded { change, ended } => {
                 if let Some(change) = self.changes.take_running(change) {
                     self.end_change(change, ended);
                 }
             }
-            AgentEvent::ChangeAbandoned { change, moved, percent } => self.changes.on_abandoned(change, moved, percent),
+            AgentEvent::ChangeAbandoned { change, moved, percent } => {
+                self.changes.on_abandoned(change, moved, percent)
+            }
             AgentEvent::Membership(_) | AgentEvent::Deposed { .. } => {}
         }
     }
 
-    /// Handles a leader that has become ready to propose. `resumed` is the change that it found in the topology.
+    /// Handles a leader that has become ready to propose. `resumed` is the change that it found in
+    /// the topology.
     fn on_leads(&mut self, leader: NodeId, term: u64, resumed: Option<ChangeId>) {
         // A deposed leader may learn late that a majority accepted its proposal.
         if term < self.world.ready_term {
@@ -156,7 +178,9 @@ impl Cluster {
         }
         self.world.ready_term = term;
 
-        if let Some(complete) = self.changes.take_over(&self.world, &mut self.observers, leader, resumed) {
+        if let Some(complete) =
+            self.changes.take_over(&self.world, &mut self.observers, leader, resumed)
+        {
             self.end_change(complete, ChangeOutcome::Complete(TransferStats::default()));
         }
 
@@ -166,7 +190,9 @@ impl Cluster {
     }
 
     fn end_change(&mut self, change: ObservedChange, outcome: ChangeOutcome) {
-        if let Some(removal) = self.changes.end(&mut self.world, &mut self.observers, change, outcome) {
+        if let Some(removal) =
+            self.changes.end(&mut self.world, &mut self.observers, change, outcome)
+        {
             for id in &removal.nodes {
                 if let Some(host) = self.world.nodes.get_mut(id) {
                     host.is_retiring = true;
@@ -192,48 +218,67 @@ impl Cluster {
     /// Sends a simulated client's next attempt.
     fn on_client_turn(&mut self, request: Option<Box<WorkloadRequest>>) {
         let acks = &self.observers.checkers.acks;
-        if let Some((attempt, request)) = self.workload.next_attempt(&mut self.world, acks, request) {
-            let started =
-                request.and_then(|request| self.start_recorded(request.key, request.action, &request.options));
+        if let Some((attempt, request)) = self.workload.next_attempt(&mut self.world, acks, request)
+        {
+            let started = request.and_then(|request| {
+                self.start_recorded(request.key, request.action, &request.options)
+            });
             self.workload.on_started(&mut self.world, &mut self.observers, attempt, started);
         }
         self.workload.end_if_idle(&mut self.world, &mut self.observers);
     }
 
-    /// Starts a request and adds it to the history. The caller must pass the reply to the history too.
+    /// Starts a request and adds it to the history. The caller must pass the reply to the history
+    /// too.
     pub(super) fn start_recorded(
         &mut self,
         key: Key,
         action: KeyAction,
         options: &RequestOptions,
     ) -> Result<OperationId, Error> {
-        let ticket = self.observers.history.recorder.begin(&key, &action, options.ttl.map(Into::into), self.world.now);
+        let ticket = self.observers.history.recorder.begin(
+            &key,
+            &action,
+            options.ttl.map(Into::into),
+            self.world.now,
+        );
         // The TTL starts when the coordinator gets the request, so the expiry is not known yet.
         let started = self.start_op(key, action.into_op(None), options);
         self.observers.history.on_started(&self.world, ticket, options.via.as_deref(), &started);
         started
     }
 
-    /// Hands an operation to its coordinator, without waiting. The size of its value is not checked.
-    pub(crate) fn start_op(&mut self, key: Key, op: ClientOp, options: &RequestOptions) -> Result<OperationId, Error> {
+    /// Hands an operation to its coordinator, without waiting. The size of its value is not
+    /// checked.
+    pub(crate) fn start_op(
+        &mut self,
+        key: Key,
+        op: ClientOp,
+        options: &RequestOptions,
+    ) -> Result<OperationId, Error> {
         let (id, is_paused) = self.clients().admit(key, op, options)?;
         if !is_paused {
             self.on_client_request(id);
         }
 
-        // A coordinator can refuse a request at once. The caller then gets the error instead of an id.
+        // A coordinator can refuse a request at once. The caller then gets the error instead of an
+        // id.
         self.replies.take_error(id).map_or(Ok(id), Err)
     }
 
     /// Gives a request to its coordinator, unless the client has given up.
     fn on_client_request(&mut self, id: OperationId) {
-        let Some(coordinator) = self.world.clients.open.get(&id).map(|client| client.coordinator) else { return };
+        let Some(coordinator) = self.world.clients.open.get(&id).map(|client| client.coordinator)
+        else {
+            return;
+        };
         let now = self.world.now_at(coordinator);
 
         let Some(client) = self.world.clients.open.get_mut(&id) else { return };
         // The TTL counts from now, by the coordinator's clock, which may be skewed.
         if let Some(ttl) = client.ttl
-            && let ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. } = &mut client.request.op
+            && let ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. } =
+                &mut client.request.op
         {
             *expires = Some(now.plus(ttl));
         }
@@ -247,7 +292,9 @@ impl Cluster {
     /// Calls `reply`, which returns true if it has answered a client.
     fn end_request(&mut self, reply: impl FnOnce(&mut Clients) -> bool) {
         // This may have been the last client of a node that has left the ring.
-        if reply(&mut self.clients()) && self.changes.finish_retirement(&mut self.world, &mut self.observers) {
+        if reply(&mut self.clients())
+            && self.changes.finish_retirement(&mut self.world, &mut self.observers)
+        {
             self.retry_change();
         }
     }

@@ -6,8 +6,9 @@
 //! | `restart`, `resume`, `heal` | no running node believes a reachable one dead |
 //! | the start of a cluster | the voters know their leader |
 //!
-//! The nodes are unaware of this wait. It excludes slow or unreachable replicas, periodic fsyncs, hinted handoff and
-//! anti-entropy, so stale reads and lost writes remain easy to demonstrate. Library calls never wait for effects.
+//! The nodes are unaware of this wait. It excludes slow or unreachable replicas, periodic fsyncs,
+//! hinted handoff and anti-entropy, so stale reads and lost writes remain easy to demonstrate.
+//! Library calls never wait for effects.
 //!
 //! Tests: `tests/integration/cli/effects.rs`.
 
@@ -43,7 +44,10 @@ impl Effects {
     #[inline(always)]
     pub(super) fn observe(&mut self, world: &World, observation: Observation) {
         match observation {
-            Observation::Sent { envelope: &Envelope { from, to, request_id, body: Body::Request(_), .. }, .. } => {
+            Observation::Sent {
+                envelope: &Envelope { from, to, request_id, body: Body::Request(_), .. },
+                ..
+            } => {
                 if let RequestId::Task { operation, .. } = request_id
                     && self.operations.binary_search(&operation).is_ok()
                     && world.faults.is_prompt(to)
@@ -66,7 +70,11 @@ impl Effects {
 
     /// Attributes the next request to the command.
     pub(super) fn expect_request(&mut self, world: &World) {
-        push_bounded(&mut self.operations, OperationId(world.clients.next_operation), MAX_IN_FLIGHT);
+        push_bounded(
+            &mut self.operations,
+            OperationId(world.clients.next_operation),
+            MAX_IN_FLIGHT,
+        );
     }
 
     /// Returns true if a healthy replica still owes a reply to one of the command's requests.
@@ -79,11 +87,19 @@ impl Effects {
     }
 }
 
-/// Returns true until each voter follows a leader, and has synced that. A later sync would cover the first put too.
+/// Returns true until each voter follows a leader, and has synced that. A later sync would cover
+/// the first put too.
 pub(super) fn is_electing(world: &World) -> bool {
-    let follows = |id| world.agent(id).and_then(Agent::leader).is_some_and(|leader| world.is_ready_to_lead(leader));
+    let follows = |id| {
+        world.agent(id).and_then(Agent::leader).is_some_and(|leader| world.is_ready_to_lead(leader))
+    };
     let is_writing = |id| world.store(id).is_some_and(|store| !store.staged_records().is_empty());
-    world.topology.record().voters.iter().any(|&id| world.is_readable(id) && (!follows(id) || is_writing(id)))
+    world
+        .topology
+        .record()
+        .voters
+        .iter()
+        .any(|&id| world.is_readable(id) && (!follows(id) || is_writing(id)))
 }
 
 pub(super) fn find_misjudged(world: &World) -> Option<(NodeId, NodeId)> {
@@ -95,5 +111,8 @@ pub(super) fn find_misjudged(world: &World) -> Option<(NodeId, NodeId)> {
 /// Returns true if `observer` believes `node` dead, although both run and reach each other.
 pub(super) fn is_misjudged(world: &World, observer: NodeId, node: NodeId) -> bool {
     let runs = |id| world.is_responsive(id) && world.wal_absence(id) != Some(Absence::Stopped);
-    !world.is_believed_alive(observer, node) && runs(observer) && runs(node) && !world.are_partitioned(observer, node)
+    !world.is_believed_alive(observer, node)
+        && runs(observer)
+        && runs(node)
+        && !world.are_partitioned(observer, node)
 }

@@ -3,10 +3,12 @@
 use super::Cluster;
 use super::check::ack_history::loss_reports;
 use super::world::observation::Crash;
-use crate::api::{DiskFault, Error, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport};
+use crate::api::{
+    DiskFault, Error, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport,
+};
 
-/// Fault injection. A method that takes a label returns E133 for an unknown node, and E136 if it needs the node's
-/// process and the node is down.
+/// Fault injection. A method that takes a label returns E133 for an unknown node, and E136 if it
+/// needs the node's process and the node is down.
 impl Cluster {
     /// Kills a node's process. WAL records not yet handed to the operating system are lost.
     ///
@@ -18,20 +20,29 @@ impl Cluster {
         Ok(())
     }
 
-    /// Cuts a node's power. Its files lose a random part of the unsynced bytes, and may end in garbage.
+    /// Cuts a node's power. Its files lose a random part of the unsynced bytes, and may end in
+    /// garbage.
     ///
     /// # Errors
-    /// E133 for an unknown node, E136 for one that is down. A disk error leaves it down, with partly truncated files.
+    /// E133 for an unknown node, E136 for one that is down. A disk error leaves it down, with
+    /// partly truncated files.
     pub fn power_loss(&mut self, label: &str) -> Result<(), Error> {
         self.cut_power(label).map(drop)
     }
 
-    /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the second.
+    /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the
+    /// second.
     ///
-    /// Unlisted nodes can reach everyone. Partitions are cumulative. Returns E401 if a node is on two sides.
-    pub fn partition(&mut self, sides: &[Vec<impl AsRef<str>>], is_one_way: bool) -> Result<(), Error> {
-        let sides =
-            Vec::from_iter(sides.iter().map(|side| side.iter().map(|label| label.as_ref().to_owned()).collect()));
+    /// Unlisted nodes can reach everyone. Partitions are cumulative. Returns E401 if a node is on
+    /// two sides.
+    pub fn partition(
+        &mut self,
+        sides: &[Vec<impl AsRef<str>>],
+        is_one_way: bool,
+    ) -> Result<(), Error> {
+        let sides = Vec::from_iter(
+            sides.iter().map(|side| side.iter().map(|label| label.as_ref().to_owned()).collect()),
+        );
         self.world.partition(&sides, is_one_way, &mut self.observers).map(drop)
     }
 
@@ -45,7 +56,8 @@ impl Cluster {
         self.world.slow(label, factor, &mut self.observers).map(drop)
     }
 
-    /// Sets a node's clock `us` microseconds ahead of virtual time, or behind it if negative; 0 ends the fault.
+    /// Sets a node's clock `us` microseconds ahead of virtual time, or behind it if negative; 0
+    /// ends the fault.
     pub fn skew(&mut self, label: &str, us: i64) -> Result<(), Error> {
         self.world.skew(label, us, &mut self.observers).map(drop)
     }
@@ -55,13 +67,14 @@ impl Cluster {
         self.world.set_disk(label, fault, &mut self.observers).map(drop)
     }
 
-    /// Pauses a node's process. Up to 10,000 messages to it are queued until it resumes. Returns E136 if it is already
-    /// paused.
+    /// Pauses a node's process. Up to 10,000 messages to it are queued until it resumes. Returns
+    /// E136 if it is already paused.
     pub fn pause(&mut self, label: &str) -> Result<(), Error> {
         self.world.pause(label, &mut self.observers).map(drop)
     }
 
-    /// Resumes a paused node, which handles all waiting events at once. Returns E136 if it is not paused.
+    /// Resumes a paused node, which handles all waiting events at once. Returns E136 if it is not
+    /// paused.
     pub fn resume(&mut self, label: &str) -> Result<(), Error> {
         self.resume_node(label).map(drop)
     }
@@ -87,14 +100,18 @@ impl FaultInjection for Cluster {
     fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error> {
         let Cluster { world, observers, .. } = self;
         match fault {
-            Fault::Partition { sides, is_one_way } => world.partition(&sides, is_one_way, observers),
+            Fault::Partition { sides, is_one_way } => {
+                world.partition(&sides, is_one_way, observers)
+            }
             Fault::Drop { percent } => Ok(world.drop_messages(percent, observers)),
             Fault::Duplicate { percent } => Ok(world.duplicate_messages(percent, observers)),
             Fault::Latency(latency) => Ok(world.set_latency(latency, observers)),
             Fault::Slow { node, factor } => world.slow(&node, factor, observers),
             Fault::Skew { node, us } => world.skew(&node, us, observers),
             Fault::Pause { node } => world.pause(&node, observers),
-            Fault::ScheduledKill { node, at, power_loss } => world.kill_at(&node, at, power_loss, observers),
+            Fault::ScheduledKill { node, at, power_loss } => {
+                world.kill_at(&node, at, power_loss, observers)
+            }
             Fault::Disk { node, fault } => world.set_disk(&node, fault, observers),
         }
     }
@@ -109,7 +126,8 @@ impl FaultInjection for Cluster {
     }
 
     fn heal_faults(&mut self, scope: HealScope) -> HealReport {
-        let ended: Vec<Fault> = self.world.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
+        let ended: Vec<Fault> =
+            self.world.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
         self.observers.expect_gossip();
 
         // Paused nodes resume last, so that they find the cluster healthy.
@@ -118,14 +136,16 @@ impl FaultInjection for Cluster {
         }
         for fault in &ended {
             if let Fault::Pause { node } = fault {
-                // This fails if the node has left the ring, which the events of another node can bring about.
+                // This fails if the node has left the ring, which the events of another node can
+                // bring about.
                 let _ = self.resume(node);
             }
         }
 
         // During a partition each side keeps its own version, so no write is lost yet.
         let is_whole = !self.world.faults.is_partitioned();
-        let lost = if is_whole { self.observers.checkers.acks.report_conflicts(None) } else { Vec::new() };
+        let lost =
+            if is_whole { self.observers.checkers.acks.report_conflicts(None) } else { Vec::new() };
 
         // Healing restarts no node, so the operator is told which ones still need a restart.
         let mut notes = Vec::new();
@@ -134,7 +154,9 @@ impl FaultInjection for Cluster {
         }
         if scope == HealScope::All {
             let given_up = self.world.given_up();
-            for label in self.world.down_nodes().into_iter().filter(|label| !given_up.contains(label)) {
+            for label in
+                self.world.down_nodes().into_iter().filter(|label| !given_up.contains(label))
+            {
                 notes.push(format!("{label} is down: restart {label} brings it back"));
             }
         }

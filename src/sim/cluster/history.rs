@@ -1,6 +1,7 @@
 //! The history of [`Backend`](crate::api::Backend) requests, simulated clients and faults.
 //!
-//! Recording begins with `Records::start_history`. The cluster owns the history, so going back in time rewinds it too.
+//! Recording begins with `Records::start_history`. The cluster owns the history, so going back in
+//! time rewinds it too.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +22,12 @@ pub(super) struct SimHistory {
 
 impl SimHistory {
     pub(super) fn enabled(world: &World) -> SimHistory {
-        let ownership = if world.dir.directory.is_new { Ownership::Exclusive } else { Ownership::Inherited };
-        let mut history = SimHistory { recorder: HistoryRecorder::new(MAX_BYTES, ownership), ..SimHistory::default() };
+        let ownership =
+            if world.dir.directory.is_new { Ownership::Exclusive } else { Ownership::Inherited };
+        let mut history = SimHistory {
+            recorder: HistoryRecorder::new(MAX_BYTES, ownership),
+            ..SimHistory::default()
+        };
         history.note_faults(world);
         history
     }
@@ -59,10 +64,16 @@ impl SimHistory {
         }
     }
 
-    pub(super) fn on_answer(&mut self, id: OperationId, answer: &Result<OpReport, Error>, now: Time) {
+    pub(super) fn on_answer(
+        &mut self,
+        id: OperationId,
+        answer: &Result<OpReport, Error>,
+        now: Time,
+    ) {
         self.recorder.end(self.tickets.remove(&id), answer.as_ref(), now);
     }
 }
 
-/// The limit of the history: about 400,000 small operations. Every session has one, whether or not it is checked.
+/// The limit of the history: about 400,000 small operations. Every session has one, whether or not
+/// it is checked.
 const MAX_BYTES: usize = 64 << 20;

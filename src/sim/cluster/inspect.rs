@@ -1,8 +1,8 @@
 //! Read-only queries about keys, nodes and the ring. They take no virtual time.
 //!
-//! The simulator knows the truth, but `leader` and `member_views` report what each node has learned from gossip and
-//! heartbeats. Views may differ, and they are wrong for a while after every fault. A node that is down or paused cannot
-//! be asked.
+//! The simulator knows the truth, but `leader` and `member_views` report what each node has learned
+//! from gossip and heartbeats. Views may differ, and they are wrong for a while after every fault.
+//! A node that is down or paused cannot be asked.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
@@ -30,9 +30,10 @@ use crate::api::balance::{BalanceInput, BalanceOptions, BalanceReport};
 use crate::api::recording::Recording;
 use crate::api::summary::{copies_by_node, down_note, outage_note};
 use crate::api::{
-    CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault, InFlightReport, LeaderReport, LeaderView,
-    LogReport, MemberViewReport, MembersReport, MetricsReport, NodeReport, RingPlan, RingReport, StatsReport,
-    StoredKeys, TracedMessage, VoterReport, WriteReport,
+    CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault, InFlightReport,
+    LeaderReport, LeaderView, LogReport, MemberViewReport, MembersReport, MetricsReport,
+    NodeReport, RingPlan, RingReport, StatsReport, StoredKeys, TracedMessage, VoterReport,
+    WriteReport,
 };
 use crate::history::HistoryRecorder;
 
@@ -71,7 +72,8 @@ impl<'a> Inspector<'a> {
     /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
     ///
     /// # Errors
-    /// The node is unknown or down, or an [interrupt](super::SessionControl::set_interrupt) has ended the listing.
+    /// The node is unknown or down, or an [interrupt](super::SessionControl::set_interrupt) has
+    /// ended the listing.
     pub fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
         self.world.keys(node)
     }
@@ -91,17 +93,22 @@ impl<'a> Inspector<'a> {
         stats_of(self.world, &self.world.stored_keys())
     }
 
-    /// Returns the leader, the voters, and the nodes that know the leader. If two nodes lead, the newer term wins.
+    /// Returns the leader, the voters, and the nodes that know the leader. If two nodes lead, the
+    /// newer term wins.
     pub fn leader(&self) -> LeaderReport {
         let world = self.world;
         let leaders = observers(world).filter(|(_, agent)| agent.election().is_leader());
         let leader = leaders.map(|(id, _)| id).max_by_key(|id| world.term_of(*id));
-        let newest = observers(world).map(|(id, _)| world.term_of(id)).max().unwrap_or(world.ready_term);
+        let newest =
+            observers(world).map(|(id, _)| world.term_of(id)).max().unwrap_or(world.ready_term);
         let term = leader.map_or(newest, |id| world.term_of(id));
 
         // The term must match too, because one node may lead in several terms.
-        let knows = |agent: &Agent| leader.is_some() && (agent.leader(), agent.election().term()) == (leader, term);
-        let (informed, others): (Vec<_>, Vec<_>) = observers(world).partition(|(_, agent)| knows(agent));
+        let knows = |agent: &Agent| {
+            leader.is_some() && (agent.leader(), agent.election().term()) == (leader, term)
+        };
+        let (informed, others): (Vec<_>, Vec<_>) =
+            observers(world).partition(|(_, agent)| knows(agent));
 
         let voters = world.topology.record().voters.iter();
         let members = world.ring_members().iter().map(|member| &member.id);
@@ -110,7 +117,9 @@ impl<'a> Inspector<'a> {
             is_ready: leader.is_some_and(|leader| world.is_ready_to_lead(leader)),
             term,
             epoch: world.topology.epoch(),
-            voters: voters.map(|voter| VoterReport { id: world.label(*voter), state: world.state(*voter) }).collect(),
+            voters: voters
+                .map(|voter| VoterReport { id: world.label(*voter), state: world.state(*voter) })
+                .collect(),
             lost_votes: world.labels_of(members.filter(|id| world.has_lost_vote(**id))),
             known_to: world.labels_of(informed.iter().map(|(id, _)| id)),
             others: others.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
@@ -118,8 +127,8 @@ impl<'a> Inspector<'a> {
         }
     }
 
-    /// Returns the membership as one node sees it, or as all responsive nodes do. The rows are sorted by the member's
-    /// id, then by the observer's.
+    /// Returns the membership as one node sees it, or as all responsive nodes do. The rows are
+    /// sorted by the member's id, then by the observer's.
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down or paused.
@@ -133,25 +142,43 @@ impl<'a> Inspector<'a> {
 
         let mut rows = BTreeMap::new();
         for &(observer, agent) in &observers {
-            for MemberView { node, label, state, phi, incarnation, epoch, .. } in agent.view(world.monotonic()) {
+            for MemberView { node, label, state, phi, incarnation, epoch, .. } in
+                agent.view(world.monotonic())
+            {
                 let id = label.map_or_else(|| world.label(node), |label| label.to_string());
                 let as_seen_by = world.label(observer);
-                rows.insert((node, observer), MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by });
+                rows.insert(
+                    (node, observer),
+                    MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by },
+                );
             }
         }
 
-        // The notes name the views that are missing, which matters only if all views were asked for.
+        // The notes name the views that are missing, which matters only if all views were asked
+        // for.
         let mut notes = Vec::new();
         if seen_by.is_none() {
-            notes = down_note(&world.down_nodes(), "its view is not shown", "their views are not shown");
+            notes = down_note(
+                &world.down_nodes(),
+                "its view is not shown",
+                "their views are not shown",
+            );
             let paused = world.processes().filter(|(id, _)| world.faults.is_paused(*id));
-            notes.extend(paused.map(|(id, _)| format!("{} is paused: its view is not shown", world.label(id))));
+            notes
+                .extend(paused.map(|(id, _)| {
+                    format!("{} is paused: its view is not shown", world.label(id))
+                }));
         }
-        notes.extend(observers.iter().filter_map(|(id, _)| outage_note(&world.label(*id), world.state(*id))));
+        notes.extend(
+            observers.iter().filter_map(|(id, _)| outage_note(&world.label(*id), world.state(*id))),
+        );
 
         Ok(MembersReport {
             members: rows.into_values().collect(),
-            leaders: observers.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
+            leaders: observers
+                .into_iter()
+                .map(|(id, agent)| leader_view(world, id, agent))
+                .collect(),
             seen_by: seen_by.map(str::to_owned),
             notes,
         })
@@ -193,7 +220,8 @@ impl<'a> Inspector<'a> {
         Ok(BalanceReport { notes, ..report })
     }
 
-    /// Does a dry run of `Cluster::add_node`, with the same errors. It reads the values that would move. O(keys).
+    /// Does a dry run of `Cluster::add_node`, with the same errors. It reads the values that would
+    /// move. O(keys).
     pub fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
         let member = joiner(self.world, self.changes, label, weight)?;
         plan(self.world, &Change::Add(member))
@@ -205,8 +233,8 @@ impl<'a> Inspector<'a> {
         plan(self.world, &change)
     }
 
-    /// Returns the state of a node's log, with its last `limit` writes, or records of `all` kinds. It reads the whole
-    /// log.
+    /// Returns the state of a node's log, with its last `limit` writes, or records of `all` kinds.
+    /// It reads the whole log.
     ///
     /// # Errors
     /// E133 for an unknown node. An [interrupt](super::SessionControl::set_interrupt) ends it.
@@ -237,10 +265,15 @@ impl<'a> Inspector<'a> {
             }
         };
         let mut follower = WalFollower::default();
-        follower.read_each(&*world.dir.disk(), &world.wal_identity(host), usize::MAX, &mut |record| {
-            add(record);
-            world.check_interrupt().is_ok()
-        });
+        follower.read_each(
+            &*world.dir.disk(),
+            &world.wal_identity(host),
+            usize::MAX,
+            &mut |record| {
+                add(record);
+                world.check_interrupt().is_ok()
+            },
+        );
         world.check_interrupt()?;
         let staged = world.store(id).map(Store::staged_records).unwrap_or_default();
         let unwritten = staged.len() as u64;
@@ -253,11 +286,18 @@ impl<'a> Inspector<'a> {
             state: world.state(id),
             sync: world.config.sync,
             size: follower.size(),
-            progress: WalProgress { appended: last, written, synced: world.synced_sequence(host, &follower) },
+            progress: WalProgress {
+                appended: last,
+                written,
+                synced: world.synced_sequence(host, &follower),
+            },
             records: obsolete.len() as u64,
             obsolete: obsolete.iter().flatten().count() as u64,
             obsolete_bytes: obsolete.iter().flatten().map(|length| u64::from(*length)).sum(),
-            tail: tail.iter().map(|(at, record)| (describe(world, record), obsolete[*at].is_some())).collect(),
+            tail: tail
+                .iter()
+                .map(|(at, record)| (describe(world, record), obsolete[*at].is_some()))
+                .collect(),
             hidden,
             // They share the screen with the tail.
             loss: describe_loss(world, host, written, limit.div_ceil(2)),
@@ -271,13 +311,15 @@ impl<'a> Inspector<'a> {
     /// E133 for an unknown node, E136 for one that is down.
     pub fn cache_report(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
         let id = self.world.find(label)?;
-        let store = self.world.store(id).ok_or_else(|| Error::NodeDown { label: label.to_owned() })?;
+        let store =
+            self.world.store(id).ok_or_else(|| Error::NodeDown { label: label.to_owned() })?;
         let describe = |key| {
             let value = store.cached(&key)?;
             let is_expired = store.expiry(&key).is_some_and(|at| at <= self.world.now);
             Some(CachedValue { key, value, is_expired })
         };
-        let newest = store.newest_cached(limit.min(MAX_ROWS)).into_iter().filter_map(describe).collect();
+        let newest =
+            store.newest_cached(limit.min(MAX_ROWS)).into_iter().filter_map(describe).collect();
         let oldest = store.oldest_cached().and_then(describe);
         Ok(CacheReport { node: label.to_owned(), stats: store.cache_stats(), newest, oldest })
     }
@@ -288,26 +330,40 @@ impl<'a> Inspector<'a> {
         let has_write = |node| match self.world.held_of(node, &key) {
             Some((version, is_written)) if version == report.version => is_written,
             // An update that was retried keeps its id under a newer version.
-            _ => self.world.entry_at(node, &key).flatten().is_some_and(|entry| entry.id() == report.version),
+            _ => self
+                .world
+                .entry_at(node, &key)
+                .flatten()
+                .is_some_and(|entry| entry.id() == report.version),
         };
         let others = report.replicas.iter().filter(|node| !report.acks.contains(node));
-        report.late = others.filter(|node| self.world.find(node).is_ok_and(has_write)).cloned().collect();
+        report.late =
+            others.filter(|node| self.world.find(node).is_ok_and(has_write)).cloned().collect();
     }
 
-    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
+    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was
+    /// opened.
     pub fn metrics(&self) -> MetricsReport {
         self.observers.metrics.report(self.world, &self.observers.checkers.acks)
     }
 
-    /// Returns the hash of all events so far. Runs with the same seed, initial data and commands have the same hash.
+    /// Returns the hash of all events so far. Runs with the same seed, initial data and commands
+    /// have the same hash.
     pub fn event_hash(&self) -> u64 {
         self.observers.trace.hash()
     }
 
     /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
-    pub fn last_events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
+    pub fn last_events(
+        &self,
+        limit: usize,
+        node: Option<&str>,
+        kind: Option<&str>,
+    ) -> Result<Vec<EventReport>, Error> {
         let node = node.map(|label| self.world.find(label)).transpose()?;
-        let named = |name: &str| EventKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name));
+        let named = |name: &str| {
+            EventKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name))
+        };
         let kind = match kind.map(named) {
             Some(None) => return Ok(Vec::new()),
             kind => kind.flatten(),
@@ -321,7 +377,8 @@ impl<'a> Inspector<'a> {
             .collect())
     }
 
-    /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
+    /// Returns the messages of all operations on `key` that are still in the trace, in the order of
+    /// sending.
     pub fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
         self.observers.trace.messages_about(self.world, key)
     }
@@ -357,7 +414,8 @@ impl<'a> Inspector<'a> {
 pub(super) fn stats_of(world: &World, stored: &StoredKeys) -> StatsReport {
     let members = world.topology.nodes();
     let nodes = world.nodes.iter().map(|(&id, host)| {
-        let tokens = members.iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
+        let tokens =
+            members.iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
         let replica = host.process.as_ref().map(|process| process.replica());
         let report = NodeReport::of(world.label(id), world.state(id), tokens, replica);
         (id, NodeReport { faults: world.faults_of(id), ..report })
@@ -374,7 +432,8 @@ pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String>
     let owned = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
     let mut by_reason = BTreeMap::<_, Vec<String>>::new();
     for (id, label, _) in world.running() {
-        let [owned, held] = [&owned, &stored.copies].map(|counts| counts.get(&id).copied().unwrap_or(0));
+        let [owned, held] =
+            [&owned, &stored.copies].map(|counts| counts.get(&id).copied().unwrap_or(0));
         let copies = if owned.abs_diff(held) == 1 { "copy" } else { "copies" };
         let difference = match held.cmp(&owned) {
             Ordering::Less => format!("{label} lacks {} {copies}", owned - held),
@@ -383,7 +442,10 @@ pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String>
         };
         by_reason.entry(why_behind(world, id)).or_default().push(difference);
     }
-    by_reason.into_iter().map(|(why, nodes)| format!("{}: {why}", first_names(&nodes, NAMED_NODES))).collect()
+    by_reason
+        .into_iter()
+        .map(|(why, nodes)| format!("{}: {why}", first_names(&nodes, NAMED_NODES)))
+        .collect()
 }
 
 fn why_behind(world: &World, id: NodeId) -> String {
@@ -396,9 +458,13 @@ fn why_behind(world: &World, id: NodeId) -> String {
     let sender = sender.map(|(sender, _)| sender);
 
     match world.commands_to_reach(&[id], sender) {
-        commands if !commands.is_empty() => format!("a fault holds writes up (at the prompt: {commands})"),
+        commands if !commands.is_empty() => {
+            format!("a fault holds writes up (at the prompt: {commands})")
+        }
         _ if world.is_recovering(id) => "the leader has not yet restored lost data".to_owned(),
-        _ if sender.is_some() => "writes are in flight, or wait as hints (at the prompt: advance 2s)".to_owned(),
+        _ if sender.is_some() => {
+            "writes are in flight, or wait as hints (at the prompt: advance 2s)".to_owned()
+        }
         _ => "writes were missed, and no hint is left (at the prompt: repair)".to_owned(),
     }
 }
@@ -410,7 +476,9 @@ fn observers(world: &World) -> impl Iterator<Item = (NodeId, &Agent)> {
 
 fn find_observer<'a>(world: &'a World, label: &str) -> Result<(NodeId, &'a Agent), Error> {
     let id = world.find_running(label)?;
-    observers(world).find(|(other, _)| *other == id).ok_or_else(|| Error::NodePaused { label: label.to_owned() })
+    observers(world)
+        .find(|(other, _)| *other == id)
+        .ok_or_else(|| Error::NodePaused { label: label.to_owned() })
 }
 
 fn leader_view(world: &World, id: NodeId, agent: &Agent) -> LeaderView {
@@ -420,6 +488,7 @@ fn leader_view(world: &World, id: NodeId, agent: &Agent) -> LeaderView {
 
 fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
     let is_up = |node| !world.is_down(node);
-    let value_of = |node, key: &_| world.check_interrupt().and_then(|()| world.stored_value(node, key));
+    let value_of =
+        |node, key: &_| world.check_interrupt().and_then(|()| world.stored_value(node, key));
     RingPlan::of(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
 }

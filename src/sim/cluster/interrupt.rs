@@ -35,7 +35,8 @@ impl InterruptState {
         (self.stopped_at.get(), self.polls.get())
     }
 
-    /// Returns true if the command should stop: Ctrl-C was pressed, or its [`ReplayPoint`] is reached.
+    /// Returns true if the command should stop: Ctrl-C was pressed, or its [`ReplayPoint`] is
+    /// reached.
     pub fn poll(&self, world: &World) -> bool {
         let InterruptState { planned, polls, stopped_at } = self;
         // The calls are counted, so that a replay can stop at the same one.

@@ -16,7 +16,8 @@ use crate::api::{Error, RestartReport};
 const CLOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    /// Creates a node with an empty log. A founder gets the first topology, a joiner an empty one and a contact.
+    /// Creates a node with an empty log. A founder gets the first topology, a joiner an empty one
+    /// and a contact.
     pub(crate) fn create_node(
         &mut self,
         member: &Member,
@@ -40,15 +41,20 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts the process of a node that is down or whose log has failed. It does not wait for the node to settle.
-    pub(crate) fn restart_process(&mut self, label: &str) -> Result<(NodeId, RestartReport), Error> {
+    /// Starts the process of a node that is down or whose log has failed. It does not wait for the
+    /// node to settle.
+    pub(crate) fn restart_process(
+        &mut self,
+        label: &str,
+    ) -> Result<(NodeId, RestartReport), Error> {
         let id = self.world.find(label)?;
         if self.world.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
         let was_down = self.world.is_down(id);
         if self.world.wal_error(id).is_some() {
-            // A failed log stays stopped for the life of its process, so that process has to end first.
+            // A failed log stays stopped for the life of its process, so that process has to end
+            // first.
             self.kill(label)?;
         } else if !was_down {
             return Err(Error::NodeUp { label: label.to_owned() });
@@ -58,7 +64,8 @@ impl Cluster {
             let mut config = self.world.node_config(id, label);
             // The operator sees that there is no other node, and says so.
             config.is_alone = self.world.nodes.len() == 1;
-            // An interrupted restart must change nothing, so ignore interrupts once a process has been killed.
+            // An interrupted restart must change nothing, so ignore interrupts once a process has
+            // been killed.
             if was_down {
                 config.store.wal.interrupt = Arc::clone(&self.world.interrupt);
             }
@@ -73,17 +80,21 @@ impl Cluster {
         self.observers.expect_gossip();
         let has_noticed_damage = log.set_aside.is_some() || log.lacks_end || missing.is_some();
         let is_unaware = self.world.note_restart(id, has_noticed_damage);
-        self.observers.observe(&self.world, Observation::Restarted { node: id, log: &log, is_unaware });
+        self.observers
+            .observe(&self.world, Observation::Restarted { node: id, log: &log, is_unaware });
 
         let mut notes = self.world.dir.directory.take_notes();
         notes.extend(missing);
         notes.extend(log.note(label));
         if self.world.has_lost_vote(id) {
-            let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
+            let lost_vote = "it has lost synced records. It neither votes nor serves until the \
+                             leader has restored it.";
             notes.push(format!("{label}: {lost_vote}"));
         }
         if self.world.topology.record().dead.contains(&id) {
-            notes.push(format!("the forced removal of {label} goes on, and will lose the keys that only it holds"));
+            notes.push(format!(
+                "the forced removal of {label} goes on, and will lose the keys that only it holds"
+            ));
         }
         Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))
     }
@@ -100,7 +111,8 @@ impl Cluster {
         Ok(recovered)
     }
 
-    /// Writes the virtual time to every log, at most once per interval. The next session resumes after that time.
+    /// Writes the virtual time to every log, at most once per interval. The next session resumes
+    /// after that time.
     pub(crate) fn log_clock(&mut self) {
         let now = self.world.now;
         if now.since(self.world.clock_logged) < CLOCK_INTERVAL {
@@ -114,14 +126,18 @@ impl Cluster {
     }
 }
 
-/// Makes the first running voter campaign at once. Nodes that start together have no leader to wait for.
+/// Makes the first running voter campaign at once. Nodes that start together have no leader to wait
+/// for.
 pub(super) fn hurry_election(cluster: &mut Cluster) {
-    if let Some(&first) = cluster.world.topology.record().voters.iter().find(|voter| !cluster.world.is_down(**voter)) {
+    if let Some(&first) =
+        cluster.world.topology.record().voters.iter().find(|voter| !cluster.world.is_down(**voter))
+    {
         cluster.with_node(first, Node::hurry);
     }
 }
 
-/// Creates nodes in an empty ring. Each starts with a topology that names them all, so no data has to move.
+/// Creates nodes in an empty ring. Each starts with a topology that names them all, so no data has
+/// to move.
 pub(super) fn create_founders(cluster: &mut Cluster, members: &[Member]) -> Result<(), Error> {
     let Some(last) = members.last() else { return Ok(()) };
 

@@ -38,15 +38,18 @@ pub(super) struct Observers {
 }
 
 impl Sink for Observers {
-    // Each caller names its observation. Inlined, the readers' `match`es fold to the few calls that it needs.
+    // Each caller names its observation. Inlined, the readers' `match`es fold to the few calls that
+    // it needs.
     #[inline(always)]
     fn observe(&mut self, world: &World, observation: Observation) {
         self.trace.observe(world, observation);
-        let has_held =
-            |node, key: &Key, version| self.outside.as_ref().is_some_and(|it| it.has_held(node, key, version));
+        let has_held = |node, key: &Key, version| {
+            self.outside.as_ref().is_some_and(|it| it.has_held(node, key, version))
+        };
         self.checkers.observe(world, observation, &has_held);
         self.metrics.observe(world, observation);
-        if let Observation::Receiving { .. } | Observation::Received(_) | Observation::Stepped = observation
+        if let Observation::Receiving { .. } | Observation::Received(_) | Observation::Stepped =
+            observation
             && let Some(tracer) = &mut self.storage
         {
             tracer.observe(world, observation);
@@ -93,22 +96,25 @@ impl Observers {
     #[inline(never)]
     fn tell_outside(&mut self, world: &World, observation: Observation) {
         let Some(outside) = &mut self.outside else { return };
-        let findings = outside.observe(&WorldView::new(world, &self.checkers, &self.metrics), observation);
+        let findings =
+            outside.observe(&WorldView::new(world, &self.checkers, &self.metrics), observation);
         self.checkers.report(world, findings);
     }
 }
 
 /// A checker outside this crate. It must not affect the run.
 pub trait Observer: Any + Debug + Send {
-    /// Takes an observation that the cluster's own checkers have just seen. Returns the violations that it shows.
+    /// Takes an observation that the cluster's own checkers have just seen. Returns the violations
+    /// that it shows.
     ///
-    /// The cluster keeps them with its own, so [`check`](super::Cluster::check) reports them even after the observer is gone.
+    /// The cluster keeps them with its own, so [`check`](super::Cluster::check) reports them even
+    /// after the observer is gone.
     fn observe(&mut self, world: &WorldView, observation: Observation) -> Vec<Violation>;
 
     /// Adds its checks of the present state to the report of [`check`](super::Cluster::check).
     fn check(&self, world: &WorldView, report: &mut CheckReport);
 
-    /// Returns true if `node` has ever held this version of `key`, or a newer one. A read may miss a version whose
-    /// holders are being removed by force (KV-3), and a dead node cannot be asked.
+    /// Returns true if `node` has ever held this version of `key`, or a newer one. A read may miss
+    /// a version whose holders are being removed by force (KV-3), and a dead node cannot be asked.
     fn has_held(&self, node: NodeId, key: &Key, version: Version) -> bool;
 }

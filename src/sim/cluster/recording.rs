@@ -1,4 +1,5 @@
-//! Controls the [records](super::record): the trace, the client history and the recording for the page.
+//! Controls the [records](super::record): the trace, the client history and the recording for the
+//! page.
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Key, Time};
@@ -10,7 +11,8 @@ use super::world::World;
 use crate::api::recording::RecordedEvent;
 use crate::api::{Error, Explanation, OpReport};
 
-/// Chooses what is recorded, and adds narration. It only reads the world, so it cannot change the run.
+/// Chooses what is recorded, and adds narration. It only reads the world, so it cannot change the
+/// run.
 #[derive(Debug)]
 pub struct Records<'a> {
     pub(super) world: &'a World,
@@ -18,7 +20,8 @@ pub struct Records<'a> {
 }
 
 impl Records<'_> {
-    /// Stops keeping events and latencies; the hash and the counts remain. This makes campaigns a little faster.
+    /// Stops keeping events and latencies; the hash and the counts remain. This makes campaigns a
+    /// little faster.
     pub fn keep_only_counts(&mut self) {
         self.observers.trace.keep_only_hash();
         self.observers.metrics.is_count_only = true;
@@ -34,7 +37,8 @@ impl Records<'_> {
         self.observers.recorder = Some(Box::new(Recorder::new(self.world)));
     }
 
-    /// Adds a command, a response or a lesson step to the recording. `event` is called only while recording.
+    /// Adds a command, a response or a lesson step to the recording. `event` is called only while
+    /// recording.
     pub fn narrate(&mut self, event: impl FnOnce() -> RecordedEvent) {
         if let Some(recorder) = &mut self.observers.recorder {
             recorder.narrate(self.world, event());
@@ -48,7 +52,8 @@ impl Records<'_> {
         }
     }
 
-    /// Traces the cache lookups and WAL appends of a request that has just started, for its explanation.
+    /// Traces the cache lookups and WAL appends of a request that has just started, for its
+    /// explanation.
     pub fn trace_storage(&mut self, id: OperationId, key: Key) {
         self.observers.storage = Some(Box::new(StorageTracer::new(id, key)));
     }
@@ -66,6 +71,9 @@ impl Records<'_> {
         }
         let tracer = self.observers.storage.take_if(|tracer| tracer.operation == id);
         let storage = tracer.map(|tracer| tracer.finish(self.world)).unwrap_or_default();
-        Ok(Explanation { storage, ..self.observers.trace.explain(self.world, id, key, started, reply)? })
+        Ok(Explanation {
+            storage,
+            ..self.observers.trace.explain(self.world, id, key, started, reply)?
+        })
     }
 }

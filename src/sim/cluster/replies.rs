@@ -1,7 +1,8 @@
 //! The replies that have not been collected yet.
 //!
-//! Usually the caller that started a request takes its reply. But `goto` can stop a command in mid-request. The request
-//! then continues whenever virtual time passes, and its reply is queued for the session.
+//! Usually the caller that started a request takes its reply. But `goto` can stop a command in
+//! mid-request. The request then continues whenever virtual time passes, and its reply is queued
+//! for the session.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,15 +14,16 @@ use super::history::SimHistory;
 use super::record::trace::Trace;
 use super::world::World;
 use crate::api::{
-    CopyState, Error, InFlightReport, IntentReport, KeyAction, OpReport, OperationKind, RequestSender, StoppedRequest,
-    StorageError,
+    CopyState, Error, InFlightReport, IntentReport, KeyAction, OpReport, OperationKind,
+    RequestSender, StoppedRequest, StorageError,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Replies {
     /// The replies that callers have yet to take. Boxed, because a map moves its entries.
     ready: BTreeMap<OperationId, Box<Result<OpReport, Error>>>,
-    /// The requests of stopped commands. A command leaves at most one window of them, and each has a timeout.
+    /// The requests of stopped commands. A command leaves at most one window of them, and each has
+    /// a timeout.
     in_flight: BTreeMap<OperationId, StoppedRequest>,
     /// Stopped requests that have ended since.
     ended: VecDeque<(StoppedRequest, Result<OpReport, Error>)>,
@@ -76,8 +78,13 @@ impl Replies {
             KeyAction::Change(KeyChange::Increment(_)) => OperationKind::Increment,
             _ => OperationKind::of(&client.request.op),
         };
-        let request =
-            StoppedRequest { operation, key: client.request.key.clone(), action, ttl: client.ttl, sender: None };
+        let request = StoppedRequest {
+            operation,
+            key: client.request.key.clone(),
+            action,
+            ttl: client.ttl,
+            sender: None,
+        };
         self.in_flight.insert(id, request);
         self.first_left.get_or_insert(id);
     }
@@ -111,13 +118,16 @@ impl Replies {
         let describe = |(id, request): (&OperationId, &StoppedRequest)| {
             let coordinator = world.clients.open.get(id)?.coordinator;
             let mut intents: Vec<IntentReport> = match &request.action {
-                KeyAction::Transaction(transaction) => {
-                    transaction.writes.iter().map(|(key, write)| intents_of(world, key, write)).collect()
-                }
+                KeyAction::Transaction(transaction) => transaction
+                    .writes
+                    .iter()
+                    .map(|(key, write)| intents_of(world, key, write))
+                    .collect(),
                 _ => Vec::new(),
             };
             intents.sort_by(|a, b| a.key.cmp(&b.key));
-            let is_running = world.process(coordinator).is_some_and(|process| process.node.owes_answer(*id));
+            let is_running =
+                world.process(coordinator).is_some_and(|process| process.node.owes_answer(*id));
             Some(InFlightReport {
                 operation: request.operation,
                 key: request.key.bytes().to_vec(),
@@ -137,7 +147,8 @@ impl Replies {
 }
 
 fn intents_of(world: &World, key: &Key, write: &KeyWrite) -> IntentReport {
-    let mut report = IntentReport { key: key.bytes().to_vec(), nodes: Vec::new(), down: Vec::new() };
+    let mut report =
+        IntentReport { key: key.bytes().to_vec(), nodes: Vec::new(), down: Vec::new() };
     for copy in world.copies_of(key.bytes()).unwrap_or_default() {
         if copy.state == CopyState::Unknown {
             report.down.push(copy.node);

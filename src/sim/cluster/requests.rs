@@ -1,4 +1,5 @@
-//! The client side of an operation: chooses a coordinator, registers the request and delivers the reply.
+//! The client side of an operation: chooses a coordinator, registers the request and delivers the
+//! reply.
 
 mod report;
 
@@ -21,7 +22,9 @@ use super::world::clients::{MAX_IN_FLIGHT, PendingClient};
 use super::world::event::SimEvent;
 use super::world::observation::{Observation, Sink};
 use crate::api::stats::OpStatus;
-use crate::api::{Absence, ClientsOptions, ClientsReport, Error, OpReport, RequestOptions, TransactionReport};
+use crate::api::{
+    Absence, ClientsOptions, ClientsReport, Error, OpReport, RequestOptions, TransactionReport,
+};
 
 /// The caller's requests and the simulated clients. It cannot call a node or run events.
 #[derive(Debug)]
@@ -34,7 +37,8 @@ pub struct Clients<'a> {
 }
 
 impl Clients<'_> {
-    /// Chooses the coordinator of an operation and registers its client. The flag is true if that node is paused.
+    /// Chooses the coordinator of an operation and registers its client. The flag is true if that
+    /// node is paused.
     pub(super) fn admit(
         &mut self,
         key: Key,
@@ -45,15 +49,21 @@ impl Clients<'_> {
         let is_write = op.is_write();
         let levels = self.world.config.levels;
         let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read });
-        let coordinator = choose_coordinator(self.world, &key, is_write, level, options.via.as_deref());
+        let coordinator =
+            choose_coordinator(self.world, &key, is_write, level, options.via.as_deref());
         self.observers.history.coordinator = coordinator.as_ref().ok().copied();
         let coordinator = coordinator.and_then(|node| match self.world.nodes.get(&node) {
-            Some(host) if host.in_flight >= MAX_IN_FLIGHT => Err(Error::Busy { in_flight: host.in_flight }),
+            Some(host) if host.in_flight >= MAX_IN_FLIGHT => {
+                Err(Error::Busy { in_flight: host.in_flight })
+            }
             _ => Ok(node),
         });
 
-        // A wrong name or an empty cluster is the user's mistake, and does not count as a failed operation.
-        if let Err(Error::Busy { .. } | Error::DiskFull { .. } | Error::NoQuorum { .. }) = coordinator {
+        // A wrong name or an empty cluster is the user's mistake, and does not count as a failed
+        // operation.
+        if let Err(Error::Busy { .. } | Error::DiskFull { .. } | Error::NoQuorum { .. }) =
+            coordinator
+        {
             self.world.clients.counts.issued += 1;
             self.world.clients.counts.failed += 1;
             self.observers.observe(self.world, Observation::Refused(&op));
@@ -63,13 +73,26 @@ impl Clients<'_> {
         self.world.clients.next_operation += 1;
         self.world.clients.counts.issued += 1;
 
-        let epoch =
-            self.world.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
+        let epoch = self
+            .world
+            .process(coordinator)
+            .map(|process| process.replica().topology_epoch())
+            .unwrap_or_default();
         let timeout = op.timeout(self.world.config.timeout);
-        let request =
-            ClientRequest { key, op, level, cache: options.cache, deadline: self.world.monotonic().plus(timeout) };
-        let client =
-            PendingClient { coordinator, request, ttl: options.ttl.map(Into::into), started: self.world.now, epoch };
+        let request = ClientRequest {
+            key,
+            op,
+            level,
+            cache: options.cache,
+            deadline: self.world.monotonic().plus(timeout),
+        };
+        let client = PendingClient {
+            coordinator,
+            request,
+            ttl: options.ttl.map(Into::into),
+            started: self.world.now,
+            epoch,
+        };
         self.observers.observe(self.world, Observation::Requested { id, client: &client });
         self.world.clients.open.insert(id, Box::new(client));
         if let Some(host) = self.world.nodes.get_mut(&coordinator) {
@@ -78,8 +101,12 @@ impl Clients<'_> {
 
         let is_paused = self.world.faults.is_paused(coordinator);
         if is_paused {
-            // The coordinator gets the request when it resumes, unless the client has given up by then.
-            self.world.defer(SimEvent::ClientRequest { node: coordinator, operation: id }, self.observers);
+            // The coordinator gets the request when it resumes, unless the client has given up by
+            // then.
+            self.world.defer(
+                SimEvent::ClientRequest { node: coordinator, operation: id },
+                self.observers,
+            );
             self.world.queue.schedule(self.world.now.plus(timeout), SimEvent::ClientTimeout(id));
         }
         Ok((id, is_paused))
@@ -97,23 +124,42 @@ impl Clients<'_> {
             Ok(Outcome::Found { .. }) => {
                 // A conflict is reported only once, so it must go to a report that a person sees.
                 let is_seen = !self.workload.waits_for(answer.operation);
-                Ok(read_report(self.world, &mut self.observers.checkers.acks, node, answer, started, is_seen))
+                Ok(read_report(
+                    self.world,
+                    &mut self.observers.checkers.acks,
+                    node,
+                    answer,
+                    started,
+                    is_seen,
+                ))
             }
             failed => {
                 let attempt = if answer.is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
-                let facts = CoordinatorFacts { world: self.world, changes: self.changes, coordinator: node };
+                let facts = CoordinatorFacts {
+                    world: self.world,
+                    changes: self.changes,
+                    coordinator: node,
+                };
                 Err(outcome::error(failed, attempt, node, &facts))
             }
         };
         self.finish(answer.operation, report)
     }
 
-    /// Passes the end of a transaction, or of a request that could not get past an intent, to its client.
-    pub(super) fn on_conclusion(&mut self, node: NodeId, id: OperationId, conclusion: Conclusion) -> bool {
+    /// Passes the end of a transaction, or of a request that could not get past an intent, to its
+    /// client.
+    pub(super) fn on_conclusion(
+        &mut self,
+        node: NodeId,
+        id: OperationId,
+        conclusion: Conclusion,
+    ) -> bool {
         let Some(client) = self.world.clients.open.get(&id) else { return false };
         let took = self.world.now.duration_since(client.started);
-        let facts = CoordinatorFacts { world: self.world, changes: self.changes, coordinator: node };
-        let report = conclusion.map(|values| OpReport::Committed(TransactionReport { values, took }));
+        let facts =
+            CoordinatorFacts { world: self.world, changes: self.changes, coordinator: node };
+        let report =
+            conclusion.map(|values| OpReport::Committed(TransactionReport { values, took }));
         self.finish(id, report.map_err(|error| outcome::transaction_error(error, node, &facts)))
     }
 
@@ -122,10 +168,12 @@ impl Clients<'_> {
         timeout_error(self.world, id).is_some_and(|error| self.finish(id, Err(error)))
     }
 
-    /// Counts and records an answer, and delivers it to the client. Returns false if the client has given up.
+    /// Counts and records an answer, and delivers it to the client. Returns false if the client has
+    /// given up.
     pub(super) fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) -> bool {
         let Some(client) = self.world.clients.open.remove(&id) else { return false };
-        let answer = answer.map_err(|error| self.world.with_remedy(error, Some(client.coordinator)));
+        let answer =
+            answer.map_err(|error| self.world.with_remedy(error, Some(client.coordinator)));
         let took = self.world.now.since(client.started);
         if let Some(host) = self.world.nodes.get_mut(&client.coordinator) {
             // The host may be a later one with the same id.
@@ -138,7 +186,8 @@ impl Clients<'_> {
             OpStatus::Indeterminate => counts.indeterminate += 1,
             OpStatus::Failed => counts.failed += 1,
         }
-        self.observers.observe(self.world, Observation::Answered { id, client: &client, answer: &answer });
+        self.observers
+            .observe(self.world, Observation::Answered { id, client: &client, answer: &answer });
 
         if !self.workload.on_answer(self.world, self.observers, id, &answer, took) {
             self.replies.insert(self.world, &mut self.observers.history, id, answer);
@@ -161,8 +210,9 @@ impl Clients<'_> {
     /// Starts simulated clients and returns at once. They run whenever virtual time moves.
     ///
     /// # Errors
-    /// E135 without nodes, E401 for a setting out of range, such as more than [`MAX_CLIENTS`](super::MAX_CLIENTS), E131
-    /// for values that are too large, E203 while other clients run.
+    /// E135 without nodes, E401 for a setting out of range, such as more than
+    /// [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for values that are too large, E203 while other
+    /// clients run.
     pub fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error> {
         self.workload.start(self.world, self.observers, options)
     }
@@ -173,8 +223,8 @@ impl Clients<'_> {
     }
 }
 
-/// Returns the node named by `via`, or else the first replica in the preference list that serves. A replica that is
-/// known to hang comes last.
+/// Returns the node named by `via`, or else the first replica in the preference list that serves. A
+/// replica that is known to hang comes last.
 fn choose_coordinator(
     world: &World,
     key: &Key,
@@ -190,15 +240,23 @@ fn choose_coordinator(
     }
 
     let replicas = world.topology.replicas(key.token()).as_slice();
-    let serving = || replicas.iter().filter(|id| world.nodes.get(id).is_some_and(|host| host.is_serving()));
+    let serving =
+        || replicas.iter().filter(|id| world.nodes.get(id).is_some_and(|host| host.is_serving()));
     match serving().find(|id| !world.is_known_to_hang(**id)).or_else(|| serving().next()) {
         Some(first) => Ok(*first),
         None if replicas.is_empty() => Err(Error::NoNodes),
         None => {
-            let missing =
-                replicas.iter().map(|&id| (world.label(id), why_silent(world, id, None).unwrap_or(Absence::Down)));
+            let missing = replicas
+                .iter()
+                .map(|&id| (world.label(id), why_silent(world, id, None).unwrap_or(Absence::Down)));
             let needed = level.need(replicas.len());
-            Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect(), remedy: None })
+            Err(Error::NoQuorum {
+                is_write,
+                needed,
+                reachable: 0,
+                missing: missing.collect(),
+                remedy: None,
+            })
         }
     }
 }

@@ -17,7 +17,10 @@ pub struct Rig<'a> {
 
 impl Rig<'_> {
     /// Replaces the external observer, and returns the previous one.
-    pub fn replace_observer(&mut self, observer: Option<Box<dyn Observer>>) -> Option<Box<dyn Observer>> {
+    pub fn replace_observer(
+        &mut self,
+        observer: Option<Box<dyn Observer>>,
+    ) -> Option<Box<dyn Observer>> {
         // An observed run is slow anyway, so it can afford the stricter check.
         self.observers.checkers.last_puts.keep_by_key(observer.is_some());
         std::mem::replace(&mut self.observers.outside, observer)
@@ -25,10 +28,11 @@ impl Rig<'_> {
 
     /// Cuts a node's power and corrupts its disk.
     ///
-    /// The next start rejects the disk (E101 to E107). With `recover_prefix` it keeps the intact prefix and restores
-    /// the rest from other replicas. A flipped bit in the last record passes for a torn write, but never destroys an
-    /// accepted topology that way. A backup is restored without a reboot, so only other nodes can notice it. If there
-    /// is no backup, the disk is wiped.
+    /// The next start rejects the disk (E101 to E107). With `recover_prefix` it keeps the intact
+    /// prefix and restores the rest from other replicas. A flipped bit in the last record passes
+    /// for a torn write, but never destroys an accepted topology that way. A backup is restored
+    /// without a reboot, so only other nodes can notice it. If there is no backup, the disk is
+    /// wiped.
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
@@ -50,7 +54,8 @@ impl Rig<'_> {
         self.world.corrupt_gossip(percent, self.observers);
     }
 
-    /// Sets the clocks of all hosts at once, as if they shared a machine. See [`skew`](super::Cluster::skew).
+    /// Sets the clocks of all hosts at once, as if they shared a machine. See
+    /// [`skew`](super::Cluster::skew).
     pub fn skew_all(&mut self, us: i64) {
         self.world.skew_all(us, self.observers);
     }
@@ -60,7 +65,8 @@ impl Rig<'_> {
         self.world.set_trap(trap)
     }
 
-    /// Ends the faults that `Cluster::heal` leaves on: traps, rare branches, overload and corrupt gossip.
+    /// Ends the faults that `Cluster::heal` leaves on: traps, rare branches, overload and corrupt
+    /// gossip.
     pub fn end_campaign_faults(&mut self) {
         self.world.end_campaign_faults(self.observers);
     }
@@ -75,13 +81,14 @@ impl Rig<'_> {
         self.world.fail_disk(label, failure, self.observers)
     }
 
-    /// Flips a bit in a live record of a running node. Picks only a record in which recovery would detect the
-    /// corruption, and does nothing if it finds none.
+    /// Flips a bit in a live record of a running node. Picks only a record in which recovery would
+    /// detect the corruption, and does nothing if it finds none.
     pub fn rot_record(&mut self, label: &str) -> Result<(), Error> {
         self.world.rot_record(label, self.observers)
     }
 
-    /// Lets later power losses undo directory changes that were not fsynced. Requires an in-memory disk.
+    /// Lets later power losses undo directory changes that were not fsynced. Requires an in-memory
+    /// disk.
     pub fn make_names_volatile(&mut self) {
         self.world.faults.lost_names.get_or_insert(0);
     }

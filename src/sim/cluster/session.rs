@@ -1,4 +1,5 @@
-//! Session support: interrupting commands, collecting background results, checking the state and changing settings.
+//! Session support: interrupting commands, collecting background results, checking the state and
+//! changing settings.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -18,7 +19,8 @@ use super::view::WorldView;
 use super::world::World;
 use crate::api::backend::unsupported;
 use crate::api::{
-    AdminCommand, AdminResult, CheckReport, Error, OpReport, RequestSender, Setting, SettingChange, StoppedRequest,
+    AdminCommand, AdminResult, CheckReport, Error, OpReport, RequestSender, Setting, SettingChange,
+    StoppedRequest,
 };
 
 /// What the prompt needs beyond the library API. It cannot run events.
@@ -32,9 +34,9 @@ pub struct SessionControl<'a> {
 }
 
 impl SessionControl<'_> {
-    /// Makes `flag` interrupt [`advance`](super::Cluster::advance) and admin commands. They stop between two events, so
-    /// the cluster stays consistent. Full key scans, and a restart that is still replaying its WAL, end without a
-    /// result.
+    /// Makes `flag` interrupt [`advance`](super::Cluster::advance) and admin commands. They stop
+    /// between two events, so the cluster stays consistent. Full key scans, and a restart that is
+    /// still replaying its WAL, end without a result.
     pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
         self.world.interrupt = flag;
     }
@@ -49,7 +51,8 @@ impl SessionControl<'_> {
         }
     }
 
-    /// Returns the poll at which the last command was interrupted, if it was, and its number of polls.
+    /// Returns the poll at which the last command was interrupted, if it was, and its number of
+    /// polls.
     pub fn stopped(&self) -> (Option<u64>, u64) {
         self.interrupt.stopped()
     }
@@ -59,7 +62,8 @@ impl SessionControl<'_> {
         self.replies.set_sender_of_left_requests(sender);
     }
 
-    /// Takes the oldest request that `goto` left in flight and that has finished since, with its reply.
+    /// Takes the oldest request that `goto` left in flight and that has finished since, with its
+    /// reply.
     pub fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)> {
         self.replies.take_ended()
     }
@@ -73,11 +77,13 @@ impl SessionControl<'_> {
     pub fn take_restores(&mut self) -> Vec<String> {
         let tasks = self.changes.take_tasks().into_iter();
         let complete = tasks.filter(|(_, outcome)| matches!(outcome, ChangeOutcome::Complete(_)));
-        complete.filter_map(|(task, outcome)| settle::task_note(self.world, task, &outcome)).collect()
+        complete
+            .filter_map(|(task, outcome)| settle::task_note(self.world, task, &outcome))
+            .collect()
     }
 
-    /// Like [`check`](super::Cluster::check), but returns `None` after an interrupt. If the logs are large, it calls
-    /// `progress` with the percent done.
+    /// Like [`check`](super::Cluster::check), but returns `None` after an interrupt. If the logs
+    /// are large, it calls `progress` with the percent done.
     pub fn check_with_progress(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport> {
         let is_long = self.world.log_bytes() > LONG_CHECK_BYTES;
         check_state(self.world, self.changes, self.observers, &mut |percent| {
@@ -90,18 +96,21 @@ impl SessionControl<'_> {
 
     /// Fsyncs the real files, unless the policy is `never`. The REPL calls this before each prompt.
     ///
-    /// This fsync is invisible to the nodes, so a simulated power loss still discards their unsynced bytes.
+    /// This fsync is invisible to the nodes, so a simulated power loss still discards their
+    /// unsynced bytes.
     pub fn sync_host(&mut self) -> Result<(), Error> {
         self.world.sync_host()
     }
 
     /// Changes a setting. Those of the queues have no effect without a capacity.
     ///
-    /// A change applies at once to every node that is up, even if paused, and to nodes that start later. Requests in
-    /// flight keep their timeout and hedge delay, and queued requests stay queued.
+    /// A change applies at once to every node that is up, even if paused, and to nodes that start
+    /// later. Requests in flight keep their timeout and hedge delay, and queued requests stay
+    /// queued.
     ///
     /// # Errors
-    /// E147 for the virtual nodes, and the error of a real disk that cannot be synced. The setting stays as it was.
+    /// E147 for the virtual nodes, and the error of a real disk that cannot be synced. The setting
+    /// stays as it was.
     pub fn configure(&mut self, setting: Setting) -> Result<SettingChange, Error> {
         let mut change = SettingChange::new(self.world.config.setting(setting.name()), setting);
         if change.old == setting {
@@ -121,15 +130,26 @@ impl SessionControl<'_> {
             Setting::Sync(policy) => change.notes = set_sync(self.world, policy)?,
             Setting::Capacity(None) => {
                 if config.capacity.take().is_some_and(|old| old != Capacity::new(old.rate)) {
-                    change.notes.push("the other settings of busy nodes have their defaults again.".to_owned());
+                    change.notes.push(
+                        "the other settings of busy nodes have their defaults again.".to_owned(),
+                    );
                 }
             }
-            Setting::Capacity(Some(rate)) => config.capacity.get_or_insert(Capacity::new(rate)).rate = rate,
-            Setting::Queue(queue) => config.capacity = config.capacity.map(|old| Capacity { queue, ..old }),
-            Setting::Shed(shed) => config.capacity = config.capacity.map(|old| Capacity { shed, ..old }),
+            Setting::Capacity(Some(rate)) => {
+                config.capacity.get_or_insert(Capacity::new(rate)).rate = rate
+            }
+            Setting::Queue(queue) => {
+                config.capacity = config.capacity.map(|old| Capacity { queue, ..old })
+            }
+            Setting::Shed(shed) => {
+                config.capacity = config.capacity.map(|old| Capacity { shed, ..old })
+            }
             Setting::Hedge(hedge) => {
                 config.hedge = hedge;
-                nodes.values_mut().filter_map(|host| host.node_mut()).for_each(|node| node.set_hedge(hedge));
+                nodes
+                    .values_mut()
+                    .filter_map(|host| host.node_mut())
+                    .for_each(|node| node.set_hedge(hedge));
             }
             Setting::Timeout(timeout) => config.timeout = timeout,
             Setting::Vnodes(_) => return Err(unsupported("a change of the virtual nodes")),
@@ -142,7 +162,8 @@ impl SessionControl<'_> {
     }
 }
 
-/// Syncs the log of each node that is up, and changes the policy. Returns a note on the logs that could not be synced.
+/// Syncs the log of each node that is up, and changes the policy. Returns a note on the logs that
+/// could not be synced.
 fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error> {
     // Under `never`, nothing would bring the earlier writes to the real disk any more.
     world.sync_host()?;
@@ -152,7 +173,8 @@ fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error>
     for id in world.ids_where(|_, _| true) {
         let label = world.label(id);
         let boot = world.dir.boot_id(&label);
-        if world.process_mut(id).is_none_or(|process| process.node.set_sync(policy, boot).is_err()) {
+        if world.process_mut(id).is_none_or(|process| process.node.set_sync(policy, boot).is_err())
+        {
             unsynced.push(label);
         }
     }
@@ -160,7 +182,9 @@ fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error>
         return Ok(Vec::new());
     }
     let nodes = unsynced.join(", ");
-    Ok(vec![format!("the logs were synced first, except on {nodes}: down or failed. A restart syncs them.")])
+    Ok(vec![format!(
+        "the logs were synced first, except on {nodes}: down or failed. A restart syncs them."
+    )])
 }
 
 /// Runs a [`StateCheck`], and lets the outside observer add to its report.

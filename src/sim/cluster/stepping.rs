@@ -1,4 +1,5 @@
-//! The loops around [`Cluster::step`]: each runs events until a time, a reply or a command's [effects](super::effects).
+//! The loops around [`Cluster::step`]: each runs events until a time, a reply or a command's
+//! [effects](super::effects).
 
 use std::task::Poll;
 
@@ -16,7 +17,8 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 /// The polling interval for unfinished work. Each poll visits all nodes.
 const POLL_EVERY: Duration = Duration::MILLISECOND;
 
-/// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not keep that.
+/// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not
+/// keep that.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {
@@ -25,7 +27,9 @@ impl Cluster {
         loop {
             match poll(self) {
                 Poll::Ready(result) => return result,
-                Poll::Pending => assert!(self.step(), "a pending request has a timer or a message in the queue"),
+                Poll::Pending => {
+                    assert!(self.step(), "a pending request has a timer or a message in the queue")
+                }
             }
         }
     }
@@ -36,11 +40,16 @@ impl Cluster {
         self.run_until(|cluster| cluster.take_answer(id).map_or(Poll::Pending, Poll::Ready))
     }
 
-    /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event. An interrupt stops both.
+    /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event. An
+    /// interrupt stops both.
     #[doc(hidden)]
     pub fn advance_with_progress(&mut self, duration: Duration, mut progress: impl FnMut(Time)) {
         let end = self.world.now.plus(duration);
-        let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned { end.min(at) } else { end };
+        let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned {
+            end.min(at)
+        } else {
+            end
+        };
         while self.world.has_event_by(until) {
             if self.is_interrupted() {
                 self.log_clock();
@@ -55,8 +64,9 @@ impl Cluster {
         self.log_clock();
     }
 
-    /// Advances virtual time to `until`, ignoring interrupts. Any number of parts followed by `advance(Duration::ZERO)`
-    /// give the same event hash as one [`advance`](Cluster::advance). A time in the past changes nothing.
+    /// Advances virtual time to `until`, ignoring interrupts. Any number of parts followed by
+    /// `advance(Duration::ZERO)` give the same event hash as one [`advance`](Cluster::advance). A
+    /// time in the past changes nothing.
     #[doc(hidden)]
     pub fn advance_part(&mut self, until: Time) {
         while self.world.has_event_by(until) {
@@ -66,8 +76,8 @@ impl Cluster {
         self.world.now = self.world.now.max(until);
     }
 
-    /// Runs the next event, unless the command must stop earlier, in which case the clock moves to the stop time.
-    /// Returns true if an event ran.
+    /// Runs the next event, unless the command must stop earlier, in which case the clock moves to
+    /// the stop time. Returns true if an event ran.
     pub(super) fn step_until_stop(&mut self) -> bool {
         if let Some(ReplayPoint::Time(at)) = self.interrupt.planned
             && !self.world.has_event_by(at)
@@ -82,13 +92,14 @@ impl Cluster {
         self.world.has_event_by(deadline) && self.step_until_stop()
     }
 
-    /// Returns true if the running command should stop: the flag is set, or its [`ReplayPoint`] is reached.
+    /// Returns true if the running command should stop: the flag is set, or its [`ReplayPoint`] is
+    /// reached.
     pub(crate) fn is_interrupted(&self) -> bool {
         self.interrupt.poll(&self.world)
     }
 
-    /// Runs a command up to its first wait, and lets it continue in the background. Unlike an interrupt, this does not
-    /// cut short the work before that wait, such as WAL replay.
+    /// Runs a command up to its first wait, and lets it continue in the background. Unlike an
+    /// interrupt, this does not cut short the work before that wait, such as WAL replay.
     #[doc(hidden)]
     pub fn without_waiting<T>(&mut self, command: impl FnOnce(&mut Cluster) -> T) -> T {
         let planned = self.interrupt.planned.replace(ReplayPoint::Poll(0));
@@ -109,19 +120,23 @@ impl Cluster {
                 break;
             }
         }
-        self.inspect().last_events((self.observers.trace.total() - before) as usize, None, None).unwrap_or_default()
+        self.inspect()
+            .last_events((self.observers.trace.total() - before) as usize, None, None)
+            .unwrap_or_default()
     }
 
     /// Runs events until the current operations have heard from all their replicas or timed out.
     #[doc(hidden)]
     pub fn finish_operations(&mut self) {
         let running = |cluster: &Cluster| {
-            let processes = cluster.world.processes().filter(|(id, _)| cluster.world.is_responsive(*id));
+            let processes =
+                cluster.world.processes().filter(|(id, _)| cluster.world.is_responsive(*id));
             let operations = processes.flat_map(|(_, process)| process.node.operations());
             operations.filter(|operation| *operation != OperationId::BACKGROUND).collect::<Vec<_>>()
         };
 
-        // Operations that start later are not waited for. Simulated clients would keep starting new ones.
+        // Operations that start later are not waited for. Simulated clients would keep starting new
+        // ones.
         let newest = running(self).into_iter().max();
         while running(self).into_iter().any(|operation| Some(operation) <= newest) {
             if !self.step_until_stop() {
@@ -130,8 +145,8 @@ impl Cluster {
         }
     }
 
-    /// Stops the simulated clients from sending, and runs events until their last request has finished. An
-    /// interrupt ends only that wait. Returns false if no clients are running.
+    /// Stops the simulated clients from sending, and runs events until their last request has
+    /// finished. An interrupt ends only that wait. Returns false if no clients are running.
     #[doc(hidden)]
     pub fn stop_clients(&mut self) -> bool {
         let were_running = self.workload.is_running();
@@ -144,8 +159,8 @@ impl Cluster {
     }
 
     /// Waits up to ten virtual seconds for the direct effects since
-    /// [`begin_command`](super::SessionControl::begin_command). Before the first command, waits for the cluster to
-    /// start up.
+    /// [`begin_command`](super::SessionControl::begin_command). Before the first command, waits for
+    /// the cluster to start up.
     #[doc(hidden)]
     pub fn await_effects(&mut self) {
         let Effects { needs_gossip, needs_leader, .. } =
@@ -153,11 +168,18 @@ impl Cluster {
         let deadline = self.world.now.plus(MAX_WAIT);
 
         let awaits_replica = |Cluster { world, observers, workload, .. }: &Cluster| {
-            observers.effects.as_ref().is_some_and(|effects| effects.awaits_replica(world, workload.is_running()))
+            observers
+                .effects
+                .as_ref()
+                .is_some_and(|effects| effects.awaits_replica(world, workload.is_running()))
         };
         // Like the wait for the client's answer, this short one ignores Ctrl-C.
         while awaits_replica(self) && self.step_before(deadline) {}
-        while needs_leader && is_electing(&self.world) && !self.is_interrupted() && self.step_before(deadline) {}
+        while needs_leader
+            && is_electing(&self.world)
+            && !self.is_interrupted()
+            && self.step_before(deadline)
+        {}
 
         // A search takes O(nodes²), so it is not repeated after each event.
         while needs_gossip && let Some((observer, node)) = find_misjudged(&self.world) {
@@ -169,21 +191,25 @@ impl Cluster {
         }
     }
 
-    /// Stops the clients, gives requests, hints and a ring change up to ten virtual seconds to finish, and runs the
-    /// compactions that are due. An interrupt skips the rest. Call [`Cluster::close`] afterwards in any case.
+    /// Stops the clients, gives requests, hints and a ring change up to ten virtual seconds to
+    /// finish, and runs the compactions that are due. An interrupt skips the rest. Call
+    /// [`Cluster::close`] afterwards in any case.
     ///
     /// # Errors
     /// A real disk has failed meanwhile, so `close` cannot fsync its WAL.
     #[doc(hidden)]
     pub fn shut_down(&mut self) -> Result<(), Error> {
-        let healthy = self.world.ids_where(|id, _| self.world.is_responsive(id) && self.world.is_readable(id));
+        let healthy = self
+            .world
+            .ids_where(|id, _| self.world.is_responsive(id) && self.world.is_readable(id));
         let deadline = self.world.now.plus(MAX_WAIT);
         self.workload.end_arrivals(&mut self.world);
         while self.has_unfinished_work() && self.world.now < deadline && !self.is_interrupted() {
             self.advance_part(self.world.now.plus(POLL_EVERY));
         }
 
-        // Injected faults end with the session. They must not keep the real files from being synced.
+        // Injected faults end with the session. They must not keep the real files from being
+        // synced.
         self.heal(HealScope::Disk);
         for store in healthy.iter().filter_map(|id| self.world.store(*id)) {
             // A failed compaction leaves the log as it was, or stops it.
@@ -192,7 +218,9 @@ impl Cluster {
 
         // A log on a full disk has synced what it acknowledged.
         let failed = healthy.into_iter().filter(|id| self.world.has_real_disk_failure(*id));
-        let error = failed.filter_map(|id| self.world.wal_error(id)).find(|it| it.code() != ErrorCode::DiskFull);
+        let error = failed
+            .filter_map(|id| self.world.wal_error(id))
+            .find(|it| it.code() != ErrorCode::DiskFull);
         error.map_or(Ok(()), |error| Err(error.into()))
     }
 
@@ -200,8 +228,11 @@ impl Cluster {
         let world = &self.world;
         let mut running = world.processes().filter(|(id, _)| world.is_responsive(*id));
         let has_work = running.any(|(id, process)| {
-            let can_take = |to| world.is_responsive(to) && world.is_readable(to) && !world.are_partitioned(id, to);
-            process.node.operations().next().is_some() || process.node.hints().targets().any(can_take)
+            let can_take = |to| {
+                world.is_responsive(to) && world.is_readable(to) && !world.are_partitioned(id, to)
+            };
+            process.node.operations().next().is_some()
+                || process.node.hints().targets().any(can_take)
         });
         let is_changing = !self.changes.is_idle() && self.changes.blocked(world).is_none();
         has_work || is_changing || self.workload.is_running() || !world.clients.open.is_empty()

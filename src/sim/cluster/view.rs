@@ -1,7 +1,7 @@
 //! Read access to the simulated world for code outside this crate.
 //!
-//! Caveat: stores and replicas lock internally, so even their mutating methods take `&self`. An observer must not call
-//! them, although its tests do so to plant faults.
+//! Caveat: stores and replicas lock internally, so even their mutating methods take `&self`. An
+//! observer must not call them, although its tests do so to plant faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,9 +28,11 @@ use super::{ClusterConfig, TestOptions};
 use crate::api::latency::Latency;
 use crate::api::{Fault, OperationCounts, QueueCounts, StoredKeys};
 
-/// A read-only view of the world, and of what the cluster's own checkers know. It shows more than any node sees.
+/// A read-only view of the world, and of what the cluster's own checkers know. It shows more than
+/// any node sees.
 ///
-/// A test may overwrite the fields of its copy to feed a checker false data. The world is unaffected.
+/// A test may overwrite the fields of its copy to feed a checker false data. The world is
+/// unaffected.
 #[derive(Clone, Copy)]
 pub struct WorldView<'a> {
     /// The virtual time.
@@ -48,9 +50,22 @@ pub struct WorldView<'a> {
 }
 
 impl<'a> WorldView<'a> {
-    pub(super) fn new(world: &'a World, checkers: &'a Checkers, metrics: &'a Metrics) -> WorldView<'a> {
+    pub(super) fn new(
+        world: &'a World,
+        checkers: &'a Checkers,
+        metrics: &'a Metrics,
+    ) -> WorldView<'a> {
         let World { now, config, test_options, topology, .. } = world;
-        WorldView { now: *now, config, test_options, topology, acks: &checkers.acks, world, checkers, metrics }
+        WorldView {
+            now: *now,
+            config,
+            test_options,
+            topology,
+            acks: &checkers.acks,
+            world,
+            checkers,
+            metrics,
+        }
     }
 }
 
@@ -140,7 +155,8 @@ impl<'a> WorldView<'a> {
         self.world.is_recovering(node)
     }
 
-    /// Returns true if a node is up, has the newest topology, and has nothing to hand over or to restore.
+    /// Returns true if a node is up, has the newest topology, and has nothing to hand over or to
+    /// restore.
     pub fn is_settled(&self, node: NodeId) -> bool {
         self.world.is_settled(node)
     }
@@ -218,7 +234,8 @@ impl<'a> WorldView<'a> {
         self.world.terms_led
     }
 
-    /// Returns true if a node is up but neither votes nor serves, because it has lost synced records.
+    /// Returns true if a node is up but neither votes nor serves, because it has lost synced
+    /// records.
     pub fn has_lost_vote(&self, node: NodeId) -> bool {
         self.world.has_lost_vote(node)
     }
@@ -241,12 +258,14 @@ impl<'a> WorldView<'a> {
         self.world.version_at(node, key)
     }
 
-    /// Returns the version of `key` on a running node, and whether it is in the WAL rather than only staged.
+    /// Returns the version of `key` on a running node, and whether it is in the WAL rather than
+    /// only staged.
     pub fn held_of(&self, node: NodeId, key: &Key) -> Option<(Version, bool)> {
         self.world.held_of(node, key)
     }
 
-    /// Returns the entry of `key` on a node; `None` if the node cannot read it, or has only staged it.
+    /// Returns the entry of `key` on a node; `None` if the node cannot read it, or has only staged
+    /// it.
     pub fn entry_at(&self, node: NodeId, key: &Key) -> Option<Option<Entry>> {
         self.world.entry_at(node, key)
     }
@@ -256,7 +275,8 @@ impl<'a> WorldView<'a> {
         self.world.versions_at(node)
     }
 
-    /// Returns the newest version of each key on the nodes that are up and not `leaving`, including tombstones.
+    /// Returns the newest version of each key on the nodes that are up and not `leaving`, including
+    /// tombstones.
     pub fn newest_versions(&self, leaving: &[NodeId]) -> BTreeMap<Key, Version> {
         self.world.newest_versions(leaving)
     }
@@ -266,17 +286,20 @@ impl<'a> WorldView<'a> {
         self.world.newest
     }
 
-    /// Returns at most `limit` keys after `after` with their newest versions, and true if there are more.
+    /// Returns at most `limit` keys after `after` with their newest versions, and true if there are
+    /// more.
     pub fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
         self.world.list(after, limit)
     }
 
-    /// Returns true if `node` is gaining `key` according to its own topology, and copying has not finished.
+    /// Returns true if `node` is gaining `key` according to its own topology, and copying has not
+    /// finished.
     pub fn is_new_owner(&self, node: NodeId, key: &Key) -> bool {
         self.world.is_new_owner(node, key)
     }
 
-    /// Returns true if `node` lost a version in a power loss, or will lose it to corruption at its next start.
+    /// Returns true if `node` lost a version in a power loss, or will lose it to corruption at its
+    /// next start.
     pub fn may_have_lost(&self, node: NodeId, key: &Key, version: Version) -> bool {
         self.acks.may_have_lost(self.world, node, key, version)
     }
@@ -299,7 +322,8 @@ impl<'a> WorldView<'a> {
         self.world.wal_error(node)
     }
 
-    /// Returns the data, the promises and the incarnation that a node would find if its power failed now. It is slow.
+    /// Returns the data, the promises and the incarnation that a node would find if its power
+    /// failed now. It is slow.
     pub fn after_power_loss(&self, node: NodeId) -> Option<(Store, VoterPromises, u64)> {
         disks::after_power_loss(self.world, node)
     }
@@ -377,7 +401,8 @@ impl<'a> WorldView<'a> {
         self.world.is_trap_pending()
     }
 
-    /// Returns the time since which the network has been reliable and no slow commit has run; `None` during a fault.
+    /// Returns the time since which the network has been reliable and no slow commit has run;
+    /// `None` during a fault.
     pub fn network_sound_since(&self) -> Option<Time> {
         self.world.network_sound_since()
     }
@@ -426,7 +451,8 @@ impl<'a> WorldView<'a> {
         self.world.faults.lost_names.unwrap_or(0)
     }
 
-    /// Returns the number of messages that were held until their receivers had entered a later term.
+    /// Returns the number of messages that were held until their receivers had entered a later
+    /// term.
     pub fn released_by_term(&self) -> u64 {
         self.world.faults.released_by_term
     }
@@ -469,7 +495,8 @@ impl<'a> WorldView<'a> {
         self.world.down_nodes()
     }
 
-    /// Returns the keys whose newest version has a visible value, and the number of copies on each node.
+    /// Returns the keys whose newest version has a visible value, and the number of copies on each
+    /// node.
     pub fn stored_keys(&self) -> StoredKeys {
         self.world.stored_keys()
     }

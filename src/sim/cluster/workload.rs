@@ -1,15 +1,18 @@
 //! Simulated clients that read and write in the background while other commands run.
 //!
-//! [`Workload`] generates the requests and retries, and this module schedules them in virtual time. Each attempt goes
-//! to a random serving node and costs a network round trip. An attempt ends at the cluster's timeout, but its requests
-//! stay queued. The clients have their own random stream, so they do not disturb the network's.
+//! [`Workload`] generates the requests and retries, and this module schedules them in virtual time.
+//! Each attempt goes to a random serving node and costs a network round trip. An attempt ends at
+//! the cluster's timeout, but its requests stay queued. The clients have their own random stream,
+//! so they do not disturb the network's.
 //!
-//! A read is stale if it misses a write that was acknowledged before the read began, according to the
-//! [ack history](super::check::ack_history). That cannot happen with quorum reads and writes, but it can at level ONE.
+//! A read is stale if it misses a write that was acknowledged before the read began, according to
+//! the [ack history](super::check::ack_history). That cannot happen with quorum reads and writes,
+//! but it can at level ONE.
 //!
-//! Caveats: a read begins when its coordinator receives it, and a write is acknowledged when its coordinator replies.
-//! Missing a write that power losses erased from all replicas does not count as stale. The total rate is capped at
-//! 100,000 requests per virtual second, so that a thousand clients run in roughly real time.
+//! Caveats: a read begins when its coordinator receives it, and a write is acknowledged when its
+//! coordinator replies. Missing a write that power losses erased from all replicas does not count
+//! as stale. The total rate is capped at 100,000 requests per virtual second, so that a thousand
+//! clients run in roughly real time.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +29,8 @@ use super::world::observation::{Observation, Sink};
 use super::world::queue::EventId;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
-    ClientsOptions, ClientsReport, Error, KeyAction, KeyRequest, Load, MAX_RATE, NodeUtilisation, OpReport,
-    RequestOptions,
+    ClientsOptions, ClientsReport, Error, KeyAction, KeyRequest, Load, MAX_RATE, NodeUtilisation,
+    OpReport, RequestOptions,
 };
 
 /// The least average time between two requests of all clients together.
@@ -108,12 +111,17 @@ impl WorkloadState {
             busiest: None,
         });
         if options.every.is_some() {
-            observers.faults.insert(FaultLog::new(world.now)).update(world.now, world.disturbances());
+            observers
+                .faults
+                .insert(FaultLog::new(world.now))
+                .update(world.now, world.disturbances());
         }
 
         clients.schedule_interval_end(world);
         match options.load {
-            Load::Clients(count) => (0..count).for_each(|_| clients.schedule(world, world.now, None)),
+            Load::Clients(count) => {
+                (0..count).for_each(|_| clients.schedule(world, world.now, None))
+            }
             Load::Rate(rate) => clients.schedule_arrival(world, rate),
         }
         let until = Some(world.now.plus(options.duration));
@@ -135,7 +143,8 @@ impl WorkloadState {
         self.runs
     }
 
-    /// Returns the successes per second of the last run that has ended, unless it is one of the first `earlier_runs`.
+    /// Returns the successes per second of the last run that has ended, unless it is one of the
+    /// first `earlier_runs`.
     pub fn goodput_after(&self, earlier_runs: u64) -> Option<f64> {
         self.last_goodput.filter(|(run, _)| *run > earlier_runs).map(|(_, goodput)| goodput)
     }
@@ -149,7 +158,8 @@ impl WorkloadState {
         }
     }
 
-    /// Prepares the next attempt of `request`, or of a new request if there is none. Returns `None` if the run is over.
+    /// Prepares the next attempt of `request`, or of a new request if there is none. Returns `None`
+    /// if the run is over.
     pub(super) fn next_attempt(
         &mut self,
         world: &mut World,
@@ -172,17 +182,25 @@ impl WorkloadState {
         };
 
         let (key, action) = clients.workload.attempt(&request);
-        let key = clients.existing_keys.get(request.key as usize).map_or_else(|| Key::new(key), Key::new);
+        let key =
+            clients.existing_keys.get(request.key as usize).map_or_else(|| Key::new(key), Key::new);
         let is_read = matches!(action, KeyAction::Get);
 
         let mut serving = world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
         serving.retain(|node| !world.is_known_to_hang(*node));
         let index = clients.rng.below(serving.len().max(1) as u64) as usize;
-        // If the list is empty, the request names no coordinator, and the cluster chooses one or refuses it.
+        // If the list is empty, the request names no coordinator, and the cluster chooses one or
+        // refuses it.
         let node = serving.get(index).copied();
-        let travel = node.map_or(Duration::ZERO, |node| world.network.round_trip(node, &mut clients.rng));
+        let travel =
+            node.map_or(Duration::ZERO, |node| world.network.round_trip(node, &mut clients.rng));
         let via = node.map(|node| world.label(node));
-        let options = RequestOptions { level: clients.workload.options.level, via, ttl: None, cache: CacheMode::Fill };
+        let options = RequestOptions {
+            level: clients.workload.options.level,
+            via,
+            ttl: None,
+            cache: CacheMode::Fill,
+        };
 
         let due = key.clone().ok().filter(|_| is_read);
         let due = due.and_then(|key| acks.due(&key).map(|newest| (key, newest)));
@@ -201,9 +219,13 @@ impl WorkloadState {
         let Some(clients) = &mut self.running else { return };
         match started {
             Ok(id) => drop(clients.waiting.insert(id, attempt)),
-            Err(error) => {
-                clients.on_answer(world, observers, attempt.request, Err(&error), (world.now, PAUSE_AFTER_REFUSAL))
-            }
+            Err(error) => clients.on_answer(
+                world,
+                observers,
+                attempt.request,
+                Err(&error),
+                (world.now, PAUSE_AFTER_REFUSAL),
+            ),
         }
     }
 
@@ -217,7 +239,9 @@ impl WorkloadState {
         took: Duration,
     ) -> bool {
         let Some(clients) = &mut self.running else { return false };
-        let Some(Attempt { request, due, travel }) = clients.waiting.remove(&id) else { return false };
+        let Some(Attempt { request, due, travel }) = clients.waiting.remove(&id) else {
+            return false;
+        };
 
         if let Some((key, newest)) = due
             && let Ok(OpReport::Read(report)) = answer
@@ -236,7 +260,8 @@ impl WorkloadState {
 
     /// Delivers the report of the clients, if they have nothing left to do.
     pub(super) fn end_if_idle(&mut self, world: &mut World, observers: &mut Observers) {
-        let is_idle = |clients: &mut SimulatedClients| clients.turns == 0 && clients.waiting.is_empty();
+        let is_idle =
+            |clients: &mut SimulatedClients| clients.turns == 0 && clients.waiting.is_empty();
         let Some(mut clients) = self.running.take_if(is_idle) else { return };
         observers.observe(world, Observation::Clients { until: None });
         // A run that was stopped, or has loaded all keys, ends within an interval.
@@ -266,7 +291,8 @@ struct SimulatedClients {
     existing_keys: Vec<Vec<u8>>,
     rng: Rng,
     waiting: BTreeMap<OperationId, Attempt>,
-    /// The number of turns that are scheduled. The run ends when there is none, and no attempt waits.
+    /// The number of turns that are scheduled. The run ends when there is none, and no attempt
+    /// waits.
     turns: usize,
     stale: u64,
     write_backs: u64,
@@ -298,11 +324,13 @@ struct WorkDone {
 
 impl WorkDone {
     fn of(world: &World) -> WorkDone {
-        let busy = world.nodes.iter().map(|(id, host)| (*id, host.queue.busy_time(world.now))).collect();
+        let busy =
+            world.nodes.iter().map(|(id, host)| (*id, host.queue.busy_time(world.now))).collect();
         WorkDone { at: world.now, busy }
     }
 
-    /// Returns the node that has worked the most since then; among equals, the one with the longest queue.
+    /// Returns the node that has worked the most since then; among equals, the one with the longest
+    /// queue.
     fn busiest_since(&self, world: &World) -> Option<NodeUtilisation> {
         world.config.capacity?;
         let work = world.nodes.iter().rev().map(|(id, host)| {
@@ -310,8 +338,13 @@ impl WorkDone {
             (host.queue.busy_time(world.now).minus(before), host)
         });
         let (busy, host) = work.max_by_key(|(busy, host)| (*busy, host.queue.len()))?;
-        let utilisation = busy.as_micros() as f64 / world.now.since(self.at).as_micros().max(1) as f64;
-        Some(NodeUtilisation { node: host.label.to_string(), utilisation, queue: host.queue.len() as u64 })
+        let utilisation =
+            busy.as_micros() as f64 / world.now.since(self.at).as_micros().max(1) as f64;
+        Some(NodeUtilisation {
+            node: host.label.to_string(),
+            utilisation,
+            queue: host.queue.len() as u64,
+        })
     }
 }
 
@@ -329,18 +362,21 @@ impl SimulatedClients {
     }
 
     fn schedule_interval_end(&mut self, world: &mut World) {
-        let end = self.workload.interval_end().map_or(Time::NEVER, |end| self.workload.started.plus(end));
+        let end =
+            self.workload.interval_end().map_or(Time::NEVER, |end| self.workload.started.plus(end));
         world.queue.reset(&mut self.timer, end, SimEvent::ClientInterval);
     }
 
     fn end_interval(&mut self, world: &World) {
-        let busiest = std::mem::replace(&mut self.work_at_interval, WorkDone::of(world)).busiest_since(world);
+        let busiest =
+            std::mem::replace(&mut self.work_at_interval, WorkDone::of(world)).busiest_since(world);
         self.workload.end_interval(world.now.since(self.workload.started), busiest);
         self.busiest = self.work_at_start.busiest_since(world);
     }
 
-    /// Takes the answer to an attempt that `began` at the coordinator, and schedules what follows. The client has the
-    /// answer after `travel`: the way back of this attempt and the way there of the next take one round trip.
+    /// Takes the answer to an attempt that `began` at the coordinator, and schedules what follows.
+    /// The client has the answer after `travel`: the way back of this attempt and the way there of
+    /// the next take one round trip.
     fn on_answer(
         &mut self,
         world: &mut World,

@@ -1,7 +1,8 @@
-//! The simulated world: hosts with their nodes and disks, the network, the waiting clients, and the event queue.
+//! The simulated world: hosts with their nodes and disks, the network, the waiting clients, and the
+//! event queue.
 //!
-//! The world reports what happens to a [`Sink`](observation::Sink), so it does not depend on checkers or recorders.
-//! This file holds its state, clocks and common lookups.
+//! The world reports what happens to a [`Sink`](observation::Sink), so it does not depend on
+//! checkers or recorders. This file holds its state, clocks and common lookups.
 
 pub(super) mod capacity;
 pub mod clients;
@@ -47,19 +48,23 @@ use self::queue::EventQueue;
 use crate::api::recording::Label;
 use crate::api::{Absence, Error, QueueCounts};
 
-/// The lead of monotonic clocks over all other clocks. It exposes a node that confuses the two kinds.
+/// The lead of monotonic clocks over all other clocks. It exposes a node that confuses the two
+/// kinds.
 pub(crate) const BOOTED_BEFORE: Duration = Duration::from_secs(1_000);
 
 /// The state of a cluster at one moment.
 ///
 /// # Invariants
 /// - `now` never decreases. Only a played event, an advance and the opening of a directory move it.
-/// - Events are played in the order of their times, and in the order of scheduling if the times are equal.
+/// - Events are played in the order of their times, and in the order of scheduling if the times are
+///   equal.
 /// - Every host in `nodes` has an entry in `labels`, and that entry stays when the host is removed.
-/// - `newest`, `terms_led` and `last_message` never decrease. `ready_term` does: it goes back when later
-///   leaders may have earlier terms, as when the only node has lost its log.
-/// - A client gets at most one answer: the answer takes it out of `clients`, and a later one is dropped.
-/// - All randomness comes from `streams`, one stream for each purpose, so a draw for one purpose shifts no other.
+/// - `newest`, `terms_led` and `last_message` never decrease. `ready_term` does: it goes back when
+///   later leaders may have earlier terms, as when the only node has lost its log.
+/// - A client gets at most one answer: the answer takes it out of `clients`, and a later one is
+///   dropped.
+/// - All randomness comes from `streams`, one stream for each purpose, so a draw for one purpose
+///   shifts no other.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) config: ClusterConfig,
@@ -96,7 +101,8 @@ pub(crate) struct World {
     crash_rng: Rng,
     /// The time of the newest clock record in the logs.
     pub(crate) clock_logged: Time,
-    /// The newest time and term in the logs, if the cluster was opened from them. They tell its sessions apart.
+    /// The newest time and term in the logs, if the cluster was opened from them. They tell its
+    /// sessions apart.
     pub(crate) reopened_after: Option<(Time, u64)>,
     /// The flag that Ctrl-C sets.
     pub(crate) interrupt: Arc<AtomicBool>,
@@ -139,9 +145,14 @@ impl World {
         }
     }
 
-    /// Fails after an interrupt. It is for work that changes nothing, because a replay would not stop at the same point.
+    /// Fails after an interrupt. It is for work that changes nothing, because a replay would not
+    /// stop at the same point.
     pub(crate) fn check_interrupt(&self) -> Result<(), Error> {
-        if self.interrupt.load(Ordering::Relaxed) { Err(StorageError::Interrupted.into()) } else { Ok(()) }
+        if self.interrupt.load(Ordering::Relaxed) {
+            Err(StorageError::Interrupted.into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the labels of all nodes, sorted.
@@ -176,11 +187,14 @@ impl World {
         if self.is_down(id) { Err(Error::NodeDown { label: label.to_owned() }) } else { Ok(id) }
     }
 
-    /// Resolves `--via`. Returns E133 for a node that is unknown or has left, and E136 for one that does not serve.
+    /// Resolves `--via`. Returns E133 for a node that is unknown or has left, and E136 for one that
+    /// does not serve.
     pub(crate) fn find_coordinator(&self, label: &str) -> Result<NodeId, Error> {
         let id = self.find(label)?;
         match self.nodes.get(&id) {
-            Some(host) if host.is_retiring => Err(Error::UnknownNode { label: label.into(), known: self.members() }),
+            Some(host) if host.is_retiring => {
+                Err(Error::UnknownNode { label: label.into(), known: self.members() })
+            }
             Some(host) if host.is_serving() => Ok(id),
             _ => Err(Error::NodeDown { label: label.to_owned() }),
         }
@@ -223,11 +237,14 @@ impl World {
         self.nodes.get(&id).is_some_and(Host::is_recovering)
     }
 
-    /// Returns true if a node is up, has the newest topology, and has nothing to hand over or restore.
+    /// Returns true if a node is up, has the newest topology, and has nothing to hand over or
+    /// restore.
     pub(crate) fn is_settled(&self, id: NodeId) -> bool {
         let Some(replica) = self.process(id).map(|process| process.replica()) else { return false };
         let condition = replica.condition();
-        !condition.has_foreign_data && !condition.recovering && replica.topology().epoch() == self.topology.epoch()
+        !condition.has_foreign_data
+            && !condition.recovering
+            && replica.topology().epoch() == self.topology.epoch()
     }
 
     /// Returns true if a partition separates two nodes in at least one direction.
@@ -235,7 +252,8 @@ impl World {
         self.network.is_cut(one, other) || self.network.is_cut(other, one)
     }
 
-    /// Returns E120 if every node that is up has a full disk. Then no node can take a write or vote.
+    /// Returns E120 if every node that is up has a full disk. Then no node can take a write or
+    /// vote.
     pub(crate) fn check_room(&self) -> Result<(), Error> {
         if self.nodes.values().any(|host| host.process.is_some() && host.full_disk().is_none()) {
             return Ok(());
@@ -243,7 +261,11 @@ impl World {
 
         // If all nodes are down, a full disk is not the reason why nothing can be written.
         let nodes: Vec<String> = self.processes().map(|(id, _)| self.label(id)).collect();
-        if nodes.is_empty() { Ok(()) } else { Err(self.with_remedy(Error::DiskFull { nodes, remedy: None }, None)) }
+        if nodes.is_empty() {
+            Ok(())
+        } else {
+            Err(self.with_remedy(Error::DiskFull { nodes, remedy: None }, None))
+        }
     }
 
     /// Returns the readings of all clocks of a node.
@@ -284,7 +306,8 @@ impl World {
         self.process(node).map(HostProcess::replica).filter(|replica| !replica.is_recovering())
     }
 
-    /// Returns true if a node is up and its log has not failed. The table of a failed log has entries that are on no disk.
+    /// Returns true if a node is up and its log has not failed. The table of a failed log has
+    /// entries that are on no disk.
     pub(crate) fn is_readable(&self, node: NodeId) -> bool {
         self.store(node).is_some_and(|store| store.failure().is_none())
     }

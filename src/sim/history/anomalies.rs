@@ -1,8 +1,9 @@
 //! Finds user-visible anomalies: stale reads, lost writes and vanished values.
 //!
-//! Only provable cases count. A value is *replaced* once a write that began after it was stored is acknowledged. If
-//! several writes could have stored the value that a read returned, the latest is assumed. An anomaly therefore rules
-//! out linearizability, but the absence of anomalies does not prove it.
+//! Only provable cases count. A value is *replaced* once a write that began after it was stored is
+//! acknowledged. If several writes could have stored the value that a read returned, the latest is
+//! assumed. An anomaly therefore rules out linearizability, but the absence of anomalies does not
+//! prove it.
 
 mod counter;
 
@@ -20,15 +21,19 @@ pub struct Anomalies {
     pub stale_reads: u64,
     /// The longest time from such a replacement to the start of the read, if a read was stale.
     pub max_staleness: Option<Duration>,
-    /// Acknowledged writes that the last read of their key missed: it began after them, and returned an older value.
+    /// Acknowledged writes that the last read of their key missed: it began after them, and
+    /// returned an older value.
     pub lost_writes: u64,
     /// Values that a read returned, and that the last read of their key missed in the same way.
     pub vanished_values: u64,
-    /// Keys that cannot be checked for loss, because they were never read or their last read got no response.
+    /// Keys that cannot be checked for loss, because they were never read or their last read got no
+    /// response.
     pub unread_keys: u64,
-    /// Acknowledged writes whose loss would go undetected: their key's last read neither returned nor missed them.
+    /// Acknowledged writes whose loss would go undetected: their key's last read neither returned
+    /// nor missed them.
     pub unchecked_writes: u64,
-    /// Checked, acknowledged writes that are their key's only write, so no later write can hide a loss.
+    /// Checked, acknowledged writes that are their key's only write, so no later write can hide a
+    /// loss.
     pub sole_writes: u64,
     /// The number of `sole_writes` that were lost.
     pub lost_sole_writes: u64,
@@ -36,7 +41,8 @@ pub struct Anomalies {
 
 /// Operations that are known to make a key not linearizable.
 pub(super) enum Evidence {
-    /// A stale read with the write that it missed, or a read of a value that was never written. May be empty.
+    /// A stale read with the write that it missed, or a read of a value that was never written. May
+    /// be empty.
     WrongRead(Vec<Access>),
     /// Two counter accesses that form a complete proof.
     Counter([Access; 2]),
@@ -46,16 +52,23 @@ impl Anomalies {
     /// Adds the anomalies of one key, in O(n log n). `accesses` are those of its `operations`.
     ///
     /// Returns `None` if the key has no anomalies.
-    pub(super) fn add_key(&mut self, operations: &[&RecordedOp], accesses: &[Access]) -> Option<Evidence> {
-        // Do not fall back to an earlier read if the last one failed: it may merely have been stale.
-        let tries = operations.iter().enumerate().filter(|(_, it)| matches!(it.action, Action::Read(_)));
+    pub(super) fn add_key(
+        &mut self,
+        operations: &[&RecordedOp],
+        accesses: &[Access],
+    ) -> Option<Evidence> {
+        // Do not fall back to an earlier read if the last one failed: it may merely have been
+        // stale.
+        let tries =
+            operations.iter().enumerate().filter(|(_, it)| matches!(it.action, Action::Read(_)));
         let last_try = tries.max_by_key(|(_, read)| read.start).map(|(index, _)| index);
         let last_read = accesses.iter().find(|access| Some(access.index) == last_try);
         self.unread_keys += u64::from(last_read.is_none());
 
         let mut found = match counter::findings(accesses, last_read) {
             Some(found) => found,
-            // Such an increment may have written any number, so the origin of a value is never certain.
+            // Such an increment may have written any number, so the origin of a value is never
+            // certain.
             None if accesses.iter().any(Access::has_unknown_sum) => KeyFindings::default(),
             None => register_findings(accesses, last_read),
         };
@@ -106,7 +119,9 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
             wrong.push(vec![*access]);
             continue;
         };
-        if let Some(newer) = done_writes.first_after(stored_by).filter(|write| write.end < access.start) {
+        if let Some(newer) =
+            done_writes.first_after(stored_by).filter(|write| write.end < access.start)
+        {
             found.stale.push((access.index, newer.index));
             wrong.push(vec![*access, *newer]);
         }
@@ -116,14 +131,17 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
         && let Some(stored_by) = last.stored_by
     {
         let is_newer = |write: &&Access| write.start > stored_by;
-        found.lost.extend(done_writes.before(last.access.start).iter().filter(is_newer).map(|write| write.index));
+        found.lost.extend(
+            done_writes.before(last.access.start).iter().filter(is_newer).map(|write| write.index),
+        );
         let origin = writes.of(last.value).iter().rfind(|write| write.start <= last.access.end);
         found.kept.extend(origin.filter(|write| write.is_done()).map(|write| write.index));
 
         let earlier_reads = reads.iter().filter(|read| read.access.end < last.access.start);
         let seen: BTreeSet<ValueId> = earlier_reads.map(|read| read.value).collect();
         let has_vanished = |value: &&ValueId| {
-            ![ValueId::Nil, last.value].contains(value) && writes.of(**value).first().filter(is_newer).is_some()
+            ![ValueId::Nil, last.value].contains(value)
+                && writes.of(**value).first().filter(is_newer).is_some()
         };
         found.vanished = seen.iter().filter(has_vanished).count() as u64;
     }
@@ -137,7 +155,8 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
 struct Read {
     access: Access,
     value: ValueId,
-    /// The tick by which the value was stored: 0 for the initial nil, or `None` if no write could have stored it.
+    /// The tick by which the value was stored: 0 for the initial nil, or `None` if no write could
+    /// have stored it.
     stored_by: Option<u64>,
 }
 
@@ -153,7 +172,8 @@ fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> 
     for (value, reads) in by_value {
         let writes = writes.of(value);
         let mut latest_ends = running_max(writes.iter().map(|write| write.end));
-        // The only write of a value has taken effect once a read has seen it, even if the write is indeterminate.
+        // The only write of a value has taken effect once a read has seen it, even if the write is
+        // indeterminate.
         if let [end] = &mut latest_ends[..]
             && value != ValueId::Nil
         {
@@ -164,7 +184,11 @@ fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> 
         for access in reads {
             let begun = writes.partition_point(|write| write.start <= access.end);
             let initial = (value == ValueId::Nil).then_some(0);
-            all.push(Read { access, value, stored_by: latest_ends[..begun].last().copied().or(initial) });
+            all.push(Read {
+                access,
+                value,
+                stored_by: latest_ends[..begun].last().copied().or(initial),
+            });
         }
     }
     all

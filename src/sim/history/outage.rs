@@ -1,10 +1,12 @@
-//! Finds the longest outage: a period in which clients sent requests but none succeeded, overall or on one key.
+//! Finds the longest outage: a period in which clients sent requests but none succeeded, overall or
+//! on one key.
 //!
-//! A sharded store can serve most keys while some are unavailable. A history does not record shards, so each key is
-//! also measured separately.
+//! A sharded store can serve most keys while some are unavailable. A history does not record
+//! shards, so each key is also measured separately.
 //!
-//! Two failures on a rarely used key may stem from different faults, so an outage never spans a *calm* period: a second
-//! or more in which some request succeeds, and none of the measured kind fails.
+//! Two failures on a rarely used key may stem from different faults, so an outage never spans a
+//! *calm* period: a second or more in which some request succeeds, and none of the measured kind
+//! fails.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -24,7 +26,10 @@ pub struct Outage {
 }
 
 /// Returns the longest outage of the requests of one kind, or `None` if there are none.
-pub(super) fn longest_outage(history: &[RecordedOp], is_of_kind: fn(&Action) -> bool) -> Option<Outage> {
+pub(super) fn longest_outage(
+    history: &[RecordedOp],
+    is_of_kind: fn(&Action) -> bool,
+) -> Option<Outage> {
     let mut by_end = Vec::from_iter(history.iter().filter(|it| is_of_kind(&it.action)));
     by_end.sort_by_key(|operation| operation.end);
     let calm_ends = calm_ends(history, &by_end);
@@ -40,12 +45,16 @@ pub(super) fn longest_outage(history: &[RecordedOp], is_of_kind: fn(&Action) -> 
     let outage = |((key, _), part): ((Option<&Value>, usize), Vec<&RecordedOp>)| {
         Some(Outage { key: key.cloned(), ..longest_of(&part)? })
     };
-    BTreeMap::from_iter(parts).into_iter().filter_map(outage).min_by_key(|outage| Reverse(outage.length))
+    BTreeMap::from_iter(parts)
+        .into_iter()
+        .filter_map(outage)
+        .min_by_key(|outage| Reverse(outage.length))
 }
 
 /// Returns the start of each `measured` failure that ends a calm period.
 fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
-    let mut successes = Vec::from_iter(history.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end));
+    let mut successes =
+        Vec::from_iter(history.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end));
     successes.sort_unstable();
     let mut failures = Vec::from_iter(measured.iter().filter(|it| it.outcome != OpStatus::Ok));
     failures.sort_by_key(|failure| failure.start);
@@ -68,18 +77,22 @@ fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
 
 /// Returns the longest outage among operations sorted by end.
 ///
-/// An outage lies between two successes. It excludes unobserved time: before the first request, and after the last
-/// failure if no client was waiting then.
+/// An outage lies between two successes. It excludes unobserved time: before the first request, and
+/// after the last failure if no client was waiting then.
 fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
-    // Iterate backwards, because a request that ends after an outage may have been waiting during it.
+    // Iterate backwards, because a request that ends after an outage may have been waiting during
+    // it.
     let mut longest: Option<Outage> = None;
     let mut first_request: Option<Moment> = None;
-    let mut periods = by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok).rev().peekable();
+    let mut periods =
+        by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok).rev().peekable();
     while let Some(period) = periods.next() {
-        let last_success = periods.peek().and_then(|earlier| earlier.last()).map(|operation| operation.end);
+        let last_success =
+            periods.peek().and_then(|earlier| earlier.last()).map(|operation| operation.end);
         let (last, failures) = period.split_last()?;
         let waiting_since = first_request.map_or(last.start, |first| first.min(last.start));
-        first_request = failures.iter().map(|operation| operation.start).chain([waiting_since]).min();
+        first_request =
+            failures.iter().map(|operation| operation.start).chain([waiting_since]).min();
 
         let spans = match failures.last() {
             Some(failure) if last.outcome == OpStatus::Ok && failure.end < waiting_since => {
@@ -112,27 +125,42 @@ mod tests {
     #[test]
     fn outage_lasts_until_next_success() {
         let outage = |history: &[RecordedOp]| {
-            longest_outage(history, Action::is_write).map(|outage| (outage.from.0, outage.length.as_micros()))
+            longest_outage(history, Action::is_write)
+                .map(|outage| (outage.from.0, outage.length.as_micros()))
         };
         assert_eq!(outage(&[]), None);
-        assert_eq!(outage(&[write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 20, 30)]), Some((10, 20)));
+        assert_eq!(
+            outage(&[write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 20, 30)]),
+            Some((10, 20))
+        );
         let idle = [write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 99, 100)];
         assert_eq!(outage(&idle), Some((10, 11)), "nobody tried after the last failure");
-        assert_eq!(outage(&[write(1, 1, 4), write(1, 100, 101)]), Some((1, 3)), "no client was waiting in between");
+        assert_eq!(
+            outage(&[write(1, 1, 4), write(1, 100, 101)]),
+            Some((1, 3)),
+            "no client was waiting in between"
+        );
         assert_eq!(
             outage(&[write(1, 1, 2), failed(10, 11), failed(20, 50)]),
             Some((10, 40)),
             "it ends with the history"
         );
-        assert_eq!(outage(&[write(1, 1, 60), write(1, 2, 3), write(1, 49, 50)]), Some((3, 47)), "the first one waits");
+        assert_eq!(
+            outage(&[write(1, 1, 60), write(1, 2, 3), write(1, 49, 50)]),
+            Some((3, 47)),
+            "the first one waits"
+        );
     }
 
     /// Key 1 fails in each tenth of a second that `fails`, and key 2 always succeeds.
     fn outage_of_key(fails: fn(u64) -> bool) -> Outage {
         let tenth = |nth: u64| {
             let start = nth * 100_000;
-            let failure = fails(nth).then(|| RecordedOp { key: value(1).unwrap(), ..failed(start, start + 1) });
-            failure.into_iter().chain([RecordedOp { key: value(2).unwrap(), ..write(1, start + 2, start + 3) }])
+            let failure = fails(nth)
+                .then(|| RecordedOp { key: value(1).unwrap(), ..failed(start, start + 1) });
+            failure
+                .into_iter()
+                .chain([RecordedOp { key: value(2).unwrap(), ..write(1, start + 2, start + 3) }])
         };
         longest_outage(&Vec::from_iter((1..100).flat_map(tenth)), Action::is_write).unwrap()
     }
@@ -153,7 +181,10 @@ mod tests {
     #[test]
     fn rare_failures_are_not_one_outage() {
         let history = [failed(1, 2), read(0, 5_000_000, 5_000_001), failed(9_000_000, 9_000_001)];
-        assert_eq!(longest_outage(&history, Action::is_write).unwrap().length, Duration::from_micros(1));
+        assert_eq!(
+            longest_outage(&history, Action::is_write).unwrap().length,
+            Duration::from_micros(1)
+        );
     }
 
     #[test]

@@ -1,25 +1,27 @@
 //! Shrinks a non-linearizable key's history to a few operations that prove the violation.
 //!
-//! Not every subset is a proof: without the write that a read saw, even a correct history fails. A proof is therefore a
-//! set of *chosen* accesses together with their *sources*: every write whose value a chosen access could have read. The
-//! other writes cannot help, and the other reads only add constraints. If the whole key were linearizable, the proof
-//! would be too.
+//! Not every subset is a proof: without the write that a read saw, even a correct history fails. A
+//! proof is therefore a set of *chosen* accesses together with their *sources*: every write whose
+//! value a chosen access could have read. The other writes cannot help, and the other reads only
+//! add constraints. If the whole key were linearizable, the proof would be too.
 //!
-//! An indeterminate increment may have read and written any number, so once one has begun, every write that has begun
-//! is a source.
+//! An indeterminate increment may have read and written any number, so once one has begun, every
+//! write that has begun is a source.
 //!
-//! A stale read and the write that it missed are usually a proof. Otherwise all accesses are chosen at first. Delta
-//! debugging then removes ever smaller runs while the rest still fails (Zeller and Hildebrandt, "Simplifying and
-//! Isolating Failure-Inducing Input", 2002).
+//! A stale read and the write that it missed are usually a proof. Otherwise all accesses are chosen
+//! at first. Delta debugging then removes ever smaller runs while the rest still fails (Zeller and
+//! Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::register::{Access, DoneWrites, ValueId, WritesByValue, running_max};
 use super::search::{Budget, Decision, decide};
 
-/// Returns the indices of the operations that prove that `accesses` are not linearizable, ascending.
+/// Returns the indices of the operations that prove that `accesses` are not linearizable,
+/// ascending.
 ///
-/// `suspects` are tried first. The work is bounded, so the proof for a hard history may be longer than necessary.
+/// `suspects` are tried first. The work is bounded, so the proof for a hard history may be longer
+/// than necessary.
 pub fn find(accesses: &[Access], suspects: Vec<Access>) -> BTreeSet<usize> {
     let key = KeyAccesses::new(accesses);
     let mut budget = Budget::for_accesses(accesses.len());
@@ -38,7 +40,8 @@ struct KeyAccesses<'a> {
 
 impl KeyAccesses<'_> {
     fn new(all: &[Access]) -> KeyAccesses<'_> {
-        let first_unknown_sum = all.iter().filter(|access| access.has_unknown_sum()).map(|access| access.start).min();
+        let first_unknown_sum =
+            all.iter().filter(|access| access.has_unknown_sum()).map(|access| access.start).min();
         KeyAccesses { all, writes: WritesByValue::new(all), first_unknown_sum }
     }
 }
@@ -77,26 +80,43 @@ fn fails(accesses: &[Access], budget: &mut Budget) -> bool {
     decision == Decision::NotLinearizable
 }
 
-/// Returns the `chosen` accesses and their sources. A source counts as a plain write, whatever it has read.
+/// Returns the `chosen` accesses and their sources. A source counts as a plain write, whatever it
+/// has read.
 fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
     let is_chosen: BTreeSet<usize> = chosen.iter().map(|access| access.index).collect();
     let mut all = chosen.to_vec();
-    let source = |write: &Access| Access { reads: None, adds: write.adds.filter(|_| !write.is_done()), ..*write };
+    let source = |write: &Access| Access {
+        reads: None,
+        adds: write.adds.filter(|_| !write.is_done()),
+        ..*write
+    };
 
-    let last_end = chosen.iter().filter(|access| access.is_done()).map(|access| access.end).max().unwrap_or(0);
+    let last_end =
+        chosen.iter().filter(|access| access.is_done()).map(|access| access.end).max().unwrap_or(0);
     if key.first_unknown_sum.is_some_and(|start| start <= last_end) {
-        let is_source =
-            |access: &&Access| (access.writes.is_some() || access.adds.is_some()) && access.start <= last_end;
-        all.extend(key.all.iter().filter(is_source).filter(|write| !is_chosen.contains(&write.index)).map(source));
+        let is_source = |access: &&Access| {
+            (access.writes.is_some() || access.adds.is_some()) && access.start <= last_end
+        };
+        all.extend(
+            key.all
+                .iter()
+                .filter(is_source)
+                .filter(|write| !is_chosen.contains(&write.index))
+                .map(source),
+        );
         return all;
     }
 
     let chosen_writes = DoneWrites::new(chosen);
-    // A read can see a write that starts before the read ends, and that no chosen write has replaced when it starts.
+    // A read can see a write that starts before the read ends, and that no chosen write has
+    // replaced when it starts.
     let mut windows: BTreeMap<ValueId, Vec<(u64, u64)>> = BTreeMap::new();
     for access in chosen {
         for value in access.found() {
-            windows.entry(value).or_default().push((chosen_writes.latest_start_before(access.start), access.end));
+            windows
+                .entry(value)
+                .or_default()
+                .push((chosen_writes.latest_start_before(access.start), access.end));
         }
     }
 

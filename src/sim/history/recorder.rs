@@ -1,7 +1,8 @@
-//! Records the history of a session: each request with its node, its times and its outcome, and the faults.
+//! Records the history of a session: each request with its node, its times and its outcome, and the
+//! faults.
 //!
-//! Each request is assigned the lowest idle client number. As in Jepsen, a client is retired after an indeterminate
-//! request, because that request may still be in flight.
+//! Each request is assigned the lowest idle client number. As in Jepsen, a client is retired after
+//! an indeterminate request, because that request may still be in flight.
 
 mod origins;
 
@@ -11,7 +12,9 @@ pub use self::origins::Ownership;
 use kvsim_core::storage::key_map::KeyMap;
 use kvsim_core::types::{Condition, Duration, Key, KeyChange, Time, Value, Version, parse_integer};
 
-use super::{Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, RecordedOp, Verdict, judge};
+use super::{
+    Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, RecordedOp, Verdict, judge,
+};
 use crate::api::{Error, KeyAction, OpReport};
 
 /// Records a history. The default recorder has zero capacity and records nothing.
@@ -26,7 +29,8 @@ pub struct HistoryRecorder {
     clients: u64,
     /// Interned keys. Sharing them makes a pass over a long history much faster.
     keys: KeyMap<Value>,
-    /// The keys with a write that a history cannot express: a TTL, a transaction, or an if-exists condition.
+    /// The keys with a write that a history cannot express: a TTL, a transaction, or an if-exists
+    /// condition.
     inexpressible: BTreeSet<Value>,
     /// For each operation, the version of the value that it has read or written, or zero.
     versions: Vec<Version>,
@@ -74,12 +78,19 @@ impl HistoryRecorder {
         HistoryRecorder { max_bytes, ownership, ..HistoryRecorder::default() }
     }
 
-    /// Clears the history after all keys were deleted, keeping only the writes that may still take effect.
+    /// Clears the history after all keys were deleted, keeping only the writes that may still take
+    /// effect.
     pub fn restart(&mut self) {
         let faults = self.faults.extract_if(.., |fault| fault.to.is_none()).collect();
         // Keep counting ticks, so that an old ticket cannot match a new request.
         let new = HistoryRecorder::new(self.max_bytes, self.ownership.clone());
-        let new = HistoryRecorder { last: self.last, clients: self.clients, faults, begins_late: true, ..new };
+        let new = HistoryRecorder {
+            last: self.last,
+            clients: self.clients,
+            faults,
+            begins_late: true,
+            ..new
+        };
         let old = std::mem::replace(self, new);
         let now = old.last.map(|last| last.time).unwrap_or_default();
         for (index, mut operation) in old.operations.into_iter().enumerate() {
@@ -100,7 +111,13 @@ impl HistoryRecorder {
     }
 
     /// Records a request, unless the history is full. Call it before the request is sent.
-    pub fn begin(&mut self, key: &Key, action: &KeyAction, ttl: Option<Duration>, now: Time) -> Option<Ticket> {
+    pub fn begin(
+        &mut self,
+        key: &Key,
+        action: &KeyAction,
+        ttl: Option<Duration>,
+        now: Time,
+    ) -> Option<Ticket> {
         if self.is_full() {
             return None;
         }
@@ -126,10 +143,14 @@ impl HistoryRecorder {
             KeyAction::Change(KeyChange::Write { value, condition: Condition::Absent }) => {
                 Action::CompareAndSet { expected: None, new: value.clone() }
             }
-            KeyAction::Change(KeyChange::Write { value, condition: Condition::Value(expected) }) => {
-                Action::CompareAndSet { expected: Some(expected.clone()), new: value.clone() }
-            }
-            KeyAction::Change(KeyChange::Write { value, condition: Condition::Version(expected) }) => {
+            KeyAction::Change(KeyChange::Write {
+                value,
+                condition: Condition::Value(expected),
+            }) => Action::CompareAndSet { expected: Some(expected.clone()), new: value.clone() },
+            KeyAction::Change(KeyChange::Write {
+                value,
+                condition: Condition::Version(expected),
+            }) => {
                 self.expected_versions.insert(self.operations.len(), *expected);
                 Action::CompareAndSet { expected: None, new: value.clone() }
             }
@@ -145,7 +166,16 @@ impl HistoryRecorder {
         let start = self.next_moment(now);
         let ticket = Ticket { index: self.operations.len(), tick: start.tick };
         let outcome = OpStatus::Indeterminate;
-        self.push(RecordedOp { client, node: None, key, action, outcome, start, end: start, line: 0 });
+        self.push(RecordedOp {
+            client,
+            node: None,
+            key,
+            action,
+            outcome,
+            start,
+            end: start,
+            line: 0,
+        });
         Some(ticket)
     }
 
@@ -202,7 +232,8 @@ impl HistoryRecorder {
                 self.bytes += found.as_ref().map_or(0, |(value, _)| value.len());
                 operation.outcome = OpStatus::Ok;
                 operation.action = Action::Read(found.clone().map(|(value, _)| value));
-                self.versions[index] = found.as_ref().map_or(Version::ZERO, |(_, version)| *version);
+                self.versions[index] =
+                    found.as_ref().map_or(Version::ZERO, |(_, version)| *version);
                 self.expected_versions.remove(&index);
             }
             Err(error) if OpStatus::of_error(error) == OpStatus::Indeterminate => return,
@@ -234,14 +265,21 @@ impl HistoryRecorder {
         }
     }
 
-    /// Rewrites version conditions as value conditions. Returns the keys where the version's value is unknown.
+    /// Rewrites version conditions as value conditions. Returns the keys where the version's value
+    /// is unknown.
     fn replace_versions(&self, operations: &mut [RecordedOp]) -> Vec<Value> {
         if self.expected_versions.is_empty() {
             return Vec::new();
         }
-        let answers = self.operations.iter().zip(&self.versions).filter(|(_, version)| **version != Version::ZERO);
+        let answers = self
+            .operations
+            .iter()
+            .zip(&self.versions)
+            .filter(|(_, version)| **version != Version::ZERO);
         let values: HashMap<(&Value, Version), Option<Value>> = answers
-            .filter_map(|(it, version)| Some(((&it.key, *version), it.action.written().or_else(|| it.action.found())?)))
+            .filter_map(|(it, version)| {
+                Some(((&it.key, *version), it.action.written().or_else(|| it.action.found())?))
+            })
             .collect();
 
         let mut unknown = Vec::new();
@@ -259,12 +297,20 @@ impl HistoryRecorder {
     /// Makes unanswered operations end last, and assigns line numbers.
     fn number_lines(&self, operations: &mut [RecordedOp]) {
         let Some(last) = self.last else { return };
-        for operation in operations.iter_mut().filter(|operation| operation.end == operation.start) {
+        for operation in operations.iter_mut().filter(|operation| operation.end == operation.start)
+        {
             operation.end = Moment { tick: last.tick + operation.start.tick, ..last };
         }
-        let mut ticks: Vec<u64> = operations.iter().flat_map(|it| [it.start.tick, it.end.tick]).collect();
+        let mut ticks: Vec<u64> =
+            operations.iter().flat_map(|it| [it.start.tick, it.end.tick]).collect();
         // The start and the end of a fault take a line too.
-        ticks.extend(self.faults.iter().flat_map(|it| [Some(it.from), it.to]).flatten().map(|moment| moment.tick));
+        ticks.extend(
+            self.faults
+                .iter()
+                .flat_map(|it| [Some(it.from), it.to])
+                .flatten()
+                .map(|moment| moment.tick),
+        );
         ticks.sort_unstable();
         for operation in operations {
             operation.line = ticks.partition_point(|tick| *tick <= operation.start.tick);
@@ -294,11 +340,14 @@ impl HistoryRecorder {
     }
 
     fn next_moment(&mut self, now: Time) -> Moment {
-        *self.last.insert(Moment { tick: self.last.map_or(FIRST_TICK, |last| last.tick + 1), time: now })
+        *self
+            .last
+            .insert(Moment { tick: self.last.map_or(FIRST_TICK, |last| last.tick + 1), time: now })
     }
 }
 
-/// The approximate overhead per operation and per key. Fixed, so that the limit is platform-independent.
+/// The approximate overhead per operation and per key. Fixed, so that the limit is
+/// platform-independent.
 const OPERATION_BYTES: usize = 160;
 const KEY_BYTES: usize = 48;
 /// The ticks before this one are for initial values.

@@ -28,14 +28,16 @@ impl ValueId {
     }
 }
 
-/// An operation that has taken effect, or may have. A compare-and-set both reads and writes, and so does an increment.
+/// An operation that has taken effect, or may have. A compare-and-set both reads and writes, and so
+/// does an increment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Access {
     /// The value that the key must have at that moment.
     pub reads: Option<ValueId>,
     /// The value that it has afterwards.
     pub writes: Option<ValueId>,
-    /// The amount of an increment. For an indeterminate increment, `reads` and `writes` are unknown.
+    /// The amount of an increment. For an indeterminate increment, `reads` and `writes` are
+    /// unknown.
     pub adds: Option<i64>,
     /// The tick of the request.
     pub start: u64,
@@ -58,7 +60,8 @@ impl Access {
         self.adds.is_some() && !self.is_done()
     }
 
-    /// Returns the values that the access may have observed, if known. An increment cannot tell 0 from no value.
+    /// Returns the values that the access may have observed, if known. An increment cannot tell 0
+    /// from no value.
     pub fn found(&self) -> impl Iterator<Item = ValueId> + use<> {
         let is_from_zero = self.adds.is_some() && self.reads == Some(ValueId::Number(0));
         self.reads.into_iter().chain(is_from_zero.then_some(ValueId::Nil))
@@ -78,7 +81,8 @@ impl Access {
 
 /// Converts a key's operations to accesses, omitting failed operations and unanswered reads.
 pub fn accesses(operations: &[&RecordedOp]) -> Vec<Access> {
-    let has_increments = operations.iter().any(|operation| matches!(operation.action, Action::Increment { .. }));
+    let has_increments =
+        operations.iter().any(|operation| matches!(operation.action, Action::Increment { .. }));
     let mut ids: HashMap<&Value, u32> = HashMap::new();
     let mut id_of = |value| {
         let Some(value): Option<&Value> = value else { return Some(ValueId::Nil) };
@@ -99,7 +103,9 @@ pub fn accesses(operations: &[&RecordedOp]) -> Vec<Access> {
         let (reads, writes, adds) = match &operation.action {
             Action::Read(value) => (id_of(value.as_ref()), None, None),
             Action::Write(value) | Action::Initial(value) => (None, id_of(value.as_ref()), None),
-            Action::CompareAndSet { expected, new } => (id_of(expected.as_ref()), id_of(new.as_ref()), None),
+            Action::CompareAndSet { expected, new } => {
+                (id_of(expected.as_ref()), id_of(new.as_ref()), None)
+            }
             &Action::Increment { by, sum } => {
                 let sum = sum.filter(|_| end != NEVER);
                 // If this wraps, the increment overflows, and so can never take effect.
@@ -118,7 +124,8 @@ pub struct WritesByValue(Vec<Access>);
 
 impl WritesByValue {
     pub fn new(accesses: &[Access]) -> WritesByValue {
-        let mut writes: Vec<Access> = accesses.iter().copied().filter(|access| access.writes.is_some()).collect();
+        let mut writes: Vec<Access> =
+            accesses.iter().copied().filter(|access| access.writes.is_some()).collect();
         writes.sort_by_key(|write| (write.writes, write.start));
         WritesByValue(writes)
     }
@@ -154,8 +161,8 @@ impl DoneWrites {
         &self.by_end[..self.by_end.partition_point(|write| write.end < tick)]
     }
 
-    /// Returns the latest start of a write that ended before `tick`, or 0. A read that starts at `tick` may not return
-    /// the value of a write that ended earlier than this.
+    /// Returns the latest start of a write that ended before `tick`, or 0. A read that starts at
+    /// `tick` may not return the value of a write that ended earlier than this.
     pub fn latest_start_before(&self, tick: u64) -> u64 {
         self.latest_starts[..self.before(tick).len()].last().copied().unwrap_or(0)
     }

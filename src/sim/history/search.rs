@@ -1,13 +1,15 @@
 //! Decides whether one key is linearizable.
 //!
-//! If all written values are unique, the [`zones`] check takes O(n log n). With conditions, increments, deletes or
-//! repeated values the problem is NP-complete. Then a depth-first search looks for an order (Wing and Gong, 1993), and
-//! memoises visited states (Lowe, "Testing for Linearizability", 2017). It gives up when its budget is spent.
+//! If all written values are unique, the [`zones`] check takes O(n log n). With conditions,
+//! increments, deletes or repeated values the problem is NP-complete. Then a depth-first search
+//! looks for an order (Wing and Gong, 1993), and memoises visited states (Lowe, "Testing for
+//! Linearizability", 2017). It gives up when its budget is spent.
 //!
 //! Four rules prune the search without losing a valid order:
-//! - A read that matches the current value takes effect at once. It changes nothing, so waiting cannot help.
-//! - An indeterminate write takes effect only if another operation needs its value, or one derived from it by
-//!   increments.
+//! - A read that matches the current value takes effect at once. It changes nothing, so waiting
+//!   cannot help.
+//! - An indeterminate write takes effect only if another operation needs its value, or one derived
+//!   from it by increments.
 //! - Of several equivalent indeterminate writes, the earliest is taken.
 //! - A state is skipped if it was already reached using a subset of the same indeterminate writes.
 
@@ -25,13 +27,14 @@ pub enum Decision {
     Undecided,
 }
 
-/// The remaining search budget. One unit is about one word stored or compared, so the budget bounds both time and
-/// memory, and the result is the same on every machine.
+/// The remaining search budget. One unit is about one word stored or compared, so the budget bounds
+/// both time and memory, and the result is the same on every machine.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget(pub usize);
 
 impl Budget {
-    /// Returns the budget for a key with this many accesses: a few seconds, and more for a long history.
+    /// Returns the budget for a key with this many accesses: a few seconds, and more for a long
+    /// history.
     pub fn for_accesses(accesses: usize) -> Budget {
         Budget(BASE_BUDGET + BUDGET_PER_ACCESS * accesses)
     }
@@ -54,7 +57,8 @@ pub fn decide(accesses: &[Access], budget: &mut Budget) -> Decision {
 struct Search {
     /// The completed accesses, sorted by start.
     done: Vec<Access>,
-    /// The indeterminate writes, keyed by written value and then by expected value. Each list is sorted by start.
+    /// The indeterminate writes, keyed by written value and then by expected value. Each list is
+    /// sorted by start.
     indeterminate: BTreeMap<ValueId, BTreeMap<Option<ValueId>, Vec<Access>>>,
     /// The indeterminate increments, keyed by amount and sorted by start.
     increments: BTreeMap<i64, Vec<Access>>,
@@ -74,7 +78,8 @@ struct Position {
     value: ValueId,
     /// The number of done accesses that have taken effect or are `open`.
     admitted: usize,
-    /// The sorted indices into [`Search::done`] of the accesses that may be next. They all overlap in time.
+    /// The sorted indices into [`Search::done`] of the accesses that may be next. They all overlap
+    /// in time.
     open: Vec<usize>,
 }
 
@@ -92,14 +97,24 @@ impl Search {
         let mut by_start = accesses.to_vec();
         by_start.sort_by_key(|access| access.start);
 
-        let mut search = Search { done: Vec::new(), indeterminate: BTreeMap::new(), increments: BTreeMap::new() };
+        let mut search = Search {
+            done: Vec::new(),
+            indeterminate: BTreeMap::new(),
+            increments: BTreeMap::new(),
+        };
         for access in by_start {
             if access.is_done() {
                 search.done.push(access);
             } else if let Some(by) = access.adds {
                 search.increments.entry(by).or_default().push(access);
             } else if let Some(value) = access.writes {
-                search.indeterminate.entry(value).or_default().entry(access.reads).or_default().push(access);
+                search
+                    .indeterminate
+                    .entry(value)
+                    .or_default()
+                    .entry(access.reads)
+                    .or_default()
+                    .push(access);
             }
         }
         search
@@ -123,7 +138,9 @@ impl Search {
             }
 
             let earlier = seen.entry(state.position.clone()).or_default();
-            budget.spend(STATE_COST + state.position.open.len() + state.used.len() * (1 + earlier.len()));
+            budget.spend(
+                STATE_COST + state.position.open.len() + state.used.len() * (1 + earlier.len()),
+            );
             if !earlier.iter().any(|used| is_subset(used, &state.used)) {
                 earlier.push(state.used.clone());
                 let steps = self.steps(&state, budget);
@@ -161,27 +178,35 @@ impl Search {
         steps
     }
 
-    /// Returns the indeterminate writes that are possible now, and that lead to a value which an open access needs.
+    /// Returns the indeterminate writes that are possible now, and that lead to a value which an
+    /// open access needs.
     fn indeterminate_steps(&self, state: &State, budget: &mut Budget) -> Vec<Step> {
         let Position { value, open, .. } = &state.position;
         let deadline = self.deadline(open);
-        let mut needed: Vec<ValueId> = open.iter().flat_map(|place| self.done[*place].found()).collect();
+        let mut needed: Vec<ValueId> =
+            open.iter().flat_map(|place| self.done[*place].found()).collect();
         let mut considered = BTreeSet::from([*value]);
         let mut next_of = |alike: &[Access]| {
             // The used ones are always the earliest.
-            let unused = alike.partition_point(|write| state.used.binary_search(&write.index).is_ok());
+            let unused =
+                alike.partition_point(|write| state.used.binary_search(&write.index).is_ok());
             budget.spend(1);
             alike.get(unused).copied().filter(|write| write.start <= deadline)
         };
 
         let mut steps = Vec::new();
         if needed.iter().any(|needed| needed != value) {
-            let increments = Vec::from_iter(self.increments.values().filter_map(|alike| next_of(alike)));
+            let increments =
+                Vec::from_iter(self.increments.values().filter_map(|alike| next_of(alike)));
             // Increments may lead from any number to the one that is needed.
             if !increments.is_empty() {
-                needed.extend(self.indeterminate.keys().take_while(|written| written.number().is_some()));
+                needed.extend(
+                    self.indeterminate.keys().take_while(|written| written.number().is_some()),
+                );
             }
-            let step = |it: &Access| Some(Step::Indeterminate { index: it.index, writes: it.apply(*value)? });
+            let step = |it: &Access| {
+                Some(Step::Indeterminate { index: it.index, writes: it.apply(*value)? })
+            };
             steps.extend(increments.iter().filter_map(step));
         }
 
@@ -192,7 +217,8 @@ impl Search {
             for (&reads, alike) in self.indeterminate.get(&writes).into_iter().flatten() {
                 let Some(write) = next_of(alike) else { continue };
                 match reads {
-                    // Another indeterminate write may provide the value that this compare-and-set expects.
+                    // Another indeterminate write may provide the value that this compare-and-set
+                    // expects.
                     Some(expected) if expected != *value => needed.push(expected),
                     _ => steps.push(Step::Indeterminate { index: write.index, writes }),
                 }
@@ -220,7 +246,9 @@ impl Search {
     /// Opens the accesses that start before any open one has ended.
     fn admit(&self, position: &mut Position) {
         let mut deadline = self.deadline(&position.open);
-        while let Some(access) = self.done.get(position.admitted).filter(|access| access.start <= deadline) {
+        while let Some(access) =
+            self.done.get(position.admitted).filter(|access| access.start <= deadline)
+        {
             deadline = deadline.min(access.end);
             position.open.push(position.admitted);
             position.admitted += 1;

@@ -47,9 +47,11 @@ pub fn ended(outcome: OpStatus, operation: RecordedOp) -> RecordedOp {
     RecordedOp { outcome, ..operation }
 }
 
-/// Returns a history that a correct register could produce. An operation overlaps about `overlap` others.
+/// Returns a history that a correct register could produce. An operation overlaps about `overlap`
+/// others.
 ///
-/// The values are below `values`. Without a limit, each write has its own, and there is no compare-and-set.
+/// The values are below `values`. Without a limit, each write has its own, and there is no
+/// compare-and-set.
 pub fn played(rng: &mut Rng, length: u64, overlap: u64, values: Option<u64>) -> Vec<RecordedOp> {
     played_by(rng, length, overlap, |rng, number, held| {
         let mut draw = || value(values.map_or(number, |values| rng.below(values)));
@@ -63,7 +65,8 @@ pub fn played(rng: &mut Rng, length: u64, overlap: u64, values: Option<u64>) -> 
     })
 }
 
-/// Returns a history that a correct counter could produce. Unless it `only_rises`, it has other writes too.
+/// Returns a history that a correct counter could produce. Unless it `only_rises`, it has other
+/// writes too.
 pub fn counted(rng: &mut Rng, length: u64, overlap: u64, only_rises: bool) -> Vec<RecordedOp> {
     played_by(rng, length, overlap, |rng, _, held| {
         let add = |by| Action::Increment { by, sum: Some(number(held) + by) };
@@ -89,7 +92,8 @@ fn played_by(
     let mut history = Vec::new();
     for number in 1..=length {
         let mut action = draw(rng, number, &held);
-        let is_possible = !matches!(&action, Action::CompareAndSet { expected, .. } if *expected != held);
+        let is_possible =
+            !matches!(&action, Action::CompareAndSet { expected, .. } if *expected != held);
         let is_unanswered = rng.below(length.clamp(4, 50)) == 0;
         let has_effect = is_possible && (!is_unanswered || rng.below(2) == 0);
         if has_effect && let Some(new) = action.written() {
@@ -107,12 +111,14 @@ fn played_by(
             (false, true) => (OpStatus::Ok, tick + rng.below(2 * overlap)),
             (false, false) => (OpStatus::Failed, tick),
         };
-        history.push(RecordedOp { line: number as usize, ..operation(action, outcome, start, end) });
+        history
+            .push(RecordedOp { line: number as usize, ..operation(action, outcome, start, end) });
     }
     history
 }
 
-/// Returns a short history in which a few operations read a different value than a register would return.
+/// Returns a short history in which a few operations read a different value than a register would
+/// return.
 pub fn short(rng: &mut Rng) -> Vec<RecordedOp> {
     let length = 2 + rng.below(9);
     let values = (rng.below(4) > 0).then(|| 2 + rng.below(4));
@@ -134,7 +140,8 @@ pub fn short(rng: &mut Rng) -> Vec<RecordedOp> {
 
 /// Tries every order that respects time, with every subset of the indeterminate operations.
 pub fn is_linearizable(history: &[RecordedOp]) -> bool {
-    let rest: Vec<&RecordedOp> = history.iter().filter(|operation| operation.outcome != OpStatus::Failed).collect();
+    let rest: Vec<&RecordedOp> =
+        history.iter().filter(|operation| operation.outcome != OpStatus::Failed).collect();
     can_finish(&rest, &None)
 }
 

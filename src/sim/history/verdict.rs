@@ -19,7 +19,8 @@ pub struct Verdict {
     /// The successful and indeterminate writes.
     pub done_writes: u64,
     pub indeterminate_writes: u64,
-    /// The successful operations that reveal their key's value. Without any, every store would pass.
+    /// The successful operations that reveal their key's value. Without any, every store would
+    /// pass.
     pub observations: u64,
     /// The number of keys.
     pub keys: u64,
@@ -41,7 +42,8 @@ pub struct Verdict {
 /// The requests that are missing from a session's history. Keys are in byte order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Omissions {
-    /// The keys with a write that a history cannot express: a TTL, a transaction, or a condition on an unknown version.
+    /// The keys with a write that a history cannot express: a TTL, a transaction, or a condition on
+    /// an unknown version.
     pub inexpressible_keys: Vec<Value>,
     /// The shared keys that had a value which the session cannot account for.
     pub shared_keys: Vec<Value>,
@@ -53,29 +55,36 @@ pub struct Omissions {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Proof {
     pub key: Value,
-    /// Operations on the key, sorted by start. No ordering of them explains the values read, regardless of the rest of
-    /// the history.
+    /// Operations on the key, sorted by start. No ordering of them explains the values read,
+    /// regardless of the rest of the history.
     pub operations: Vec<RecordedOp>,
 }
 
 impl Verdict {
-    /// Returns `Some(false)` on any violation; otherwise `None` if a part is undecided or omitted, or nothing was read.
+    /// Returns `Some(false)` on any violation; otherwise `None` if a part is undecided or omitted,
+    /// or nothing was read.
     pub fn is_linearizable(&self) -> Option<bool> {
         if !self.violated.is_empty() {
             return Some(false);
         }
-        (self.undecided.is_empty() && self.observations > 0 && self.omissions == Omissions::default()).then_some(true)
+        (self.undecided.is_empty()
+            && self.observations > 0
+            && self.omissions == Omissions::default())
+        .then_some(true)
     }
 }
 
 /// Checks a history.
 ///
-/// Takes O(n log n) for a key with unique, unconditional writes. Other keys may take several seconds.
+/// Takes O(n log n) for a key with unique, unconditional writes. Other keys may take several
+/// seconds.
 pub fn judge(history: &[RecordedOp]) -> Verdict {
-    let requests = || history.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)));
+    let requests =
+        || history.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)));
     let writes = || requests().filter(|operation| operation.action.is_write());
     let has = |outcome| move |operation: &&RecordedOp| operation.outcome == outcome;
-    let observations = requests().filter(has(OpStatus::Ok)).filter(|it| !matches!(it.action, Action::Write(_)));
+    let observations =
+        requests().filter(has(OpStatus::Ok)).filter(|it| !matches!(it.action, Action::Write(_)));
     let mut verdict = Verdict {
         done_writes: writes().filter(has(OpStatus::Ok)).count() as u64,
         indeterminate_writes: writes().filter(has(OpStatus::Indeterminate)).count() as u64,
@@ -116,11 +125,16 @@ fn judge_key(key: &Value, operations: &[&RecordedOp], verdict: &mut Verdict) {
             verdict.violated.push(key.clone());
             if verdict.violations.len() < MAX_PROOFS {
                 let proof = match evidence {
-                    Some(Evidence::Counter(pair)) => BTreeSet::from(pair.map(|access| access.index)),
-                    Some(Evidence::WrongRead(suspects)) => with_origins(proof::find(&accesses, suspects), operations),
+                    Some(Evidence::Counter(pair)) => {
+                        BTreeSet::from(pair.map(|access| access.index))
+                    }
+                    Some(Evidence::WrongRead(suspects)) => {
+                        with_origins(proof::find(&accesses, suspects), operations)
+                    }
                     None => with_origins(proof::find(&accesses, Vec::new()), operations),
                 };
-                let mut operations = Vec::from_iter(proof.into_iter().map(|index| operations[index].clone()));
+                let mut operations =
+                    Vec::from_iter(proof.into_iter().map(|index| operations[index].clone()));
                 operations.sort_by_key(|operation| operation.start);
                 verdict.violations.push(Proof { key: key.clone(), operations });
             }
@@ -128,19 +142,25 @@ fn judge_key(key: &Value, operations: &[&RecordedOp], verdict: &mut Verdict) {
     }
 }
 
-/// Adds the nearest write, even a failed one, of each value that `proof` reads but never writes. That shows where the
-/// value came from.
+/// Adds the nearest write, even a failed one, of each value that `proof` reads but never writes.
+/// That shows where the value came from.
 fn with_origins(mut proof: BTreeSet<usize>, operations: &[&RecordedOp]) -> BTreeSet<usize> {
-    let mut shown: BTreeSet<_> = proof.iter().filter_map(|index| operations[*index].action.written()).collect();
+    let mut shown: BTreeSet<_> =
+        proof.iter().filter_map(|index| operations[*index].action.written()).collect();
     for reader in proof.clone().into_iter().map(|index| operations[index]).take(MAX_ORIGINS) {
         let Some(value) = reader.action.found() else { continue };
         if !shown.insert(value.clone()) {
             continue;
         }
-        let writes = (0..operations.len()).filter(|index| operations[*index].action.written().as_ref() == Some(&value));
+        let writes = (0..operations.len())
+            .filter(|index| operations[*index].action.written().as_ref() == Some(&value));
         let distance = |index: &usize| {
             let write = operations[*index];
-            (write.start > reader.end, write.outcome == OpStatus::Failed, write.start.tick.abs_diff(reader.end.tick))
+            (
+                write.start > reader.end,
+                write.outcome == OpStatus::Failed,
+                write.start.tick.abs_diff(reader.end.tick),
+            )
         };
         proof.extend(writes.min_by_key(distance));
     }

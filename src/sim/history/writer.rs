@@ -16,7 +16,9 @@ pub enum HistoryFormat {
 pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
     let mut events = Vec::new();
     for operation in &history.operations {
-        events.extend([operation.start, operation.end].map(|moment| (moment, Subject::RecordedOp(operation))));
+        events.extend(
+            [operation.start, operation.end].map(|moment| (moment, Subject::RecordedOp(operation))),
+        );
     }
     for fault in &history.faults {
         events.push((fault.from, Subject::Nemesis(START_FAULT, &fault.fault)));
@@ -24,10 +26,13 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
     }
     // Omissions go last, so that operations keep their line numbers.
     let Omissions { inexpressible_keys, shared_keys, is_full } = &history.omissions;
-    let left_out = Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| escape::word(key)));
+    let left_out =
+        Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| escape::word(key)));
     if let Some(last) = events.iter().map(|(moment, _)| *moment).max() {
         events.extend(left_out.iter().map(|key| (last, Subject::Nemesis(LEFT_OUT, key))));
-        events.extend(is_full.then_some((last, Subject::Nemesis(FULL, "later requests are missing"))));
+        events.extend(
+            is_full.then_some((last, Subject::Nemesis(FULL, "later requests are missing"))),
+        );
     }
     // The sort is stable, so a replaced fault ends before its successor begins.
     events.sort_by_key(|(moment, _)| *moment);
@@ -105,7 +110,9 @@ fn nemesis_event(moment: Moment, function: &str, name: &str, format: HistoryForm
     let (name, time) = (literal(Some(name.as_bytes()), format), nanoseconds(moment));
     match format {
         HistoryFormat::Edn => {
-            format!("{{:process :nemesis, :type :info, :f :{function}, :value {name}, :time {time}}}\n")
+            format!(
+                "{{:process :nemesis, :type :info, :f :{function}, :value {name}, :time {time}}}\n"
+            )
         }
         HistoryFormat::JsonLines => {
             let what = format!(r#""process":"nemesis","type":"info","f":"{function}""#);
@@ -120,10 +127,16 @@ fn nanoseconds(moment: Moment) -> u128 {
 
 /// Returns a string literal. Bytes that are not printable text are quoted as at the prompt first.
 fn literal(bytes: Option<&[u8]>, format: HistoryFormat) -> String {
-    let Some(bytes) = bytes else { return if format == HistoryFormat::Edn { "nil" } else { "null" }.to_owned() };
-    // A text that begins with a quote is quoted too, or it could equal the quoted form of another value.
-    let plain = str::from_utf8(bytes).ok().filter(|text| !text.starts_with('"') && !text.contains(char::is_control));
-    // Without control characters only quotes and backslashes need an escape, and EDN has the same two.
+    let Some(bytes) = bytes else {
+        return if format == HistoryFormat::Edn { "nil" } else { "null" }.to_owned();
+    };
+    // A text that begins with a quote is quoted too, or it could equal the quoted form of another
+    // value.
+    let plain = str::from_utf8(bytes)
+        .ok()
+        .filter(|text| !text.starts_with('"') && !text.contains(char::is_control));
+    // Without control characters only quotes and backslashes need an escape, and EDN has the same
+    // two.
     Json::from(plain.map_or_else(|| escape::quoted(bytes), str::to_owned)).to_string()
 }
 

@@ -1,25 +1,31 @@
-//! Checks that the reads and writes of a key are linearizable, in O(n log n): the zone check of Gibbons and Korach
-//! ("Testing Shared Memories", 1997).
+//! Checks that the reads and writes of a key are linearizable, in O(n log n): the zone check of
+//! Gibbons and Korach ("Testing Shared Memories", 1997).
 //!
-//! Written values must be unique. Take a write and the reads that returned its value, with f their earliest finish and
-//! s their latest start. If f < s, the value must have been the newest one from f to s: a forward zone. Otherwise some
-//! moment between s and f is enough: a backward zone. The history is legal if and only if no read finished before its
-//! write began, no two forward zones overlap, and no backward zone lies inside a forward one.
+//! Written values must be unique. Take a write and the reads that returned its value, with f their
+//! earliest finish and s their latest start. If f < s, the value must have been the newest one from
+//! f to s: a forward zone. Otherwise some moment between s and f is enough: a backward zone. The
+//! history is legal if and only if no read finished before its write began, no two forward zones
+//! overlap, and no backward zone lies inside a forward one.
 //!
-//! An indeterminate write may take effect at any time, or never, so it counts as finishing at the end of time.
+//! An indeterminate write may take effect at any time, or never, so it counts as finishing at the
+//! end of time.
 
 use std::collections::BTreeMap;
 
 use super::register::{Access, ValueId};
 
-/// Returns whether the accesses are linearizable, or `None` unless all writes are unconditional and their values
-/// unique.
+/// Returns whether the accesses are linearizable, or `None` unless all writes are unconditional and
+/// their values unique.
 pub fn is_linearizable(accesses: &[Access]) -> Option<bool> {
     // Model the initial nil as a write at tick 0.
     let mut zones = BTreeMap::from([(ValueId::Nil, ValueZone::default())]);
     for write in accesses.iter().filter(|access| access.writes.is_some() || access.adds.is_some()) {
         let value = write.writes.filter(|_| write.reads.is_none())?;
-        let zone = ValueZone { write_start: write.start, earliest_finish: write.end, latest_start: write.start };
+        let zone = ValueZone {
+            write_start: write.start,
+            earliest_finish: write.end,
+            latest_start: write.start,
+        };
         if zones.insert(value, zone).is_some() {
             return None;
         }
@@ -27,7 +33,9 @@ pub fn is_linearizable(accesses: &[Access]) -> Option<bool> {
 
     // Reads need a pass of their own, since a read may come before its write in the history.
     for (value, read) in accesses.iter().filter_map(|access| Some((access.reads?, access))) {
-        let Some(zone) = zones.get_mut(&value).filter(|zone| zone.write_start <= read.end) else { return Some(false) };
+        let Some(zone) = zones.get_mut(&value).filter(|zone| zone.write_start <= read.end) else {
+            return Some(false);
+        };
         zone.earliest_finish = zone.earliest_finish.min(read.end);
         zone.latest_start = zone.latest_start.max(read.start);
     }
@@ -43,12 +51,14 @@ struct ValueZone {
 
 /// Returns true if two forward zones overlap, or a backward zone lies inside a forward one.
 fn contradict(zones: impl Iterator<Item = ValueZone>) -> bool {
-    let (mut forward, backward): (Vec<_>, Vec<_>) = zones.partition(|zone| zone.earliest_finish < zone.latest_start);
+    let (mut forward, backward): (Vec<_>, Vec<_>) =
+        zones.partition(|zone| zone.earliest_finish < zone.latest_start);
     forward.sort_by_key(|zone| zone.earliest_finish);
 
     // In this order, if any two forward zones overlap, then two neighbours do.
     let neighbours = forward.iter().zip(forward.iter().skip(1));
-    // If no forward zones overlap, only the last one that begins before a backward zone can surround it.
+    // If no forward zones overlap, only the last one that begins before a backward zone can
+    // surround it.
     let nested = backward.iter().filter_map(|inner| {
         let earlier = forward.partition_point(|zone| zone.earliest_finish < inner.latest_start);
         Some((forward[..earlier].last()?, inner))
@@ -78,7 +88,11 @@ mod tests {
                 }
             }
             let expected = testing::is_linearizable(&history);
-            assert_eq!(is_linearizable(&accesses(&Vec::from_iter(&history))), Some(expected), "{history:#?}");
+            assert_eq!(
+                is_linearizable(&accesses(&Vec::from_iter(&history))),
+                Some(expected),
+                "{history:#?}"
+            );
             violated += u32::from(!expected);
         }
         assert!((5_000..25_000).contains(&violated), "{violated}");

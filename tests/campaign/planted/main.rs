@@ -1,9 +1,11 @@
-//! Checks that each bug of `tests/campaign/planted/bugs.rs` is caught by its named check, and that the same seeds pass
-//! without the bug. `.ci/test-planted-bugs` builds the program with the bugs and runs this test.
+//! Checks that each bug of `tests/campaign/planted/bugs.rs` is caught by its named check, and that
+//! the same seeds pass without the bug. `.ci/test-planted-bugs` builds the program with the bugs
+//! and runs this test.
 //!
-//! Most bugs are found by a campaign, which runs seeds from several starting points until the check fails. A bug that
-//! needs too many coincidences has a [scenario](scenarios). A bug that only a unit test catches says nothing about the
-//! campaigns, so it is planted only if its invariant has no other bug.
+//! Most bugs are found by a campaign, which runs seeds from several starting points until the check
+//! fails. A bug that needs too many coincidences has a [scenario](scenarios). A bug that only a
+//! unit test catches says nothing about the campaigns, so it is planted only if its invariant has
+//! no other bug.
 //!
 //! Caveat: a seed that another check ends first is counted apart, and the search goes on behind it.
 
@@ -77,17 +79,27 @@ fn search(bug: Bug) -> Search {
         Bug::B23 => scene(scenarios::lost_tail),
         Bug::B25 => scene(scenarios::stale_minority),
         Bug::B27 => Search::Test("storage::wal::tests::failed_sync_is_never_retried"),
-        Bug::B30 => Search::Test("storage::wal::recovery::tests::recovery_survives_repeated_crashes"),
+        Bug::B30 => {
+            Search::Test("storage::wal::recovery::tests::recovery_survives_repeated_crashes")
+        }
         Bug::B33 => runs(Profile::Network, 200, 50),
         Bug::B34 => scene(scenarios::noise),
-        Bug::B35 => Search::Test("protocol::membership::tests::paused_observer_does_not_suspect_peers"),
+        Bug::B35 => {
+            Search::Test("protocol::membership::tests::paused_observer_does_not_suspect_peers")
+        }
         Bug::B36 => runs(Profile::Disk, 300, 200),
         Bug::L01 => runs(Profile::Network, 200, 50),
         Bug::L02 | Bug::L03 => runs(Profile::Network, 100, 20),
         Bug::L04 => runs(Profile::Network, 200, 50),
-        Bug::L05 => Search::Test("storage::wal::recovery::tests::bit_flip_is_truncated_unless_synced"),
+        Bug::L05 => {
+            Search::Test("storage::wal::recovery::tests::bit_flip_is_truncated_unless_synced")
+        }
         Bug::L07 => runs(Profile::Network, 100, 20),
-        Bug::L08 => Search::Runs(Runs { name: "network twice", kind: Kind::Twice(Profile::Network, 100), most: 20 }),
+        Bug::L08 => Search::Runs(Runs {
+            name: "network twice",
+            kind: Kind::Twice(Profile::Network, 100),
+            most: 20,
+        }),
         Bug::L09 => runs(Profile::Network, 200, 50),
         Bug::L10 => runs(Profile::Disk, 300, 400),
         Bug::L11 => runs(Profile::Disk, 300, 400),
@@ -103,7 +115,9 @@ fn search(bug: Bug) -> Search {
         Bug::L50 | Bug::L51 | Bug::L52 | Bug::L53 | Bug::L54 | Bug::L55 | Bug::L56 | Bug::L57 => {
             runs(Profile::Updates, 300, 400)
         }
-        Bug::L74 => Search::Test("protocol::transaction::tests::random_schedules_are_strictly_serializable"),
+        Bug::L74 => {
+            Search::Test("protocol::transaction::tests::random_schedules_are_strictly_serializable")
+        }
         Bug::L81 => runs(Profile::Network, 20, 50),
         Bug::L82 => runs(Profile::Transactions, 20, 600),
         Bug::L83 => runs(Profile::Network, 20, 600),
@@ -134,7 +148,10 @@ fn each_bug_is_caught_by_its_check() {
         "all" => true,
         names => names.split(',').any(|name| name == bug.name()),
     };
-    println!("{:4} {:8} {:16} {:>6} {:>5}  {}", "bug", "check", "found by", "seeds", "green", "what it does");
+    println!(
+        "{:4} {:8} {:16} {:>6} {:>5}  {}",
+        "bug", "check", "found by", "seeds", "green", "what it does"
+    );
     let mut green = Green::default();
     let mut wrong = Vec::new();
     for bug in Bug::ALL.iter().copied().filter(is_wanted) {
@@ -142,9 +159,15 @@ fn each_bug_is_caught_by_its_check() {
             Search::Runs(runs) => (runs.name, in_runs(bug, runs, &mut green)),
             Search::Test(name) => ("test", in_test(bug, name)),
         };
-        let seeds = median(&found.seeds).map_or_else(|| "-".to_owned(), |median| median.to_string());
-        let others: Vec<String> = found.by_others.iter().map(|(name, seeds)| format!("{name} {seeds}")).collect();
-        let others = if others.is_empty() { String::new() } else { format!("; others first: {}", others.join(", ")) };
+        let seeds =
+            median(&found.seeds).map_or_else(|| "-".to_owned(), |median| median.to_string());
+        let others: Vec<String> =
+            found.by_others.iter().map(|(name, seeds)| format!("{name} {seeds}")).collect();
+        let others = if others.is_empty() {
+            String::new()
+        } else {
+            format!("; others first: {}", others.join(", "))
+        };
         println!(
             "{:4} {:8} {:16} {:>6} {:>5}  {}{others}",
             bug.name(),
@@ -177,9 +200,16 @@ fn in_runs(bug: Bug, runs: Runs, green: &mut Green) -> Found {
         if searched.is_caught {
             found.seeds.push(searched.seeds);
         } else {
-            found.wrong.push(format!("{} is silent in {} seeds from start {start}", bug.check(), searched.seeds));
+            found.wrong.push(format!(
+                "{} is silent in {} seeds from start {start}",
+                bug.check(),
+                searched.seeds
+            ));
         }
-        searched.by_others.into_iter().for_each(|name| *found.by_others.entry(name).or_default() += 1);
+        searched
+            .by_others
+            .into_iter()
+            .for_each(|name| *found.by_others.entry(name).or_default() += 1);
     }
     found.green = played.len();
     found.wrong.extend(green.play(bug, runs, &played));
@@ -219,7 +249,10 @@ impl Runs {
                 let (one, other) = (run(profile, ops), run(profile, ops));
                 match one.hash == other.hash {
                     true => what(one),
-                    false => vec![Violation::described(Invariant::Det1, "played twice, it had two hashes")],
+                    false => vec![Violation::described(
+                        Invariant::Det1,
+                        "played twice, it had two hashes",
+                    )],
                 }
             }
             Kind::Scene(scene) => scene(seed),
@@ -243,7 +276,8 @@ impl Green {
     /// What is wrong with these seeds where no bug is planted: nothing.
     fn play(&mut self, bug: Bug, runs: Runs, seeds: &[u64]) -> Vec<String> {
         let place = |seed: u64| (runs.place(bug), seed);
-        let new: Vec<u64> = seeds.iter().copied().filter(|seed| !self.0.contains_key(&place(*seed))).collect();
+        let new: Vec<u64> =
+            seeds.iter().copied().filter(|seed| !self.0.contains_key(&place(*seed))).collect();
         let violations = at_once(new.len(), |index| runs.play(new[index]));
         self.0.extend(new.iter().map(|seed| place(*seed)).zip(violations));
         let wrong = seeds.iter().filter_map(|seed| {

@@ -1,5 +1,5 @@
-//! Scripted scenarios for bugs that a random campaign hits too rarely. Each sets up the conditions for its bug, and the
-//! seed decides the rest. Each returns the violations found at its end.
+//! Scripted scenarios for bugs that a random campaign hits too rarely. Each sets up the conditions
+//! for its bug, and the seed decides the rest. Each returns the violations found at its end.
 //!
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 
@@ -26,7 +26,8 @@ fn verdict(mut cluster: Cluster) -> Vec<Violation> {
     cluster.check().violations
 }
 
-/// B14: a node is away while a value is deleted and the tombstone collected; the hint for it dies with who kept it.
+/// B14: a node is away while a value is deleted and the tombstone collected; the hint for it dies
+/// with who kept it.
 pub(crate) fn long_dead(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
     drop(cluster.put(b"key", b"old", &via("node1")));
@@ -44,8 +45,11 @@ pub(crate) fn long_dead(seed: u64) -> Vec<Violation> {
 pub(crate) fn late_hint(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
     let leader = cluster.inspect().leader().leader.expect("a cluster at peace has a leader");
-    let others: Vec<String> =
-        ["node1", "node2", "node3"].map(str::to_owned).into_iter().filter(|it| *it != leader).collect();
+    let others: Vec<String> = ["node1", "node2", "node3"]
+        .map(str::to_owned)
+        .into_iter()
+        .filter(|it| *it != leader)
+        .collect();
     drop(cluster.partition(&[vec![others[0].clone()], vec![others[1].clone()]], false));
     drop(cluster.put(b"key", b"old", &via(&others[0])));
     cluster.advance(LONGER_THAN_A_DEADLINE);
@@ -69,7 +73,8 @@ pub(crate) fn lost_tail(seed: u64) -> Vec<Violation> {
     verdict(cluster)
 }
 
-/// B25: a client reads through a node that has missed a write. In a campaign, KV-13 ends the seed before any read is stale.
+/// B25: a client reads through a node that has missed a write. In a campaign, KV-13 ends the seed
+/// before any read is stale.
 pub(crate) fn stale_minority(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
     let sides = [vec!["node1".to_owned(), "node2".to_owned()], vec!["node3".to_owned()]];
@@ -87,7 +92,11 @@ pub(crate) fn late_commit(seed: u64) -> Vec<Violation> {
     drop(cluster.put(b"first", b"value", &via("node1")));
     drop(cluster.kill("node2"));
     drop(cluster.restart("node2"));
-    drop(cluster.put(b"second", b"value", &RequestOptions { level: Some(Level::All), ..via("node1") }));
+    drop(cluster.put(
+        b"second",
+        b"value",
+        &RequestOptions { level: Some(Level::All), ..via("node1") },
+    ));
     drop(cluster.power_loss("node2"));
     drop(cluster.restart("node2"));
     verdict(cluster)

@@ -1,8 +1,9 @@
-//! Damage in the logs of all nodes at once, placed so that a repair is possible (Alagappan et al., "Protocol-Aware Recovery for
-//! Consensus-Based Storage", 2018).
+//! Damage in the logs of all nodes at once, placed so that a repair is possible (Alagappan et al.,
+//! "Protocol-Aware Recovery for Consensus-Based Storage", 2018).
 //!
-//! Every key gets a last value, which reaches the replicas in different orders. A log loses everything from its flipped bit on, so each
-//! bit goes as far back as leaves one copy of every value. Then the directory is opened with `--recover prefix`.
+//! Every key gets a last value, which reaches the replicas in different orders. A log loses
+//! everything from its flipped bit on, so each bit goes as far back as leaves one copy of every
+//! value. Then the directory is opened with `--recover prefix`.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -26,12 +27,17 @@ impl SeedRun<'_> {
         let keys = self.clients.keys.clone();
         let everywhere = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
         self.say("put every key --consistency all".to_owned());
-        self.on_every_key(&keys, &|cluster, key| cluster.start_put(key, &last_value(key), &everywhere))?;
+        self.on_every_key(&keys, &|cluster, key| {
+            cluster.start_put(key, &last_value(key), &everywhere)
+        })?;
 
         let labels: Vec<String> = self.labels().collect();
         // Damage differs from a torn tail only where a later record says that the place was synced.
         let sealed = self.cluster.rig().seal_logs().map_err(io::Error::other);
-        self.say("stop all nodes, flip a bit in every log, and start them with --recover prefix".to_owned());
+        self.say(
+            "stop all nodes, flip a bit in every log, and start them with --recover prefix"
+                .to_owned(),
+        );
         let damaged = sealed.and_then(|()| flip_bits(&*self.disk, &labels, &keys));
         let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
         ensure_none(reopened.map_err(failed_recovery)?)?;
@@ -40,7 +46,8 @@ impl SeedRun<'_> {
         Ok(())
     }
 
-    /// Ends a run in which damage has taken the ring, as `guide membership` advises: the operator reopens the directory.
+    /// Ends a run in which damage has taken the ring, as `guide membership` advises: the operator
+    /// reopens the directory.
     pub(super) fn recover_stranded(&mut self) -> RunResult {
         self.check()?;
         self.check_history()?;
@@ -52,21 +59,32 @@ impl SeedRun<'_> {
         let has_joiner = world.topology.nodes().len() > members.len();
         // The damage may have taken any value, so none is required.
         match self.cluster.rig().seal_logs().and_then(|()| self.reopen(&BTreeSet::new())) {
-            // The recovery aborts the join, and so drops the values that the damage has left only on the joiner.
-            Ok(Some(found)) if found.invariant == Invariant::Kv1 && is_all_damaged && has_joiner => Ok(()),
+            // The recovery aborts the join, and so drops the values that the damage has left only
+            // on the joiner.
+            Ok(Some(found))
+                if found.invariant == Invariant::Kv1 && is_all_damaged && has_joiner =>
+            {
+                Ok(())
+            }
             Ok(found) => ensure_none(found),
-            Err(Error::Storage(NothingIntact { .. } | AllWalsGone { .. })) if is_all_damaged => Ok(()),
+            Err(Error::Storage(NothingIntact { .. } | AllWalsGone { .. })) if is_all_damaged => {
+                Ok(())
+            }
             Err(error) => Err(failed_recovery(error)),
         }
     }
 
-    /// Starts another cluster on the same files. It must have the last values of `keys`, and take a write. Returns its
-    /// first violation.
+    /// Starts another cluster on the same files. It must have the last values of `keys`, and take a
+    /// write. Returns its first violation.
     fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<Violation>, Error> {
         let config = ClusterConfig { recover_prefix: true, ..self.cluster.config().clone() };
         let test_options = self.cluster.world_view().test_options.clone();
-        let (mut cluster, _) =
-            Cluster::open_with(config, test_options, Backing::Disk(Arc::clone(&self.disk)), Arc::default())?;
+        let (mut cluster, _) = Cluster::open_with(
+            config,
+            test_options,
+            Backing::Disk(Arc::clone(&self.disk)),
+            Arc::default(),
+        )?;
 
         let deadline = cluster.now().plus(TIMEOUT);
         while let Some(work) = convergence::unfinished_work(&cluster, &[]) {
@@ -80,7 +98,12 @@ impl SeedRun<'_> {
             let found = cluster.get(key.as_bytes(), &RequestOptions::default())?.value;
             if found.as_deref() != Some(&last_value(key.as_bytes())) {
                 let expected = "its last one, which one damaged log still had";
-                return Ok(Some(Violation::new(Invariant::Kv1, key, shown_value(found.as_deref()), expected)));
+                return Ok(Some(Violation::new(
+                    Invariant::Kv1,
+                    key,
+                    shown_value(found.as_deref()),
+                    expected,
+                )));
             }
         }
         // The recovery may have completed the removal of the last node.
@@ -89,7 +112,8 @@ impl SeedRun<'_> {
         }
         let mut violation = cluster.check().violations.into_iter().next();
         if let Some(violation) = &mut violation {
-            // That time is by the clock of the second cluster, and the run's steps are by that of the first.
+            // That time is by the clock of the second cluster, and the run's steps are by that of
+            // the first.
             violation.at = None;
         }
         Ok(violation)
@@ -114,14 +138,20 @@ struct DamagedLog<'a> {
     damage: LogByte,
 }
 
-/// Flips one bit in the log of each node, so that every last value keeps a copy before the damage of some log.
+/// Flips one bit in the log of each node, so that every last value keeps a copy before the damage
+/// of some log.
 fn flip_bits(disk: &dyn Disk, labels: &[String], keys: &BTreeSet<String>) -> io::Result<()> {
-    let mut logs = labels.iter().map(|label| find_values(disk, label, keys)).collect::<io::Result<Vec<_>>>()?;
+    let mut logs = labels
+        .iter()
+        .map(|label| find_values(disk, label, keys))
+        .collect::<io::Result<Vec<_>>>()?;
 
-    // The logs take turns at giving up their last value, so the surviving copies are spread over the nodes.
+    // The logs take turns at giving up their last value, so the surviving copies are spread over
+    // the nodes.
     for index in (0..logs.len()).cycle().take(logs.len() * keys.len()) {
         let last = logs[index].kept.last().map(|(_, key)| *key);
-        let copies = logs.iter().flat_map(|log| &log.kept).filter(|(_, key)| Some(*key) == last).count();
+        let copies =
+            logs.iter().flat_map(|log| &log.kept).filter(|(_, key)| Some(*key) == last).count();
         if copies > 1
             && let Some((byte, _)) = logs[index].kept.pop()
         {
@@ -140,13 +170,25 @@ fn flip_bits(disk: &dyn Disk, labels: &[String], keys: &BTreeSet<String>) -> io:
     Ok(())
 }
 
-/// Searches the files of a node for the last values, without the help of the log's own code. The damage is in its last byte.
-fn find_values<'a>(disk: &dyn Disk, label: &str, keys: &'a BTreeSet<String>) -> io::Result<DamagedLog<'a>> {
+/// Searches the files of a node for the last values, without the help of the log's own code. The
+/// damage is in its last byte.
+fn find_values<'a>(
+    disk: &dyn Disk,
+    label: &str,
+    keys: &'a BTreeSet<String>,
+) -> io::Result<DamagedLog<'a>> {
     let mut log = DamagedLog { kept: Vec::new(), damage: LogByte::default() };
-    for name in disk.list(label)?.iter().filter(|name| name.ends_with(".wal")).map(|name| format!("{label}/{name}")) {
+    for name in disk
+        .list(label)?
+        .iter()
+        .filter(|name| name.ends_with(".wal"))
+        .map(|name| format!("{label}/{name}"))
+    {
         let bytes = read(disk, &name)?;
         for offset in (0..bytes.len()).filter(|offset| bytes[*offset..].starts_with(b"<last")) {
-            if let Some(key) = keys.iter().find(|key| bytes[offset..].starts_with(&last_value(key.as_bytes()))) {
+            if let Some(key) =
+                keys.iter().find(|key| bytes[offset..].starts_with(&last_value(key.as_bytes())))
+            {
                 log.kept.push(((name.clone(), offset), key.as_str()));
             }
         }

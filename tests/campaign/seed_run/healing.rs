@@ -1,7 +1,7 @@
 //! The end of a run: the faults stop, and the cluster has to recover without help (AV-2).
 //!
-//! In some runs only a quorum is healed first, and has to work while the other nodes stay out, as in TigerBeetle's liveness
-//! mode.
+//! In some runs only a quorum is healed first, and has to work while the other nodes stay out, as
+//! in TigerBeetle's liveness mode.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,8 @@ use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Duration, Invariant, Key, Level, Violation};
 use kvsim_sim::api::recording::RecordedEvent;
 use kvsim_sim::api::{
-    DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, NodeState, OpReport, RequestOptions,
+    DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, NodeState, OpReport,
+    RequestOptions,
 };
 use kvsim_sim::cluster::Cluster;
 
@@ -27,7 +28,9 @@ impl SeedRun<'_> {
     /// Ends all faults, and checks that the cluster recovers.
     pub(super) fn heal(&mut self) -> RunResult {
         let text = "Now the faults end, and the cluster must recover.";
-        self.cluster.records().narrate(|| RecordedEvent::Say { text: text.to_owned(), conclusion: false });
+        self.cluster
+            .records()
+            .narrate(|| RecordedEvent::Say { text: text.to_owned(), conclusion: false });
         self.cluster.rig().end_campaign_faults();
         self.operate(NemesisOp::Heal(HealScope::All));
 
@@ -35,20 +38,33 @@ impl SeedRun<'_> {
         self.wait_until(TIMEOUT, |run| !run.cluster.world_view().is_trap_pending())?;
         self.wait_until(TIMEOUT, |run| run.jobs.is_empty())?;
         if let Some((op, _)) = self.jobs.first() {
-            return Err(Violation::new(Invariant::Move5, format!("'{op}'"), "no answer", "a result or an error"));
+            return Err(Violation::new(
+                Invariant::Move5,
+                format!("'{op}'"),
+                "no answer",
+                "a result or an error",
+            ));
         }
 
         let mut absent = self.choose_absent();
         let mut damaged = self.restart_all_but(&absent);
         // Nodes may stay out only if all others have started and are a quorum.
-        if !damaged.is_empty() || !convergence::has_quorum_without(&self.cluster.world_view(), &absent) {
+        if !damaged.is_empty()
+            || !convergence::has_quorum_without(&self.cluster.world_view(), &absent)
+        {
             absent.clear();
             damaged = self.restart_all_but(&absent);
         }
         if damaged.len() == self.labels().count() {
-            // The only node has a damaged log, and may not recover a prefix. Refusing is all that it can do.
+            // The only node has a damaged log, and may not recover a prefix. Refusing is all that
+            // it can do.
             if !damaged.is_empty() && !self.has_lost_ring() {
-                return Err(Violation::new(Invariant::Av2, "a restart with an intact log", "a refusal", "success"));
+                return Err(Violation::new(
+                    Invariant::Av2,
+                    "a restart with an intact log",
+                    "a refusal",
+                    "success",
+                ));
             }
             return self.recover_stranded();
         }
@@ -80,14 +96,16 @@ impl SeedRun<'_> {
 
         self.check_join()?;
         self.wait_until(TIMEOUT, |run| {
-            convergence::is_at_rest(&run.cluster) && convergence::is_agreed(&run.cluster.world_view())
+            convergence::is_at_rest(&run.cluster)
+                && convergence::is_agreed(&run.cluster.world_view())
         })?;
         self.check()?;
 
         // One level for each number of replicas that a level can ask for.
         let copies = self.copies();
         let candidates = [Level::Quorum, Level::All, Level::One, Level::Two, Level::Three];
-        let levels = (1..=copies).filter_map(|need| candidates.into_iter().find(|level| level.need(copies) == need));
+        let levels = (1..=copies)
+            .filter_map(|need| candidates.into_iter().find(|level| level.need(copies) == need));
         self.use_keys(&self.clients.keys.clone(), levels, true)?;
         self.check_progress()?;
 
@@ -109,10 +127,12 @@ impl SeedRun<'_> {
         self.apply(&op).err()
     }
 
-    /// AV-2: checks that the nodes finish all transactions by themselves. Then it reads all keys of transactions once more.
+    /// AV-2: checks that the nodes finish all transactions by themselves. Then it reads all keys of
+    /// transactions once more.
     fn finish_transactions(&mut self) -> RunResult {
-        let is_transaction =
-            |step: &_| matches!(step, PlanStep::Request(PlanRequest { op: PlanOp::Transaction(..), .. }));
+        let is_transaction = |step: &_| {
+            matches!(step, PlanStep::Request(PlanRequest { op: PlanOp::Transaction(..), .. }))
+        };
         if !self.plan.steps.iter().any(is_transaction) {
             return Ok(());
         }
@@ -143,12 +163,14 @@ impl SeedRun<'_> {
         usize::from(self.plan.config.replicas).min(self.labels().count())
     }
 
-    /// Chooses as many nodes as a quorum can do without: first those that are down and the leader, then any.
+    /// Chooses as many nodes as a quorum can do without: first those that are down and the leader,
+    /// then any.
     fn choose_absent(&self) -> Vec<String> {
         let Some(outage) = self.plan.outage else { return Vec::new() };
         let mut nodes = self.cluster.inspect().nodes();
         let leader = self.cluster.inspect().leader().leader;
-        let is_dead = |node: &NodeReport| outage == LastingFault::Dead && node.state == NodeState::Down;
+        let is_dead =
+            |node: &NodeReport| outage == LastingFault::Dead && node.state == NodeState::Down;
         // `false` sorts first.
         nodes.sort_by_key(|node| !is_dead(node) && Some(&node.id) != leader.as_ref());
 
@@ -156,8 +178,8 @@ impl SeedRun<'_> {
         nodes.into_iter().take(minority).map(|node| node.id).collect()
     }
 
-    /// Restarts the nodes that are down or whose logs have failed. Returns those that may not start: their logs are damaged,
-    /// or a forced removal has given them up.
+    /// Restarts the nodes that are down or whose logs have failed. Returns those that may not
+    /// start: their logs are damaged, or a forced removal has given them up.
     fn restart_all_but(&mut self, absent: &[String]) -> Vec<String> {
         let mut damaged = Vec::new();
         for node in self.cluster.inspect().nodes() {
@@ -177,11 +199,14 @@ impl SeedRun<'_> {
         damaged
     }
 
-    /// The quorum has to recover and serve while the `absent` nodes stay out. Then it has to remove them.
+    /// The quorum has to recover and serve while the `absent` nodes stay out. Then it has to remove
+    /// them.
     fn go_on_without(&mut self, absent: &[String], outage: LastingFault) -> RunResult {
         let others: Vec<String> = self.labels().filter(|label| !absent.contains(label)).collect();
         self.say(format!("the other nodes must now continue without {}", absent.join(" and ")));
-        let one_way = |from, to| NemesisOp::Fault(Fault::Partition { sides: vec![from, to], is_one_way: true });
+        let one_way = |from, to| {
+            NemesisOp::Fault(Fault::Partition { sides: vec![from, to], is_one_way: true })
+        };
         match outage {
             LastingFault::Dead => self.kill_all(absent),
             LastingFault::Deaf => _ = self.operate(one_way(others, absent.to_vec())),
@@ -193,11 +218,14 @@ impl SeedRun<'_> {
         self.operate(NemesisOp::Heal(HealScope::Network));
         self.check()?;
 
-        // A node that has lost data needs more than a quorum to get it back, and answers no reads until then.
-        let can_read = self.cluster.inspect().nodes().iter().all(|node| node.state != NodeState::Recovering);
+        // A node that has lost data needs more than a quorum to get it back, and answers no reads
+        // until then.
+        let can_read =
+            self.cluster.inspect().nodes().iter().all(|node| node.state != NodeState::Recovering);
         // The other half of the keys keeps its values for the removal.
         let mut half: KeySet = self.clients.keys.iter().step_by(2).cloned().collect();
-        // A put that meets a ballot has to read too. The keys of transactions are read once more, for their history.
+        // A put that meets a ballot has to read too. The keys of transactions are read once more,
+        // for their history.
         half.retain(|key| (can_read || !is_hot(key)) && !is_of_transactions(key));
         self.use_keys(&half, [Level::Quorum], can_read)?;
         self.outcome.probes.insert(Probe::QuorumAlone, 1);
@@ -212,13 +240,14 @@ impl SeedRun<'_> {
         }
     }
 
-    /// Removes the nodes that have lost their votes, as an operator would, if they leave no majority of voters.
+    /// Removes the nodes that have lost their votes, as an operator would, if they leave no
+    /// majority of voters.
     fn remove_voters_without_votes(&mut self) -> RunResult {
         if self.outcome.faults.contains_key(DiskCorruption::Backup.name())
             || self.cluster.world_view().has_unnoticed_loss()
         {
-            // A node that runs on a backup, or took damage for a torn tail, loses its vote only when another node has
-            // noticed that.
+            // A node that runs on a backup, or took damage for a torn tail, loses its vote only
+            // when another node has noticed that.
             self.wait_until(NOTICE_TIME, |_| false)?;
         }
         if self.cluster.inspect().leader().lost_votes.is_empty() {
@@ -229,7 +258,8 @@ impl SeedRun<'_> {
         self.wait_until(TIMEOUT, |run| {
             run.cluster.inspect().leader().is_ready && convergence::is_at_rest(&run.cluster)
         })?;
-        let LeaderReport { leader: None, lost_votes: voters, .. } = self.cluster.inspect().leader() else {
+        let LeaderReport { leader: None, lost_votes: voters, .. } = self.cluster.inspect().leader()
+        else {
             return Ok(());
         };
 
@@ -246,11 +276,15 @@ impl SeedRun<'_> {
 
     fn remove_or_fail(&mut self, dead: &[String]) -> RunResult {
         let Some(error) = self.remove_by_force(dead)? else { return Ok(()) };
-        // No member with an intact log is left, or none that knows the ring. `guide membership` names both cases.
+        // No member with an intact log is left, or none that knows the ring. `guide membership`
+        // names both cases.
         let world = self.cluster.world_view();
         let mut members = world.topology.record().survivors(&BTreeSet::new()).into_iter();
-        let has_intact_log = members.any(|member| !world.is_down(member.id) && !world.has_lost_vote(member.id));
-        if self.has_lost_ring() && (!has_intact_log || matches!(error, Error::ChangeForgotten { .. })) {
+        let has_intact_log =
+            members.any(|member| !world.is_down(member.id) && !world.has_lost_vote(member.id));
+        if self.has_lost_ring()
+            && (!has_intact_log || matches!(error, Error::ChangeForgotten { .. }))
+        {
             self.outcome.is_stranded = true;
             return Ok(());
         }
@@ -262,16 +296,19 @@ impl SeedRun<'_> {
         ))
     }
 
-    /// Returns true if injected damage has left no member that can vote and has the newest topology. An error alone
-    /// proves nothing, because a broken command could always return it.
+    /// Returns true if injected damage has left no member that can vote and has the newest
+    /// topology. An error alone proves nothing, because a broken command could always return it.
     fn has_lost_ring(&self) -> bool {
         let world = self.cluster.world_view();
         let lacks_ring = |node| match world.agent(node) {
-            Some(agent) if !world.has_lost_vote(node) => agent.election().committed().epoch() < world.topology.epoch(),
+            Some(agent) if !world.has_lost_vote(node) => {
+                agent.election().committed().epoch() < world.topology.epoch()
+            }
             _ => self.cluster.is_damaged(node) || world.is_given_up(node),
         };
         let members = world.topology.record().survivors(&BTreeSet::new());
-        world.nodes().any(|node| self.cluster.is_damaged(*node)) && members.iter().all(|member| lacks_ring(member.id))
+        world.nodes().any(|node| self.cluster.is_damaged(*node))
+            && members.iter().all(|member| lacks_ring(member.id))
     }
 
     /// Tries for a while to remove the `dead` nodes. Returns the last error if that fails.
@@ -285,7 +322,9 @@ impl SeedRun<'_> {
             self.say(format!("removenode {} --force", left.join(" ")));
             match self.cluster.remove_nodes(&left, true) {
                 // The leader has to hear first from nodes that were just started.
-                Err(_) if self.cluster.now() < deadline => self.wait_until(Duration::SECOND, |_| false)?,
+                Err(_) if self.cluster.now() < deadline => {
+                    self.wait_until(Duration::SECOND, |_| false)?
+                }
                 removed => return Ok(removed.err()),
             }
         }
@@ -295,27 +334,39 @@ impl SeedRun<'_> {
     fn await_background_work(&mut self, absent: &[String]) -> RunResult {
         self.say("wait for a leader, equal replicas, no hints and merged logs".to_owned());
         // One repair may have begun just too early, so there must be time for two.
-        let repairs =
-            if self.plan.only.is_some() { Duration::ZERO } else { self.plan.test_options.agents.repair_every.times(2) };
-        self.await_end_of(TIMEOUT.plus(repairs), |cluster| convergence::unfinished_work(cluster, absent))
+        let repairs = if self.plan.only.is_some() {
+            Duration::ZERO
+        } else {
+            self.plan.test_options.agents.repair_every.times(2)
+        };
+        self.await_end_of(TIMEOUT.plus(repairs), |cluster| {
+            convergence::unfinished_work(cluster, absent)
+        })
     }
 
-    /// AV-2: checks that all clients have their answers, and `work` finds nothing, before the `timeout`.
+    /// AV-2: checks that all clients have their answers, and `work` finds nothing, before the
+    /// `timeout`.
     pub(super) fn await_end_of(
         &mut self,
         timeout: Duration,
         work: impl Fn(&Cluster) -> Option<Violation>,
     ) -> RunResult {
-        self.wait_until(timeout, |run| run.clients.open.is_empty() && work(&run.cluster).is_none())?;
+        self.wait_until(timeout, |run| {
+            run.clients.open.is_empty() && work(&run.cluster).is_none()
+        })?;
         let seconds = timeout.as_micros() / Duration::SECOND.as_micros();
-        ensure_none(work(&self.cluster).map(|work| work.in_context(format!("{seconds} s after healing"))))
+        ensure_none(
+            work(&self.cluster).map(|work| work.in_context(format!("{seconds} s after healing"))),
+        )
     }
 
     /// REP-2: checks that a repair of equal replicas finds nothing.
     fn check_repair_is_idle(&mut self) -> RunResult {
         self.say(NemesisOp::Repair.to_string());
         let wrong = match self.cluster.repair() {
-            Ok(report) if !report.left_out.is_empty() => format!("no answer from {}", report.left_out.join(" ")),
+            Ok(report) if !report.left_out.is_empty() => {
+                format!("no answer from {}", report.left_out.join(" "))
+            }
             Ok(report) if report.pairs.is_empty() && report.compared.dropped == 0 => return Ok(()),
             Ok(_) => "differences".to_owned(),
             Err(error) => an_error(error),
@@ -323,38 +374,59 @@ impl SeedRun<'_> {
         Err(Violation::new(Invariant::Rep2, "a repair of equal replicas", wrong, "nothing to do"))
     }
 
-    /// MOVE-4 and STAT-1: checks that a node can join, and that the report counts one copy for each key that it gains.
+    /// MOVE-4 and STAT-1: checks that a node can join, and that the report counts one copy for each
+    /// key that it gains.
     fn check_join(&mut self) -> RunResult {
         let keys_before = self.cluster.world_view().stored_keys().keys;
         self.say("addnode last".to_owned());
-        let failure = |found: &str| Violation::new(Invariant::Move4, "a join after healing", found, "a new member");
-        let report = self.cluster.add_node("last", 1.0).map_err(|error| failure(&an_error(error)))?;
+        let failure = |found: &str| {
+            Violation::new(Invariant::Move4, "a join after healing", found, "a new member")
+        };
+        let report =
+            self.cluster.add_node("last", 1.0).map_err(|error| failure(&an_error(error)))?;
         let world = self.cluster.world_view();
-        let Some(joiner) = world.ring_members().iter().find(|member| &*member.label == "last") else {
+        let Some(joiner) = world.ring_members().iter().find(|member| &*member.label == "last")
+        else {
             return Err(failure("a ring without that node"));
         };
 
-        // A value that expires during the join may or may not count. Nor need one that has expired only on its donor:
-        // after a clock skew, the replicas end a TTL at different times.
+        // A value that expires during the join may or may not count. Nor need one that has expired
+        // only on its donor: after a clock skew, the replicas end a TTL at different times.
         let is_gained = |key: &&Key| world.topology.replicas(key.token()).contains(joiner.id);
         let most = keys_before.iter().filter(is_gained).count() as u64;
         let least = world.stored_keys().copies[&joiner.id];
         if (least..=most).contains(&report.copied) {
             return Ok(());
         }
-        Err(Violation::new(Invariant::Stat1, "the copies that a join has moved", report.copied, least))
+        Err(Violation::new(
+            Invariant::Stat1,
+            "the copies that a join has moved",
+            report.copied,
+            least,
+        ))
     }
 
-    /// AV-1: writes, reads and deletes each key at each of the levels. It only writes unless the cluster `can_read`.
-    fn use_keys(&mut self, keys: &KeySet, levels: impl IntoIterator<Item = Level>, can_read: bool) -> RunResult {
-        // A version that is less than 500 ms ahead may hide these writes. One that is hours ahead must not.
+    /// AV-1: writes, reads and deletes each key at each of the levels. It only writes unless the
+    /// cluster `can_read`.
+    fn use_keys(
+        &mut self,
+        keys: &KeySet,
+        levels: impl IntoIterator<Item = Level>,
+        can_read: bool,
+    ) -> RunResult {
+        // A version that is less than 500 ms ahead may hide these writes. One that is hours ahead
+        // must not.
         let ahead = self.cluster.world_view().newest_version().time.since(self.cluster.now());
         self.wait_until(ahead.min(SMALL_SKEW), |_| false)?;
 
         let copies = self.copies();
         let verbs = if can_read { "put, get and del" } else { "put" };
         for level in levels {
-            self.say(format!("{verbs} {} --consistency {}", counted(keys.len() as u64, "key"), level.name()));
+            self.say(format!(
+                "{verbs} {} --consistency {}",
+                counted(keys.len() as u64, "key"),
+                level.name()
+            ));
             let options = RequestOptions { level: Some(level), ..RequestOptions::default() };
             // One level tries the empty value.
             let value = if level == Level::All { "" } else { level.name() }.as_bytes();
@@ -376,13 +448,18 @@ impl SeedRun<'_> {
         self.collect()
     }
 
-    /// KV-3: checks that a listing in small pages has these `keys`, which all replicas have, and no others.
+    /// KV-3: checks that a listing in small pages has these `keys`, which all replicas have, and no
+    /// others.
     fn check_listing(&self, keys: &KeySet) -> RunResult {
         let (mut listed, mut after) = (Vec::new(), None);
         // One page more than there are keys shows a listing that never ends.
         for _ in 0..=keys.len() {
             let (page, has_more) = self.cluster.world_view().list(after.as_ref(), LISTING_PAGE);
-            listed.extend(page.iter().filter(|it| it.visible).map(|it| it.key.bytes().escape_ascii().to_string()));
+            listed.extend(
+                page.iter()
+                    .filter(|it| it.visible)
+                    .map(|it| it.key.bytes().escape_ascii().to_string()),
+            );
             after = page.last().map(|it| it.key.clone());
             if !has_more {
                 break;
@@ -397,7 +474,8 @@ impl SeedRun<'_> {
         }
     }
 
-    /// KV-3: reads each key. If the level `is_majority`, it checks that the value is the `expected` one.
+    /// KV-3: reads each key. If the level `is_majority`, it checks that the value is the `expected`
+    /// one.
     fn read_back(
         &mut self,
         keys: &KeySet,
@@ -410,7 +488,9 @@ impl SeedRun<'_> {
             return Ok(());
         }
         for (key, answer) in keys.iter().zip(&answers) {
-            let OpReport::Read(read) = answer else { unreachable!("a get ends with a read report") };
+            let OpReport::Read(read) = answer else {
+                unreachable!("a get ends with a read report")
+            };
             if read.value.as_deref() != expected {
                 let subject = format!("a read of {key} just after a write");
                 return Err(Violation::new(
@@ -425,8 +505,13 @@ impl SeedRun<'_> {
     }
 
     /// Starts an operation on each key at once, and waits for the answers. All must succeed.
-    pub(super) fn on_every_key(&mut self, keys: &KeySet, start: StartOperation<'_>) -> RunResult<Vec<OpReport>> {
-        let started: Vec<_> = keys.iter().map(|key| (key, start(&mut self.cluster, key.as_bytes()))).collect();
+    pub(super) fn on_every_key(
+        &mut self,
+        keys: &KeySet,
+        start: StartOperation<'_>,
+    ) -> RunResult<Vec<OpReport>> {
+        let started: Vec<_> =
+            keys.iter().map(|key| (key, start(&mut self.cluster, key.as_bytes()))).collect();
 
         let mut answers = Vec::with_capacity(started.len());
         for (key, operation) in started {
@@ -458,13 +543,17 @@ impl SeedRun<'_> {
 
 /// Displays a value as violations name it.
 pub(super) fn shown_value(value: Option<&[u8]>) -> String {
-    value.map_or_else(|| "no value".to_owned(), |value| format!("the value '{}'", value.escape_ascii()))
+    value.map_or_else(
+        || "no value".to_owned(),
+        |value| format!("the value '{}'", value.escape_ascii()),
+    )
 }
 
 type KeySet = BTreeSet<String>;
 type StartOperation<'a> = &'a dyn Fn(&mut Cluster, &[u8]) -> Result<OperationId, Error>;
 
-/// Within this time views agree (MEM-4), a leader is elected, and a ring change that was held up ends.
+/// Within this time views agree (MEM-4), a leader is elected, and a ring change that was held up
+/// ends.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 /// Long enough for nodes that have just started to hear from each other.
 const NOTICE_TIME: Duration = Duration::from_secs(3);

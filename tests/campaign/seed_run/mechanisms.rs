@@ -1,4 +1,5 @@
-//! The end of a run with only one [`Mechanism`]: it alone has to give every replica the newest version of each key.
+//! The end of a run with only one [`Mechanism`]: it alone has to give every replica the newest
+//! version of each key.
 
 use std::collections::BTreeSet;
 
@@ -34,17 +35,26 @@ impl SeedRun<'_> {
             Mechanism::Repair => {
                 self.say(NemesisOp::Repair.to_string());
                 if let Err(error) = self.cluster.repair() {
-                    return Err(Violation::new(Invariant::Rep2, "a repair after healing", an_error(error), "success"));
+                    return Err(Violation::new(
+                        Invariant::Rep2,
+                        "a repair after healing",
+                        an_error(error),
+                        "success",
+                    ));
                 }
                 (Invariant::Rep2, "a repair", Probe::RepairAlone)
             }
         };
 
-        // Hints end with the process that keeps them. These plans have no skew, so a version has the time of its write.
+        // Hints end with the process that keeps them. These plans have no skew, so a version has
+        // the time of its write.
         let world = self.cluster.world_view();
-        let has_kept_hints =
-            |version: Version| world.process(version.coordinator).is_some_and(|it| it.started < version.time);
-        let stale = convergence::stale_replica(&world, |version| only != Mechanism::Hints || has_kept_hints(version));
+        let has_kept_hints = |version: Version| {
+            world.process(version.coordinator).is_some_and(|it| it.started < version.time)
+        };
+        let stale = convergence::stale_replica(&world, |version| {
+            only != Mechanism::Hints || has_kept_hints(version)
+        });
         if let Some(mut stale) = stale {
             stale.invariant = invariant;
             return Err(stale.in_context(format!("after {work}")));

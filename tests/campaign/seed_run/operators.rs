@@ -1,4 +1,5 @@
-//! Admin commands that overlap, as those of several operators do. Each must get its own result (MOVE-5).
+//! Admin commands that overlap, as those of several operators do. Each must get its own result
+//! (MOVE-5).
 
 use std::collections::BTreeSet;
 use std::task::Poll;
@@ -12,7 +13,8 @@ use super::healing::POLL_INTERVAL;
 use crate::plan::NemesisOp;
 
 impl SeedRun<'_> {
-    /// Starts all commands before any of them reaches the leader. Returns the last error if none has started.
+    /// Starts all commands before any of them reaches the leader. Returns the last error if none
+    /// has started.
     pub(super) fn start_jobs(&mut self, ops: &[NemesisOp]) -> Result<(), Error> {
         let before = self.jobs.len();
         let mut refused = Ok(());
@@ -26,13 +28,17 @@ impl SeedRun<'_> {
         if self.jobs.len() > before { Ok(()) } else { refused }
     }
 
-    /// Waits until the other nodes have declared these dead, if they are. A forced removal waits for that, and would often
-    /// begin only after the plan has ended.
+    /// Waits until the other nodes have declared these dead, if they are. A forced removal waits
+    /// for that, and would often begin only after the plan has ended.
     pub(super) fn await_detection(&mut self, labels: &[String]) {
         let deadline = self.cluster.now().plus(self.cluster.world_view().belief_bound());
         let is_unnoticed = |world: &WorldView| {
-            let mut dead = world.nodes().filter(|id| world.is_down(**id) && labels.contains(&world.label(**id)));
-            dead.any(|id| world.agents().any(|(observer, _)| world.is_believed_alive(observer, *id)))
+            let mut dead = world
+                .nodes()
+                .filter(|id| world.is_down(**id) && labels.contains(&world.label(**id)));
+            dead.any(|id| {
+                world.agents().any(|(observer, _)| world.is_believed_alive(observer, *id))
+            })
         };
         while self.cluster.now() < deadline && is_unnoticed(&self.cluster.world_view()) {
             self.cluster.advance(POLL_INTERVAL);
@@ -66,7 +72,8 @@ fn is_result_of(op: &NemesisOp, result: &AdminResult) -> bool {
             // A forced removal may have ended a change that took some of its nodes out.
             removed == named || (*force && !removed.is_empty() && removed.is_subset(&named))
         }
-        (NemesisOp::Repair, AdminResult::Repaired(_)) | (NemesisOp::Clear, AdminResult::Cleared(_)) => true,
+        (NemesisOp::Repair, AdminResult::Repaired(_))
+        | (NemesisOp::Clear, AdminResult::Cleared(_)) => true,
         _ => false,
     }
 }

@@ -1,11 +1,14 @@
-//! AV-4: some time after the last fault and the last conflicting write, a load below the capacity is served as before.
+//! AV-4: some time after the last fault and the last conflicting write, a load below the capacity
+//! is served as before.
 //!
-//! A cluster that is left alone often recovers from what it never recovers from under load, because the load itself keeps
-//! the trouble alive (Bronson et al., "Metastable Failures in Distributed Systems", 2021). So this load never pauses. It
-//! gets a hot key and puts other keys, and no client retries.
+//! A cluster that is left alone often recovers from what it never recovers from under load, because
+//! the load itself keeps the trouble alive (Bronson et al., "Metastable Failures in Distributed
+//! Systems", 2021). So this load never pauses. It gets a hot key and puts other keys, and no client
+//! retries.
 //!
-//! The requests are judged in windows. The first window without an error gives the usual cost. Then come some updates or
-//! transactions of the hot key, and a fault. Within [`RECOVERY_BOUND`] of its end, a window must be as good as the first.
+//! The requests are judged in windows. The first window without an error gives the usual cost. Then
+//! come some updates or transactions of the hot key, and a fault. Within [`RECOVERY_BOUND`] of its
+//! end, a window must be as good as the first.
 
 use std::collections::BTreeMap;
 
@@ -76,19 +79,30 @@ impl SeedRun<'_> {
     /// Draws the load, and gives the cluster the network and the capacity for it.
     fn begin_load(&mut self) -> SteadyLoad {
         let mut rng = RngStreams::new(self.plan.config.seed).stream("steady load");
-        let has_transactions = has_room_for_intents(&self.plan.test_options.limits) && rng.below(4) > 0;
+        let has_transactions =
+            has_room_for_intents(&self.plan.test_options.limits) && rng.below(4) > 0;
         let is_near_capacity = rng.below(8) == 0;
         let members = self.labels().collect();
-        let mut load =
-            SteadyLoad { rng, gap: Duration::ZERO, puts: 0, has_transactions, is_near_capacity, members, sent: 0 };
+        let mut load = SteadyLoad {
+            rng,
+            gap: Duration::ZERO,
+            puts: 0,
+            has_transactions,
+            is_near_capacity,
+            members,
+            sent: 0,
+        };
 
-        // A skew that is not over is still a fault for puts: each may take several tries to get above the future.
+        // A skew that is not over is still a fault for puts: each may take several tries to get
+        // above the future.
         let has_puts = !self.is_skewed();
         if is_near_capacity {
             load.puts = pick(&mut load.rng, &[1, 4, 4]) * u64::from(has_puts);
             let percent = pick(&mut load.rng, &[60, 80]);
             load.gap = self.gap_at(&load, percent);
-            self.say(format!("nodes now serve {CAPACITY} requests per second, and get up to {percent} % of that"));
+            self.say(format!(
+                "nodes now serve {CAPACITY} requests per second, and get up to {percent} % of that"
+            ));
             self.cluster.rig().set_capacity(Capacity::new(CAPACITY));
             self.outcome.probes.insert(Probe::LoadNearCapacity, 1);
         } else {
@@ -102,14 +116,17 @@ impl SeedRun<'_> {
         }
 
         let (gap, puts) = (load.gap.as_micros(), load.puts);
-        self.say(format!("a request every {gap} us: {puts} in 4 put other keys, and the rest get a hot key"));
+        self.say(format!(
+            "a request every {gap} us: {puts} in 4 put other keys, and the rest get a hot key"
+        ));
         load
     }
 
     /// Returns the gap at which the busiest node works for at most this `percent` of the time.
     fn gap_at(&self, load: &SteadyLoad, percent: u64) -> Duration {
         let mut owned: BTreeMap<String, u64> = BTreeMap::new();
-        let placements = (0..PUT_KEYS).filter_map(|number| self.cluster.locate(put_key(number).as_bytes()).ok());
+        let placements =
+            (0..PUT_KEYS).filter_map(|number| self.cluster.locate(put_key(number).as_bytes()).ok());
         for node in placements.flat_map(|placement| placement.replicas) {
             *owned.entry(node).or_default() += 1;
         }
@@ -126,7 +143,8 @@ impl SeedRun<'_> {
         self.cluster.world_view().versions_right_since() > self.cluster.now()
     }
 
-    /// Writes the hot key through some nodes at once. Most of the time a fault then strikes, and ends again.
+    /// Writes the hot key through some nodes at once. Most of the time a fault then strikes, and
+    /// ends again.
     fn disturb(&mut self, load: &mut SteadyLoad) -> RunResult {
         let first = load.rng.below(load.members.len() as u64) as usize;
         load.members.rotate_left(first);
@@ -151,20 +169,27 @@ impl SeedRun<'_> {
         Ok(())
     }
 
-    /// Keeps up the load until a window is served, at the `usual` cost if that is known. Returns that window.
+    /// Keeps up the load until a window is served, at the `usual` cost if that is known. Returns
+    /// that window.
     fn await_window(&mut self, load: &mut SteadyLoad, usual: Option<&Window>) -> RunResult<Window> {
         let start = self.cluster.now();
         loop {
             let waited = self.cluster.now().since(start);
             let window = self.measure(load)?;
             let Some((found, expected)) = window.shortfall(usual) else { return Ok(window) };
-            // Only busy nodes have a backlog. Hints and sweeps take longer, but must let most requests succeed meanwhile.
-            let bound =
-                if 2 * window.errors > WINDOW && !load.is_near_capacity { SUCCESS_BOUND } else { RECOVERY_BOUND };
+            // Only busy nodes have a backlog. Hints and sweeps take longer, but must let most
+            // requests succeed meanwhile.
+            let bound = if 2 * window.errors > WINDOW && !load.is_near_capacity {
+                SUCCESS_BOUND
+            } else {
+                RECOVERY_BOUND
+            };
             if waited >= bound {
-                let since = if usual.is_some() { "the last fault and conflict" } else { "its start" };
+                let since =
+                    if usual.is_some() { "the last fault and conflict" } else { "its start" };
                 let seconds = waited.as_micros() / Duration::SECOND.as_micros();
-                let subject = format!("{WINDOW} requests of a steady load, {seconds} s after {since}");
+                let subject =
+                    format!("{WINDOW} requests of a steady load, {seconds} s after {since}");
                 return Err(Violation::new(Invariant::Av4, subject, found, expected));
             }
         }
@@ -186,7 +211,11 @@ impl SeedRun<'_> {
             successes: after.successes - before.successes,
             errors: after.errors - before.errors,
             requests: after.requests,
-            log_bytes: if writes_nothing { after.log_bytes.saturating_sub(before.log_bytes + idle_bytes) } else { 0 },
+            log_bytes: if writes_nothing {
+                after.log_bytes.saturating_sub(before.log_bytes + idle_bytes)
+            } else {
+                0
+            },
         })
     }
 
@@ -198,7 +227,10 @@ impl SeedRun<'_> {
             successes,
             errors: self.clients.answers.values().sum::<u64>() - successes,
             requests: self.cluster.replica_requests(),
-            log_bytes: world.processes().map(|(_, process)| process.replica().store().stats().log_bytes).sum(),
+            log_bytes: world
+                .processes()
+                .map(|(_, process)| process.replica().store().stats().log_bytes)
+                .sum(),
         }
     }
 
@@ -225,7 +257,12 @@ impl SteadyLoad {
         PlanRequest { key, level: Level::Quorum, via: Some(via), op: PlanOp::Put(self.sent, None) }
     }
 
-    fn hot_request(&mut self, via: String, of_counter: HotOp, of_registers: TransactionOp) -> PlanRequest {
+    fn hot_request(
+        &mut self,
+        via: String,
+        of_counter: HotOp,
+        of_registers: TransactionOp,
+    ) -> PlanRequest {
         self.sent += 1;
         let op = if self.has_transactions {
             PlanOp::Transaction(of_registers, self.sent)
@@ -235,18 +272,23 @@ impl SteadyLoad {
         PlanRequest { key: HOT_KEY.to_owned(), level: Level::Quorum, via: Some(via), op }
     }
 
-    /// Returns the steps that begin a fault, and those that end it. It hits the first member, which has written last.
+    /// Returns the steps that begin a fault, and those that end it. It hits the first member, which
+    /// has written last.
     fn draw_fault(&mut self) -> (Vec<NemesisOp>, Vec<NemesisOp>) {
         let (first, others) = (self.members[0].clone(), self.members[1..].to_vec());
         match self.rng.below(6) {
-            0 => (vec![NemesisOp::Kill { node: first.clone(), power_loss: false }], vec![NemesisOp::Restart(first)]),
+            0 => (
+                vec![NemesisOp::Kill { node: first.clone(), power_loss: false }],
+                vec![NemesisOp::Restart(first)],
+            ),
             1 => {
                 let drop = |percent| vec![NemesisOp::Fault(Fault::Drop { percent })];
                 (drop(40.0), drop(0.0))
             }
             2 | 3 => {
-                let pause =
-                    |node: String| (NemesisOp::Fault(Fault::Pause { node: node.clone() }), NemesisOp::Resume(node));
+                let pause = |node: String| {
+                    (NemesisOp::Fault(Fault::Pause { node: node.clone() }), NemesisOp::Resume(node))
+                };
                 [first].into_iter().chain(others).take(2).map(pause).unzip()
             }
             _ => (Vec::new(), Vec::new()),
@@ -259,19 +301,32 @@ impl Window {
     fn shortfall(&self, usual: Option<&Window>) -> Option<(String, String)> {
         // A few answers may still be on their way.
         if self.errors > 0 || self.successes < WINDOW * 9 / 10 {
-            return Some((format!("{} successes and {} errors", self.successes, self.errors), "only successes".into()));
+            return Some((
+                format!("{} successes and {} errors", self.successes, self.errors),
+                "only successes".into(),
+            ));
         }
         if self.log_bytes > 0 {
-            return Some((format!("{} more bytes in the logs", self.log_bytes), "none, since it only reads".into()));
+            return Some((
+                format!("{} more bytes in the logs", self.log_bytes),
+                "none, since it only reads".into(),
+            ));
         }
 
         self.requests.iter().find_map(|(kind, count)| {
             let most = match usual {
                 Some(usual) => MARGIN * usual.requests.get(kind).unwrap_or(&0),
-                None if matches!(kind, MessageKind::Get | MessageKind::GetVersion | MessageKind::Put) => u64::MAX,
+                None if matches!(
+                    kind,
+                    MessageKind::Get | MessageKind::GetVersion | MessageKind::Put
+                ) =>
+                {
+                    u64::MAX
+                }
                 None => 0,
             };
-            (*count > most).then(|| (format!("{count} messages '{}'", kind.name()), format!("at most {most}")))
+            (*count > most)
+                .then(|| (format!("{count} messages '{}'", kind.name()), format!("at most {most}")))
         })
     }
 }
@@ -286,11 +341,14 @@ const SUCCESS_BOUND: Duration = Duration::from_secs(15);
 const RECOVERY_BOUND: Duration = Duration::from_secs(60);
 /// The number of requests that are judged together.
 const WINDOW: u64 = 40;
-/// A window may have this many times the usual messages of a type. Hedges and resends depend on chance.
+/// A window may have this many times the usual messages of a type. Hedges and resends depend on
+/// chance.
 const MARGIN: u64 = 2;
-/// The requests per second of a busy node. A low rate gives the same backlog, in seconds, with fewer requests.
+/// The requests per second of a busy node. A low rate gives the same backlog, in seconds, with
+/// fewer requests.
 const CAPACITY: u64 = 50;
-/// The latencies of a healthy network; 0 stands for the default. The slow ones take much virtual time, and are rare.
+/// The latencies of a healthy network; 0 stands for the default. The slow ones take much virtual
+/// time, and are rare.
 const LATENCIES_MS: [u64; 12] = [0, 0, 0, 5, 5, 5, 5, 5, 20, 20, 75, 200];
 /// Three times the clients' timeout.
 const LONGEST_FAULT: Duration = Duration::from_secs(3);

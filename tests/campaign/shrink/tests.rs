@@ -21,7 +21,10 @@ fn has_kill(plan: &SeedPlan) -> bool {
 }
 
 fn writes(plan: &SeedPlan) -> usize {
-    plan.steps.iter().filter(|step| matches!(step, PlanStep::Request(PlanRequest { op: PlanOp::Put(..), .. }))).count()
+    plan.steps
+        .iter()
+        .filter(|step| matches!(step, PlanStep::Request(PlanRequest { op: PlanOp::Put(..), .. })))
+        .count()
 }
 
 /// A plan with what the tests look for.
@@ -47,8 +50,14 @@ fn shrink_removes_irrelevant_steps() {
 
 #[test]
 fn story_is_read_as_it_is_written() {
-    let story =
-        Story { nodes: 3, plan: None, end: 240, has_rare_branches: true, has_outage: true, actions: vec![17, 230] };
+    let story = Story {
+        nodes: 3,
+        plan: None,
+        end: 240,
+        has_rare_branches: true,
+        has_outage: true,
+        actions: vec![17, 230],
+    };
     assert_eq!(story.to_string(), "nodes=3,end=240,rare-branches,outage,17,230");
     assert_eq!(story.to_string().parse(), Ok(story));
     for wrong in ["", "17,230", "nodes=0,end=1", "nodes=3", "nodes=3,end=1,x", "nodes=3,end=1,"] {
@@ -61,7 +70,11 @@ fn shrink_keeps_same_invariant() {
     let play = |plan: &SeedPlan| {
         let invariant = if writes(plan) > 10 { Invariant::Kv1 } else { Invariant::Kv2 };
         let violation = Violation::described(invariant, "it is gone");
-        SeedOutcome { violation: Some(violation), steps: plan.steps.len(), ..SeedOutcome::default() }
+        SeedOutcome {
+            violation: Some(violation),
+            steps: plan.steps.len(),
+            ..SeedOutcome::default()
+        }
     };
     let plan = plan();
     let small = shrunk(&plan, &play).part_of(&plan);

@@ -27,11 +27,21 @@ use self::runner::{Campaign, FailedSeed};
 #[derive(clap::Args, Clone, Debug)]
 pub struct CampaignFlags {
     /// Run seeds A to B, excluding B; --seed N runs a single seed [default: 1..1001]
-    #[arg(long, value_name = "A..B", value_parser = parse_seeds, conflicts_with_all = ["duration", "minutes"])]
+    #[arg(
+        long,
+        value_name = "A..B",
+        value_parser = parse_seeds,
+        conflicts_with_all = ["duration", "minutes"]
+    )]
     pub seeds: Option<(u64, u64)>,
 
     /// Run seeds, starting at 1, for this long: 90s, 10m, 1h
-    #[arg(long = "for", value_name = "D", value_parser = parse_time_limit, conflicts_with = "minutes")]
+    #[arg(
+        long = "for",
+        value_name = "D",
+        value_parser = parse_time_limit,
+        conflicts_with = "minutes"
+    )]
     pub duration: Option<Duration>,
 
     /// The same as --for, in minutes
@@ -39,7 +49,12 @@ pub struct CampaignFlags {
     pub minutes: Option<u32>,
 
     /// Fail unless the campaign ran enough seeds and faults, and hit enough coverage probes
-    #[arg(long, value_enum, value_name = "GATE", conflicts_with_all = ["seeds", "duration", "minutes"])]
+    #[arg(
+        long,
+        value_enum,
+        value_name = "GATE",
+        conflicts_with_all = ["seeds", "duration", "minutes"]
+    )]
     pub gate: Option<CoverageGate>,
 
     /// Kinds of faults to inject
@@ -47,7 +62,12 @@ pub struct CampaignFlags {
     pub profile: Profile,
 
     /// Operations per seed
-    #[arg(long, value_name = "N", default_value_t = DEFAULT_OPS, value_parser = value_parser!(u32).range(1..=MAX_OPS))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = DEFAULT_OPS,
+        value_parser = value_parser!(u32).range(1..=MAX_OPS)
+    )]
     pub ops: u32,
 
     /// Play only these steps of --seed N, as the report of a failing seed names them
@@ -62,13 +82,19 @@ pub struct CampaignFlags {
 impl CampaignFlags {
     /// Returns true if a flag selects the seeds.
     pub fn selects_seeds(&self) -> bool {
-        self.seeds.is_some() || self.duration.is_some() || self.minutes.is_some() || self.gate.is_some()
+        self.seeds.is_some()
+            || self.duration.is_some()
+            || self.minutes.is_some()
+            || self.gate.is_some()
     }
 }
 
 fn parse_seeds(text: &str) -> Result<(u64, u64), &'static str> {
-    let seeds = text.split_once("..").and_then(|(first, end)| first.parse().ok().zip(end.parse().ok()));
-    seeds.filter(|(first, end)| first < end).ok_or("expected A..B with A less than B, such as 1..1001 (B is excluded)")
+    let seeds =
+        text.split_once("..").and_then(|(first, end)| first.parse().ok().zip(end.parse().ok()));
+    seeds
+        .filter(|(first, end)| first < end)
+        .ok_or("expected A..B with A less than B, such as 1..1001 (B is excluded)")
 }
 
 fn parse_time_limit(text: &str) -> Result<Duration, String> {
@@ -96,17 +122,35 @@ pub struct CampaignConfig {
 
 impl CampaignConfig {
     /// Combines the flags with `--seed`, `--nodes` and `--format`.
-    pub fn new(flags: &CampaignFlags, seed: Option<u64>, nodes: Option<u16>, json: bool) -> CampaignConfig {
+    pub fn new(
+        flags: &CampaignFlags,
+        seed: Option<u64>,
+        nodes: Option<u16>,
+        json: bool,
+    ) -> CampaignConfig {
         let CampaignFlags { gate, profile, ops, .. } = *flags;
-        let duration = flags.duration.or(flags.minutes.map(|minutes| Duration::from_mins(minutes.into())));
+        let duration =
+            flags.duration.or(flags.minutes.map(|minutes| Duration::from_mins(minutes.into())));
         let seeds = match (seed, flags.seeds, duration) {
             (Some(seed), ..) => seed..=seed,
             (None, Some((first, end)), _) => first..=end - 1,
             (None, None, Some(_)) => 1..=u64::MAX,
             (None, None, None) => 1..=gate.map_or(DEFAULT_SEEDS, |gate| gate.minimum().0),
         };
-        let threads = flags.threads.map_or(std::thread::available_parallelism().map_or(1, NonZero::get), usize::from);
-        CampaignConfig { seeds, duration, gate, profile, nodes, ops, story: flags.story.clone(), threads, json }
+        let threads = flags
+            .threads
+            .map_or(std::thread::available_parallelism().map_or(1, NonZero::get), usize::from);
+        CampaignConfig {
+            seeds,
+            duration,
+            gate,
+            profile,
+            nodes,
+            ops,
+            story: flags.story.clone(),
+            threads,
+            json,
+        }
     }
 
     /// Checks that the story, if there is one, fits its seed.
@@ -114,7 +158,9 @@ impl CampaignConfig {
     /// # Errors
     /// Those of [`Story::check`].
     pub fn validate(&self) -> Result<(), String> {
-        self.story.as_ref().map_or(Ok(()), |story| story.check(&self.whole_plan(*self.seeds.start())))
+        self.story
+            .as_ref()
+            .map_or(Ok(()), |story| story.check(&self.whole_plan(*self.seeds.start())))
     }
 
     fn plan(&self, seed: u64) -> SeedPlan {
@@ -147,8 +193,9 @@ pub enum CampaignStatus {
 
 /// Plays a campaign. Setting `stop` ends it after the seeds under way.
 ///
-/// The summary goes to `out`. So does the report of a failing seed, except with JSON: then it goes to `err`. A progress bar
-/// is drawn on standard error if that is a terminal. A reader that stops early, such as `head`, does not change the status.
+/// The summary goes to `out`. So does the report of a failing seed, except with JSON: then it goes
+/// to `err`. A progress bar is drawn on standard error if that is a terminal. A reader that stops
+/// early, such as `head`, does not change the status.
 pub fn run(
     config: &CampaignConfig,
     style: TextStyle,
@@ -158,9 +205,14 @@ pub fn run(
 ) -> io::Result<CampaignStatus> {
     let (bar, template) = match config.duration {
         Some(_) => (ProgressBar::new_spinner(), "{elapsed} {msg}"),
-        None => (ProgressBar::new(config.seeds.end() - config.seeds.start() + 1), "{msg} {bar:30} {percent:>3} %"),
+        None => (
+            ProgressBar::new(config.seeds.end() - config.seeds.start() + 1),
+            "{msg} {bar:30} {percent:>3} %",
+        ),
     };
-    bar.set_style(ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()));
+    bar.set_style(
+        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()),
+    );
     let campaign = runner::play_all(config, stop, |totals| {
         let seeds = counted(totals.seeds, "seed");
         let ops = grouped(totals.ops());
@@ -211,18 +263,22 @@ fn report_failure(
     out.write_all(&page.into_bytes())?;
     out.flush()?;
 
-    let bar = ProgressBar::new_spinner().with_message("shrinking it to a smaller run with the same failure");
+    let bar = ProgressBar::new_spinner()
+        .with_message("shrinking it to a smaller run with the same failure");
     let plan = config.whole_plan(seed);
     let play = |plan: &SeedPlan| {
         bar.tick();
         seed_run::play(plan)
     };
-    let shrink = || shrink::shrink(&plan, violation.invariant, steps, &play, &|| stop.load(Ordering::Relaxed));
+    let shrink = || {
+        shrink::shrink(&plan, violation.invariant, steps, &play, &|| stop.load(Ordering::Relaxed))
+    };
     let story = config.story.clone().unwrap_or_else(shrink);
     let small = story.part_of(&plan);
     bar.finish_and_clear();
 
-    // Seeds are played without a trace, for speed. The report needs one, so the small plan is played again.
+    // Seeds are played without a trace, for speed. The report needs one, so the small plan is
+    // played again.
     let traced = seed_run::play_with_trace(&small);
     let mut page = TextWriter::new(style);
     report::story(&mut page, style.width, [&plan, &small], &traced);

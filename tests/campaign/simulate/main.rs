@@ -1,6 +1,7 @@
 //! The program that `cargo simulate` runs: the arguments and the exit code of a [campaign].
 //!
-//! It tests kvsim and is no part of it, so it is built as an example. Tests: `tests/integration/cli/simulate.rs`.
+//! It tests kvsim and is no part of it, so it is built as an example. Tests:
+//! `tests/integration/cli/simulate.rs`.
 
 #![cfg_attr(not(test), warn(clippy::too_many_lines))]
 
@@ -52,7 +53,8 @@ struct Arguments {
 }
 
 impl Arguments {
-    /// Checks that the values of the flags go together, and returns the campaign that they describe.
+    /// Checks that the values of the flags go together, and returns the campaign that they
+    /// describe.
     fn config(&self) -> Result<CampaignConfig, String> {
         let Arguments { flags, seed, nodes, format, save } = self;
         let problem = if seed.is_some() && flags.selects_seeds() {
@@ -92,12 +94,17 @@ fn simulate(config: &CampaignConfig) -> io::Result<SessionStatus> {
         if INTERRUPTED.swap(true, Ordering::Relaxed) {
             process::exit(SessionStatus::Interrupted as i32);
         }
-        let _ = writeln!(io::stderr(), "stopping after the running seeds finish; press Ctrl-C again to stop now");
+        let _ = writeln!(
+            io::stderr(),
+            "stopping after the running seeds finish; press Ctrl-C again to stop now"
+        );
     });
-    // The campaign reports a panic as the failure of its seed, so the default hook need not print it.
+    // The campaign reports a panic as the failure of its seed, so the default hook need not print
+    // it.
     std::panic::set_hook(Box::new(|_| {}));
 
-    match campaign::run(config, stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr())? {
+    match campaign::run(config, stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr())?
+    {
         CampaignStatus::Stopped => Ok(SessionStatus::Interrupted),
         CampaignStatus::Undecided => Ok(SessionStatus::Undecided),
         status => Ok(SessionStatus::of(status == CampaignStatus::Clean)),

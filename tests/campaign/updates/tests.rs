@@ -7,18 +7,27 @@ fn swap(condition: Condition, new: &str) -> KeyAction {
 }
 
 fn written(value: &str) -> Result<OpReport, Error> {
-    Ok(OpReport::Written(WriteReport { value: Some(value.as_bytes().into()), ..WriteReport::default() }))
+    Ok(OpReport::Written(WriteReport {
+        value: Some(value.as_bytes().into()),
+        ..WriteReport::default()
+    }))
 }
 
 fn refused(found: &str) -> Result<OpReport, Error> {
-    Err(Error::ConditionFailed { key: "hot".to_owned(), found: Some((found.as_bytes().into(), Version::ZERO)) })
+    Err(Error::ConditionFailed {
+        key: "hot".to_owned(),
+        found: Some((found.as_bytes().into(), Version::ZERO)),
+    })
 }
 
-/// Checks requests for one key, one after the other. They begin in the first period, and are answered in `period`.
+/// Checks requests for one key, one after the other. They begin in the first period, and are
+/// answered in `period`.
 fn is_accepted(period: u64, requests: &[(KeyAction, Result<OpReport, Error>)]) -> bool {
     let mut clients = HotClients::default();
     for (number, (action, answer)) in (1..).zip(requests) {
-        clients.on_start(OperationId(number), "hot".to_owned(), action, (Time(number), Time(0))).unwrap();
+        clients
+            .on_start(OperationId(number), "hot".to_owned(), action, (Time(number), Time(0)))
+            .unwrap();
         clients.end(OperationId(number), answer, (Time(number), Time(period)));
     }
     clients.check() == Ok(0)
@@ -38,5 +47,8 @@ fn one_condition_wins_per_value() {
     let first = || (swap(Condition::Absent, "a"), written("a"));
     assert!(is_accepted(0, &[first(), (swap(Condition::Absent, "b"), refused("a"))]));
     assert!(!is_accepted(0, &[first(), (swap(Condition::Absent, "b"), written("b"))]));
-    assert!(!is_accepted(0, &[first(), (swap(Condition::Value(b"a"[..].into()), "b"), refused("a"))]));
+    assert!(!is_accepted(
+        0,
+        &[first(), (swap(Condition::Value(b"a"[..].into()), "b"), refused("a"))]
+    ));
 }

@@ -1,18 +1,23 @@
-//! AV-1: an operation succeeds if enough of its replicas were up, reachable and fast enough, whatever else is broken.
+//! AV-1: an operation succeeds if enough of its replicas were up, reachable and fast enough,
+//! whatever else is broken.
 //!
-//! The checker derives what must work from the injected faults, not from what nodes say. An excuse ends with its fault: an
-//! operation that began during a partition must not time out if the partition ended in the first half of its time.
+//! The checker derives what must work from the injected faults, not from what nodes say. An excuse
+//! ends with its fault: an operation that began during a partition must not time out if the
+//! partition ended in the first half of its time.
 //!
-//! Caveats: a coordinator refuses at once if it believes that too few replicas are alive (KV-6). That is wrong only after
-//! gossip has had time to correct it. A write may stay indeterminate if a clear, or a repair that collects tombstones,
-//! overtakes it: replicas then refuse its version, and it cannot take a new one because a client may have read it.
-//! If the clocks are then set back, the floor is from the future and the write does take a new version, perhaps too late.
-//! A write that no replica has applied does take a new one, and may fail only if each of its versions is overtaken.
-//! An update is not judged once it has waited for another, or needed a second ballot: that uses up its time.
-//! Nor is a read, if it does not ask further replicas within [`MAX_HEDGE`]. A replica that was overloaded during the
-//! operation does not count. A slow link still delivers old answers after it has healed. They look like a long queue, to
-//! which no coordinator sends a request again, so an operation that gets such an answer must succeed only with its first ones.
-//! A node whose join was aborted is not part of the cluster, and members may ignore it. It owes nothing to later clients.
+//! Caveats: a coordinator refuses at once if it believes that too few replicas are alive (KV-6).
+//! That is wrong only after gossip has had time to correct it. A write may stay indeterminate if a
+//! clear, or a repair that collects tombstones, overtakes it: replicas then refuse its version, and
+//! it cannot take a new one because a client may have read it. If the clocks are then set back, the
+//! floor is from the future and the write does take a new version, perhaps too late. A write that
+//! no replica has applied does take a new one, and may fail only if each of its versions is
+//! overtaken. An update is not judged once it has waited for another, or needed a second ballot:
+//! that uses up its time. Nor is a read, if it does not ask further replicas within [`MAX_HEDGE`].
+//! A replica that was overloaded during the operation does not count. A slow link still delivers
+//! old answers after it has healed. They look like a long queue, to which no coordinator sends a
+//! request again, so an operation that gets such an answer must succeed only with its first ones. A
+//! node whose join was aborted is not part of the cluster, and members may ignore it. It owes
+//! nothing to later clients.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +35,8 @@ use super::Watcher;
 use super::probes::Probe;
 
 impl Watcher {
-    /// Checks the answer to an operation that its coordinator got at the time `started`, when it knew `epoch`.
+    /// Checks the answer to an operation that its coordinator got at the time `started`, when it
+    /// knew `epoch`.
     pub fn check_available(
         &mut self,
         world: &WorldView,
@@ -45,11 +51,15 @@ impl Watcher {
 
         // These are the excuses for an overtaken write; see the caveats of this module.
         let overtaken = self.overtaken.get(&answer.operation);
-        let is_overtaken =
-            || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains_key(&last.version));
+        let is_overtaken = || {
+            overtaken
+                .zip(answer.written.as_ref())
+                .is_some_and(|(all, last)| all.contains_key(&last.version))
+        };
         let times_overtaken = || overtaken.map_or(0, BTreeMap::len);
         let half_time = started.plus(world.config.timeout.divided_by(2));
-        let was_refused_late = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
+        let was_refused_late =
+            || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
         let was_held_up = || world.clock_set_back() > half_time && was_refused_late();
 
         let hedges_in_time = world.config.hedge.is_some_and(|hedge| hedge <= MAX_HEDGE);
@@ -59,40 +69,53 @@ impl Watcher {
                 return;
             }
             Ok(Outcome::Contended { .. }) => return,
-            _ if self.aborted_joins.get(&coordinator).is_some_and(|aborted| *aborted < started) => return,
+            _ if self.aborted_joins.get(&coordinator).is_some_and(|aborted| *aborted < started) => {
+                return;
+            }
             _ if self.is_contended(answer.operation) || self.has_missed_its_turn(answer) => return,
             Ok(Outcome::Indeterminate(_)) if began_with_read(answer) && !hedges_in_time => return,
             Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
             Ok(Outcome::Indeterminate(_)) => "does not complete",
-            Ok(Outcome::Failed(_)) if is_overtaken() && times_overtaken() > usize::from(MAX_NEW_VERSIONS) => return,
+            Ok(Outcome::Failed(_))
+                if is_overtaken() && times_overtaken() > usize::from(MAX_NEW_VERSIONS) =>
+            {
+                return;
+            }
             Ok(Outcome::Failed(_)) | Err(_) => "refuses",
         };
 
-        // The operation has failed. That is a violation if all that it needed was in order before it began; or, if it has
-        // used all its time, early enough for the retries.
+        // The operation has failed. That is a violation if all that it needed was in order before
+        // it began; or, if it has used all its time, early enough for the retries.
         let impairments = &self.impairments;
         let has_timed_out = world.has_passed(started, world.config.timeout);
         let has_retried = has_timed_out && impairments.ended(&[Impairment::Degraded]) < half_time;
         let reachable_by = if has_retried { half_time } else { started };
 
         let is_usable = |node: &&NodeId| {
-            let looks_busy = self.late_answers.get(&(coordinator, **node)).is_some_and(|at| *at >= started);
+            let looks_busy =
+                self.late_answers.get(&(coordinator, **node)).is_some_and(|at| *at >= started);
             let reachable_by = if looks_busy { started } else { reachable_by };
             impairments.reachable_since(world, coordinator, **node, answer) < reachable_by
                 && impairments.willing_since(**node, answer) < started
                 && !world.was_overloaded(**node, started)
         };
-        let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= asked(answer.level, &set);
+        let is_enough = |set: Replicas| {
+            set.as_slice().iter().filter(is_usable).count() >= asked(answer.level, &set)
+        };
         let able_since = impairments
             .present_since(world, coordinator)
             .max(impairments.ended(&[Impairment::RolledBack(coordinator)]));
-        let is_able = able_since < started && impairments.ended(&[Impairment::Network]) < reachable_by;
+        let is_able =
+            able_since < started && impairments.ended(&[Impairment::Network]) < reachable_by;
         if is_able && self.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
             let kind = if answer.is_write { "write" } else { "read" };
-            let operation = format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());
+            let operation =
+                format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());
             let subject = format!("{how} {operation} that began at {} us", started.0);
             let expected = "success, since it could reach enough replicas";
-            self.findings.push(Violation::new(Invariant::Av1, subject, "an error", expected).by(&[coordinator]));
+            self.findings.push(
+                Violation::new(Invariant::Av1, subject, "an error", expected).by(&[coordinator]),
+            );
         }
     }
 
@@ -107,14 +130,16 @@ impl Watcher {
 
     /// Notes a joiner that is out of the ring without having been a member.
     pub fn note_aborted_join(&mut self, world: &WorldView, before: &Topology) {
-        let joiners = before.nodes().into_iter().filter(|node| !before.record().members.contains(node));
+        let joiners =
+            before.nodes().into_iter().filter(|node| !before.record().members.contains(node));
         let aborted = joiners.filter(|joiner| world.topology.has_removed(joiner.id));
         self.aborted_joins.extend(aborted.map(|joiner| (joiner.id, world.now)));
     }
 
     /// Notes that a fault or a process has begun or ended.
     pub fn on_faults_changed(&mut self, world: &WorldView) {
-        // Confirmations age first: once a node counts as impaired, the time for which it has run is no longer known.
+        // Confirmations age first: once a node counts as impaired, the time for which it has run is
+        // no longer known.
         for (node, confirmations) in &mut self.confirmed {
             confirmations.age(self.impairments.running_since(world, *node), world.now);
         }
@@ -125,7 +150,11 @@ impl Watcher {
     pub fn check_timer(&mut self, world: &WorldView, node: NodeId) -> Option<Violation> {
         let (last, count) = self.timer_bursts.entry(node).or_default();
         // A timer that is still due fires again in the next microsecond.
-        *count = if world.now.since(*last) <= Duration::from_micros(1) { count.saturating_add(1) } else { 0 };
+        *count = if world.now.since(*last) <= Duration::from_micros(1) {
+            count.saturating_add(1)
+        } else {
+            0
+        };
         *last = world.now;
         let found = || format!("{MAX_TIMER_BURST} timers in as many microseconds");
         (*count == MAX_TIMER_BURST)
@@ -162,9 +191,14 @@ pub(super) struct Impairments {
 }
 
 impl Impairments {
-    /// Returns the last end of any of `impairments`: 0 if there never was one, [`Time::NEVER`] if one lasts.
+    /// Returns the last end of any of `impairments`: 0 if there never was one, [`Time::NEVER`] if
+    /// one lasts.
     pub fn ended(&self, impairments: &[Impairment]) -> Time {
-        impairments.iter().filter_map(|impairment| self.ended.get(impairment).copied()).max().unwrap_or_default()
+        impairments
+            .iter()
+            .filter_map(|impairment| self.ended.get(impairment).copied())
+            .max()
+            .unwrap_or_default()
     }
 
     /// Returns the time since which `node` has run at full speed on a sound disk.
@@ -183,26 +217,36 @@ impl Impairments {
     }
 
     /// Returns the time since which the coordinator of an operation could reach `replica`.
-    fn reachable_since(&self, world: &WorldView, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
+    fn reachable_since(
+        &self,
+        world: &WorldView,
+        coordinator: NodeId,
+        replica: NodeId,
+        answer: &ClientAnswer,
+    ) -> Time {
         let cuts = [Impairment::Cut(coordinator, replica), Impairment::Cut(replica, coordinator)];
         let reachable = self.present_since(world, replica).max(self.ended(&cuts));
         if answer.outcome.is_ok() {
             return reachable;
         }
-        // A refusal goes by the coordinator's view, which is wrong only after gossip has had time to correct it.
+        // A refusal goes by the coordinator's view, which is wrong only after gossip has had time
+        // to correct it.
         let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
         reachable.max(gossip).max(self.present_since(world, coordinator)).plus(world.belief_bound())
     }
 
-    /// Returns the time since which `replica` has had no reason to refuse an operation. One that refuses is not asked again.
+    /// Returns the time since which `replica` has had no reason to refuse an operation. One that
+    /// refuses is not asked again.
     fn willing_since(&self, replica: NodeId, answer: &ClientAnswer) -> Time {
         let reads = answer.is_update || began_with_read(answer);
-        let recovered = if reads { self.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
+        let recovered =
+            if reads { self.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
         recovered.max(self.ended(&[Impairment::RolledBack(replica), Impairment::Disk(replica)]))
     }
 
     fn update(&mut self, world: &WorldView) {
-        let mut lasting: Vec<Impairment> = world.cuts().iter().map(|(from, to)| Impairment::Cut(*from, *to)).collect();
+        let mut lasting: Vec<Impairment> =
+            world.cuts().iter().map(|(from, to)| Impairment::Cut(*from, *to)).collect();
         let mut add_if = |is_on: bool, impairment: Impairment| {
             if is_on {
                 lasting.push(impairment);
@@ -213,11 +257,13 @@ impl Impairments {
         add_if(loss > MAX_LOSS || !is_within(latency, max_delay_ms), Impairment::Network);
         add_if(loss > 0.0 || !is_within(latency, FAST_MS), Impairment::Degraded);
         add_if(loss > 0.0 || world.damage_rate() > 0.0, Impairment::Gossip);
-        let tolerated_factor = if loss == 0.0 && *latency == Latency::NETWORK { TOLERATED_FACTOR } else { 1.0 };
+        let tolerated_factor =
+            if loss == 0.0 && *latency == Latency::NETWORK { TOLERATED_FACTOR } else { 1.0 };
         for &node in world.nodes() {
             let disk = Impairment::Disk(node);
             add_if(world.is_down(node), Impairment::Absent(node));
-            // Healing the disk does not revive a log that has failed, so then this lasts until the process ends.
+            // Healing the disk does not revive a log that has failed, so then this lasts until the
+            // process ends.
             add_if(world.wal_error(node).is_some() && self.ended(&[disk]) == Time::NEVER, disk);
             add_if(world.has_rotten_record(node), disk);
             add_if(world.has_lost_vote(node), Impairment::RolledBack(node));
@@ -225,8 +271,12 @@ impl Impairments {
             for fault in world.faults_of(node) {
                 let impairment = match fault {
                     Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. } => disk,
-                    Fault::Slow { factor, .. } if factor <= tolerated_factor => Impairment::Degraded,
-                    Fault::Disk { .. } | Fault::Pause { .. } | Fault::Slow { .. } => Impairment::Absent(node),
+                    Fault::Slow { factor, .. } if factor <= tolerated_factor => {
+                        Impairment::Degraded
+                    }
+                    Fault::Disk { .. } | Fault::Pause { .. } | Fault::Slow { .. } => {
+                        Impairment::Absent(node)
+                    }
                     _ => continue,
                 };
                 add_if(true, impairment);
@@ -234,9 +284,14 @@ impl Impairments {
         }
 
         // Every impairment ends. Those that still last are then set back to `NEVER`.
-        for (impairment, ended) in self.ended.iter_mut().filter(|(_, ended)| **ended == Time::NEVER) {
+        for (impairment, ended) in self.ended.iter_mut().filter(|(_, ended)| **ended == Time::NEVER)
+        {
             // A commit that began on a slow node takes all its time.
-            let slow_until = if let Impairment::Absent(node) = impairment { world.slow_until(*node) } else { None };
+            let slow_until = if let Impairment::Absent(node) = impairment {
+                world.slow_until(*node)
+            } else {
+                None
+            };
             *ended = slow_until.unwrap_or_default().max(world.now);
         }
         self.ended.extend(lasting.into_iter().map(|impairment| (impairment, Time::NEVER)));
@@ -248,7 +303,8 @@ fn began_with_read(answer: &ClientAnswer) -> bool {
     answer.written.as_ref().is_none_or(|entry| entry.value.is_none())
 }
 
-/// Returns true if a message takes at most `max_ms`. With an exponential tail, the mean must be at most [`FAST_MS`].
+/// Returns true if a message takes at most `max_ms`. With an exponential tail, the mean must be at
+/// most [`FAST_MS`].
 fn is_within(latency: &Latency, max_ms: f64) -> bool {
     match latency {
         Latency::Constant { ms } | Latency::Uniform { to: ms, .. } => *ms <= max_ms,
@@ -257,13 +313,15 @@ fn is_within(latency: &Latency, max_ms: f64) -> bool {
     }
 }
 
-/// Operations must still succeed if this share of messages is lost. They try twenty times in their second.
+/// Operations must still succeed if this share of messages is lost. They try twenty times in their
+/// second.
 const MAX_LOSS: f64 = 0.1;
 /// The longest delay of a message with which that holds.
 const FAST_MS: f64 = 5.0;
 /// The longest delay if no message is lost. An operation then has time for ten round trips.
 const TOLERATED_MS: f64 = 50.0;
-/// The most that a node may be slower in an otherwise sound network. A message then takes 10 ms, and a sync 20 ms.
+/// The most that a node may be slower in an otherwise sound network. A message then takes 10 ms,
+/// and a sync 20 ms.
 const TOLERATED_FACTOR: f64 = 20.0;
 /// The latest hedge with which a read must get past a silent replica in time.
 const MAX_HEDGE: Duration = Duration::from_millis(50);

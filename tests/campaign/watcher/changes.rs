@@ -1,11 +1,12 @@
 //! The preconditions of a leader's decisions in a ring change or a repair.
 //!
-//! | step | precondition | invariant |
-//! |---|---|---|
-//! | the next stage, or the new ring | a majority of the old and of the new owners of each moving range has confirmed the fence | MOVE-4 |
-//! | giving up on a node, or leaving it out | it has refused a request, or left one unanswered for the timeout; some fault has hit it, the leader or the network | AV-2 |
-//! | the success of a clear | it covers every write that was acknowledged before it; every member has confirmed it | KV-7 |
-//! | sending a request again | the last try is as old as the resend interval | AV-3 |
+//! - The next stage, or the new ring: a majority of the old and of the new owners of each moving
+//!   range has confirmed the fence (MOVE-4).
+//! - Giving up on a node, or leaving it out: it has refused a request, or left one unanswered for
+//!   the timeout; some fault has hit it, the leader or the network (AV-2).
+//! - The success of a clear: it covers every write that was acknowledged before it; every member
+//!   has confirmed it (KV-7).
+//! - Sending a request again: the last try is as old as the resend interval (AV-3).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +27,8 @@ use super::votes::minority;
 #[derive(Debug, Default)]
 pub(super) struct ChangeTraffic {
     change: Option<ChangeId>,
-    /// The receiver of each request without an answer, and the times of its first and its last try. The checker
-    /// cannot see that a request was withdrawn, so that one stays here.
+    /// The receiver of each request without an answer, and the times of its first and its last try.
+    /// The checker cannot see that a request was withdrawn, so that one stays here.
     open: BTreeMap<u64, (NodeId, Time, Time)>,
     /// The nodes that have refused a request, or answered one after the timeout.
     failed: BTreeSet<NodeId>,
@@ -48,42 +49,72 @@ impl ChangeTraffic {
         };
         let waited = world.now.since(std::mem::replace(last, world.now));
         (waited < RESEND_AFTER).then(|| {
-            let [found, expected] = [waited, RESEND_AFTER].map(|time| format!("a wait of {} us", time.as_micros()));
-            Violation::new(Invariant::Av3, format!("sends '{}' again", sent.name()), found, expected)
-                .by(&[sent.from, sent.to])
+            let [found, expected] =
+                [waited, RESEND_AFTER].map(|time| format!("a wait of {} us", time.as_micros()));
+            Violation::new(
+                Invariant::Av3,
+                format!("sends '{}' again", sent.name()),
+                found,
+                expected,
+            )
+            .by(&[sent.from, sent.to])
         })
     }
 
     /// Notes an answer that is about to arrive.
-    pub fn on_answer(&mut self, world: &WorldView, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
+    pub fn on_answer(
+        &mut self,
+        world: &WorldView,
+        envelope: &Envelope,
+        answer: &Result<Reply, Refusal>,
+    ) {
         let RequestId::Change { change, id, .. } = envelope.request_id else { return };
         if self.change != Some(change) {
             return;
         }
-        self.has_lost_vote |= matches!(answer, Ok(Reply::Fenced { condition, .. }) if condition.lost_vote);
-        let is_refused = answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. }));
+        self.has_lost_vote |=
+            matches!(answer, Ok(Reply::Fenced { condition, .. }) if condition.lost_vote);
+        let is_refused =
+            answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. }));
         // A refused request is sent again, so it stays open.
-        if is_refused || self.open.remove(&id).is_some_and(|(_, first, _)| is_overdue(world, first)) {
+        if is_refused || self.open.remove(&id).is_some_and(|(_, first, _)| is_overdue(world, first))
+        {
             self.failed.insert(envelope.from);
         }
     }
 
     /// Checks the nodes that `leader` calls silent at the end of its change.
-    pub fn on_ended(&self, world: &WorldView, leader: NodeId, outcome: &ChangeOutcome) -> Option<Violation> {
+    pub fn on_ended(
+        &self,
+        world: &WorldView,
+        leader: NodeId,
+        outcome: &ChangeOutcome,
+    ) -> Option<Violation> {
         let has_failed = |node: &NodeId| {
             self.failed.contains(node)
                 || self.open.values().any(|(to, first, _)| to == node && is_overdue(world, *first))
         };
         let node = match outcome {
             // The last node is also called silent if it stays because it has data.
-            ChangeOutcome::Aborted { .. } if self.has_lost_vote || world.topology.nodes().len() <= 1 => return None,
+            ChangeOutcome::Aborted { .. }
+                if self.has_lost_vote || world.topology.nodes().len() <= 1 =>
+            {
+                return None;
+            }
             ChangeOutcome::Aborted { silent } => Some(*silent).filter(|node| !has_failed(node))?,
-            ChangeOutcome::Complete(moved) => *moved.left_out.iter().find(|node| !has_failed(node))?,
+            ChangeOutcome::Complete(moved) => {
+                *moved.left_out.iter().find(|node| !has_failed(node))?
+            }
         };
         let expected = "a refusal, or no answer within the timeout";
         Some(
-            Violation::new(Invariant::Av2, "the first node calls the second silent", "only answers in time", expected)
-                .by(&[leader, node]),
+            Violation::new(
+                Invariant::Av2,
+                "the first node calls the second silent",
+                "only answers in time",
+                expected,
+            )
+            .by(&[leader, node]),
         )
     }
 }
@@ -104,15 +135,24 @@ impl Watcher {
 
         // A forced removal may take away a majority of the old owners.
         let is_forced = !topology.record().dead.is_empty();
-        let sets = topology.moves().iter().flat_map(|moved| [Some(&moved.new), (!is_forced).then_some(&moved.old)]);
+        let sets = topology
+            .moves()
+            .iter()
+            .flat_map(|moved| [Some(&moved.new), (!is_forced).then_some(&moved.old)]);
         let has_confirmed = |node| self.fenced.get(&node).is_some_and(|fenced| *fenced >= epoch);
         // If owners were given up, all others are enough.
         let is_settled = |node: &NodeId| has_confirmed(*node) || world.is_given_up(*node);
         let mut sets = sets.flatten().filter(|owners| !owners.as_slice().iter().all(is_settled));
-        let (found, expected) = sets.find_map(|owners| minority(owners.as_slice(), "owners fenced", has_confirmed))?;
+        let (found, expected) =
+            sets.find_map(|owners| minority(owners.as_slice(), "owners fenced", has_confirmed))?;
         Some(
-            Violation::new(Invariant::Move4, format!("ends the stage of epoch {}", epoch.0), found, expected)
-                .by(&[leader]),
+            Violation::new(
+                Invariant::Move4,
+                format!("ends the stage of epoch {}", epoch.0),
+                found,
+                expected,
+            )
+            .by(&[leader]),
         )
     }
 
@@ -120,9 +160,17 @@ impl Watcher {
     pub fn check_clear_covers(&self, world: &WorldView, started: Time) -> Option<Violation> {
         let cleared = world.topology.record().cleared_before;
         world.newest_versions(&[]).into_iter().find_map(|(key, held)| {
-            world.acks.newest(&key).filter(|write| write.version == held && write.at() < started && held > cleared)?;
+            world
+                .acks
+                .newest(&key)
+                .filter(|write| write.version == held && write.at() < started && held > cleared)?;
             let subject = format!("a clear up to version {cleared}");
-            Some(Violation::new(Invariant::Kv7, subject, format!("an earlier write of {}", shown(&key)), "none"))
+            Some(Violation::new(
+                Invariant::Kv7,
+                subject,
+                format!("an earlier write of {}", shown(&key)),
+                "none",
+            ))
         })
     }
 
@@ -130,11 +178,21 @@ impl Watcher {
     pub fn check_clear_is_known(&self, world: &WorldView) -> Option<Violation> {
         let mut members = world.topology.record().members.iter().map(|member| member.id);
         let node = members.find(|node| self.fenced.get(node) < Some(&world.topology.epoch()))?;
-        Some(Violation::new(Invariant::Kv7, "a clear that has succeeded", "no confirmation", "one").by(&[node]))
+        Some(
+            Violation::new(Invariant::Kv7, "a clear that has succeeded", "no confirmation", "one")
+                .by(&[node]),
+        )
     }
 
-    /// Checks the nodes that `leader` has called silent in a change that began at the time `started`.
-    pub fn check_silence(&mut self, world: &WorldView, leader: NodeId, outcome: &ChangeOutcome, started: Time) {
+    /// Checks the nodes that `leader` has called silent in a change that began at the time
+    /// `started`.
+    pub fn check_silence(
+        &mut self,
+        world: &WorldView,
+        leader: NodeId,
+        outcome: &ChangeOutcome,
+        started: Time,
+    ) {
         let silent = match outcome {
             ChangeOutcome::Aborted { silent } => *silent,
             ChangeOutcome::Complete(moved) => {
@@ -143,15 +201,22 @@ impl Watcher {
             }
         };
 
-        let is_calm = world.faults_delay_nothing() && world.network_sound_since().is_some_and(|since| since < started);
+        let is_calm = world.faults_delay_nothing()
+            && world.network_sound_since().is_some_and(|since| since < started);
         let was_sound = |node| {
-            let faults = [Impairment::Absent(node), Impairment::Disk(node), Impairment::Recovering(node)];
+            let faults =
+                [Impairment::Absent(node), Impairment::Disk(node), Impairment::Recovering(node)];
             world.process(node).is_some() && self.impairments.ended(&faults) < started
         };
         // The last node is also called silent if it stays because it has data.
         let has_peers = world.topology.nodes().len() > 1;
         let is_calm = is_calm && !world.was_overloaded(silent, started);
-        if is_calm && has_peers && was_sound(silent) && was_sound(leader) && world.config.latency == Latency::NETWORK {
+        if is_calm
+            && has_peers
+            && was_sound(silent)
+            && was_sound(leader)
+            && world.config.latency == Latency::NETWORK
+        {
             let finding = Violation::new(
                 Invariant::Av2,
                 "the first node calls the second silent",

@@ -34,8 +34,10 @@ impl Watcher {
         let own = world.agent(node).into_iter().flat_map(|agent| voter_sets(agent.election()));
         // The voters that an appointment replaces have no say in it.
         let newest = Epoch(world.topology.epoch().0 + 1);
-        let is_appointed =
-            world.agent(node).and_then(|agent| agent.election().appointment()).is_some_and(|it| it.epoch() > newest);
+        let is_appointed = world
+            .agent(node)
+            .and_then(|agent| agent.election().appointment())
+            .is_some_and(|it| it.epoch() > newest);
         let former = (!is_appointed).then_some(committed);
         for voters in former.into_iter().chain(own.filter(|voters| Some(*voters) != former)) {
             self.findings.extend(self.elections.on_elected(node, term, voters));
@@ -83,8 +85,13 @@ impl Watcher {
             return is_damaged.then(|| StateBefore::DamagedGossip(gossip_state(world, agent)));
         };
         self.election_history.on_receiving(world, node, message);
-        let is_from_leader = matches!(message, ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. });
-        Some(StateBefore::Election { term: message.term(), is_from_leader, state: voter_state(agent) })
+        let is_from_leader =
+            matches!(message, ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. });
+        Some(StateBefore::Election {
+            term: message.term(),
+            is_from_leader,
+            state: voter_state(agent),
+        })
     }
 
     /// ELECT-2, ELECT-3 and MEM-5: checks the effect of a message on its receiver.
@@ -97,10 +104,17 @@ impl Watcher {
                 if after.promised.term > state.promised.term && after.promised.vote == Some(node) {
                     self.findings.extend(self.check_campaign(node, agent.election()));
                 }
-                self.hit(Probe::StaleLeader, u64::from(is_from_leader && term < state.promised.term));
+                self.hit(
+                    Probe::StaleLeader,
+                    u64::from(is_from_leader && term < state.promised.term),
+                );
             }
             StateBefore::DamagedGossip(state) => {
-                self.findings.extend(self.gossip.on_damaged(node, &state, &gossip_state(world, agent)));
+                self.findings.extend(self.gossip.on_damaged(
+                    node,
+                    &state,
+                    &gossip_state(world, agent),
+                ));
             }
         }
     }
@@ -115,8 +129,12 @@ impl Watcher {
         let Some(agent) = world.agent(node) else { return };
         let view = believed(agent, world.monotonic());
         let epoch = self.epochs.get(&node).copied();
-        // A view that has not changed is checked again now and then, since the truth changes with time alone.
-        let recent = self.checked_views.get(&node).filter(|(at, ..)| !world.has_passed(*at, RECHECK_INTERVAL));
+        // A view that has not changed is checked again now and then, since the truth changes with
+        // time alone.
+        let recent = self
+            .checked_views
+            .get(&node)
+            .filter(|(at, ..)| !world.has_passed(*at, RECHECK_INTERVAL));
         if recent.is_none_or(|(_, old_epoch, old_view)| *old_view != view || *old_epoch != epoch) {
             let found = self.check_beliefs(world, node, &view);
             self.findings.extend(found);
@@ -124,7 +142,8 @@ impl Watcher {
         }
     }
 
-    /// ELECT-1: checks the vote, acceptance or claim to lead in a message. Returns `None` if there is nothing to check.
+    /// ELECT-1: checks the vote, acceptance or claim to lead in a message. Returns `None` if there
+    /// is nothing to check.
     pub fn check_promise(
         &mut self,
         world: &WorldView,
@@ -138,7 +157,9 @@ impl Watcher {
                 self.elections.on_vote(from, sent.to, term, on_disk()?)
             }
             // A candidate votes for itself.
-            ElectionMessage::VoteRequest { term, .. } => self.elections.on_vote(from, from, term, on_disk()?),
+            ElectionMessage::VoteRequest { term, .. } => {
+                self.elections.on_vote(from, from, term, on_disk()?)
+            }
             // Reading a disk is slow, so each acceptance is checked only once.
             ElectionMessage::Progress { newest, .. }
                 if self.accepted.get(&from) < Some(&(newest.term, newest.epoch)) =>
@@ -163,15 +184,22 @@ impl Watcher {
             return None;
         }
 
-        let mut findings = Vec::from_iter(self.gossip.on_announced(node, process.started, incarnation));
+        let mut findings =
+            Vec::from_iter(self.gossip.on_announced(node, process.started, incarnation));
         // Checking the node's belief about itself shows whether the incarnation is on its disk.
         let own = MemberBelief { node, incarnation, is_dead: false, is_up: true };
         findings.extend(self.check_beliefs(world, node, &[own]));
         Some(findings)
     }
 
-    /// MEM-1 to MEM-4: checks beliefs of `owner`. A disk is read only for an incarnation not yet seen on it.
-    pub fn check_beliefs(&mut self, world: &WorldView, owner: NodeId, view: &[MemberBelief]) -> Vec<Violation> {
+    /// MEM-1 to MEM-4: checks beliefs of `owner`. A disk is read only for an incarnation not yet
+    /// seen on it.
+    pub fn check_beliefs(
+        &mut self,
+        world: &WorldView,
+        owner: NodeId,
+        view: &[MemberBelief],
+    ) -> Vec<Violation> {
         for &MemberBelief { node, incarnation, .. } in view {
             if incarnation > self.memberships.durable(node) {
                 self.memberships.on_disk(node, world.incarnation_on_disk(node).unwrap_or_default());
@@ -193,11 +221,18 @@ impl Watcher {
         let replica = world.process(node)?.replica();
         let epoch = replica.topology_epoch();
         // An epoch from before the watcher was turned on has no record to compare with.
-        let is_new = self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
+        let is_new =
+            self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
         let is_wrong = is_new && self.moves.record(epoch) != Some(replica.topology().record());
         let subject = || format!("has adopted epoch {}", epoch.0);
         is_wrong.then(|| {
-            Violation::new(Invariant::Ring7, subject(), "an uncommitted topology", "a committed one").by(&[node])
+            Violation::new(
+                Invariant::Ring7,
+                subject(),
+                "an uncommitted topology",
+                "a committed one",
+            )
+            .by(&[node])
         })
     }
 }
@@ -205,13 +240,19 @@ impl Watcher {
 fn voter_state(agent: &Agent) -> VoterState {
     let election = agent.election();
     let leader = (election.leader(), election.is_leader());
-    VoterState { promised: promises_in_memory(agent), leader, committed: election.committed().epoch() }
+    VoterState {
+        promised: promises_in_memory(agent),
+        leader,
+        committed: election.committed().epoch(),
+    }
 }
 
 fn gossip_state(world: &WorldView, agent: &Agent) -> GossipState {
-    let beliefs = (agent.view(world.monotonic()), agent.election().leader(), agent.election().term());
+    let beliefs =
+        (agent.view(world.monotonic()), agent.election().leader(), agent.election().term());
     (beliefs, agent.membership().dropped())
 }
 
-/// The time after which an unchanged view is checked again. It is short beside [`WorldView::belief_bound`].
+/// The time after which an unchanged view is checked again. It is short beside
+/// [`WorldView::belief_bound`].
 const RECHECK_INTERVAL: Duration = Duration::from_millis(50);

@@ -1,4 +1,5 @@
-//! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
+//! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it
+//! a quorum.
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::ring::topology::TopologyRecord;
@@ -9,12 +10,14 @@ use kvsim_sim::cluster::check::rules::{shown, shown_version};
 use kvsim_sim::cluster::check::truth::believed;
 use kvsim_sim::cluster::view::WorldView;
 
-/// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
-/// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.
+/// Describes the first thing that background work has yet to do: elect a leader, end a ring change,
+/// restore a node, deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes,
+/// and work that needs them.
 pub(crate) fn unfinished_work(cluster: &Cluster, absent: &[String]) -> Option<Violation> {
     let world = &cluster.world_view();
     let present = present(world, absent);
-    unfinished_tasks(cluster, absent).or_else(|| present.iter().find_map(|node| difference(world, *node, &present)))
+    unfinished_tasks(cluster, absent)
+        .or_else(|| present.iter().find_map(|node| difference(world, *node, &present)))
 }
 
 /// Like [`unfinished_work`], but the replicas may differ.
@@ -29,42 +32,64 @@ pub(crate) fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<V
         return Some(Violation::new(Invariant::Av2, "the cluster", "no leader", "one"));
     }
     if world.topology.stage().is_some() || (absent.is_empty() && cluster.inspect().is_changing()) {
-        return Some(Violation::new(Invariant::Av2, "the cluster", "an unfinished ring change", "none"));
+        return Some(Violation::new(
+            Invariant::Av2,
+            "the cluster",
+            "an unfinished ring change",
+            "none",
+        ));
     }
 
     let work = |node: NodeId| {
-        work_of(world, node, &present, absent)
-            .map(|(found, expected)| Violation::new(Invariant::Av2, world.label(node), found, expected))
+        work_of(world, node, &present, absent).map(|(found, expected)| {
+            Violation::new(Invariant::Av2, world.label(node), found, expected)
+        })
     };
     present.iter().copied().find_map(work)
 }
 
 fn present(world: &WorldView, absent: &[String]) -> Vec<NodeId> {
     let members = world.topology.record().members.iter();
-    members.filter(|member| !absent.iter().any(|label| **label == *member.label)).map(|member| member.id).collect()
+    members
+        .filter(|member| !absent.iter().any(|label| **label == *member.label))
+        .map(|member| member.id)
+        .collect()
 }
 
-/// Describes a running replica that lacks the newest version of a key, if that version `is_due`. O(keys).
-pub(crate) fn stale_replica(world: &WorldView, is_due: impl Fn(Version) -> bool) -> Option<Violation> {
-    world.newest_versions(&[]).into_iter().filter(|(_, newest)| is_due(*newest)).find_map(|(key, newest)| {
-        let is_stale = |node: &&NodeId| {
-            let Some(replica) = world.sound_replica(**node) else { return false };
-            match world.version_at(**node, &key) {
-                Some(held) => held < newest,
-                None => replica.knows_deleted(&key, newest).is_none(),
-            }
-        };
-        let node = *world.topology.replicas(key.token()).as_slice().iter().find(is_stale)?;
-        let subject = format!("{}: its copy of {}", world.label(node), shown(&key));
-        Some(Violation::new(Invariant::Av2, subject, shown_version(world.version_at(node, &key)), newest))
-    })
+/// Describes a running replica that lacks the newest version of a key, if that version `is_due`.
+/// O(keys).
+pub(crate) fn stale_replica(
+    world: &WorldView,
+    is_due: impl Fn(Version) -> bool,
+) -> Option<Violation> {
+    world.newest_versions(&[]).into_iter().filter(|(_, newest)| is_due(*newest)).find_map(
+        |(key, newest)| {
+            let is_stale = |node: &&NodeId| {
+                let Some(replica) = world.sound_replica(**node) else { return false };
+                match world.version_at(**node, &key) {
+                    Some(held) => held < newest,
+                    None => replica.knows_deleted(&key, newest).is_none(),
+                }
+            };
+            let node = *world.topology.replicas(key.token()).as_slice().iter().find(is_stale)?;
+            let subject = format!("{}: its copy of {}", world.label(node), shown(&key));
+            Some(Violation::new(
+                Invariant::Av2,
+                subject,
+                shown_version(world.version_at(node, &key)),
+                newest,
+            ))
+        },
+    )
 }
 
-/// Returns true if no change or slow commit is in progress, and every node is up, settled and believed alive.
+/// Returns true if no change or slow commit is in progress, and every node is up, settled and
+/// believed alive.
 pub(crate) fn is_at_rest(cluster: &Cluster) -> bool {
     let world = cluster.world_view();
     let all = || world.nodes().copied();
-    let is_believed = |node| all().all(|observer| observer == node || world.is_believed_alive(observer, node));
+    let is_believed =
+        |node| all().all(|observer| observer == node || world.is_believed_alive(observer, node));
     let is_quiet = cluster.inspect().ring_change().is_none() && !world.has_slow_commit();
     is_quiet && all().all(|node| world.is_settled(node) && is_believed(node))
 }
@@ -75,28 +100,38 @@ pub(crate) fn is_agreed(world: &WorldView) -> bool {
     views.next().is_none_or(|first| views.all(|view| view == first))
 }
 
-/// Returns true if the nodes other than `absent` are a majority of the voters and of every key's replicas, in every
-/// topology that one of them may still use.
+/// Returns true if the nodes other than `absent` are a majority of the voters and of every key's
+/// replicas, in every topology that one of them may still use.
 pub(crate) fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
-    let is_present = |node: &&NodeId| !absent.contains(&world.label(**node)) && !world.is_down(**node);
-    let can_elect =
-        |voters: &[NodeId]| voters.is_empty() || 2 * voters.iter().filter(is_present).count() > voters.len();
+    let is_present =
+        |node: &&NodeId| !absent.contains(&world.label(**node)) && !world.is_down(**node);
+    let can_elect = |voters: &[NodeId]| {
+        voters.is_empty() || 2 * voters.iter().filter(is_present).count() > voters.len()
+    };
     let has_quorum = |record: &TopologyRecord| {
-        // A ring with few members has fewer replicas than configured. During a change, the smaller ring counts.
+        // A ring with few members has fewer replicas than configured. During a change, the smaller
+        // ring counts.
         let next = record.change.as_ref().map_or(usize::MAX, |(_, members)| members.len());
         let copies = usize::from(record.copies).min(record.members.len()).min(next);
         // In the worst case, all absent nodes are replicas of one key.
         2 * absent.len() < copies && can_elect(&record.voters) && record.dead.is_empty()
     };
 
-    let known = world.agents().map(|(_, agent)| agent.election().committed().epoch()).min().unwrap_or_default();
-    let accepted = world.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
+    let known = world
+        .agents()
+        .map(|(_, agent)| agent.election().committed().epoch())
+        .min()
+        .unwrap_or_default();
+    let accepted =
+        world.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
     let mut open = accepted.filter(|accepted| accepted.topology.epoch() >= known);
     has_quorum(world.topology.record())
         && world.agents().all(|(_, agent)| !agent.election().has_lost_vote())
         // A witness may tell it at any time, and then it stops serving.
         && !world.has_unnoticed_loss()
-        && open.all(|accepted| has_quorum(accepted.topology.record()) && can_elect(&accepted.former))
+        && open.all(|accepted| {
+            has_quorum(accepted.topology.record()) && can_elect(&accepted.former)
+        })
 }
 
 /// Describes a running node that has an intent or a record of a transaction.
@@ -120,7 +155,11 @@ fn work_of(
     // A sweep may wait for an absent node, and begin again.
     let must_end = |operation| operation != OperationId::BACKGROUND || absent.is_empty();
     let rules = [
-        (replica.topology_epoch() != world.topology.epoch(), "it at another epoch", "the newest epoch"),
+        (
+            replica.topology_epoch() != world.topology.epoch(),
+            "it at another epoch",
+            "the newest epoch",
+        ),
         (
             present.iter().any(|other| !world.is_believed_alive(node, *other)),
             "a live node dead in its view",
@@ -129,12 +168,19 @@ fn work_of(
         (replica.is_recovering() && absent.is_empty(), "it recovering", "it restored"),
         (replica.has_foreign_data(), "keys that it does not own", "them handed over"),
         (process.node.operations().any(must_end), "an unfinished operation", "none"),
-        (process.node.hints().iter().any(|(target, _)| present.contains(&target)), "undelivered hints", "none"),
+        (
+            process.node.hints().iter().any(|(target, _)| present.contains(&target)),
+            "undelivered hints",
+            "none",
+        ),
         (world.slow_until(node) > Some(world.now), "an unfinished commit", "none"),
     ];
-    let broken = rules.into_iter().find_map(|(is_broken, found, expected)| is_broken.then_some((found, expected)));
+    let broken = rules
+        .into_iter()
+        .find_map(|(is_broken, found, expected)| is_broken.then_some((found, expected)));
     broken.or_else(|| {
-        is_log_too_long(world, node, replica.store()).then_some(("a log that is mostly garbage", "a merged one"))
+        is_log_too_long(world, node, replica.store())
+            .then_some(("a log that is mostly garbage", "a merged one"))
     })
 }
 
@@ -147,16 +193,19 @@ fn is_log_too_long(world: &WorldView, node: NodeId, store: &Store) -> bool {
         let data: usize = all_entries(store).map(|entry| size(entry) + RECORD_BYTES).sum();
         // A floor may have been written once for each range of the ring.
         let floors = store.floors(&[TokenRange::ALL]).len();
-        let ranges = world.topology.ranges().filter(|(_, owners)| floors > 0 && owners.contains(node));
+        let ranges =
+            world.topology.ranges().filter(|(_, owners)| floors > 0 && owners.contains(node));
         (data + (floors + ranges.count() + CONTROL_RECORDS) * RECORD_BYTES) as u64
     };
     // `live` reads the whole store, which the first comparison avoids for a short log.
     bytes > young && bytes > young + 2 * live()
 }
 
-/// Returns true if `node` has dropped this version of `key` by a floor that some clock has yet to reach.
+/// Returns true if `node` has dropped this version of `key` by a floor that some clock has yet to
+/// reach.
 fn has_future_floor(world: &WorldView, node: NodeId, key: &Key, version: Version) -> bool {
-    let floor = world.process(node).and_then(|process| process.replica().knows_deleted(key, version));
+    let floor =
+        world.process(node).and_then(|process| process.replica().knows_deleted(key, version));
     floor.is_some_and(|floor| world.nodes().any(|node| floor.time > world.now_at(*node)))
 }
 
@@ -166,19 +215,27 @@ fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<Vio
         let held_by = |other: NodeId| world.store(other).and_then(|store| store.peek(&key).ok()?);
         let differs = |other: &&NodeId| match held_by(**other) {
             // Each replica turns an expired value into a tombstone in its own time.
-            Some(held) if held.version == entry.version && held.value.is_none() != entry.value.is_none() => {
+            Some(held)
+                if held.version == entry.version
+                    && held.value.is_none() != entry.value.is_none() =>
+            {
                 held.visible(world.latest_clock()).or(entry.visible(world.latest_clock())).is_some()
             }
             Some(held) => held != entry,
-            // A replica that has missed a floor from the future keeps its tombstones until that time has come. A repair
-            // drops its values at once.
-            None if entry.value.is_none() && has_future_floor(world, **other, &key, entry.version) => false,
+            // A replica that has missed a floor from the future keeps its tombstones until that
+            // time has come. A repair drops its values at once.
+            None if entry.value.is_none()
+                && has_future_floor(world, **other, &key, entry.version) =>
+            {
+                false
+            }
             // Only a repair with all nodes lets every replica drop what is deleted or has expired.
             None => entry.visible(world.now).is_some() || present.len() == world.nodes().len(),
         };
 
         let replicas = world.topology.replicas(key.token()).as_slice().iter();
-        let other = replicas.filter(|other| **other != node && present.contains(other)).find(differs)?;
+        let other =
+            replicas.filter(|other| **other != node && present.contains(other)).find(differs)?;
         let found = match held_by(*other).map(|held| held.version) {
             Some(version) if version == entry.version => "another value or expiry".to_owned(),
             version => shown_version(version),
@@ -195,12 +252,18 @@ fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<Vio
 
 /// Returns the entries of a store; none if it cannot be read.
 fn all_entries(store: &Store) -> impl Iterator<Item = (Key, Entry)> {
-    store.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).unwrap_or_default().0.into_iter()
+    store
+        .entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX)
+        .unwrap_or_default()
+        .0
+        .into_iter()
 }
 
-/// The open segment and the one before it are not merged, and a third may have been closed since the last maintenance.
+/// The open segment and the one before it are not merged, and a third may have been closed since
+/// the last maintenance.
 const YOUNG_SEGMENTS: u64 = 3;
 /// An upper bound on the size of a record without its key and value.
 const RECORD_BYTES: usize = 128;
-/// The topology, the vote and the other records about the node itself are as large as this many small records.
+/// The topology, the vote and the other records about the node itself are as large as this many
+/// small records.
 const CONTROL_RECORDS: usize = 12;

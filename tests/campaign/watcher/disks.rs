@@ -1,7 +1,8 @@
 //! Reads what a node would find on its disk after a power loss.
 //!
-//! That means opening an image of the disk, which is slow. So it happens only when a node claims something that was not
-//! seen on its disk before. A disk whose image cannot be opened is left to WAL-3.
+//! That means opening an image of the disk, which is slow. So it happens only when a node claims
+//! something that was not seen on its disk before. A disk whose image cannot be opened is left to
+//! WAL-3.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,11 +13,13 @@ use kvsim_sim::cluster::check::disks::written_promises;
 use kvsim_sim::cluster::check::rules::election::VoterPromises;
 use kvsim_sim::cluster::view::WorldView;
 
-/// Returns a function that gives the version of a key on a node's disk. It reads each disk at most once.
+/// Returns a function that gives the version of a key on a node's disk. It reads each disk at most
+/// once.
 pub fn durable_versions(world: &WorldView) -> impl Fn(NodeId, &Key) -> Option<Version> {
     let disks: RefCell<BTreeMap<NodeId, BTreeMap<Key, Version>>> = RefCell::default();
     move |node: NodeId, key: &Key| {
-        let all = |(store, ..): (Store, _, _)| store.versions(&[TokenRange::ALL], None, usize::MAX).0;
+        let all =
+            |(store, ..): (Store, _, _)| store.versions(&[TokenRange::ALL], None, usize::MAX).0;
         let read = || world.after_power_loss(node).into_iter().flat_map(all).collect();
         disks.borrow_mut().entry(node).or_insert_with(read).get(key).copied()
     }
@@ -25,7 +28,9 @@ pub fn durable_versions(world: &WorldView) -> impl Fn(NodeId, &Key) -> Option<Ve
 /// Returns the promises on a node's disk. If the last of them is synced, no image has to be opened.
 pub fn promises_on_disk(world: &WorldView, node: NodeId) -> Option<VoterPromises> {
     let synced = world.store(node).filter(|store| world.is_synced(node, store.ballot_end()));
-    synced.and_then(written_promises).or_else(|| world.after_power_loss(node).map(|(_, promises, _)| promises))
+    synced
+        .and_then(written_promises)
+        .or_else(|| world.after_power_loss(node).map(|(_, promises, _)| promises))
 }
 
 /// Returns the epoch of the topology on a node's disk.

@@ -1,12 +1,13 @@
-//! KV-2 for each replica: it holds what it confirms, and keeps that through every fault that its sync policy covers.
+//! KV-2 for each replica: it holds what it confirms, and keeps that through every fault that its
+//! sync policy covers.
 //!
-//! The checker reads confirmations off the messages, and computes from the injected faults which of them may be lost:
+//! The checker reads confirmations off the messages, and computes from the injected faults which of
+//! them may be lost:
 //!
-//! | fault | may take |
-//! |---|---|
-//! | a killed process | nothing |
-//! | a power loss | under `always` nothing; under `interval` the last 100 ms; under `never` all since the last `done` |
-//! | a damaged disk | everything |
+//! - A killed process may take nothing.
+//! - A power loss may take nothing under `always`, the last 100 ms under `interval`, and all since
+//!   the last `done` under `never`.
+//! - A damaged disk may take everything.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -62,10 +63,13 @@ impl Confirmations {
         self.keys.get(key).is_some_and(|known| known.ever >= Some(version))
     }
 
-    /// Counts as synced every confirmation that has waited for a whole interval while the node was running.
+    /// Counts as synced every confirmation that has waited for a whole interval while the node was
+    /// running.
     pub fn age(&mut self, running_since: Time, now: Time) {
         let is_synced = |at: Time| running_since.max(at).plus(SYNCED_WITHIN) <= now;
-        while let Some((_, key, confirmation)) = self.unsynced.pop_front_if(|(at, ..)| is_synced(*at)) {
+        while let Some((_, key, confirmation)) =
+            self.unsynced.pop_front_if(|(at, ..)| is_synced(*at))
+        {
             let known = self.keys.entry(key).or_default();
             known.synced = known.synced.max(Some(confirmation));
         }
@@ -83,7 +87,8 @@ impl Confirmations {
 }
 
 impl Watcher {
-    /// Returns true from a damage of the disk of `node` until the node has noticed it, and is restored.
+    /// Returns true from a damage of the disk of `node` until the node has noticed it, and is
+    /// restored.
     pub fn is_damaged(&self, node: NodeId) -> bool {
         self.confirmed.get(&node).is_some_and(|confirmations| confirmations.was_damaged)
     }
@@ -92,41 +97,60 @@ impl Watcher {
         self.confirmed.entry(node).or_default()
     }
 
-    /// Checks a message that leaves a node, also one to itself: the node holds the versions that it confirms.
+    /// Checks a message that leaves a node, also one to itself: the node holds the versions that it
+    /// confirms.
     pub fn on_reply(&mut self, world: &WorldView, envelope: &Envelope) {
         let Body::Answer(reply) = &envelope.body else { return };
-        let (Ok(Reply::Stored { .. } | Reply::Absorbed { .. } | Reply::Done) | Err(_)) = reply else { return };
+        let (Ok(Reply::Stored { .. } | Reply::Absorbed { .. } | Reply::Done) | Err(_)) = reply
+        else {
+            return;
+        };
         let node = envelope.from;
         let request = (envelope.to, envelope.request_id);
 
-        // One answer can confirm many versions. Each pass borrows the confirmations anew, since `lacks` needs all of `self`.
+        // One answer can confirm many versions. Each pass borrows the confirmations anew, since
+        // `lacks` needs all of `self`.
         loop {
             let confirmations = self.confirmed.entry(node).or_default();
             if matches!(reply, Ok(Reply::Done)) {
                 if world.sound_replica(node).is_some() {
                     confirmations.has_lost_power = false;
                     if confirmations.has_noticed_damage && !world.has_lost_vote(node) {
-                        (confirmations.was_damaged, confirmations.has_noticed_damage) = (false, false);
+                        (confirmations.was_damaged, confirmations.has_noticed_damage) =
+                            (false, false);
                         self.last_loss = world.now;
                     }
                 }
-                // After a `done`, a power loss may take nothing that was confirmed before, whatever the sync policy.
+                // After a `done`, a power loss may take nothing that was confirmed before, whatever
+                // the sync policy.
                 for known in confirmations.keys.values_mut() {
                     known.synced = known.due;
                 }
                 return;
             }
 
-            let Some(index) = confirmations.unanswered.iter().position(|(id, ..)| *id == request) else { return };
+            let Some(index) = confirmations.unanswered.iter().position(|(id, ..)| *id == request)
+            else {
+                return;
+            };
             let (_, key, confirmation) = confirmations.unanswered.swap_remove(index);
             let (version, _) = confirmation;
             if reply.is_ok() {
                 confirmations.confirm(&key, confirmation, world);
                 if self.lacks(world, node, &key, confirmation) {
                     let subject = format!("confirms a write of {}", shown(&key));
-                    self.findings.push(missing_version(Invariant::Kv2, world, node, subject, &key, version));
+                    self.findings.push(missing_version(
+                        Invariant::Kv2,
+                        world,
+                        node,
+                        subject,
+                        &key,
+                        version,
+                    ));
                 }
-            } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= self.floor {
+            } else if matches!(reply, Err(Refusal::BelowFloor { .. }))
+                && Some(version) <= self.floor
+            {
                 // A clear or a repair has overtaken the write. AV-1 needs to know that.
                 confirmations.on_held(&key, Some(version));
                 if let RequestId::Task { operation, .. } = envelope.request_id {
@@ -136,17 +160,27 @@ impl Watcher {
         }
     }
 
-    /// Returns true if a node lacks a version that was neither deleted, nor cleared, nor moved to another node.
-    fn lacks(&self, world: &WorldView, node: NodeId, key: &Key, (version, epoch): Confirmation) -> bool {
+    /// Returns true if a node lacks a version that was neither deleted, nor cleared, nor moved to
+    /// another node.
+    fn lacks(
+        &self,
+        world: &WorldView,
+        node: NodeId,
+        key: &Key,
+        (version, epoch): Confirmation,
+    ) -> bool {
         let held = world.version_at(node, key);
         if held >= Some(version) {
             return false;
         }
 
         let is_deleted = world.acks.may_be_deleted_since(key, version, world.latest_clock());
-        let cleared_there = world.topology_at(node).map(|topology| topology.record().cleared_before);
-        let is_cleared = Some(version) <= cleared_there || version <= world.topology.record().cleared_before;
-        // A delete excuses only an absent key. With an older version in its place, a deleted value would be back.
+        let cleared_there =
+            world.topology_at(node).map(|topology| topology.record().cleared_before);
+        let is_cleared =
+            Some(version) <= cleared_there || version <= world.topology.record().cleared_before;
+        // A delete excuses only an absent key. With an older version in its place, a deleted value
+        // would be back.
         let is_gone = (held.is_none() && is_deleted) || is_cleared;
         !is_gone && self.moves.owners_since(epoch, key.token()).all(|owners| owners.contains(node))
     }
@@ -172,23 +206,28 @@ impl Watcher {
         }
     }
 
-    /// WAL-4 and KV-2: checks that a node which starts, or refuses to, has lost only what a fault may take.
+    /// WAL-4 and KV-2: checks that a node which starts, or refuses to, has lost only what a fault
+    /// may take.
     pub fn on_restart(&mut self, world: &WorldView, node: NodeId, found_damage: bool) {
         let confirmations = self.confirmations(node);
         confirmations.unanswered.clear();
         confirmations.has_noticed_damage = world.has_lost_vote(node);
 
-        // Recovering is normal after a power loss that could take unsynced writes. A lost vote never is.
+        // Recovering is normal after a power loss that could take unsynced writes. A lost vote
+        // never is.
         let may_have_lost = confirmations.has_lost_power;
-        let has_lost_data = world.has_lost_vote(node) || (world.is_recovering(node) && !may_have_lost);
+        let has_lost_data =
+            world.has_lost_vote(node) || (world.is_recovering(node) && !may_have_lost);
         if !confirmations.was_damaged && (found_damage || has_lost_data) {
             let found = if found_damage { "a damaged log" } else { "that it has lost records" };
-            self.findings.push(Violation::new(Invariant::Wal4, "restarts", found, INTACT_LOG).by(&[node]));
+            self.findings
+                .push(Violation::new(Invariant::Wal4, "restarts", found, INTACT_LOG).by(&[node]));
         }
         self.findings.extend(self.losses_of(world, node));
     }
 
-    /// WAL-4: checks that a node which is told that its log was rolled back had a fault that can do that.
+    /// WAL-4: checks that a node which is told that its log was rolled back had a fault that can do
+    /// that.
     pub fn on_rollback_noticed(&mut self, world: &WorldView, node: NodeId) {
         self.on_faults_changed(world);
         self.hit(Probe::RollbackNoticed, 1);
@@ -197,9 +236,13 @@ impl Watcher {
         let confirmations = self.confirmations(node);
         confirmations.has_noticed_damage = true;
         if !confirmations.was_damaged {
-            let finding =
-                Violation::new(Invariant::Wal4, "hears from another node", "that its log was rolled back", INTACT_LOG)
-                    .by(&[node]);
+            let finding = Violation::new(
+                Invariant::Wal4,
+                "hears from another node",
+                "that its log was rolled back",
+                INTACT_LOG,
+            )
+            .by(&[node]);
             self.findings.push(finding);
         }
     }
@@ -208,9 +251,17 @@ impl Watcher {
     pub fn losses_of(&self, world: &WorldView, node: NodeId) -> Vec<Violation> {
         let Some(store) = world.store(node) else { return Vec::new() };
         let mut findings = Vec::new();
-        if store.failure().is_some() && self.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER {
+        if store.failure().is_some()
+            && self.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER
+        {
             findings.push(
-                Violation::new(Invariant::Wal6, "had no disk fault", "a stopped log", "a working one").by(&[node]),
+                Violation::new(
+                    Invariant::Wal6,
+                    "had no disk fault",
+                    "a stopped log",
+                    "a working one",
+                )
+                .by(&[node]),
             );
         }
 
@@ -227,33 +278,45 @@ impl Watcher {
         findings
     }
 
-    /// KV-1: checks a node that has lost data and answers reads again. It has recovered each write that a majority
-    /// confirmed, unless another replica lost that too.
+    /// KV-1: checks a node that has lost data and answers reads again. It has recovered each write
+    /// that a majority confirmed, unless another replica lost that too.
     pub fn on_restored(&mut self, world: &WorldView, node: NodeId) {
         self.on_faults_changed(world);
         self.hit(Probe::Restored, 1);
         self.election_history.forget_leader(node);
         let Some(process) = world.process(node) else { return };
 
-        let missing = world.acks.acked().filter(|(_, write)| write.at() < process.started).find(|(key, write)| {
-            let Some((epoch, Level::Quorum | Level::All)) = write.guarantee else { return false };
-            let owners = world.topology.replicas(key.token());
-            let keeps = |other: &NodeId| *other == node || !world.may_have_lost(*other, key, write.version);
-            self.lacks(world, node, key, (write.version, epoch))
-                && owners.len() > 1
-                && owners.as_slice().iter().all(keeps)
-                && self.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
-        });
+        let missing = world.acks.acked().filter(|(_, write)| write.at() < process.started).find(
+            |(key, write)| {
+                let Some((epoch, Level::Quorum | Level::All)) = write.guarantee else {
+                    return false;
+                };
+                let owners = world.topology.replicas(key.token());
+                let keeps = |other: &NodeId| {
+                    *other == node || !world.may_have_lost(*other, key, write.version)
+                };
+                self.lacks(world, node, key, (write.version, epoch))
+                    && owners.len() > 1
+                    && owners.as_slice().iter().all(keeps)
+                    && self.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
+            },
+        );
         let finding = missing.map(|(key, write)| {
-            let subject = format!("counts as restored with the last acknowledged write of {}", shown(key));
+            let subject =
+                format!("counts as restored with the last acknowledged write of {}", shown(key));
             missing_version(Invariant::Kv1, world, node, subject, key, write.version)
         });
         self.findings.extend(finding);
     }
 
-    /// KV-1: checks that a forced removal loses only writes that one of the `dead` nodes had. `held` has the newest
-    /// version of each key on the other nodes.
-    pub fn on_forced_removal(&mut self, world: &WorldView, dead: &[NodeId], held: &BTreeMap<Key, Version>) {
+    /// KV-1: checks that a forced removal loses only writes that one of the `dead` nodes had.
+    /// `held` has the newest version of each key on the other nodes.
+    pub fn on_forced_removal(
+        &mut self,
+        world: &WorldView,
+        dead: &[NodeId],
+        held: &BTreeMap<Key, Version>,
+    ) {
         self.written_off.extend(dead);
 
         let mut live = world.acks.live(world.latest_clock());
@@ -266,9 +329,16 @@ impl Watcher {
             held.get(*key).copied() < world.acks.due(key) && !world.all_nodes_ever().any(explains)
         });
         let finding = missing.map(|(key, write)| {
-            let subject = format!("is removed by force and never had the last write of {}", shown(key));
+            let subject =
+                format!("is removed by force and never had the last write of {}", shown(key));
             let found = format!("{} on the other nodes", shown_version(held.get(key).copied()));
-            Violation::new(Invariant::Kv1, subject, found, format!("version {} or newer", write.version)).by(dead)
+            Violation::new(
+                Invariant::Kv1,
+                subject,
+                found,
+                format!("version {} or newer", write.version),
+            )
+            .by(dead)
         });
         self.findings.extend(finding);
     }
@@ -280,8 +350,10 @@ impl Watcher {
         if !self.has_held(target, &key, version) {
             let subject = format!("counts a hint for {} as delivered", shown(&key));
             let found = format!("a replica that never had version {version}");
-            self.findings
-                .push(Violation::new(Invariant::Hint1, subject, found, "one that had it").by(&[keeper, target]));
+            self.findings.push(
+                Violation::new(Invariant::Hint1, subject, found, "one that had it")
+                    .by(&[keeper, target]),
+            );
         }
     }
 }

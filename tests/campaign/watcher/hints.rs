@@ -1,13 +1,14 @@
 //! The precondition of each hint that is sent, and the moments at which one has to be (HINT-3).
 //!
-//! | step | rule |
-//! |---|---|
-//! | a hint is kept | its node has no more hints than it may keep |
-//! | a hint is sent | its target is believed alive, and has no more hints in flight than the window |
-//! | a target is back, has taken a hint, or has caught up | a hint is in flight, if there is one for it and the target's last answer was quick or is old |
-//! | a target names a newer topology | the keeper adopts it |
+//! - When a hint is kept, its node has no more hints than it may keep.
+//! - When a hint is sent, its target is believed alive, and has no more hints in flight than the
+//!   window.
+//! - When a target is back, has taken a hint, or has caught up, a hint is in flight, if there is
+//!   one for it and the target's last answer was quick or is old.
+//! - When a target names a newer topology, the keeper adopts it.
 //!
-//! A timer sends hints every second, so without these rules a late hint would show only as a slow recovery.
+//! A timer sends hints every second, so without these rules a late hint would show only as a slow
+//! recovery.
 
 use std::collections::BTreeMap;
 
@@ -23,36 +24,56 @@ use kvsim_sim::cluster::view::WorldView;
 pub(super) struct HintTraffic {
     /// The time at which each unanswered hint was sent, by its id.
     in_flight: BTreeMap<u64, Time>,
-    /// The targets that must have a hint in flight at the end of this event, each with the epoch that it has named.
+    /// The targets that must have a hint in flight at the end of this event, each with the epoch
+    /// that it has named.
     due: Vec<(NodeId, Epoch)>,
-    /// The targets whose last answer was slow, each with the time of that answer. The keeper may pause their hints.
+    /// The targets whose last answer was slow, each with the time of that answer. The keeper may
+    /// pause their hints.
     slow: BTreeMap<NodeId, Time>,
 }
 
 impl HintTraffic {
     /// Checks a request, if it is a hint.
-    pub fn on_sent(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Violation> {
-        let (RequestId::Hint { id, .. }, Request::Put { .. }) = (sent.request_id, request) else { return None };
+    pub fn on_sent(
+        &mut self,
+        world: &WorldView,
+        sent: &Envelope,
+        request: &Request,
+    ) -> Option<Violation> {
+        let (RequestId::Hint { id, .. }, Request::Put { .. }) = (sent.request_id, request) else {
+            return None;
+        };
         let hints = world.process(sent.from)?.node.hints();
         self.in_flight.insert(id, world.now);
         self.in_flight.retain(|id, _| hints.kept(*id).is_some());
 
         let finding = |found, expected| {
-            Violation::new(Invariant::Hint3, "sends a hint", found, expected).by(&[sent.from, sent.to])
+            Violation::new(Invariant::Hint3, "sends a hint", found, expected)
+                .by(&[sent.from, sent.to])
         };
         // A hint that has waited for a second counts as lost.
-        let count = self.sent_to(hints, sent.to).filter(|at| !world.has_passed(*at, Hints::CHECK_EVERY)).count();
+        let count = self
+            .sent_to(hints, sent.to)
+            .filter(|at| !world.has_passed(*at, Hints::CHECK_EVERY))
+            .count();
         let window = world.test_options.limits.hint_window;
         if count > window {
             return Some(finding(format!("{count} in flight"), format!("at most {window}")));
         }
         let is_alive = world.is_believed_alive(sent.from, sent.to);
-        (!is_alive).then(|| finding("a target that it believes dead".to_owned(), "a live one".to_owned()))
+        (!is_alive)
+            .then(|| finding("a target that it believes dead".to_owned(), "a live one".to_owned()))
     }
 
     /// Notes an answer that the keeper is about to handle.
-    pub fn on_answer(&mut self, world: &WorldView, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
-        let (RequestId::Hint { run, id, sent }, Some(process)) = (envelope.request_id, world.process(envelope.to))
+    pub fn on_answer(
+        &mut self,
+        world: &WorldView,
+        envelope: &Envelope,
+        answer: &Result<Reply, Refusal>,
+    ) {
+        let (RequestId::Hint { run, id, sent }, Some(process)) =
+            (envelope.request_id, world.process(envelope.to))
         else {
             return;
         };
@@ -90,17 +111,22 @@ impl HintTraffic {
             if topology.epoch() < named {
                 let found = format!("epoch {}", topology.epoch().0);
                 return Some(
-                    Violation::new(Invariant::Hint3, "is told of a newer ring", found, named.0).by(&[keeper, target]),
+                    Violation::new(Invariant::Hint3, "is told of a newer ring", found, named.0)
+                        .by(&[keeper, target]),
                 );
             }
 
             // During a ring change, hints for former owners may fill the window.
             let may_send = topology.stage().is_none() && world.is_believed_alive(keeper, target);
-            let has_hint = hints.iter().any(|(to, key)| to == target && topology.is_replica(to, key.token()));
-            let may_pause = self.slow.get(&target).is_some_and(|at| !world.has_passed(*at, MAX_PAUSE));
-            let is_idle = may_send && !may_pause && has_hint && self.sent_to(hints, target).next().is_none();
+            let has_hint =
+                hints.iter().any(|(to, key)| to == target && topology.is_replica(to, key.token()));
+            let may_pause =
+                self.slow.get(&target).is_some_and(|at| !world.has_passed(*at, MAX_PAUSE));
+            let is_idle =
+                may_send && !may_pause && has_hint && self.sent_to(hints, target).next().is_none();
             is_idle.then(|| {
-                Violation::new(Invariant::Hint3, "keeps hints", "none in flight", "the next one").by(&[keeper, target])
+                Violation::new(Invariant::Hint3, "keeps hints", "none in flight", "the next one")
+                    .by(&[keeper, target])
             })
         })
     }
@@ -116,12 +142,18 @@ impl HintTraffic {
 pub(super) fn check_bytes(world: &WorldView, keeper: NodeId) -> Option<Violation> {
     let mut totals = world.process(keeper)?.node.hints().recount();
     let (target, total, recount) = totals.find(|(_, total, recount)| total != recount)?;
-    Some(Violation::new(Invariant::Hint1, "the bytes of its hints", total, recount).by(&[keeper, target]))
+    Some(
+        Violation::new(Invariant::Hint1, "the bytes of its hints", total, recount)
+            .by(&[keeper, target]),
+    )
 }
 
 /// Checks the number of hints that `keeper` has.
 pub(super) fn check_capacity(world: &WorldView, keeper: NodeId) -> Option<Violation> {
-    let (kept, capacity) = (world.process(keeper)?.node.hints().counts().pending, world.config.hints.capacity);
-    (kept > capacity as u64)
-        .then(|| Violation::new(Invariant::Hint3, "keeps hints", kept, format!("at most {capacity}")).by(&[keeper]))
+    let (kept, capacity) =
+        (world.process(keeper)?.node.hints().counts().pending, world.config.hints.capacity);
+    (kept > capacity as u64).then(|| {
+        Violation::new(Invariant::Hint3, "keeps hints", kept, format!("at most {capacity}"))
+            .by(&[keeper])
+    })
 }

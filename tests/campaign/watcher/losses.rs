@@ -1,4 +1,5 @@
-//! Notes the faults and commands that may take writes, votes or incarnations, so that no check asks for those.
+//! Notes the faults and commands that may take writes, votes or incarnations, so that no check asks
+//! for those.
 
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::storage::wal::SyncPolicy;
@@ -11,10 +12,14 @@ use super::Watcher;
 impl Watcher {
     /// See [`Watch::linearizable_since`](super::Watch::linearizable_since).
     pub fn linearizable_since(&self, world: &WorldView) -> Time {
-        if world.nodes().any(|node| self.is_damaged(*node)) || may_remove_writes(world, world.topology) {
+        if world.nodes().any(|node| self.is_damaged(*node))
+            || may_remove_writes(world, world.topology)
+        {
             return Time::NEVER;
         }
-        self.last_loss.max(world.topology.record().cleared_before.time).max(world.versions_right_since())
+        self.last_loss
+            .max(world.topology.record().cleared_before.time)
+            .max(world.versions_right_since())
     }
 
     pub fn before_crash(&mut self, world: &WorldView, crash: Crash) {
@@ -48,13 +53,16 @@ impl Watcher {
 
     /// Notes a forced removal or a clear that the successor of the topology `before` completes.
     pub fn on_topology_changed(&mut self, world: &WorldView, before: &Topology) {
-        if may_remove_writes(world, before) || before.record().cleared_before < world.topology.record().cleared_before {
+        if may_remove_writes(world, before)
+            || before.record().cleared_before < world.topology.record().cleared_before
+        {
             self.last_loss = world.now;
         }
     }
 }
 
-/// Returns true if `topology` removes nodes by force that may have all durable copies of an acknowledged write.
+/// Returns true if `topology` removes nodes by force that may have all durable copies of an
+/// acknowledged write.
 fn may_remove_writes(world: &WorldView, topology: &Topology) -> bool {
     let tolerated = usize::from(world.config.sync == SyncPolicy::Always);
     topology.record().dead.len() > tolerated

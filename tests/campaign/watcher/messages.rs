@@ -26,11 +26,17 @@ impl Watcher {
             Body::Request(request) => {
                 let found = self.check_request(world, envelope, request);
                 self.findings.extend(found);
-                self.findings.extend(self.change_traffic.entry(envelope.from).or_default().on_sent(world, envelope));
+                self.findings.extend(
+                    self.change_traffic.entry(envelope.from).or_default().on_sent(world, envelope),
+                );
                 let found = self.check_operation_request(world, envelope, request);
                 self.findings.extend(found);
-                self.findings
-                    .extend(self.hint_traffic.entry(envelope.from).or_default().on_sent(world, envelope, request));
+                self.findings.extend(
+                    self.hint_traffic
+                        .entry(envelope.from)
+                        .or_default()
+                        .on_sent(world, envelope, request),
+                );
             }
             Body::Answer(answer) => {
                 let found = self.check_answer(world, envelope, answer);
@@ -49,13 +55,15 @@ impl Watcher {
                 self.findings.extend(found);
             }
             // These are checked by their effect: `check_epoch`, and `on_rollback_noticed`.
-            Body::Agent(AgentMessage::Fetch | AgentMessage::Topology(_)) | Body::RolledBack { .. } => {}
+            Body::Agent(AgentMessage::Fetch | AgentMessage::Topology(_))
+            | Body::RolledBack { .. } => {}
         }
     }
 
     /// Checks a message that its receiver is about to trust.
     pub fn on_trusted(&mut self, world: &WorldView, envelope: &Envelope) {
-        self.findings.extend(self.peers.entry(envelope.to).or_default().on_receiving(world, envelope));
+        self.findings
+            .extend(self.peers.entry(envelope.to).or_default().on_receiving(world, envelope));
         if let Body::Answer(answer) = &envelope.body {
             self.hint_traffic.entry(envelope.to).or_default().on_answer(world, envelope, answer);
             self.change_traffic.entry(envelope.to).or_default().on_answer(world, envelope, answer);
@@ -69,7 +77,10 @@ impl Watcher {
                 self.change_traffic.entry(node).or_default().on_ended(world, node, ended)
             }
             NodeEvent::Agent(event) => {
-                if let AgentEvent::Membership(Returned { node: target, .. } | Refuted { node: target, .. }) = event {
+                if let AgentEvent::Membership(
+                    Returned { node: target, .. } | Refuted { node: target, .. },
+                ) = event
+                {
                     self.hint_traffic.entry(node).or_default().on_return(*target);
                 }
                 self.peers.entry(node).or_default().on_event(world, node, event, self.is_timer)
@@ -86,7 +97,8 @@ impl Watcher {
         self.expect_transfer(world, envelope, request);
     }
 
-    /// Checks the epoch of `node` after an event there; also its view and ELECT-3, if the event `involves_agent`.
+    /// Checks the epoch of `node` after an event there; also its view and ELECT-3, if the event
+    /// `involves_agent`.
     pub fn after_event(&mut self, world: &WorldView, node: NodeId, involves_agent: bool) {
         self.findings.extend(self.serving.take().and_then(Serving::check_served));
         let found = self.check_epoch(world, node);
@@ -98,9 +110,13 @@ impl Watcher {
     }
 }
 
-/// AV-2: checks that a socket would carry a message of a change. Its ranges must be in order, and its floors valid.
+/// AV-2: checks that a socket would carry a message of a change. Its ranges must be in order, and
+/// its floors valid.
 fn check_frame(envelope: &Envelope) -> Option<Violation> {
     let error = envelope.encode(&mut Vec::new()).err()?;
     let subject = format!("sends '{}'", envelope.name());
-    Some(Violation::new(Invariant::Av2, subject, format!("an error ({error})"), "a valid frame").by(&[envelope.from]))
+    Some(
+        Violation::new(Invariant::Av2, subject, format!("an error ({error})"), "a valid frame")
+            .by(&[envelope.from]),
+    )
 }

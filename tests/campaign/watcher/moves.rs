@@ -1,4 +1,5 @@
-//! MOVE-1 to MOVE-3, event by event: the versions that are acknowledged, copied and dropped while the ring changes.
+//! MOVE-1 to MOVE-3, event by event: the versions that are acknowledged, copied and dropped while
+//! the ring changes.
 
 use std::collections::BTreeMap;
 
@@ -13,21 +14,29 @@ use super::disks::durable_versions;
 use super::rules::QuorumClaim;
 use super::values::{claim, replica_at_epoch};
 
-/// A version that a quorum of the old owners held when copying began; its holders then, each with its generation.
+/// A version that a quorum of the old owners held when copying began; its holders then, each with
+/// its generation.
 pub(super) type VersionToCopy = (Key, Version, BTreeMap<NodeId, u64>);
 
 impl Watcher {
     /// MOVE-1: checks a write that a coordinator is about to acknowledge.
-    pub fn on_acknowledged(&mut self, world: &WorldView, coordinator: NodeId, answer: &ClientAnswer) {
+    pub fn on_acknowledged(
+        &mut self,
+        world: &WorldView,
+        coordinator: NodeId,
+        answer: &ClientAnswer,
+    ) {
         let Some(entry) = &answer.written else { return };
         let write = claim(coordinator, answer, entry.version);
         let QuorumClaim { key, version, epoch, .. } = write;
 
         // A clear or a repair may have deleted it since the node confirmed it.
-        let is_deleted =
-            |replica: &Replica| Some(version) <= self.floor && replica.knows_deleted(key, version).is_some();
-        // A new owner drops a version below its donor's floor when it inherits that floor as a promise. The old owners
-        // confirm such a version only if all of them have it or a newer one, so the copy brings the key back.
+        let is_deleted = |replica: &Replica| {
+            Some(version) <= self.floor && replica.knows_deleted(key, version).is_some()
+        };
+        // A new owner drops a version below its donor's floor when it inherits that floor as a
+        // promise. The old owners confirm such a version only if all of them have it or a newer
+        // one, so the copy brings the key back.
         let awaits_copy = |replica: &Replica| {
             let promises = replica.store().floors(&[TokenRange::single(key.token())]);
             Some(version) <= self.floor
@@ -35,29 +44,41 @@ impl Watcher {
                 && !answer.planned.replicas.contains(replica.id())
                 && promises.iter().any(|piece| version <= piece.promised)
         };
-        // A node past the epoch may have handed it over. One that is down or has lost data is taken at its word, also if a
-        // damaged log hides the loss from the node itself.
+        // A node past the epoch may have handed it over. One that is down or has lost data is taken
+        // at its word, also if a damaged log hides the loss from the node itself.
         let holds = |node| {
-            let is_sound =
-                |replica| has_version(world, node, key, version) || is_deleted(replica) || awaits_copy(replica);
-            replica_at_epoch(world, node, epoch).is_none_or(is_sound) || world.may_have_lost(node, key, version)
+            let is_sound = |replica| {
+                has_version(world, node, key, version)
+                    || is_deleted(replica)
+                    || awaits_copy(replica)
+            };
+            replica_at_epoch(world, node, epoch).is_none_or(is_sound)
+                || world.may_have_lost(node, key, version)
         };
 
-        let findings = self.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && holds(node));
+        let findings = self
+            .moves
+            .on_acknowledged(&write, |node| answer.confirmed.contains(node) && holds(node));
         self.findings.extend(findings);
     }
 
-    /// Looks at a request before a replica serves it. MOVE-3: checks the copies that it is about to drop.
+    /// Looks at a request before a replica serves it. MOVE-3: checks the copies that it is about to
+    /// drop.
     pub fn before_request(&mut self, world: &WorldView, node: NodeId, request: &Request) {
         if let Request::Promise { version, .. } = request {
             self.floor = self.floor.max(Some(*version));
         }
 
         let Request::Discard { epoch, ranges } = request else { return };
-        let Some(process) = world.process(node).filter(|up| up.replica().topology().epoch() == *epoch) else { return };
+        let Some(process) =
+            world.process(node).filter(|up| up.replica().topology().epoch() == *epoch)
+        else {
+            return;
+        };
         let on_disk = durable_versions(world);
         for (key, version) in process.replica().store().versions(ranges, None, usize::MAX).0 {
-            let copy = QuorumClaim { node, key: &key, version, epoch: *epoch, level: Level::Quorum };
+            let copy =
+                QuorumClaim { node, key: &key, version, epoch: *epoch, level: Level::Quorum };
             let found = self.check_dropped(world, copy, |node| on_disk(node, &key));
             self.findings.extend(found);
         }
@@ -78,39 +99,53 @@ impl Watcher {
         }
     }
 
-    /// Notes the acknowledged versions that a quorum of the old owners holds. A forced removal does not ask the dead.
+    /// Notes the acknowledged versions that a quorum of the old owners holds. A forced removal does
+    /// not ask the dead.
     fn note_versions_to_copy(&mut self, world: &WorldView, topology: &Topology) {
         let epoch = topology.epoch();
-        let can_give = |node| world.sound_replica(node).is_some() && !topology.record().dead.contains(&node);
+        let can_give =
+            |node| world.sound_replica(node).is_some() && !topology.record().dead.contains(&node);
         for (key, write) in world.acks.acked() {
             let holds = |node| can_give(node) && has_version(world, node, key, write.version);
             if self.moves.is_to_be_copied(epoch, key.token(), holds) {
                 let holders = world.nodes().copied().filter(|node| holds(*node));
-                let holders = holders.filter_map(|node| Some((node, world.generation(node)?))).collect();
+                let holders =
+                    holders.filter_map(|node| Some((node, world.generation(node)?))).collect();
                 self.to_copy.push((key.clone(), write.version, holders));
             }
         }
     }
 
     /// MOVE-2: checks that a quorum of the new owners holds each version that was to be copied.
-    fn check_copied(&mut self, world: &WorldView, epoch: Epoch, to_copy: Vec<VersionToCopy>) -> Vec<Violation> {
+    fn check_copied(
+        &mut self,
+        world: &WorldView,
+        epoch: Epoch,
+        to_copy: Vec<VersionToCopy>,
+    ) -> Vec<Violation> {
         let on_disk = durable_versions(world);
         let mut findings = Vec::new();
         for (key, version, holders) in to_copy {
-            let Some(write) = world.acks.newest(&key).filter(|write| !write.is_gone(world.latest_clock())) else {
+            let Some(write) =
+                world.acks.newest(&key).filter(|write| !write.is_gone(world.latest_clock()))
+            else {
                 continue;
             };
             let had = |node| write.confirmed().contains(node) || holders.contains_key(&node);
-            // A node that is down or recovering counts if it had the version, has lost it to a fault, or has it on its disk.
+            // A node that is down or recovering counts if it had the version, has lost it to a
+            // fault, or has it on its disk.
             let holds = |node| {
                 has_version(world, node, &key, version)
-                    || (world.sound_replica(node).is_none() && (had(node) || world.may_have_lost(node, &key, version)))
+                    || (world.sound_replica(node).is_none()
+                        && (had(node) || world.may_have_lost(node, &key, version)))
                     || (world.is_down(node) && on_disk(node, &key) >= Some(version))
             };
 
-            // A version that was never committed ends with its process. KV-2 checks what a restart may take.
+            // A version that was never committed ends with its process. KV-2 checks what a restart
+            // may take.
             let is_same_process = |node| holders.get(&node).copied() == world.generation(node);
-            let has_kept = |node| holders.contains_key(&node) && (is_same_process(node) || holds(node));
+            let has_kept =
+                |node| holders.contains_key(&node) && (is_same_process(node) || holds(node));
             if self.moves.is_to_be_copied(epoch, key.token(), has_kept) {
                 findings.extend(self.moves.on_copied(epoch, key.token(), version, holds));
             }
@@ -118,56 +153,79 @@ impl Watcher {
         findings
     }
 
-    /// MOVE-3: checks a copy that is about to be dropped. `on_disk` gives the version of its key on a node's disk.
+    /// MOVE-3: checks a copy that is about to be dropped. `on_disk` gives the version of its key on
+    /// a node's disk.
     pub(super) fn check_dropped(
         &mut self,
         world: &WorldView,
         copy: QuorumClaim,
         on_disk: impl Fn(NodeId) -> Option<Version>,
     ) -> Option<Violation> {
-        // A node that was paused may drop its copies only after a clear has deleted those of the owners.
+        // A node that was paused may drop its copies only after a clear has deleted those of the
+        // owners.
         if copy.version <= world.topology.record().cleared_before {
             return None;
         }
 
         let key = copy.key;
         let write = world.acks.newest(key);
-        let was_durable = |node, version| world.may_have_lost(node, key, version) || on_disk(node) >= Some(version);
+        let was_durable = |node, version| {
+            world.may_have_lost(node, key, version) || on_disk(node) >= Some(version)
+        };
         if !self.moves.is_abort(copy.epoch) {
-            // A write that timed out takes effect like any other, so its TTL or its delete counts too.
+            // A write that timed out takes effect like any other, so its TTL or its delete counts
+            // too.
             let now = world.latest_clock();
             // A ballot is a tombstone that no client has written.
             let is_gone = key.is_ballot()
                 || write.is_some_and(|write| write.version >= copy.version && write.is_gone(now))
-                || world.acks.get(key).is_some_and(|history| history.may_be_deleted_since(copy.version, now));
-            // An owner that has confirmed it to a client need only hold it as its sync policy promises.
+                || world
+                    .acks
+                    .get(key)
+                    .is_some_and(|history| history.may_be_deleted_since(copy.version, now));
+            // An owner that has confirmed it to a client need only hold it as its sync policy
+            // promises.
             let write = write.filter(|write| write.version == copy.version);
             let has_confirmed = |node| write.is_some_and(|write| write.confirmed().contains(node));
-            let holds = |node| world.sound_replica(node).is_some() && has_version(world, node, key, copy.version);
-            // Owners end a TTL at different times, so some may have purged the value before this node has. And
-            // damage can bring an old copy back to a former owner, long after the owners have purged its tombstone.
+            let holds = |node| {
+                world.sound_replica(node).is_some() && has_version(world, node, key, copy.version)
+            };
+            // Owners end a TTL at different times, so some may have purged the value before this
+            // node has. And damage can bring an old copy back to a former owner, long after the
+            // owners have purged its tombstone.
             let has_purged = |node| {
                 is_gone
-                    && world.sound_replica(node).is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
+                    && world
+                        .sound_replica(node)
+                        .is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
             };
-            let has_it =
-                |node| (has_confirmed(node) && holds(node)) || was_durable(node, copy.version) || has_purged(node);
+            let has_it = |node| {
+                (has_confirmed(node) && holds(node))
+                    || was_durable(node, copy.version)
+                    || has_purged(node)
+            };
             // An owner that a forced removal has given up gets nothing.
             let counts = |node| has_it(node) || world.is_given_up(node);
             return self.moves.on_dropped(&copy, counts);
         }
 
-        // An aborted change leaves the old owners as they were, so one copy of the acknowledged version is enough.
-        let write = write.filter(|write| !write.is_gone(world.latest_clock()) && !write.confirmed().is_empty())?;
+        // An aborted change leaves the old owners as they were, so one copy of the acknowledged
+        // version is enough.
+        let write = write.filter(|write| {
+            !write.is_gone(world.latest_clock()) && !write.confirmed().is_empty()
+        })?;
         let version = world.acks.due(key)?;
-        let holds =
-            |node| has_version(world, node, key, version) || (world.is_down(node) && write.confirmed().contains(node));
+        let holds = |node| {
+            has_version(world, node, key, version)
+                || (world.is_down(node) && write.confirmed().contains(node))
+        };
         let copy = QuorumClaim { version, level: Level::One, ..copy };
         self.moves.on_dropped(&copy, |node| holds(node) || was_durable(node, version))
     }
 }
 
-/// Returns true if the table of a running node has this version of `key` or a newer one, even if its log has failed.
+/// Returns true if the table of a running node has this version of `key` or a newer one, even if
+/// its log has failed.
 fn has_version(world: &WorldView, node: NodeId, key: &Key, version: Version) -> bool {
     let Some(store) = world.store(node) else { return false };
     let range = [TokenRange { first: key.token(), last: key.token() }];

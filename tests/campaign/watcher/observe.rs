@@ -59,9 +59,9 @@ impl Watcher {
                 self.on_receiving(world, envelope, is_damaged)
             }
             Observation::Received(node) => self.on_received(world, node),
-            Observation::Committed { result: CommitResult { failure: Some(refusal), .. }, .. } => {
-                self.probe_failed_log(refusal)
-            }
+            Observation::Committed {
+                result: CommitResult { failure: Some(refusal), .. }, ..
+            } => self.probe_failed_log(refusal),
             Observation::Reported { node, event } => self.on_node_event(world, node, event),
 
             Observation::Requested { id, client } => {
@@ -72,14 +72,17 @@ impl Watcher {
             Observation::Answered { id, .. } => self.end_exchange(id),
 
             Observation::HostAdded(node) => {
-                // Its id may have belonged to a node that never joined, or one that the only log has forgotten.
+                // Its id may have belonged to a node that never joined, or one that the only log
+                // has forgotten.
                 self.gossip.on_created(node);
                 self.confirmed.remove(&node);
                 self.promises.remove(&node);
                 self.on_faults_changed(world);
             }
             Observation::HostRemoving(node) => self.before_removal(world, node),
-            Observation::ProcessStarted { node, newest } => self.on_process_started(world, node, newest),
+            Observation::ProcessStarted { node, newest } => {
+                self.on_process_started(world, node, newest)
+            }
             Observation::ProcessEnding(node) => self.before_process_end(world, node),
             Observation::ProcessEnded { node, .. } => {
                 self.forget_process(node);
@@ -91,7 +94,11 @@ impl Watcher {
                 self.note_lost_votes(world, node, is_unaware);
             }
             Observation::RestartFailed { node, error } => {
-                self.on_restart(world, node, matches!(error, Error::Storage(error) if error.is_damage()));
+                self.on_restart(
+                    world,
+                    node,
+                    matches!(error, Error::Storage(error) if error.is_damage()),
+                );
             }
 
             Observation::Crashing { node, crash } => {
@@ -99,10 +106,14 @@ impl Watcher {
                 self.note_stored_state(world, node, crash);
                 self.before_crash(world, crash);
             }
-            Observation::Crashed { node, crash: Crash::PowerLoss | Crash::Rollback } => self.on_power_loss(world, node),
+            Observation::Crashed { node, crash: Crash::PowerLoss | Crash::Rollback } => {
+                self.on_power_loss(world, node)
+            }
             Observation::Damaging(node) => self.before_damage(world, node),
             Observation::Damaged { node, .. } => self.on_damage(node),
-            Observation::Partitioned(_) | Observation::FaultChanged { .. } => self.on_faults_changed(world),
+            Observation::Partitioned(_) | Observation::FaultChanged { .. } => {
+                self.on_faults_changed(world)
+            }
             Observation::ClockSetBack(node) => self.versions.on_clock_set_back(node),
             Observation::TrapSprung { trap, .. } => {
                 self.on_faults_changed(world);
@@ -118,13 +129,18 @@ impl Watcher {
             }
             Observation::ChangeEnded { leader, origin, outcome, started } => {
                 self.check_silence(world, leader, outcome, started);
-                if let (ChangeOrigin::Operator(Change::Clear(_)), ChangeOutcome::Complete(moved)) = (origin, outcome) {
+                if let (ChangeOrigin::Operator(Change::Clear(_)), ChangeOutcome::Complete(moved)) =
+                    (origin, outcome)
+                {
                     let missed = self.check_clear_covers(world, started);
-                    let unknown = self.check_clear_is_known(world).filter(|_| moved.left_out.is_empty());
+                    let unknown =
+                        self.check_clear_is_known(world).filter(|_| moved.left_out.is_empty());
                     self.findings.extend(missed.or(unknown));
                 }
             }
-            Observation::WritingOff(dead) => self.on_forced_removal(world, dead, &world.newest_versions(dead)),
+            Observation::WritingOff(dead) => {
+                self.on_forced_removal(world, dead, &world.newest_versions(dead))
+            }
             _ => {}
         }
     }
@@ -138,9 +154,12 @@ impl Watcher {
         self.event.node = event.node();
         self.event.involves_agent = involves_agent(world, event);
 
-        // The probe looks for tombstones that maintenance purges, so they are counted only if maintenance is due.
+        // The probe looks for tombstones that maintenance purges, so they are counted only if
+        // maintenance is due.
         if let SimEvent::Timer { node, .. } = *event
-            && world.process(node).is_some_and(|process| process.node.maintenance_at() <= world.monotonic())
+            && world
+                .process(node)
+                .is_some_and(|process| process.node.maintenance_at() <= world.monotonic())
         {
             self.event.tombstones = tombstones(world, node);
         }
@@ -183,7 +202,8 @@ impl Watcher {
                 self.event.message = Some(MessageNotes::Request {
                     sender: (envelope.from, envelope.request_id),
                     versions: self.before_merge(world, envelope),
-                    may_end_recovery: matches!(request, Request::Restored { .. }) && world.is_recovering(node),
+                    may_end_recovery: matches!(request, Request::Restored { .. })
+                        && world.is_recovering(node),
                 });
             }
             Body::Answer(answer) => {
@@ -191,17 +211,23 @@ impl Watcher {
                 self.note_if_late(world, envelope);
                 self.check_sent_value(world, envelope);
 
-                // The node forgets a hint once it is delivered, so the hint is copied before the node sees the answer.
+                // The node forgets a hint once it is delivered, so the hint is copied before the
+                // node sees the answer.
                 if let Some(process) = world.process(node)
-                    && let Some(id) = process.node.hints().answered_by(envelope.from, envelope.request_id)
+                    && let Some(id) =
+                        process.node.hints().answered_by(envelope.from, envelope.request_id)
                     && let Some((target, key, version)) = process.node.hints().kept(id)
                 {
                     let hint = (target, key.clone(), version);
-                    self.event.message = Some(MessageNotes::HintAnswer { hint, delivered: hints_delivered(process) });
+                    self.event.message = Some(MessageNotes::HintAnswer {
+                        hint,
+                        delivered: hints_delivered(process),
+                    });
                 }
             }
             Body::Agent(message) => {
-                self.event.message = self.before_message(world, node, message, is_damaged).map(MessageNotes::Agent);
+                self.event.message =
+                    self.before_message(world, node, message, is_damaged).map(MessageNotes::Agent);
             }
             Body::RolledBack { .. } => {}
         }
@@ -232,8 +258,11 @@ impl Watcher {
                 self.hit(Probe::SuspicionRefuted, 1)
             }
             NodeEvent::Agent(AgentEvent::Elected { term }) => self.on_elected(world, node, *term),
-            NodeEvent::Agent(AgentEvent::Committed(topology)) => self.on_committed(world, node, topology),
-            // An update has taken its version a round earlier, and the node's own replica may have gone on since.
+            NodeEvent::Agent(AgentEvent::Committed(topology)) => {
+                self.on_committed(world, node, topology)
+            }
+            // An update has taken its version a round earlier, and the node's own replica may have
+            // gone on since.
             NodeEvent::Versioned { key, entry, .. } if entry.lineage.is_none() => {
                 self.check_new_version(world, node, key, entry.version)
             }
@@ -251,7 +280,9 @@ impl Watcher {
                 self.hit(Probe::ExactQuorum, u64::from(is_exact));
                 self.on_stored(world, node, answer);
             }
-            Ok(Outcome::Found { .. }) => self.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2)),
+            Ok(Outcome::Found { .. }) => {
+                self.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2))
+            }
             Ok(Outcome::Failed(_)) => self.check_failed_put(world, node, answer),
             Ok(Outcome::Indeterminate(_) | Outcome::Contended { .. }) | Err(_) => {}
         }
@@ -294,9 +325,13 @@ impl Watcher {
 /// Returns true if `event`, which is about to be played, may change the state of an agent.
 fn involves_agent(world: &WorldView, event: &SimEvent) -> bool {
     match event {
-        SimEvent::Timer { node, .. } => world.agent(*node).is_some_and(|agent| agent.wake_at() <= world.monotonic()),
+        SimEvent::Timer { node, .. } => {
+            world.agent(*node).is_some_and(|agent| agent.wake_at() <= world.monotonic())
+        }
         SimEvent::Committed { .. } => true,
-        SimEvent::Arrive { envelope, .. } => envelope.body.is_topology() || matches!(envelope.body, Body::Agent(_)),
+        SimEvent::Arrive { envelope, .. } => {
+            envelope.body.is_topology() || matches!(envelope.body, Body::Agent(_))
+        }
         _ => false,
     }
 }

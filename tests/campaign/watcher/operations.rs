@@ -1,23 +1,32 @@
-//! Compares each answer to a client with the messages of its operation (KV-13), and checks what an operation may cost (AV-3).
+//! Compares each answer to a client with the messages of its operation (KV-13), and checks what an
+//! operation may cost (AV-3).
 //!
-//! It checks what safety or cost rests on. Fields that only explain an answer, such as the repaired replicas or the
-//! reason why one is missing, are shown by the scripts in `src/core/protocol/operation/scripts`. To derive them here would
-//! take a second copy of each operation.
+//! It checks what safety or cost rests on. Fields that only explain an answer, such as the repaired
+//! replicas or the reason why one is missing, are shown by the scripts in
+//! `src/core/protocol/operation/scripts`. To derive them here would take a second copy of each
+//! operation.
 //!
-//! | step | precondition | invariant |
-//! |---|---|---|
-//! | a first request | the coordinator believes that its receiver, and enough replicas, are alive | KV-6 |
-//! | a request that no answer has caused | the operation has waited for [`WIDEN_AFTER`]; if all is well, an answer is due | AV-3 |
-//! | any outcome | it has the client's key and level, and the replicas and the quorum of its epoch | KV-13 |
-//! | stored | each replica in it has confirmed this version; each other one was asked, or has a hint | KV-13 |
-//! | found | each replica in it has answered; `existed` agrees with the read | KV-13 |
-//! | found, in `ReadBoth` | a quorum of the old and of the new owners has answered | KV-13 |
-//! | failed or indeterminate | before the deadline, some replica has refused | KV-13 |
-//! | an accept | a majority of each replica set has voted for its ballot, and it follows their newest entry | KV-14 |
-//! | the success of an update | a majority of each replica set has voted for its accept | KV-14 |
-//! | stored or found, at a majority | a majority has replied with no ballot above the version | KV-14 |
-//! | too few replicas are alive | the coordinator's view says so | KV-6 |
-//! | any outcome, if all is well | it took at most [`MAX_LATENCY`], and asked no more replicas than it needs | AV-3 |
+//! Each step has a precondition:
+//!
+//! - A first request: the coordinator believes that its receiver, and enough replicas, are alive
+//!   (KV-6).
+//! - A request that no answer has caused: the operation has waited for [`WIDEN_AFTER`]; if all is
+//!   well, an answer is due (AV-3).
+//! - Any outcome: it has the client's key and level, and the replicas and the quorum of its epoch
+//!   (KV-13).
+//! - Stored: each replica in it has confirmed this version; each other one was asked, or has a hint
+//!   (KV-13).
+//! - Found: each replica in it has answered; `existed` agrees with the read (KV-13).
+//! - Found, in `ReadBoth`: a quorum of the old and of the new owners has answered (KV-13).
+//! - Failed or indeterminate: before the deadline, some replica has refused (KV-13).
+//! - An accept: a majority of each replica set has voted for its ballot, and it follows their
+//!   newest entry (KV-14).
+//! - The success of an update: a majority of each replica set has voted for its accept (KV-14).
+//! - Stored or found, at a majority: a majority has replied with no ballot above the version
+//!   (KV-14).
+//! - Too few replicas are alive: the coordinator's view says so (KV-6).
+//! - Any outcome, if all is well: it took at most [`MAX_LATENCY`], and asked no more replicas than
+//!   it needs (AV-3).
 
 use std::collections::BTreeSet;
 
@@ -26,7 +35,9 @@ use kvsim_core::protocol::envelope::{Envelope, OperationId, RequestId, TaskId};
 use kvsim_core::protocol::message::{Origin, Refusal, Reply, Request};
 use kvsim_core::protocol::operation::{NodeList, Outcome, Unavailable, WIDEN_AFTER};
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::{Duration, Entry, Epoch, Invariant, Level, NodeId, Replicas, Time, Version, Violation};
+use kvsim_core::types::{
+    Duration, Entry, Epoch, Invariant, Level, NodeId, Replicas, Time, Version, Violation,
+};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::cluster::check::rules::{is_majority, needed, shortfall, shown, shown_version};
 use kvsim_sim::cluster::view::WorldView;
@@ -49,8 +60,9 @@ pub(super) struct Exchange {
     /// The time of the last prepare that began an attempt of an update.
     prepared: Option<Time>,
     started: Time,
-    /// True for a transaction, and for a request that has met an intent or a ballot. Their messages are about several keys
-    /// or serve several requests, so only the history of the clients judges them (KV-15).
+    /// True for a transaction, and for a request that has met an intent or a ballot. Their messages
+    /// are about several keys or serve several requests, so only the history of the clients judges
+    /// them (KV-15).
     has_steps: bool,
 }
 
@@ -95,7 +107,12 @@ impl Watcher {
     }
 
     /// Notes an answer that a coordinator is about to handle.
-    pub fn note_answer(&mut self, world: &WorldView, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
+    pub fn note_answer(
+        &mut self,
+        world: &WorldView,
+        envelope: &Envelope,
+        answer: &Result<Reply, Refusal>,
+    ) {
         if let RequestId::Task { operation, task, attempt, .. } = envelope.request_id
             && let Some(exchange) = self.exchanges.get_mut(&operation)
         {
@@ -105,8 +122,16 @@ impl Watcher {
     }
 
     /// Checks the answer to a client.
-    pub fn check_outcome(&mut self, world: &WorldView, answer: &ClientAnswer, client: &PendingClient) {
-        let Some(exchange) = self.exchanges.get(&answer.operation).filter(|it| !it.has_steps) else { return };
+    pub fn check_outcome(
+        &mut self,
+        world: &WorldView,
+        answer: &ClientAnswer,
+        client: &PendingClient,
+    ) {
+        let Some(exchange) = self.exchanges.get(&answer.operation).filter(|it| !it.has_steps)
+        else {
+            return;
+        };
 
         if answer.is_update {
             let subject = format!("ends an update of {}", shown(&client.request.key));
@@ -118,23 +143,33 @@ impl Watcher {
         }
 
         let wrong_field = || match &answer.outcome {
-            Ok(Outcome::Stored { version, acks, .. }) => exchange.wrong_stored(answer, *version, acks),
+            Ok(Outcome::Stored { version, acks, .. }) => {
+                exchange.wrong_stored(answer, *version, acks)
+            }
             Ok(Outcome::Found { acks, .. }) => {
                 exchange.wrong_found(acks).or_else(|| self.unread_ring(exchange, answer))
             }
-            Ok(Outcome::Failed(_) | Outcome::Indeterminate(_)) => exchange.wrong_error(world, client),
-            Ok(Outcome::Contended { .. }) => mismatch("the outcome of an update", "that of a put or a get"),
+            Ok(Outcome::Failed(_) | Outcome::Indeterminate(_)) => {
+                exchange.wrong_error(world, client)
+            }
+            Ok(Outcome::Contended { .. }) => {
+                mismatch("the outcome of an update", "that of a put or a get")
+            }
             Err(_) => None,
         };
-        let wrong =
-            self.wrong_plan(answer, client).or_else(wrong_field).or_else(|| exchange.wrong_existed(answer, client));
+        let wrong = self
+            .wrong_plan(answer, client)
+            .or_else(wrong_field)
+            .or_else(|| exchange.wrong_existed(answer, client));
         let found = (wrong.map(|wrong| (Invariant::Kv13, wrong)))
             .or_else(|| Some((Invariant::Kv14, exchange.wrong_votes(answer)?)))
             .or_else(|| Some((Invariant::Kv6, wrong_refusal(world, answer, client)?)))
             .or_else(|| Some((Invariant::Av3, exchange.wrong_cost(world, answer, client)?)));
         if let Some((invariant, (found, expected))) = found {
             let subject = format!("answers a client about {}", shown(&client.request.key));
-            self.findings.push(Violation::new(invariant, subject, found, expected).by(&[client.coordinator]));
+            self.findings.push(
+                Violation::new(invariant, subject, found, expected).by(&[client.coordinator]),
+            );
         }
     }
 
@@ -146,8 +181,10 @@ impl Watcher {
         request: &Request,
     ) -> Option<Violation> {
         let RequestId::Task { operation, task, attempt, .. } = sent.request_id else { return None };
-        let (exchange, client) =
-            (self.exchanges.get_mut(&operation).filter(|it| !it.has_steps)?, world.client(operation)?);
+        let (exchange, client) = (
+            self.exchanges.get_mut(&operation).filter(|it| !it.has_steps)?,
+            world.client(operation)?,
+        );
         let was_idle = exchange.requests.len() == exchange.answers.len();
         let question = match request {
             Request::Get { .. } => Question::Value,
@@ -156,17 +193,23 @@ impl Watcher {
             Request::Prepare { .. } => Question::Prepare,
             _ => Question::Topology,
         };
-        let is_first =
-            !exchange.requests.iter().any(|(_, round, asked)| (*round, *asked) == ((task, attempt), question));
+        let is_first = !exchange
+            .requests
+            .iter()
+            .any(|(_, round, asked)| (*round, *asked) == ((task, attempt), question));
         exchange.requests.push((sent.to, (task, attempt), question));
         match request {
-            Request::Get { epoch, .. } | Request::Version { epoch, .. } => exchange.read_epoch = *epoch,
+            Request::Get { epoch, .. } | Request::Version { epoch, .. } => {
+                exchange.read_epoch = *epoch
+            }
             Request::Prepare { .. } if is_first => exchange.prepared = Some(world.now),
             Request::Put { epoch, key, entry, origin: Origin::Accept } if is_first => {
                 let sets = self.moves.write_sets(*epoch, key.token());
                 let (found, expected) = exchange.wrong_accept((task, attempt), entry, sets)?;
                 let subject = format!("sends an accept of {}", shown(key));
-                return Some(Violation::new(Invariant::Kv14, subject, found, expected).by(&[sent.from]));
+                return Some(
+                    Violation::new(Invariant::Kv14, subject, found, expected).by(&[sent.from]),
+                );
             }
             _ => {}
         }
@@ -178,10 +221,13 @@ impl Watcher {
         let subject = || format!("sends '{}' of {}", sent.name(), shown(&client.request.key));
         if world.now == client.started
             && exchange.answers.is_empty()
-            && let Some(owners) = self.moves.stable_owners(request.epoch(), client.request.key.token())
+            && let Some(owners) =
+                self.moves.stable_owners(request.epoch(), client.request.key.token())
             && let Some((found, expected)) = wrong_first_request(world, sent, client, owners)
         {
-            return Some(Violation::new(Invariant::Kv6, subject(), found, expected).by(&[sent.from]));
+            return Some(
+                Violation::new(Invariant::Kv6, subject(), found, expected).by(&[sent.from]),
+            );
         }
 
         let is_by_timer = world.now != client.started && world.now != exchange.answered_at;
@@ -189,26 +235,36 @@ impl Watcher {
             return None;
         }
         let (found, expected) = match world.now.since(client.started) {
-            waited if waited < WIDEN_AFTER => {
-                (format!("a retry after {} us", waited.as_micros()), format!("none before {}", WIDEN_AFTER.as_micros()))
-            }
-            _ if was_idle => ("a wait for a timer".to_owned(), "none, since every request was answered".to_owned()),
+            waited if waited < WIDEN_AFTER => (
+                format!("a retry after {} us", waited.as_micros()),
+                format!("none before {}", WIDEN_AFTER.as_micros()),
+            ),
+            _ if was_idle => (
+                "a wait for a timer".to_owned(),
+                "none, since every request was answered".to_owned(),
+            ),
             _ => return None,
         };
         Some(Violation::new(Invariant::Av3, subject(), found, expected).by(&[sent.from]))
     }
 
-    /// Returns true if an update did not begin at once, or has needed a second ballot, or if a request was blocked.
+    /// Returns true if an update did not begin at once, or has needed a second ballot, or if a
+    /// request was blocked.
     pub(super) fn is_contended(&self, operation: OperationId) -> bool {
-        let is_late = |exchange: &Exchange| exchange.prepared > Some(exchange.started) || exchange.has_steps;
+        let is_late =
+            |exchange: &Exchange| exchange.prepared > Some(exchange.started) || exchange.has_steps;
         self.exchanges.get(&operation).is_some_and(is_late)
     }
 
-    /// Returns true if an update has had its turn only just before its deadline, and rare branches have then made the
-    /// coordinator take all replicas for dead. It has sent nothing, so [`Watcher::is_contended`] cannot tell.
+    /// Returns true if an update has had its turn only just before its deadline, and rare branches
+    /// have then made the coordinator take all replicas for dead. It has sent nothing, so
+    /// [`Watcher::is_contended`] cannot tell.
     pub(super) fn has_missed_its_turn(&self, answer: &ClientAnswer) -> bool {
-        let is_unsent = |exchange: &Exchange| exchange.had_rare_branches && exchange.requests.is_empty();
-        answer.is_update && answer.outcome.is_ok() && self.exchanges.get(&answer.operation).is_some_and(is_unsent)
+        let is_unsent =
+            |exchange: &Exchange| exchange.had_rare_branches && exchange.requests.is_empty();
+        answer.is_update
+            && answer.outcome.is_ok()
+            && self.exchanges.get(&answer.operation).is_some_and(is_unsent)
     }
 
     fn wrong_update(&self, exchange: &Exchange, answer: &ClientAnswer) -> Option<Mismatch> {
@@ -216,7 +272,8 @@ impl Watcher {
         let Some(entry) = &answer.written else { return mismatch("no accept", "one") };
         let last = exchange.round();
         let voters = exchange.answers.iter().filter(|(_, round, answer)| {
-            Some(*round) == last && matches!(answer, Ok(Reply::Stored { ballot, .. }) if *ballot <= entry.version)
+            Some(*round) == last
+                && matches!(answer, Ok(Reply::Stored { ballot, .. }) if *ballot <= entry.version)
         });
         let sets = self.moves.write_sets(answer.planned.epoch, answer.key.token());
         too_few_votes(&voters.map(|(node, ..)| *node).collect(), sets)
@@ -232,7 +289,8 @@ impl Watcher {
         }
         let has_replied = |node| exchange.versions().any(|(replica, _)| replica == node);
         let mut sets = self.moves.write_sets(epoch, answer.key.token());
-        let (replies, needed) = sets.find_map(|owners| shortfall(answer.level, &owners, has_replied))?;
+        let (replies, needed) =
+            sets.find_map(|owners| shortfall(answer.level, &owners, has_replied))?;
         mismatch(format!("replies from {replies} of the replicas in one ring"), needed)
     }
 
@@ -267,7 +325,8 @@ impl Watcher {
 impl Exchange {
     /// Returns true if nothing has kept the operation from its shortest path.
     fn is_well(&self, world: &WorldView, client: &PendingClient) -> bool {
-        let is_undisturbed = world.network_sound_since().is_some_and(|since| since < client.started);
+        let is_undisturbed =
+            world.network_sound_since().is_some_and(|since| since < client.started);
         self.began_well
             && is_undisturbed
             && world.last_disruption() < client.started
@@ -279,7 +338,8 @@ impl Exchange {
         self.answers.iter().any(|(.., answer)| answer.is_err())
     }
 
-    /// Returns the last round. A delete's read may still repair a replica, but its task is the earlier one.
+    /// Returns the last round. A delete's read may still repair a replica, but its task is the
+    /// earlier one.
     fn round(&self) -> Option<Round> {
         self.requests.iter().map(|(_, round, _)| *round).max()
     }
@@ -288,13 +348,18 @@ impl Exchange {
     fn confirmed(&self) -> NodeList {
         let last = self.round();
         let answers = self.answers.iter().filter(|(_, round, _)| Some(*round) == last);
-        answers.filter(|(.., answer)| matches!(answer, Ok(Reply::Stored { .. }))).map(|(node, ..)| *node).collect()
+        answers
+            .filter(|(.., answer)| matches!(answer, Ok(Reply::Stored { .. })))
+            .map(|(node, ..)| *node)
+            .collect()
     }
 
     /// Returns the answers to reads: each replica, and its version.
     fn versions(&self) -> impl Iterator<Item = (NodeId, Option<Version>)> {
         self.answers.iter().filter_map(|(node, _, answer)| match answer {
-            Ok(Reply::Value { entry, .. }) => Some((*node, entry.as_ref().map(|entry| entry.version))),
+            Ok(Reply::Value { entry, .. }) => {
+                Some((*node, entry.as_ref().map(|entry| entry.version)))
+            }
             Ok(Reply::Version { version, .. }) => Some((*node, *version)),
             _ => None,
         })
@@ -308,15 +373,26 @@ impl Exchange {
         })
     }
 
-    /// Describes an accept that the answers to its prepare do not allow. `sets` are the replica sets of its epoch.
-    fn wrong_accept(&self, round: Round, entry: &Entry, sets: impl Iterator<Item = Replicas>) -> Option<Mismatch> {
+    /// Describes an accept that the answers to its prepare do not allow. `sets` are the replica
+    /// sets of its epoch.
+    fn wrong_accept(
+        &self,
+        round: Round,
+        entry: &Entry,
+        sets: impl Iterator<Item = Replicas>,
+    ) -> Option<Mismatch> {
         // A replica may answer a repeated prepare with a newer entry. Its first answer counts.
         let mut heard = BTreeSet::new();
-        let is_final = |answer: &_| !matches!(answer, Ok(Reply::Fenced { .. }) | Err(Refusal::Behind { .. }));
-        let first = self.answers.iter().filter(|(node, of, it)| *of == round && is_final(it) && heard.insert(*node));
+        let is_final =
+            |answer: &_| !matches!(answer, Ok(Reply::Fenced { .. }) | Err(Refusal::Behind { .. }));
+        let first = self
+            .answers
+            .iter()
+            .filter(|(node, of, it)| *of == round && is_final(it) && heard.insert(*node));
         let votes = first.filter_map(|(node, _, answer)| match answer {
             Ok(Reply::Value { entry: held, floor, ballot, .. }) if *ballot == entry.version => {
-                let (version, id) = held.as_ref().map_or((*floor, *floor), |held| (held.version, held.id()));
+                let (version, id) =
+                    held.as_ref().map_or((*floor, *floor), |held| (held.version, held.id()));
                 (version <= entry.version).then_some((*node, version, id))
             }
             _ => None,
@@ -325,17 +401,24 @@ impl Exchange {
         too_few_votes(&votes.iter().map(|(node, ..)| *node).collect(), sets).or_else(|| {
             let (.., newest) = votes.iter().max_by_key(|(_, version, _)| *version)?;
             let before = entry.lineage.as_ref()?.ids().iter().find(|id| **id != entry.version);
-            (before != Some(newest))
-                .then(|| (format!("a successor of {}", shown_version(before.copied())), format!("one of {newest}")))
+            (before != Some(newest)).then(|| {
+                (
+                    format!("a successor of {}", shown_version(before.copied())),
+                    format!("one of {newest}"),
+                )
+            })
         })
     }
 
-    /// Describes the success of a put or a get at a majority that rests on replies with a higher ballot.
+    /// Describes the success of a put or a get at a majority that rests on replies with a higher
+    /// ballot.
     fn wrong_votes(&self, answer: &ClientAnswer) -> Option<Mismatch> {
         if !is_majority(answer.level) {
             return None;
         }
-        let replies = || self.answers.iter().filter_map(|(node, _, answer)| Some((*node, answer.as_ref().ok()?)));
+        let replies = || {
+            self.answers.iter().filter_map(|(node, _, answer)| Some((*node, answer.as_ref().ok()?)))
+        };
         let version = match answer.outcome.as_ref().ok()? {
             Outcome::Stored { version, .. } => *version,
             Outcome::Found { entry, .. } => {
@@ -348,11 +431,20 @@ impl Exchange {
             }
             _ => return None,
         };
-        let voters = replies().filter(|(_, reply)| reply.ballot().is_some_and(|ballot| ballot <= version));
-        too_few_votes(&voters.map(|(node, _)| node).collect(), std::iter::once(answer.planned.replicas))
+        let voters =
+            replies().filter(|(_, reply)| reply.ballot().is_some_and(|ballot| ballot <= version));
+        too_few_votes(
+            &voters.map(|(node, _)| node).collect(),
+            std::iter::once(answer.planned.replicas),
+        )
     }
 
-    fn wrong_stored(&self, answer: &ClientAnswer, version: Version, acks: &NodeList) -> Option<Mismatch> {
+    fn wrong_stored(
+        &self,
+        answer: &ClientAnswer,
+        version: Version,
+        acks: &NodeList,
+    ) -> Option<Mismatch> {
         let written = answer.written.as_ref().map(|entry| entry.version);
         if written != Some(version) {
             return mismatch(shown_version(Some(version)), shown_version(written));
@@ -361,7 +453,10 @@ impl Exchange {
         let last = self.round();
         let confirmed = self.confirmed();
         if !is_subset(acks, &confirmed) || !is_subset(&answer.confirmed, &confirmed) {
-            return mismatch("a replica that has not confirmed this version", "only those that have");
+            return mismatch(
+                "a replica that has not confirmed this version",
+                "only those that have",
+            );
         }
         if acks.len() < usize::from(answer.planned.needed) || !is_subset(acks, &answer.confirmed) {
             return mismatch(
@@ -370,8 +465,14 @@ impl Exchange {
             );
         }
 
-        let was_asked = |node| self.requests.iter().any(|(to, round, _)| *to == node && Some(*round) == last);
-        if answer.planned.all_replicas.as_slice().iter().any(|&node| !was_asked(node) && !answer.hinted.contains(node))
+        let was_asked =
+            |node| self.requests.iter().any(|(to, round, _)| *to == node && Some(*round) == last);
+        if answer
+            .planned
+            .all_replicas
+            .as_slice()
+            .iter()
+            .any(|&node| !was_asked(node) && !answer.hinted.contains(node))
         {
             return mismatch("a replica without the write and without a hint", "none");
         }
@@ -399,9 +500,11 @@ impl Exchange {
             };
         }
 
-        let is_on_all = |entry: &Entry| self.versions().all(|(_, version)| version == Some(entry.version));
-        let has_value =
-            self.entries().any(|entry| entry.value.is_some() && entry.expires.is_none() && is_on_all(entry));
+        let is_on_all =
+            |entry: &Entry| self.versions().all(|(_, version)| version == Some(entry.version));
+        let has_value = self
+            .entries()
+            .any(|entry| entry.value.is_some() && entry.expires.is_none() && is_on_all(entry));
         let is_wrong = is_delete && answer.is_write && has_value && !self.has_refusal();
         if is_wrong {
             mismatch("that the key did not exist", "that it did, since all replicas had a value")
@@ -411,8 +514,10 @@ impl Exchange {
     }
 
     fn wrong_error(&self, world: &WorldView, client: &PendingClient) -> Option<Mismatch> {
-        // A node that learns of its rollback ends all its operations. So does the last node when it leaves.
-        let has_stopped = world.has_lost_vote(client.coordinator) || world.topology.record().next_members().is_empty();
+        // A node that learns of its rollback ends all its operations. So does the last node when it
+        // leaves.
+        let has_stopped = world.has_lost_vote(client.coordinator)
+            || world.topology.record().next_members().is_empty();
         let is_early = !world.has_passed(client.started, world.config.timeout) && !has_stopped;
 
         if is_early && !self.answers.iter().any(|(.., answer)| counts_as_refusal(answer)) {
@@ -422,7 +527,12 @@ impl Exchange {
         }
     }
 
-    fn wrong_cost(&self, world: &WorldView, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
+    fn wrong_cost(
+        &self,
+        world: &WorldView,
+        answer: &ClientAnswer,
+        client: &PendingClient,
+    ) -> Option<Mismatch> {
         // The read of a delete may have become an update.
         if !self.is_well(world, client) || self.prepared.is_some() {
             return None;
@@ -440,7 +550,12 @@ impl Exchange {
         }
 
         let puts = self.requests.iter().filter(|(.., question)| *question == Question::Put).count();
-        let asked: NodeList = self.requests.iter().filter(|it| it.2 != Question::Put).map(|(node, ..)| *node).collect();
+        let asked: NodeList = self
+            .requests
+            .iter()
+            .filter(|it| it.2 != Question::Put)
+            .map(|(node, ..)| *node)
+            .collect();
         let agree = self.versions().all(|(_, it)| self.versions().all(|(_, other)| other == it));
         let (things, found, most) = match client.request.op {
             ClientOp::Put { .. } => ("puts", puts, answer.planned.replicas.len()),
@@ -454,7 +569,8 @@ impl Exchange {
 
 /// Describes the first replica set in which the `voters` are no majority.
 fn too_few_votes(voters: &NodeList, mut sets: impl Iterator<Item = Replicas>) -> Option<Mismatch> {
-    let (votes, needed) = sets.find_map(|set| shortfall(Level::Quorum, &set, |node| voters.contains(node)))?;
+    let (votes, needed) =
+        sets.find_map(|set| shortfall(Level::Quorum, &set, |node| voters.contains(node)))?;
     mismatch(format!("the votes of {votes} of the replicas"), needed)
 }
 
@@ -466,8 +582,10 @@ fn wrong_first_request(
     owners: Replicas,
 ) -> Option<Mismatch> {
     let is_alive = |node: NodeId| world.is_believed_alive(sent.from, node);
-    let (alive, quorum) =
-        (owners.as_slice().iter().filter(|node| is_alive(**node)).count(), needed(client.request.level, &owners));
+    let (alive, quorum) = (
+        owners.as_slice().iter().filter(|node| is_alive(**node)).count(),
+        needed(client.request.level, &owners),
+    );
     if alive < quorum {
         return mismatch(format!("{alive} live replicas in its view"), quorum);
     }
@@ -479,10 +597,18 @@ fn wrong_first_request(
 }
 
 /// Describes a refusal for too few live replicas that the coordinator's own view does not support.
-fn wrong_refusal(world: &WorldView, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
+fn wrong_refusal(
+    world: &WorldView,
+    answer: &ClientAnswer,
+    client: &PendingClient,
+) -> Option<Mismatch> {
     let Err(Unavailable::TooFewAlive(set)) = answer.outcome else { return None };
-    let alive =
-        set.replicas.as_slice().iter().filter(|node| world.is_believed_alive(client.coordinator, **node)).count();
+    let alive = set
+        .replicas
+        .as_slice()
+        .iter()
+        .filter(|node| world.is_believed_alive(client.coordinator, **node))
+        .count();
     (alive >= usize::from(set.need))
         .then(|| (format!("{alive} live replicas in its view"), format!("fewer than {}", set.need)))
 }
@@ -497,11 +623,14 @@ fn counts_as_refusal(answer: &Result<Reply, Refusal>) -> bool {
     }
 }
 
-/// Returns true if nothing is lost or delayed, the ring stands still, and the coordinator knows that the replicas are sound.
+/// Returns true if nothing is lost or delayed, the ring stands still, and the coordinator knows
+/// that the replicas are sound.
 fn is_all_well(world: &WorldView, client: &PendingClient) -> bool {
     let WorldView { config, test_options, .. } = world;
     let is_sound = |node: &NodeId| {
-        let is_current = world.sound_replica(*node).is_some_and(|replica| replica.topology_epoch() == client.epoch);
+        let is_current = world
+            .sound_replica(*node)
+            .is_some_and(|replica| replica.topology_epoch() == client.epoch);
         is_current && world.is_readable(*node) && world.is_believed_alive(client.coordinator, *node)
     };
     world.faults_delay_nothing()
@@ -522,6 +651,6 @@ fn mismatch(found: impl ToString, expected: impl ToString) -> Option<Mismatch> {
     Some((found.to_string(), expected.to_string()))
 }
 
-/// Twice the time of the longest operation: a delete that reads, fetches, repairs and writes, and each time waits for two
-/// syncs. It is half of the time after which a request is repeated.
+/// Twice the time of the longest operation: a delete that reads, fetches, repairs and writes, and
+/// each time waits for two syncs. It is half of the time after which a request is repeated.
 const MAX_LATENCY: Duration = Duration::from_millis(25);

@@ -1,13 +1,12 @@
 //! The preconditions of what a node says about itself, and concludes about its peers.
 //!
-//! | step | precondition | invariant |
-//! |---|---|---|
-//! | `Gossip` | it has the sender's epoch, and the health of its data | MEM-6 |
-//! | a death by the node's own timer | the member has been a suspect for the suspicion timeout | MEM-2 |
-//! | a refutation; a return | the member was a suspect; it was dead or had left | MEM-6 |
-//! | a hand-off, a restore | the member's gossip asks for it | MEM-6 |
-//! | `Heartbeat` by a timer | a majority of each set of voters has answered lately | ELECT-3 |
-//! | trusting a message | no earlier run of the sender has shown a longer log | KV-3 |
+//! - `Gossip`: it has the sender's epoch, and the health of its data (MEM-6).
+//! - A death by the node's own timer: the member has been a suspect for the suspicion timeout
+//!   (MEM-2).
+//! - A refutation; a return: the member was a suspect; it was dead or had left (MEM-6).
+//! - A hand-off, a restore: the member's gossip asks for it (MEM-6).
+//! - `Heartbeat` by a timer: a majority of each set of voters has answered lately (ELECT-3).
+//! - Trusting a message: no earlier run of the sender has shown a longer log (KV-3).
 
 use std::collections::BTreeMap;
 
@@ -38,7 +37,10 @@ impl PeerKnowledge {
     /// Checks a message that the node is about to trust.
     pub fn on_receiving(&mut self, world: &WorldView, envelope: &Envelope) -> Option<Violation> {
         let Envelope { from, to, run, wal, .. } = *envelope;
-        if matches!(envelope.body, Body::Agent(AgentMessage::Election(ElectionMessage::Progress { .. }))) {
+        if matches!(
+            envelope.body,
+            Body::Agent(AgentMessage::Election(ElectionMessage::Progress { .. }))
+        ) {
             self.progress_at.insert(from, world.now);
         }
 
@@ -52,12 +54,19 @@ impl PeerKnowledge {
             self.marks.insert(from, (run, claim.synced));
         }
         // A node forgets the marks of removed nodes.
-        let is_wrong = seen_in != run && claim.first < seen && !world.agent(to)?.membership().is_removed(from);
+        let is_wrong =
+            seen_in != run && claim.first < seen && !world.agent(to)?.membership().is_removed(from);
         is_wrong.then(|| {
-            let [found, seen] = [claim.first, seen].map(|it| format!("record {} of epoch {}", it.sequence, it.epoch.0));
+            let [found, seen] = [claim.first, seen]
+                .map(|it| format!("record {} of epoch {}", it.sequence, it.epoch.0));
             let expected = format!("at least {seen}, as in an earlier run");
-            Violation::new(Invariant::Kv3, "trusts a node", format!("a log that ends at {found}"), expected)
-                .by(&[to, from])
+            Violation::new(
+                Invariant::Kv3,
+                "trusts a node",
+                format!("a log that ends at {found}"),
+                expected,
+            )
+            .by(&[to, from])
         })
     }
 
@@ -78,19 +87,30 @@ impl PeerKnowledge {
                 None
             }
             AgentMessage::Election(ElectionMessage::Heartbeat { term, .. }) if by_timer => {
-                let is_recent = |at: Time| !world.has_passed(at, world.test_options.agents.election.shortest_timeout);
-                // The voters of a new proposal have had no time to answer. It may follow this heartbeat in the same event.
+                let is_recent = |at: Time| {
+                    !world.has_passed(at, world.test_options.agents.election.shortest_timeout)
+                };
+                // The voters of a new proposal have had no time to answer. It may follow this
+                // heartbeat in the same event.
                 let election = world.agent(node)?.election();
                 let accepted = election.hard_state().accepted.as_ref()?;
-                self.proposal
-                    .filter(|(sent, at)| *sent == (accepted.term, accepted.topology.epoch()) && !is_recent(*at))?;
-                let has_answered =
-                    |voter| voter == node || self.progress_at.get(&voter).copied().is_some_and(is_recent);
+                self.proposal.filter(|(sent, at)| {
+                    *sent == (accepted.term, accepted.topology.epoch()) && !is_recent(*at)
+                })?;
+                let has_answered = |voter| {
+                    voter == node || self.progress_at.get(&voter).copied().is_some_and(is_recent)
+                };
                 let mut sets = voter_sets(election);
-                let (found, expected) = sets.find_map(|voters| minority(voters, "recent answers", has_answered))?;
+                let (found, expected) =
+                    sets.find_map(|voters| minority(voters, "recent answers", has_answered))?;
                 Some(
-                    Violation::new(Invariant::Elect3, format!("goes on leading term {term}"), found, expected)
-                        .by(&[node]),
+                    Violation::new(
+                        Invariant::Elect3,
+                        format!("goes on leading term {term}"),
+                        found,
+                        expected,
+                    )
+                    .by(&[node]),
                 )
             }
             _ => None,
@@ -117,7 +137,9 @@ impl PeerKnowledge {
             MembershipEvent::Returned { node, .. } => (node, Up, &[Down, Left]),
             MembershipEvent::Died { node } => (node, Down, &[Up, Suspect, Left]),
             MembershipEvent::Left { node } => (node, Left, &[Up, Suspect, Down]),
-            MembershipEvent::Joined { .. } | MembershipEvent::Removed { .. } | MembershipEvent::Raised { .. } => {
+            MembershipEvent::Joined { .. }
+            | MembershipEvent::Removed { .. }
+            | MembershipEvent::Raised { .. } => {
                 return None;
             }
         };
@@ -126,27 +148,38 @@ impl PeerKnowledge {
         let subject = || format!("reports that a node is {}", state.name());
         let suspicion = world.test_options.agents.membership.suspicion;
         if state == Down && by_timer && (before != Suspect || !world.has_passed(since, suspicion)) {
-            let found = format!("it {} for {} us", before.name(), world.now.since(since).as_micros());
+            let found =
+                format!("it {} for {} us", before.name(), world.now.since(since).as_micros());
             return Some(
-                Violation::new(Invariant::Mem2, subject(), found, format!("a suspect for {}", suspicion.as_micros()))
-                    .by(&[observer, node]),
+                Violation::new(
+                    Invariant::Mem2,
+                    subject(),
+                    found,
+                    format!("a suspect for {}", suspicion.as_micros()),
+                )
+                .by(&[observer, node]),
             );
         }
-        let expected = || allowed_before.iter().map(|state| state.name()).collect::<Vec<_>>().join(" or ");
+        let expected =
+            || allowed_before.iter().map(|state| state.name()).collect::<Vec<_>>().join(" or ");
         let found = || format!("it {} before", before.name());
-        (!allowed_before.contains(&before))
-            .then(|| Violation::new(Invariant::Mem6, subject(), found(), expected()).by(&[observer, node]))
+        (!allowed_before.contains(&before)).then(|| {
+            Violation::new(Invariant::Mem6, subject(), found(), expected()).by(&[observer, node])
+        })
     }
 }
 
 fn check_self_report(world: &WorldView, node: NodeId) -> Option<Violation> {
     let process = world.process(node)?;
     let report = process.agent().membership().self_report(node);
-    let (told, own) =
-        ((report.epoch, report.condition), (process.replica().topology_epoch(), process.replica().condition()));
+    let (told, own) = (
+        (report.epoch, report.condition),
+        (process.replica().topology_epoch(), process.replica().condition()),
+    );
     // A failed log may have recorded only a part of a change.
     (told != own && world.is_readable(node)).then(|| {
-        let [found, expected] = [told, own].map(|(epoch, health)| format!("epoch {} and {health:?}", epoch.0));
+        let [found, expected] =
+            [told, own].map(|(epoch, health)| format!("epoch {} and {health:?}", epoch.0));
         Violation::new(Invariant::Mem6, "gossips about itself", found, expected).by(&[node])
     })
 }
@@ -159,7 +192,12 @@ fn check_task(world: &WorldView, leader: NodeId, task: LeaderTask) -> Option<Vio
         LeaderTask::Repair | LeaderTask::ReplaceVoters => return None,
     };
     (!has_cause).then(|| {
-        Violation::new(Invariant::Mem6, format!("begins a {name}"), "a sound node", "one that needs it")
-            .by(&[leader, node])
+        Violation::new(
+            Invariant::Mem6,
+            format!("begins a {name}"),
+            "a sound node",
+            "one that needs it",
+        )
+        .by(&[leader, node])
     })
 }

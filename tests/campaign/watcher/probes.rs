@@ -1,10 +1,10 @@
 //! Probes: counters of rare situations, kept while the watcher is on.
 //!
-//! A campaign that finds no violation proves little unless it has reached these situations. FoundationDB's `CODE_PROBE`
-//! and Antithesis' "sometimes" assertions ask the same of a simulation.
+//! A campaign that finds no violation proves little unless it has reached these situations.
+//! FoundationDB's `CODE_PROBE` and Antithesis' "sometimes" assertions ask the same of a simulation.
 //!
-//! Caveat: they count only what a run of the cluster shows. The tests of `storage` try a crash at each
-//! step of the disk.
+//! Caveat: they count only what a run of the cluster shows. The tests of `storage` try a crash at
+//! each step of the disk.
 
 use std::collections::BTreeMap;
 
@@ -174,7 +174,8 @@ impl Watcher {
 
     /// Counts a commit that did not reach the disk.
     pub fn probe_failed_log(&mut self, refusal: &Refusal) {
-        let probe = if matches!(refusal, Refusal::ReadOnly) { Probe::DiskFull } else { Probe::SyncFailed };
+        let probe =
+            if matches!(refusal, Refusal::ReadOnly) { Probe::DiskFull } else { Probe::SyncFailed };
         self.hit(probe, 1);
     }
 

@@ -1,23 +1,28 @@
-//! The precondition of each answer of a replica. The state before the request decides whether it must be refused.
+//! The precondition of each answer of a replica. The state before the request decides whether it
+//! must be refused.
 //!
-//! | answer | precondition | invariant |
-//! |---|---|---|
-//! | any reply | the request is for this run | KV-1 |
-//! | any reply but `Fenced` | the request has the replica's epoch | RING-6 |
-//! | a reply to `Get`, `Version`, `Prepare`, `Page` of values, `Promise`, `RaiseFloor` | the replica is not recovering | KV-3 |
-//! | `Stored` | the replica has lost no synced records | KV-3 |
-//! | `Value` or `Version` that waits for no commit | it has the version in the table, and that is in the log | KV-3 |
-//! | `Value` for a client's get that waits for no commit | a value without a lineage is in the cache now | CACHE-1 |
-//! | `Fenced` | the epoch is on disk | KV-2 |
-//! | `Stored` that waits for no commit | it names the newer version in the table, if there is one | KV-10 |
-//! | any refusal | its reason is true | AV-1 |
+//! - Any reply: the request is for this run (KV-1).
+//! - Any reply but `Fenced`: the request has the replica's epoch (RING-6).
+//! - A reply to `Get`, `Version`, `Prepare`, `Page` of values, `Promise`, `RaiseFloor`: the replica
+//!   is not recovering (KV-3).
+//! - `Stored`: the replica has lost no synced records (KV-3).
+//! - `Value` or `Version` that waits for no commit: it has the version in the table, and that is in
+//!   the log (KV-3).
+//! - `Value` for a client's get that waits for no commit: a value without a lineage is in the cache
+//!   now (CACHE-1).
+//! - `Fenced`: the epoch is on disk (KV-2).
+//! - `Stored` that waits for no commit: it names the newer version in the table, if there is one
+//!   (KV-10).
+//! - Any refusal: its reason is true (AV-1).
 //!
-//! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm,
-//! and [`transfers`](super::transfers) the content of the replies to a leader.
+//! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done`
+//! confirm, and [`transfers`](super::transfers) the content of the replies to a leader.
 
 use kvsim_core::protocol::envelope::{Envelope, RequestId};
 use kvsim_core::protocol::message::{Refusal, Reply, Request};
-use kvsim_core::types::{CacheMode, Epoch, ErrorCode, Invariant, Key, NodeId, TokenRange, Version, Violation};
+use kvsim_core::types::{
+    CacheMode, Epoch, ErrorCode, Invariant, Key, NodeId, TokenRange, Version, Violation,
+};
 use kvsim_sim::cluster::check::rules::{shown, shown_version};
 use kvsim_sim::cluster::view::WorldView;
 use kvsim_sim::cluster::world::disk_faults::DiskFailure;
@@ -51,8 +56,10 @@ impl Serving {
         let process = world.process(node)?;
         let replica = process.replica();
         let (asked, own) = (request.epoch(), replica.topology_epoch());
-        let is_for_other_run =
-            matches!(envelope.request_id, RequestId::Change { receiver: Some(run), .. } if run != process.node.run());
+        let is_for_other_run = matches!(
+            envelope.request_id,
+            RequestId::Change { receiver: Some(run), .. } if run != process.node.run()
+        );
         let needs_all_data = match request {
             Request::Get { .. }
             | Request::Version { .. }
@@ -65,11 +72,19 @@ impl Serving {
         };
 
         let objection = if is_for_other_run {
-            Some((Invariant::Kv1, "a request for an earlier run".to_owned(), "one for this run".to_owned()))
+            Some((
+                Invariant::Kv1,
+                "a request for an earlier run".to_owned(),
+                "one for this run".to_owned(),
+            ))
         } else if asked != own && !matches!(request, Request::Fence { .. }) {
             Some((Invariant::Ring6, format!("epoch {}", asked.0), own.0.to_string()))
         } else if needs_all_data && replica.is_recovering() {
-            Some((Invariant::Kv3, "a replica that has lost data".to_owned(), "a sound one".to_owned()))
+            Some((
+                Invariant::Kv3,
+                "a replica that has lost data".to_owned(),
+                "a sound one".to_owned(),
+            ))
         } else {
             None
         };
@@ -77,8 +92,8 @@ impl Serving {
             Request::Get { key, .. } | Request::Version { key, .. } => Some(key.clone()),
             _ => None,
         };
-        let fills_cache =
-            matches!(request, Request::Get { cache: CacheMode::Fill, .. }) && world.config.cache_entries > 0;
+        let fills_cache = matches!(request, Request::Get { cache: CacheMode::Fill, .. })
+            && world.config.cache_entries > 0;
         let put = match request {
             Request::Put { key, entry, .. } => Some((key.clone(), entry.version)),
             Request::Prepare { key, ballot, .. } => Some((key.ballot(), *ballot)),
@@ -101,7 +116,10 @@ impl Serving {
     /// Checks a request that was not refused. Its reply may still wait for a commit.
     pub fn check_served(self) -> Option<Violation> {
         let (invariant, found, expected) = self.objection?;
-        Some(Violation::new(invariant, format!("serves '{}'", self.name), found, expected).by(&[self.node]))
+        Some(
+            Violation::new(invariant, format!("serves '{}'", self.name), found, expected)
+                .by(&[self.node]),
+        )
     }
 
     fn check_refusal(&self, world: &WorldView, refusal: &Refusal) -> Option<Violation> {
@@ -109,9 +127,10 @@ impl Serving {
         let (is_true, reason) = match refusal {
             Refusal::Stale { topology } => (asked < topology.epoch(), "an older epoch"),
             // A log that has failed stays at its epoch, although the node knows newer topologies.
-            Refusal::Behind { epoch } => {
-                (*epoch < asked && (*epoch == own || !world.is_readable(self.node)), "a newer epoch")
-            }
+            Refusal::Behind { epoch } => (
+                *epoch < asked && (*epoch == own || !world.is_readable(self.node)),
+                "a newer epoch",
+            ),
             Refusal::Recovering => (world.is_recovering(self.node), "lost data"),
             Refusal::Restarted => (self.is_for_other_run, "a restart"),
             // The check of the request has shown that its receiver is a replica.
@@ -123,35 +142,51 @@ impl Serving {
             Refusal::ReadOnly | Refusal::Stopped => return None,
         };
         let subject = || format!("refuses '{}' of epoch {} at epoch {}", self.name, asked.0, own.0);
-        (!is_true).then(|| Violation::new(Invariant::Av1, subject(), "no cause", reason).by(&[self.node]))
+        (!is_true)
+            .then(|| Violation::new(Invariant::Av1, subject(), "no cause", reason).by(&[self.node]))
     }
 
-    /// Returns true if this is a put at or below both the `named` floor and one that the replica has.
+    /// Returns true if this is a put at or below both the `named` floor and one that the replica
+    /// has.
     fn is_below(&self, world: &WorldView, named: Version) -> bool {
-        let (Some((key, version)), Some(process)) = (&self.put, world.process(self.node)) else { return false };
+        let (Some((key, version)), Some(process)) = (&self.put, world.process(self.node)) else {
+            return false;
+        };
         let pieces = process.replica().store().floors(&[TokenRange::single(key.token())]);
         let cleared = process.replica().topology().record().cleared_before;
-        let own = pieces.iter().map(|piece| piece.floor.max(piece.promised)).fold(cleared, Version::max);
+        let own =
+            pieces.iter().map(|piece| piece.floor.max(piece.promised)).fold(cleared, Version::max);
         *version <= own.min(named)
     }
 
     fn check_stored(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
-        let ((key, version), Reply::Stored { newer, .. }) = (self.put.as_ref()?, reply) else { return None };
+        let ((key, version), Reply::Stored { newer, .. }) = (self.put.as_ref()?, reply) else {
+            return None;
+        };
         let held = world.version_at(self.node, key).filter(|held| held > version);
         let subject = || format!("names the version that hides {version} of {}", shown(key));
         (*newer != held).then(|| {
-            Violation::new(Invariant::Kv10, subject(), shown_version(*newer), shown_version(held)).by(&[self.node])
+            Violation::new(Invariant::Kv10, subject(), shown_version(*newer), shown_version(held))
+                .by(&[self.node])
         })
     }
 
     /// An empty cache gives no wrong replies, so no other check would notice it.
     fn check_cached(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
-        let (key, Reply::Value { entry: Some(entry), .. }) = (self.read.as_ref()?, reply) else { return None };
-        if !self.fills_cache || entry.lineage.is_some() || world.store(self.node)?.cached(key) == entry.value {
+        let (key, Reply::Value { entry: Some(entry), .. }) = (self.read.as_ref()?, reply) else {
+            return None;
+        };
+        if !self.fills_cache
+            || entry.lineage.is_some()
+            || world.store(self.node)?.cached(key) == entry.value
+        {
             return None;
         }
         let subject = format!("answers a read of {}", shown(key));
-        Some(Violation::new(Invariant::Cache1, subject, "a value that is not cached", "it cached").by(&[self.node]))
+        Some(
+            Violation::new(Invariant::Cache1, subject, "a value that is not cached", "it cached")
+                .by(&[self.node]),
+        )
     }
 
     fn check_read(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
@@ -163,15 +198,24 @@ impl Serving {
         };
         let held = world.held_of(self.node, key);
         let (found, expected) = match held {
-            Some((version, false)) => (format!("{version} only staged"), "it in the log".to_owned()),
+            Some((version, false)) => {
+                (format!("{version} only staged"), "it in the log".to_owned())
+            }
             _ if sent == held.map(|(version, _)| version) => return None,
             _ => [sent, held.map(|(version, _)| version)]
-                .map(|version| version.map_or_else(|| "no version".to_owned(), |version| version.to_string()))
+                .map(|version| {
+                    version.map_or_else(|| "no version".to_owned(), |version| version.to_string())
+                })
                 .into(),
         };
         Some(
-            Violation::new(Invariant::Kv3, format!("answers a read of {}", shown(key)), found, expected)
-                .by(&[self.node]),
+            Violation::new(
+                Invariant::Kv3,
+                format!("answers a read of {}", shown(key)),
+                found,
+                expected,
+            )
+            .by(&[self.node]),
         )
     }
 }
@@ -184,11 +228,16 @@ impl Watcher {
         sent: &Envelope,
         answer: &Result<Reply, Refusal>,
     ) -> Option<Violation> {
-        let serving = self.serving.take_if(|it| it.node == sent.from && it.request == (sent.to, sent.request_id));
+        let serving = self
+            .serving
+            .take_if(|it| it.node == sent.from && it.request == (sent.to, sent.request_id));
         let wrong = serving.and_then(|serving| match answer {
             Ok(reply) => {
-                let wrong = serving.check_read(world, reply).or_else(|| serving.check_stored(world, reply));
-                wrong.or_else(|| serving.check_cached(world, reply)).or_else(|| serving.check_served())
+                let wrong =
+                    serving.check_read(world, reply).or_else(|| serving.check_stored(world, reply));
+                wrong
+                    .or_else(|| serving.check_cached(world, reply))
+                    .or_else(|| serving.check_served())
             }
             Err(refusal) => serving.check_refusal(world, refusal),
         });
@@ -198,7 +247,9 @@ impl Watcher {
                 self.hit(Probe::ReadFailed, 1);
                 None
             }
-            Err(refusal @ (Refusal::ReadOnly | Refusal::Stopped)) => check_log_refusal(world, sent.from, refusal),
+            Err(refusal @ (Refusal::ReadOnly | Refusal::Stopped)) => {
+                check_log_refusal(world, sent.from, refusal)
+            }
             _ => None,
         })
     }
@@ -211,16 +262,22 @@ impl Watcher {
         self.fenced.insert(node, epoch);
         let on_disk = epoch_on_disk(world, node)?;
         let found = || format!("epoch {} on its disk", on_disk.0);
-        (on_disk < epoch).then(|| Violation::new(Invariant::Kv2, "confirms a topology", found(), epoch.0).by(&[node]))
+        (on_disk < epoch).then(|| {
+            Violation::new(Invariant::Kv2, "confirms a topology", found(), epoch.0).by(&[node])
+        })
     }
 }
 
 /// Returns true if reads of a node may fail although its log works.
 fn fails_reads(world: &WorldView, node: NodeId) -> bool {
-    let is_injected = matches!(world.disk_failure(node), Some(DiskFailure::OneRead { .. } | DiskFailure::Reads));
-    // A full log can still be read. It keeps its first error, also if a read then finds a rotten record.
+    let is_injected =
+        matches!(world.disk_failure(node), Some(DiskFailure::OneRead { .. } | DiskFailure::Reads));
+    // A full log can still be read. It keeps its first error, also if a read then finds a rotten
+    // record.
     match world.wal_error(node) {
-        Some(error) => error.code() == ErrorCode::DiskFull && (is_injected || world.has_rotten_record(node)),
+        Some(error) => {
+            error.code() == ErrorCode::DiskFull && (is_injected || world.has_rotten_record(node))
+        }
         None => is_injected,
     }
 }
@@ -230,5 +287,6 @@ fn check_log_refusal(world: &WorldView, node: NodeId, refusal: &Refusal) -> Opti
     let failure = world.wal_error(node).map(|error| error.code() == ErrorCode::DiskFull);
     let found = failure.map_or("a sound log", describe);
     let named = describe(matches!(refusal, Refusal::ReadOnly));
-    (found != named).then(|| Violation::new(Invariant::Av1, "refuses a request", found, named).by(&[node]))
+    (found != named)
+        .then(|| Violation::new(Invariant::Av1, "refuses a request", found, named).by(&[node]))
 }

@@ -1,26 +1,31 @@
 //! The precondition of each request to a replica, checked as it leaves.
 //!
-//! | request | precondition | invariant |
-//! |---|---|---|
-//! | any | its epoch is committed; the topology of a `Fence` is the committed one | RING-7 |
-//! | any of a change | the sender has led the change's term, and knows no later one unless it announces a final ring | ELECT-2 |
-//! | `Put`, `Get`, `Version`, `Prepare`, `Absorb`, `Confirm`, `Drop` | the receiver takes writes of each key at that epoch | RING-6 |
-//! | `Page` of values, `Floors`, `Digest`, `Promise`, `RaiseFloor` | the receiver owns both ends of each range | RING-6 |
-//! | `Entries`, `Confirm`, `Absorb`, `Drop` | it has at most a page of keys | AV-2 |
-//! | `Promise` | the receiver has reported a clock at or after the version | KV-7 |
-//! | `Expire` | the receiver and another node have reported clocks at or after the time | KV-4 |
-//! | `Discard` | the receiver owns neither end of a range at that epoch | MOVE-3 |
-//! | `RaiseFloor` | the owners of each range's first token have promised twice; all owners are equal below it, and no other node has a copy | KV-7 |
-//! | `Drop`, `Absorb`, `Sync` | a repair or a clear has raised each floor in it | KV-7 |
+//! - Any request: its epoch is committed; the topology of a `Fence` is the committed one (RING-7).
+//! - Any request of a change: the sender has led the change's term, and knows no later one unless
+//!   it announces a final ring (ELECT-2).
+//! - `Put`, `Get`, `Version`, `Prepare`, `Absorb`, `Confirm`, `Drop`: the receiver takes writes of
+//!   each key at that epoch (RING-6).
+//! - `Page` of values, `Floors`, `Digest`, `Promise`, `RaiseFloor`: the receiver owns both ends of
+//!   each range (RING-6).
+//! - `Entries`, `Confirm`, `Absorb`, `Drop`: it has at most a page of keys (AV-2).
+//! - `Promise`: the receiver has reported a clock at or after the version (KV-7).
+//! - `Expire`: the receiver and another node have reported clocks at or after the time (KV-4).
+//! - `Discard`: the receiver owns neither end of a range at that epoch (MOVE-3).
+//! - `RaiseFloor`: the owners of each range's first token have promised twice; all owners are equal
+//!   below it, and no other node has a copy (KV-7).
+//! - `Drop`, `Absorb`, `Sync`: a repair or a clear has raised each floor in it (KV-7).
 //!
-//! [`values`](super::values) checks the entries in a request, [`moves`](super::moves) the copies that a `Discard` drops,
-//! and [`durability`](super::durability) the data of a node that is `Restored`.
+//! [`values`](super::values) checks the entries in a request, [`moves`](super::moves) the copies
+//! that a `Discard` drops, and [`durability`](super::durability) the data of a node that is
+//! `Restored`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim_core::protocol::envelope::{Envelope, RequestId};
 use kvsim_core::protocol::message::Request;
-use kvsim_core::types::{Epoch, Invariant, Key, NodeId, Time, Token, TokenRange, Version, Violation};
+use kvsim_core::types::{
+    Epoch, Invariant, Key, NodeId, Time, Token, TokenRange, Version, Violation,
+};
 use kvsim_sim::cluster::check::rules::{shown, shown_version};
 use kvsim_sim::cluster::view::WorldView;
 
@@ -37,15 +42,21 @@ pub(super) struct FloorHistory {
     promised: BTreeMap<(Version, NodeId), Vec<RequestId>>,
     /// The latest clock that each node has reported with its digests.
     clocks: BTreeMap<NodeId, Time>,
-    /// The receivers of each floor. A repeated request is not checked, since the owners go on meanwhile.
+    /// The receivers of each floor. A repeated request is not checked, since the owners go on
+    /// meanwhile.
     raised: BTreeMap<Version, BTreeSet<NodeId>>,
 }
 
 impl FloorHistory {
     /// Returns the history for a watcher that is turned on now.
     pub fn of(world: &WorldView) -> FloorHistory {
-        let pieces = world.processes().flat_map(|(_, process)| process.replica().store().floors(&[TokenRange::ALL]));
-        FloorHistory { raised: pieces.map(|piece| (piece.floor, BTreeSet::new())).collect(), ..FloorHistory::default() }
+        let pieces = world
+            .processes()
+            .flat_map(|(_, process)| process.replica().store().floors(&[TokenRange::ALL]));
+        FloorHistory {
+            raised: pieces.map(|piece| (piece.floor, BTreeSet::new())).collect(),
+            ..FloorHistory::default()
+        }
     }
 
     pub fn on_promise(&mut self, node: NodeId, request: RequestId, version: Version) {
@@ -60,9 +71,17 @@ impl FloorHistory {
         *latest = now.max(*latest);
     }
 
-    /// Describes the reason why `time` may not have come, if fewer than `needed` nodes or not `node` have reported it.
-    fn unreported(&self, invariant: Invariant, node: NodeId, time: Time, needed: usize) -> Option<Objection> {
-        let reporters: Vec<NodeId> = self.clocks.iter().filter(|(_, now)| **now >= time).map(|(id, _)| *id).collect();
+    /// Describes the reason why `time` may not have come, if fewer than `needed` nodes or not
+    /// `node` have reported it.
+    fn unreported(
+        &self,
+        invariant: Invariant,
+        node: NodeId,
+        time: Time,
+        needed: usize,
+    ) -> Option<Objection> {
+        let reporters: Vec<NodeId> =
+            self.clocks.iter().filter(|(_, now)| **now >= time).map(|(id, _)| *id).collect();
         (reporters.len() < needed || !reporters.contains(&node)).then(|| {
             let found = format!("{} clocks that have reached {} us", reporters.len(), time.0);
             (invariant, found, format!("at least {needed}, with that of the receiver"))
@@ -76,20 +95,36 @@ impl FloorHistory {
 
 impl Watcher {
     /// Checks a request that leaves its sender.
-    pub(super) fn check_request(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Violation> {
+    pub(super) fn check_request(
+        &mut self,
+        world: &WorldView,
+        sent: &Envelope,
+        request: &Request,
+    ) -> Option<Violation> {
         let (invariant, found, expected) = self
             .wrong_epoch(world, sent.from, request)
             .or_else(|| self.wrong_leader(world, sent, request))
             .or_else(|| too_many_keys(world, request))
             .or_else(|| self.wrong_receiver(sent.to, request))
             .or_else(|| self.wrong_content(world, sent.to, request))?;
-        Some(Violation::new(invariant, format!("sends '{}'", sent.name()), found, expected).by(&[sent.from, sent.to]))
+        Some(
+            Violation::new(invariant, format!("sends '{}'", sent.name()), found, expected)
+                .by(&[sent.from, sent.to]),
+        )
     }
 
-    fn wrong_epoch(&self, world: &WorldView, sender: NodeId, request: &Request) -> Option<Objection> {
+    fn wrong_epoch(
+        &self,
+        world: &WorldView,
+        sender: NodeId,
+        request: &Request,
+    ) -> Option<Objection> {
         let epoch = request.epoch();
         // A leader may act on its commit before it reports it. The report is checked too.
-        let own = || Some(world.agent(sender)?.election().committed().record()).filter(|record| record.epoch == epoch);
+        let own = || {
+            Some(world.agent(sender)?.election().committed().record())
+                .filter(|record| record.epoch == epoch)
+        };
         let is_committed = match (self.moves.record(epoch).or_else(own), request) {
             (Some(record), Request::Fence { topology }) => record == topology.record(),
             (Some(_), _) => true,
@@ -99,16 +134,27 @@ impl Watcher {
         (!is_committed).then(|| (Invariant::Ring7, found(), "a committed one".to_owned()))
     }
 
-    fn wrong_leader(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Objection> {
+    fn wrong_leader(
+        &mut self,
+        world: &WorldView,
+        sent: &Envelope,
+        request: &Request,
+    ) -> Option<Objection> {
         let RequestId::Change { change, .. } = sent.request_id else { return None };
         // A leader that has removed itself may be gone before its last messages leave.
         let term = world.agent(sent.from)?.election().hard_state().term;
         if term != change.term {
             // A deposed leader may still announce a final ring.
-            let is_final = self.moves.record(request.epoch()).is_some_and(|record| record.change.is_none());
+            let is_final =
+                self.moves.record(request.epoch()).is_some_and(|record| record.change.is_none());
             let announces = is_final && matches!(request, Request::Fence { .. });
-            return (!announces)
-                .then(|| (Invariant::Elect2, format!("a change of term {}", change.term), format!("term {term}")));
+            return (!announces).then(|| {
+                (
+                    Invariant::Elect2,
+                    format!("a change of term {}", change.term),
+                    format!("term {term}"),
+                )
+            });
         }
         let second = self.elections.on_leader(sent.from, term);
         second.map(|_| (Invariant::Elect1, format!("two leaders of term {term}"), "one".to_owned()))
@@ -127,7 +173,9 @@ impl Watcher {
             | Request::Get { key, .. }
             | Request::Version { key, .. }
             | Request::Prepare { key, .. } => self.not_owned(to, epoch, key),
-            Request::Absorb { entries, .. } => entries.iter().find_map(|(key, _)| self.not_owned(to, epoch, key)),
+            Request::Absorb { entries, .. } => {
+                entries.iter().find_map(|(key, _)| self.not_owned(to, epoch, key))
+            }
             Request::Confirm { versions: keys, .. } | Request::Drop { deleted: keys, .. } => {
                 keys.iter().find_map(|(key, _)| self.not_owned(to, epoch, key))
             }
@@ -144,15 +192,24 @@ impl Watcher {
         }
     }
 
-    fn wrong_content(&mut self, world: &WorldView, to: NodeId, request: &Request) -> Option<Objection> {
+    fn wrong_content(
+        &mut self,
+        world: &WorldView,
+        to: NodeId,
+        request: &Request,
+    ) -> Option<Objection> {
         let epoch = request.epoch();
         match request {
             Request::Absorb { floors, .. } | Request::Sync { floors, .. } => {
                 self.never_raised(floors.iter().map(|piece| piece.floor))
             }
-            Request::Promise { version, .. } => self.floor_history.unreported(Invariant::Kv7, to, version.time, 1),
+            Request::Promise { version, .. } => {
+                self.floor_history.unreported(Invariant::Kv7, to, version.time, 1)
+            }
             Request::Expire { by, .. } => self.floor_history.unreported(Invariant::Kv4, to, *by, 2),
-            Request::Drop { deleted, .. } => self.never_raised(deleted.iter().map(|(_, floor)| *floor)),
+            Request::Drop { deleted, .. } => {
+                self.never_raised(deleted.iter().map(|(_, floor)| *floor))
+            }
             Request::Discard { ranges, .. } => {
                 let mut ends = ranges.iter().flat_map(|range| [range.first, range.last]);
                 let found = || format!("a range that it owns at epoch {}", epoch.0);
@@ -187,15 +244,23 @@ impl Watcher {
 
     fn not_owned(&self, node: NodeId, epoch: Epoch, key: &Key) -> Option<Objection> {
         let found = || format!("{} for a node that is no replica at epoch {}", shown(key), epoch.0);
-        (!self.owns(node, epoch, key.token())?).then(|| (Invariant::Ring6, found(), "one".to_owned()))
+        (!self.owns(node, epoch, key.token())?)
+            .then(|| (Invariant::Ring6, found(), "one".to_owned()))
     }
 
     fn never_raised(&self, mut floors: impl Iterator<Item = Version>) -> Option<Objection> {
-        let floor = floors.find(|floor| *floor > Version::ZERO && !self.floor_history.raised.contains_key(floor))?;
-        Some((Invariant::Kv7, format!("the floor {floor}"), "one that a repair or a clear has raised".to_owned()))
+        let floor = floors.find(|floor| {
+            *floor > Version::ZERO && !self.floor_history.raised.contains_key(floor)
+        })?;
+        Some((
+            Invariant::Kv7,
+            format!("the floor {floor}"),
+            "one that a repair or a clear has raised".to_owned(),
+        ))
     }
 
-    /// Describes the reason why `node` may not take every key that it lacks at or below `floor` for deleted.
+    /// Describes the reason why `node` may not take every key that it lacks at or below `floor` for
+    /// deleted.
     fn early_floor(
         &self,
         world: &WorldView,
@@ -207,7 +272,10 @@ impl Watcher {
         let owners = self.moves.stable_owners(epoch, range.first)?;
         // The first promise comes before the comparison, and the second makes its result durable.
         let has_promised = |owner: &&NodeId| {
-            self.floor_history.promised.get(&(floor, **owner)).is_some_and(|requests| requests.len() > 1)
+            self.floor_history
+                .promised
+                .get(&(floor, **owner))
+                .is_some_and(|requests| requests.len() > 1)
         };
         let bound = owners.as_slice().iter().filter(has_promised).count();
         if bound < owners.len() {
@@ -220,16 +288,25 @@ impl Watcher {
 
         // An owner may have lost data since the leader has compared it.
         let is_whole = |owner| !self.is_damaged(owner) && world.is_readable(owner);
-        let intact = |owner| replica_at_epoch(world, owner, epoch).filter(|replica| is_whole(replica.id()));
+        let intact =
+            |owner| replica_at_epoch(world, owner, epoch).filter(|replica| is_whole(replica.id()));
         let replica = intact(node)?;
         // The range may join several that have other owners, so all nodes are looked at.
         let others = world.nodes().filter(|other| !self.written_off.contains(other));
         others.filter_map(|other| intact(*other)).find_map(|other| {
-            let covered =
-                other.store().versions(&[range], None, usize::MAX).0.into_iter().filter(|(_, it)| *it <= floor);
+            let covered = other
+                .store()
+                .versions(&[range], None, usize::MAX)
+                .0
+                .into_iter()
+                .filter(|(_, it)| *it <= floor);
             covered.into_iter().find_map(|(key, version)| {
                 if self.owns(other.id(), epoch, key.token()) == Some(false) {
-                    let found = format!("a copy of {} on {}, a former owner", shown(&key), world.label(other.id()));
+                    let found = format!(
+                        "a copy of {} on {}, a former owner",
+                        shown(&key),
+                        world.label(other.id())
+                    );
                     return Some((Invariant::Kv7, found, "it handed over first".to_owned()));
                 }
                 let held = world.version_at(node, &key);
@@ -243,7 +320,11 @@ impl Watcher {
                     None => replica.knows_deleted(&key, version).is_none() && is_lasting(),
                 };
                 lacks.then(|| {
-                    let found = format!("{} of {} below the floor {floor}", shown_version(held), shown(&key));
+                    let found = format!(
+                        "{} of {} below the floor {floor}",
+                        shown_version(held),
+                        shown(&key)
+                    );
                     (Invariant::Kv7, found, version.to_string())
                 })
             })

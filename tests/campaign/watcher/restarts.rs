@@ -1,14 +1,15 @@
-//! The state that a node must have after a restart. [`durability`](super::durability) checks the writes that it has
-//! confirmed; the rest is here.
+//! The state that a node must have after a restart. [`durability`](super::durability) checks the
+//! writes that it has confirmed; the rest is here.
 //!
-//! | after | the node has | invariant |
-//! |---|---|---|
-//! | any crash | its last vote, or a later term | ELECT-1 |
-//! | any crash | the epoch of its last `Fenced` | KV-2 |
-//! | any crash | the floors, promises and ballots that it has confirmed in its epoch | KV-2 |
-//! | a kill with all records written; a power loss with all synced | exactly its old state | WAL-3 |
+//! - After any crash, the node has its last vote, or a later term (ELECT-1).
+//! - After any crash, the node has the epoch of its last `Fenced` (KV-2).
+//! - After any crash, the node has the floors, promises and ballots that it has confirmed in its
+//!   epoch (KV-2).
+//! - After a kill with all records written, or a power loss with all synced, the node has exactly
+//!   its old state (WAL-3).
 //!
-//! After the start, the store is also compared with its log, and recounts its totals. A damaged disk ends all promises.
+//! After the start, the store is also compared with its log, and recounts its totals. A damaged
+//! disk ends all promises.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +19,9 @@ use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::protocol::message::{Reply, Request};
 use kvsim_core::ring::topology::TopologyRecord;
 use kvsim_core::storage::store::Store;
-use kvsim_core::types::{Entry, Epoch, Invariant, Key, NodeId, RangeFloor, TokenRange, Version, Violation};
+use kvsim_core::types::{
+    Entry, Epoch, Invariant, Key, NodeId, RangeFloor, TokenRange, Version, Violation,
+};
 use kvsim_sim::cluster::check::disks::written_promises;
 use kvsim_sim::cluster::check::rules::election::VoterPromises;
 use kvsim_sim::cluster::check::rules::shown;
@@ -65,14 +68,16 @@ impl Promises {
     /// Notes a request that the node is about to serve.
     pub fn on_request(&mut self, envelope: &Envelope, request: &Request) {
         let of_ranges = |ranges: &[TokenRange], floor, promised| {
-            Bound::Floors(ranges.iter().map(|range| RangeFloor { range: *range, floor, promised }).collect())
+            Bound::Floors(
+                ranges.iter().map(|range| RangeFloor { range: *range, floor, promised }).collect(),
+            )
         };
         let bound = match request {
             Request::Promise { ranges, version, .. } => of_ranges(ranges, Version::ZERO, *version),
             Request::RaiseFloor { ranges, version, .. } => of_ranges(ranges, *version, *version),
-            Request::Sync { floors, .. } => {
-                Bound::Floors(floors.iter().map(|piece| RangeFloor { promised: piece.floor, ..*piece }).collect())
-            }
+            Request::Sync { floors, .. } => Bound::Floors(
+                floors.iter().map(|piece| RangeFloor { promised: piece.floor, ..*piece }).collect(),
+            ),
             Request::Prepare { key, ballot, .. } => Bound::Ballot(key.clone(), *ballot),
             // These may discard ranges, with their bounds.
             Request::Discard { .. } => return self.forget_bounds(),
@@ -85,7 +90,10 @@ impl Promises {
     /// Notes the promise in a message that leaves the node.
     pub fn on_sent(&mut self, sent: &Envelope) {
         match &sent.body {
-            Body::Agent(AgentMessage::Election(ElectionMessage::VoteAnswer { term, granted: true })) => {
+            Body::Agent(AgentMessage::Election(ElectionMessage::VoteAnswer {
+                term,
+                granted: true,
+            })) => {
                 self.vote = Some((*term, sent.to));
             }
             Body::Agent(AgentMessage::Election(ElectionMessage::VoteRequest { term, .. })) => {
@@ -95,7 +103,8 @@ impl Promises {
             Body::Answer(answer) => {
                 let request = (sent.to, sent.request_id);
                 let is_answered = |(id, ..): &(_, _, _)| *id == request;
-                // A refusal may be that of any copy of the request. A reply follows a sync that covers the first.
+                // A refusal may be that of any copy of the request. A reply follows a sync that
+                // covers the first.
                 if answer.is_err() {
                     self.unanswered.retain(|open| !is_answered(open));
                 } else if let Some(index) = self.unanswered.iter().position(is_answered) {
@@ -124,9 +133,15 @@ impl Promises {
         }
         if store.epoch() < self.fenced {
             let expected = format!("the confirmed epoch {}", self.fenced.0);
-            return Some(Violation::new(Invariant::Kv2, "restarts", format!("epoch {}", store.epoch().0), expected));
+            return Some(Violation::new(
+                Invariant::Kv2,
+                "restarts",
+                format!("epoch {}", store.epoch().0),
+                expected,
+            ));
         }
-        let expected = self.confirmed.iter().find_map(|(_, bound)| bound.missing_in(store, cleared))?;
+        let expected =
+            self.confirmed.iter().find_map(|(_, bound)| bound.missing_in(store, cleared))?;
         Some(Violation::new(Invariant::Kv2, "restarts", "a lower one or none", expected))
     }
 }
@@ -137,15 +152,21 @@ impl Bound {
         match self {
             Bound::Floors(floors) => {
                 // A clear refuses the same writes, so a store logs no promise below it.
-                let is_cleared = |due: &RangeFloor| due.floor == Version::ZERO && due.promised <= cleared;
+                let is_cleared =
+                    |due: &RangeFloor| due.floor == Version::ZERO && due.promised <= cleared;
                 let RangeFloor { range, floor, promised } =
                     floors.iter().find(|due| !is_cleared(due) && !covers(store, due))?;
-                Some(format!("the confirmed floor {floor} and promise {promised} from token {}", range.first.0))
+                Some(format!(
+                    "the confirmed floor {floor} and promise {promised} from token {}",
+                    range.first.0
+                ))
             }
             Bound::Ballot(key, ballot) => {
                 // A floor that has collected the ballot refuses the same writes.
                 let range = TokenRange::single(key.token());
-                let is_collected = || covers(store, &RangeFloor { range, floor: Version::ZERO, promised: *ballot });
+                let is_collected = || {
+                    covers(store, &RangeFloor { range, floor: Version::ZERO, promised: *ballot })
+                };
                 (store.key_ballot(key).max(store.floor(key)) < *ballot && !is_collected())
                     .then(|| format!("the confirmed ballot {ballot} of {}", shown(key)))
             }
@@ -157,8 +178,10 @@ impl Bound {
 fn covers(store: &Store, due: &RangeFloor) -> bool {
     let tokens = |range: TokenRange| u128::from(range.last.0 - range.first.0) + 1;
     let pieces = store.floors(&[due.range]);
-    let high_enough = pieces.iter().filter(|piece| piece.floor >= due.floor && piece.promised >= due.promised);
-    due.promised == Version::ZERO || high_enough.map(|piece| tokens(piece.range)).sum::<u128>() == tokens(due.range)
+    let high_enough =
+        pieces.iter().filter(|piece| piece.floor >= due.floor && piece.promised >= due.promised);
+    due.promised == Version::ZERO
+        || high_enough.map(|piece| tokens(piece.range)).sum::<u128>() == tokens(due.range)
 }
 
 impl StoredState {
@@ -189,8 +212,14 @@ impl StoredState {
         })
     }
 
-    /// Names the first part of this state that a restarted node has lost. It has the state `after`, and these `votes`.
-    fn difference(&self, after: &StoredState, votes: VoterPromises, is_alone: bool) -> Option<String> {
+    /// Names the first part of this state that a restarted node has lost. It has the state `after`,
+    /// and these `votes`.
+    fn difference(
+        &self,
+        after: &StoredState,
+        votes: VoterPromises,
+        is_alone: bool,
+    ) -> Option<String> {
         let mut keys = self.entries.keys().chain(after.entries.keys());
         if let Some(key) = keys.find(|key| self.entries.get(*key) != after.entries.get(*key)) {
             return Some(format!("another entry of {}", shown(key)));
@@ -218,36 +247,48 @@ impl Watcher {
         promises.confirmed.retain(|(epoch, _)| *epoch == replica.topology_epoch());
 
         let end = replica.store().written_end();
-        let loses_nothing = if crash == Crash::Kill { end.is_some() } else { world.is_synced(node, end) };
+        let loses_nothing =
+            if crash == Crash::Kill { end.is_some() } else { world.is_synced(node, end) };
         promises.whole = loses_nothing.then(|| StoredState::of(world, node)).flatten();
     }
 
     /// Checks the state with which a process has started.
     pub fn check_recovered_state(&mut self, world: &WorldView, node: NodeId) {
-        let (Some(process), Some(promises)) = (world.process(node), self.promises.get_mut(&node)) else { return };
+        let (Some(process), Some(promises)) = (world.process(node), self.promises.get_mut(&node))
+        else {
+            return;
+        };
         let votes = promises_in_memory(process.agent());
         let mut found = recount(world, node);
         let cleared = world.topology.record().cleared_before;
-        found.extend(promises.broken(process.replica().store(), votes, cleared).map(|it| it.by(&[node])));
+        found.extend(
+            promises.broken(process.replica().store(), votes, cleared).map(|it| it.by(&[node])),
+        );
 
         if let Some(before) = promises.whole.take()
             && let Some(after) = StoredState::of(world, node)
         {
             let difference = before.difference(&after, votes, world.nodes().len() == 1);
             let expected = "its state from before the crash";
-            found.extend(difference.map(|it| Violation::new(Invariant::Wal3, "restarts", it, expected).by(&[node])));
+            found.extend(
+                difference.map(|it| {
+                    Violation::new(Invariant::Wal3, "restarts", it, expected).by(&[node])
+                }),
+            );
             self.hit(Probe::WholeStateCompared, 1);
         }
         self.findings.extend(found);
     }
 }
 
-/// Compares a store with its log, and recounts its totals. A log that cannot be read is left to `check`.
+/// Compares a store with its log, and recounts its totals. A log that cannot be read is left to
+/// `check`.
 fn recount(world: &WorldView, node: NodeId) -> Vec<Violation> {
     let sound = world.store(node).filter(|store| store.failure().is_none());
     let differences = sound.and_then(|store| store.verify().ok()).unwrap_or_default();
     differences.into_iter().map(|it| it.by(&[node])).collect()
 }
 
-/// The bounds that are kept for each node. A crash endangers the newest ones, which mostly cover the older.
+/// The bounds that are kept for each node. A crash endangers the newest ones, which mostly cover
+/// the older.
 const MAX_BOUNDS: usize = 16;

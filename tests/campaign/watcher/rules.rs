@@ -1,5 +1,5 @@
-//! The rules that need every event. Like those of the cluster's own checkers, they get plain facts, return a finding for
-//! each violated invariant, and share no code with the nodes that they check.
+//! The rules that need every event. Like those of the cluster's own checkers, they get plain facts,
+//! return a finding for each violated invariant, and share no code with the nodes that they check.
 
 pub mod election;
 pub mod gossip;
@@ -8,7 +8,8 @@ pub mod values;
 
 use kvsim_core::types::{Epoch, Key, Level, NodeId, Version};
 
-/// A step that is correct only if enough replicas hold a version: acknowledging it, returning it, or dropping a copy.
+/// A step that is correct only if enough replicas hold a version: acknowledging it, returning it,
+/// or dropping a copy.
 #[derive(Clone, Copy, Debug)]
 pub struct QuorumClaim<'a> {
     /// The node that takes the step.

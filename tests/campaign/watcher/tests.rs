@@ -1,6 +1,7 @@
 //! Each check of the watcher gets a planted fault that it must find.
 //!
-//! A test plants it by showing the watcher what has not happened, or by writing to a store behind the back of its node.
+//! A test plants it by showing the watcher what has not happened, or by writing to a store behind
+//! the back of its node.
 
 mod excuses;
 mod operations;
@@ -33,8 +34,11 @@ fn cluster() -> Cluster {
 }
 
 fn cluster_on(backing: Backing) -> Cluster {
-    let (mut cluster, _) =
-        Cluster::open(ClusterConfig { replicas: 2, vnodes: 16, ..ClusterConfig::default() }, backing).unwrap();
+    let (mut cluster, _) = Cluster::open(
+        ClusterConfig { replicas: 2, vnodes: 16, ..ClusterConfig::default() },
+        backing,
+    )
+    .unwrap();
     cluster.watch(true);
     cluster.add_node("a", 1.0).unwrap();
     cluster.add_node("b", 1.0).unwrap();
@@ -65,16 +69,31 @@ fn with_watcher<T>(cluster: &mut Cluster, act: impl FnOnce(&mut Watcher, &WorldV
 /// The invariants that were found violated as it happened.
 fn caught(cluster: &Cluster) -> Vec<&str> {
     let taken = cluster.world_view().violations().iter();
-    taken.chain(&watcher_of(cluster).unwrap().findings).map(|violation| violation.invariant.name()).collect()
+    taken
+        .chain(&watcher_of(cluster).unwrap().findings)
+        .map(|violation| violation.invariant.name())
+        .collect()
 }
 
 /// Removes the findings of the watcher, and returns them as sentences.
 fn take_findings(watcher: &mut Watcher, world: &WorldView) -> Vec<String> {
-    watcher.findings.drain(..).map(|finding| finding.with_labels(|node| world.label(node)).to_string()).collect()
+    watcher
+        .findings
+        .drain(..)
+        .map(|finding| finding.with_labels(|node| world.label(node)).to_string())
+        .collect()
 }
 
 fn envelope(from: NodeId, to: NodeId, body: Body) -> Envelope {
-    Envelope { from, run: RunId(0), wal: None, future: None, to, request_id: RequestId::Agent, body }
+    Envelope {
+        from,
+        run: RunId(0),
+        wal: None,
+        future: None,
+        to,
+        request_id: RequestId::Agent,
+        body,
+    }
 }
 
 fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
@@ -100,8 +119,14 @@ fn discard_all(cluster: &Cluster, node: NodeId) {
 fn healthy_cluster_passes_all_checks() {
     let cluster = cluster();
     let watch = watcher_of(&cluster).unwrap();
-    assert!(watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10);
-    assert!(watch.moves.dropped > 5 && watch.moves.copied > 5 && !cluster.world_view().electing().is_empty());
+    assert!(
+        watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10
+    );
+    assert!(
+        watch.moves.dropped > 5
+            && watch.moves.copied > 5
+            && !cluster.world_view().electing().is_empty()
+    );
 }
 
 /// Most tests of the cluster ask only `check`, and rely on this.
@@ -130,7 +155,9 @@ fn check_reports_what_only_the_watcher_finds() {
     assert_eq!(violations(false), []);
     let found = violations(true);
     assert!(
-        found.first().is_some_and(|it| it.to_string().starts_with("KV-2 node1: confirmed a write of a")),
+        found
+            .first()
+            .is_some_and(|it| it.to_string().starts_with("KV-2 node1: confirmed a write of a")),
         "{found:?}"
     );
 }
@@ -181,7 +208,9 @@ fn detects_state_change_by_stale_message() {
 fn detects_accepted_corrupt_gossip() {
     let mut cluster = cluster();
     let gossip = AgentMessage::Gossip { bytes: Arc::from([0_u8; 9]), leader: None };
-    let before = with_watcher(&mut cluster, |watcher, world| watcher.before_message(world, B, &gossip, true));
+    let before = with_watcher(&mut cluster, |watcher, world| {
+        watcher.before_message(world, B, &gossip, true)
+    });
     with_watcher(&mut cluster, |watcher, world| watcher.after_message(world, B, before.unwrap()));
     assert_eq!(caught(&cluster), ["MEM-5"]);
     cluster.rig().corrupt_gossip(100.0);
@@ -193,7 +222,8 @@ fn detects_accepted_corrupt_gossip() {
 #[test]
 fn detects_unfounded_membership_beliefs() {
     let mut cluster = cluster();
-    let believed = |incarnation, is_dead| MemberBelief { node: B, incarnation, is_dead, is_up: !is_dead };
+    let believed =
+        |incarnation, is_dead| MemberBelief { node: B, incarnation, is_dead, is_up: !is_dead };
     believe(&mut cluster, &[believed(99, false)]);
     assert_eq!(caught(&cluster), ["MEM-3"]);
     believe(&mut cluster, &[believed(1, true)]);
@@ -210,7 +240,10 @@ fn detects_unnoticed_node_death() {
     let alive = [MemberBelief { node: B, incarnation: 1, is_dead: false, is_up: true }];
     cluster.kill("b").unwrap();
     believe(&mut cluster, &alive);
-    assert!(cluster.world_view().electing().is_empty() && caught(&cluster).is_empty(), "there was no time to see it");
+    assert!(
+        cluster.world_view().electing().is_empty() && caught(&cluster).is_empty(),
+        "there was no time to see it"
+    );
     cluster.advance(Duration::from_secs(30));
     believe(&mut cluster, &alive);
     assert_eq!(caught(&cluster), ["MEM-1"]);
@@ -230,7 +263,12 @@ fn drop_of_ballot_requires_covering_floors() {
     };
     assert!(is_reported(&key.ballot()), "the owners lack it");
     for node in cluster.world_view().nodes() {
-        cluster.world_view().store(*node).unwrap().raise_floor(epoch, &[TokenRange::ALL], version).unwrap();
+        cluster
+            .world_view()
+            .store(*node)
+            .unwrap()
+            .raise_floor(epoch, &[TokenRange::ALL], version)
+            .unwrap();
     }
     assert!(!is_reported(&key.ballot()), "the owners have purged it");
     assert!(is_reported(&key), "a floor excuses no value that nobody has deleted");
@@ -240,10 +278,17 @@ fn drop_of_ballot_requires_covering_floors() {
 fn drop_requires_confirmed_or_lost_copies() {
     let cluster = cluster();
     let world = cluster.world_view();
-    let owned_by_founders = |key: &Key| world.topology.replicas(key.token()).as_slice().iter().all(|node| *node <= B);
+    let owned_by_founders =
+        |key: &Key| world.topology.replicas(key.token()).as_slice().iter().all(|node| *node <= B);
     let (key, write) = world.acks.acked().find(|(key, _)| owned_by_founders(key)).unwrap();
     let version = write.version;
-    let copy = QuorumClaim { node: NodeId(9), key, version, epoch: world.topology.epoch(), level: Level::Quorum };
+    let copy = QuorumClaim {
+        node: NodeId(9),
+        key,
+        version,
+        epoch: world.topology.epoch(),
+        level: Level::Quorum,
+    };
     let check = |world: &WorldView| {
         let mut watcher = Watcher::default();
         watcher.moves.insert(world.topology.record());
@@ -256,7 +301,14 @@ fn drop_requires_confirmed_or_lost_copies() {
     let mut acks = AckHistory::default();
     acks.acknowledged(key, write.clone());
     let kept = Version::ZERO;
-    let loss = UnsyncedLoss { node: B, had: version, kept, quorum: 2, was_only_replica: false, is_unaware: false };
+    let loss = UnsyncedLoss {
+        node: B,
+        had: version,
+        kept,
+        quorum: 2,
+        was_only_replica: false,
+        is_unaware: false,
+    };
     acks.on_power_loss(key.clone(), loss);
     let mut after_loss = world;
     after_loss.acks = &acks;
@@ -274,10 +326,16 @@ fn detects_incomplete_copy_stage() {
     let mut record = cluster.world_view().topology.record().clone();
     record.epoch = record.epoch.next();
     record.change = record.change.map(|(_, next)| (Stage::ReadBoth, next));
-    with_watcher(&mut cluster, |watcher, world| watcher.on_committed(world, A, &Topology::new(record)));
+    with_watcher(&mut cluster, |watcher, world| {
+        watcher.on_committed(world, A, &Topology::new(record))
+    });
     let mut found = caught(&cluster);
     found.dedup();
-    assert_eq!(found, ["ELECT-1", "MOVE-4", "MOVE-2"], "no voter has accepted it, and no owner is fenced");
+    assert_eq!(
+        found,
+        ["ELECT-1", "MOVE-4", "MOVE-2"],
+        "no voter has accepted it, and no owner is fenced"
+    );
 }
 
 #[test]
@@ -308,13 +366,27 @@ fn detects_invalid_topology_sequence() {
     let mut cluster = cluster();
     let mut record = cluster.world_view().topology.record().clone();
     record.members.pop();
-    with_watcher(&mut cluster, |watcher, world| watcher.on_committed(world, A, &Topology::new(record.clone())));
+    with_watcher(&mut cluster, |watcher, world| {
+        watcher.on_committed(world, A, &Topology::new(record.clone()))
+    });
     record.epoch = record.epoch.next();
-    with_watcher(&mut cluster, |watcher, world| watcher.on_committed(world, A, &Topology::new(record.clone())));
-    assert_eq!(caught(&cluster), ["ELECT-1", "ELECT-1", "MOVE-4"], "no voter has accepted the second");
+    with_watcher(&mut cluster, |watcher, world| {
+        watcher.on_committed(world, A, &Topology::new(record.clone()))
+    });
+    assert_eq!(
+        caught(&cluster),
+        ["ELECT-1", "ELECT-1", "MOVE-4"],
+        "no voter has accepted the second"
+    );
     record.epoch = record.epoch.next();
     let fence = Request::Fence { topology: Arc::new(Topology::new(record)) };
-    cluster.world_view().process(B).unwrap().replica().stage(cluster.world_view().now, &fence).unwrap();
+    cluster
+        .world_view()
+        .process(B)
+        .unwrap()
+        .replica()
+        .stage(cluster.world_view().now, &fence)
+        .unwrap();
     with_watcher(&mut cluster, |watcher, world| watcher.after_event(world, B, false));
     assert_eq!(caught(&cluster), ["ELECT-1", "ELECT-1", "MOVE-4", "RING-7"]);
 }
@@ -339,15 +411,19 @@ fn detects_acknowledged_write_without_copies() {
 #[test]
 fn detects_drop_before_transfer() {
     let mut cluster = cluster();
-    let discard =
-        Request::Discard { epoch: cluster.world_view().topology.epoch(), ranges: Arc::from([TokenRange::ALL]) };
+    let discard = Request::Discard {
+        epoch: cluster.world_view().topology.epoch(),
+        ranges: Arc::from([TokenRange::ALL]),
+    };
     with_watcher(&mut cluster, |watcher, world| watcher.before_request(world, A, &discard));
     assert_eq!(caught(&cluster), Vec::<&str>::new(), "all have what is theirs");
     let replica = cluster.world_view().process(B).unwrap().replica();
     replica.store().discard(cluster.world_view().topology.epoch(), &[TokenRange::ALL]).unwrap();
     replica.commit(Durability::Synced).unwrap();
     with_watcher(&mut cluster, |watcher, world| watcher.before_request(world, A, &discard));
-    assert!(caught(&cluster).iter().all(|found| *found == "MOVE-3") && !caught(&cluster).is_empty());
+    assert!(
+        caught(&cluster).iter().all(|found| *found == "MOVE-3") && !caught(&cluster).is_empty()
+    );
 }
 
 #[test]
@@ -360,10 +436,20 @@ fn detects_version_regression() {
     let request = Request::Put { epoch, key: key.clone(), entry, origin: Origin::Client };
     let node = *cluster.world_view().topology.replicas(key.token()).as_slice().first().unwrap();
     let envelope = envelope(A, node, Body::Request(request));
-    let incoming = with_watcher(&mut cluster, |watcher, world| watcher.before_merge(world, &envelope));
+    let incoming =
+        with_watcher(&mut cluster, |watcher, world| watcher.before_merge(world, &envelope));
     assert_eq!(caught(&cluster), ["KV-4"], "that version is no tombstone");
-    cluster.world_view().process(node).unwrap().replica().store().discard(epoch, &[TokenRange::ALL]).unwrap();
-    with_watcher(&mut cluster, |watcher, world| watcher.after_merge(world, node, (A, RequestId::Agent), incoming));
+    cluster
+        .world_view()
+        .process(node)
+        .unwrap()
+        .replica()
+        .store()
+        .discard(epoch, &[TokenRange::ALL])
+        .unwrap();
+    with_watcher(&mut cluster, |watcher, world| {
+        watcher.after_merge(world, node, (A, RequestId::Agent), incoming)
+    });
     assert_eq!(caught(&cluster), ["KV-4", "KV-9"]);
 }
 
@@ -389,12 +475,13 @@ fn early_tombstone_purge_is_not_violation() {
     assert_eq!(caught(&cluster), Vec::<&str>::new());
 }
 
-/// A pending topology also needs a majority of its own voters. Nodes that have accepted it cannot elect a leader
-/// without one.
+/// A pending topology also needs a majority of its own voters. Nodes that have accepted it cannot
+/// elect a leader without one.
 #[test]
 fn election_waits_for_incoming_voters() {
     let (mut cluster, _) =
-        Cluster::open(ClusterConfig { nodes: 5, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+        Cluster::open(ClusterConfig { nodes: 5, ..ClusterConfig::default() }, Backing::Memory)
+            .unwrap();
     cluster.watch(true);
     while cluster.world_view().ready_leader().is_none() {
         assert!(cluster.step());
@@ -405,18 +492,24 @@ fn election_waits_for_incoming_voters() {
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
-    let others = cluster.world_view().nodes().copied().filter(|node| *node != leader).collect::<Vec<_>>();
+    let others =
+        cluster.world_view().nodes().copied().filter(|node| *node != leader).collect::<Vec<_>>();
     for node in &others[..2] {
         cluster.kill(&cluster.world_view().label(*node)).unwrap();
     }
     cluster.advance(ELECTION_BOUND.times(3));
     let world = cluster.world_view();
     let voters = &world.topology.record().voters;
-    assert!(2 * voters.iter().filter(|voter| !world.is_down(**voter)).count() > voters.len(), "three of five are up");
+    assert!(
+        2 * voters.iter().filter(|voter| !world.is_down(**voter)).count() > voters.len(),
+        "three of five are up"
+    );
     assert_eq!(caught(&cluster), [""; 0]);
     cluster.restart(&cluster.world_view().label(others[0])).unwrap();
     cluster.advance(ELECTION_BOUND.times(3));
-    assert!(cluster.world_view().ready_leader().is_some() && cluster.inspect().ring_change().is_none());
+    assert!(
+        cluster.world_view().ready_leader().is_some() && cluster.inspect().ring_change().is_none()
+    );
 }
 
 /// Once every owner has the tombstone, a power loss may leave no trace of the key.
@@ -432,7 +525,15 @@ fn restart_check_skips_purged_keys() {
     cluster.advance(Duration::from_secs(5));
     let key = |name: &[u8]| Key::new(name).unwrap();
     let deleted = cluster.world_view().acks.newest(&key(b"a")).unwrap().version;
-    assert!(cluster.world_view().process(A).unwrap().replica().knows_deleted(&key(b"a"), deleted).is_some());
+    assert!(
+        cluster
+            .world_view()
+            .process(A)
+            .unwrap()
+            .replica()
+            .knows_deleted(&key(b"a"), deleted)
+            .is_some()
+    );
     with_watcher(&mut cluster, |watcher, world| watcher.on_restart(world, A, false));
     assert_eq!(caught(&cluster), [""; 0]);
     cluster.put(b"b", b"1", &all).unwrap();
@@ -444,7 +545,13 @@ fn restart_check_skips_purged_keys() {
 #[test]
 fn detects_log_stop_without_fault() {
     let mut cluster = cluster();
-    cluster.world_view().process(A).unwrap().replica().store().stop("a", &std::io::Error::other("for no reason"));
+    cluster
+        .world_view()
+        .process(A)
+        .unwrap()
+        .replica()
+        .store()
+        .stop("a", &std::io::Error::other("for no reason"));
     let found = Vec::from_iter(cluster.check().violations.iter().map(Violation::to_string));
     assert_eq!(found, ["WAL-6 a: had no disk fault: found a stopped log, expected a working one"]);
 }
@@ -452,9 +559,13 @@ fn detects_log_stop_without_fault() {
 #[test]
 fn forced_removal_excuses_only_held_keys() {
     let mut cluster = cluster();
-    with_watcher(&mut cluster, |watcher, world| watcher.on_forced_removal(world, &[A], &BTreeMap::new()));
+    with_watcher(&mut cluster, |watcher, world| {
+        watcher.on_forced_removal(world, &[A], &BTreeMap::new())
+    });
     assert_eq!(caught(&cluster), [""; 0], "it once had every key");
-    with_watcher(&mut cluster, |watcher, world| watcher.on_forced_removal(world, &[NodeId(3)], &BTreeMap::new()));
+    with_watcher(&mut cluster, |watcher, world| {
+        watcher.on_forced_removal(world, &[NodeId(3)], &BTreeMap::new())
+    });
     assert_eq!(caught(&cluster), ["KV-1"]);
 }
 
@@ -481,7 +592,8 @@ fn linearizability_resumes_after_each_fault() {
 #[test]
 fn forced_removal_must_copy_from_survivors() {
     let (mut cluster, _) =
-        Cluster::open(ClusterConfig { nodes: 4, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+        Cluster::open(ClusterConfig { nodes: 4, ..ClusterConfig::default() }, Backing::Memory)
+            .unwrap();
     cluster.watch(true);
     let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
     for key in 0..20_u8 {
@@ -501,10 +613,13 @@ fn write_excuses_divergence_of_its_own_key_only() {
     let diverge = |cluster: &Cluster| {
         let world = cluster.world_view();
         let store = world.store(world.topology.replicas(key.token()).as_slice()[0]).unwrap();
-        let version = Version { time: world.now.plus(Duration::from_micros(1)), coordinator: A, counter: 0 };
+        let version =
+            Version { time: world.now.plus(Duration::from_micros(1)), coordinator: A, counter: 0 };
         store.absorb(store.epoch(), &key, &Entry::new(None, version, None)).unwrap();
     };
-    let is_found = |cluster: &mut Cluster| cluster.check().violations.iter().any(|it| it.invariant == Invariant::Rep2);
+    let is_found = |cluster: &mut Cluster| {
+        cluster.check().violations.iter().any(|it| it.invariant == Invariant::Rep2)
+    };
 
     cluster.repair().unwrap();
     diverge(&cluster);

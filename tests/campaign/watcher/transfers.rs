@@ -1,16 +1,16 @@
-//! The content of each reply to a leader. A reply may wait for a commit, so what it must say is noted when the request
-//! is served.
+//! The content of each reply to a leader. A reply may wait for a commit, so what it must say is
+//! noted when the request is served.
 //!
-//! | reply | precondition | invariant |
-//! |---|---|---|
-//! | `Page`, `Versions` | it has the next entries in the table, at most a page, and says so if more follow | MOVE-2 |
-//! | `Missing` | it names the keys that the replica lacks, and apart from them those below a floor | MOVE-3 |
-//! | `Absorbed` | it counts the values that have arrived, and the new ones among them | STAT-1 |
-//! | `Dropped` | it counts the values at or below their floors | STAT-1 |
-//! | `Digests` | it counts the keys of each group | REP-2 |
+//! - `Page`, `Versions`: it has the next entries in the table, at most a page, and says so if more
+//!   follow (MOVE-2).
+//! - `Missing`: it names the keys that the replica lacks, and apart from them those below a floor
+//!   (MOVE-3).
+//! - `Absorbed`: it counts the values that have arrived, and the new ones among them (STAT-1).
+//! - `Dropped`: it counts the values at or below their floors (STAT-1).
+//! - `Digests`: it counts the keys of each group (REP-2).
 //!
-//! Caveat: the floors of a recovering replica prove less, and an `Absorb` with floors may drop entries. So `Missing` and
-//! `Absorbed` are not checked then.
+//! Caveat: the floors of a recovering replica prove less, and an `Absorb` with floors may drop
+//! entries. So `Missing` and `Absorbed` are not checked then.
 
 use kvsim_core::protocol::envelope::{Envelope, RequestId};
 use kvsim_core::protocol::message::{Refusal, Reply, Request};
@@ -40,7 +40,12 @@ enum Expected {
 
 impl Watcher {
     /// Notes what the reply to a request that is about to be served must say.
-    pub(super) fn expect_transfer(&mut self, world: &WorldView, envelope: &Envelope, request: &Request) {
+    pub(super) fn expect_transfer(
+        &mut self,
+        world: &WorldView,
+        envelope: &Envelope,
+        request: &Request,
+    ) {
         if let Some(expected) = expected(world, envelope.to, request) {
             let transfer = Transfer { request: (envelope.from, envelope.request_id), expected };
             self.transfers.entry(envelope.to).or_default().push(transfer);
@@ -59,22 +64,28 @@ impl Watcher {
         }
 
         let open = self.transfers.get_mut(&sent.from)?;
-        let copies = || (0..open.len()).filter(|index| open[*index].request == (sent.to, sent.request_id));
+        let copies =
+            || (0..open.len()).filter(|index| open[*index].request == (sent.to, sent.request_id));
         let Ok(reply) = answer else {
             open.remove(copies().next_back()?);
             return None;
         };
 
-        // A repeated request may be answered before the first one, so the reply may belong to any of them.
+        // A repeated request may be answered before the first one, so the reply may belong to any
+        // of them.
         let page_keys = world.test_options.limits.page_keys;
-        let fitting = copies().find(|index| open[*index].expected.objection(reply, page_keys).is_none());
+        let fitting =
+            copies().find(|index| open[*index].expected.objection(reply, page_keys).is_none());
         let index = fitting.or(copies().next())?;
         let Transfer { expected, .. } = open.remove(index);
         if let Expected::Promise(version) = expected {
             self.floor_history.on_promise(sent.from, sent.request_id, version);
         }
         let (invariant, found, expected) = expected.objection(reply, page_keys)?;
-        Some(Violation::new(invariant, format!("answers '{}'", sent.name()), found, expected).by(&[sent.from]))
+        Some(
+            Violation::new(invariant, format!("answers '{}'", sent.name()), found, expected)
+                .by(&[sent.from]),
+        )
     }
 }
 
@@ -85,15 +96,18 @@ impl Expected {
             Expected::Page(next) => {
                 let (listed, more) = match reply {
                     Reply::Versions { versions, more } => (versions.clone(), *more),
-                    Reply::Page { entries, more, .. } => {
-                        (entries.iter().map(|(key, entry)| (key.clone(), entry.version)).collect(), *more)
-                    }
+                    Reply::Page { entries, more, .. } => (
+                        entries.iter().map(|(key, entry)| (key.clone(), entry.version)).collect(),
+                        *more,
+                    ),
                     _ => (Vec::new(), false),
                 };
                 let is_complete = listed.len() == next.len() || (more && !listed.is_empty());
-                let is_right = next.starts_with(&listed) && listed.len() <= page_keys && is_complete;
+                let is_right =
+                    next.starts_with(&listed) && listed.len() <= page_keys && is_complete;
                 let keys = |page: &[(Key, Version)]| list(page.iter().map(|(key, _)| key));
-                (!is_right).then(|| (Invariant::Move2, keys(&listed), format!("a page of {}", keys(next))))
+                (!is_right)
+                    .then(|| (Invariant::Move2, keys(&listed), format!("a page of {}", keys(next))))
             }
             Expected::Reply(invariant, expected) => {
                 let found = describe(reply);
@@ -111,10 +125,14 @@ fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expect
         Request::Promise { version, .. } => return Some(Expected::Promise(*version)),
         Request::Page { ranges, after, .. } => {
             let limit = world.test_options.limits.page_keys.saturating_add(1);
-            return Some(Expected::Page(world.store(node)?.versions(ranges, after.as_ref(), limit).0));
+            return Some(Expected::Page(
+                world.store(node)?.versions(ranges, after.as_ref(), limit).0,
+            ));
         }
         Request::Entries { keys, .. } => {
-            return Some(Expected::Page(keys.iter().filter_map(|key| Some((key.clone(), held(key)?))).collect()));
+            return Some(Expected::Page(
+                keys.iter().filter_map(|key| Some((key.clone(), held(key)?))).collect(),
+            ));
         }
         Request::Confirm { versions, .. } => (Invariant::Move3, missing(world, node, versions)?),
         Request::Absorb { floors, entries, .. } if floors.is_empty() => {
@@ -126,13 +144,16 @@ fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expect
                 let entry = world.entry_at(node, key)?;
                 // An intent would bring the key back too, even beside no value.
                 let has_value = |entry: &Entry| entry.value.is_some() || entry.intent().is_some();
-                dropped += u64::from(entry.is_some_and(|entry| has_value(&entry) && entry.version <= *floor));
+                dropped += u64::from(
+                    entry.is_some_and(|entry| has_value(&entry) && entry.version <= *floor),
+                );
             }
             (Invariant::Stat1, Reply::Dropped { dropped })
         }
         Request::Digest { groups, .. } => {
             let store = world.store(node)?;
-            let counts = groups.iter().map(|ranges| store.versions(ranges, None, usize::MAX).0.len() as u64);
+            let counts =
+                groups.iter().map(|ranges| store.versions(ranges, None, usize::MAX).0.len() as u64);
             return Some(Expected::Reply(Invariant::Rep2, describe_groups(counts)));
         }
         _ => return None,
@@ -160,7 +181,9 @@ fn absorbed(world: &WorldView, node: NodeId, entries: &[(Key, Entry)]) -> Option
     let mut bytes = 0;
     let mut fresh = 0;
     let mut fresh_bytes = 0;
-    for (key, entry) in entries.iter().filter(|(key, entry)| replica.knows_deleted(key, entry.version).is_none()) {
+    for (key, entry) in
+        entries.iter().filter(|(key, entry)| replica.knows_deleted(key, entry.version).is_none())
+    {
         let Some(value) = entry.value.as_ref().filter(|_| !key.is_hidden()) else { continue };
         let size = (key.bytes().len() + value.len()) as u64;
         arrived += 1;
@@ -177,13 +200,21 @@ fn absorbed(world: &WorldView, node: NodeId, entries: &[(Key, Entry)]) -> Option
 fn describe(reply: &Reply) -> String {
     match reply {
         Reply::Missing { keys, deleted } => {
-            format!("{} missing and {} deleted", list(keys.iter()), list(deleted.iter().map(|(key, _)| key)))
+            format!(
+                "{} missing and {} deleted",
+                list(keys.iter()),
+                list(deleted.iter().map(|(key, _)| key))
+            )
         }
         Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, .. } => {
-            format!("{arrived} values of {bytes} bytes with {fresh} new ones of {fresh_bytes} bytes")
+            format!(
+                "{arrived} values of {bytes} bytes with {fresh} new ones of {fresh_bytes} bytes"
+            )
         }
         Reply::Dropped { dropped } => format!("{dropped} dropped values"),
-        Reply::Digests { digests, .. } => describe_groups(digests.iter().map(|digest| digest.versions)),
+        Reply::Digests { digests, .. } => {
+            describe_groups(digests.iter().map(|digest| digest.versions))
+        }
         _ => "another reply".to_owned(),
     }
 }

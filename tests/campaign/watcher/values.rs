@@ -1,11 +1,13 @@
-//! Feeds the [`VersionChecker`] with the answers to clients and the versions on replicas, and checks each entry that a
-//! node sends (KV-4).
+//! Feeds the [`VersionChecker`] with the answers to clients and the versions on replicas, and
+//! checks each entry that a node sends (KV-4).
 
 use kvsim_core::node::{ClientAnswer, Replica};
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::protocol::hlc::is_from_future;
 use kvsim_core::protocol::message::{Reply, Request};
-use kvsim_core::types::{Entry, Epoch, Invariant, Key, NodeId, RangeFloor, Replicas, Version, Violation};
+use kvsim_core::types::{
+    Entry, Epoch, Invariant, Key, NodeId, RangeFloor, Replicas, Version, Violation,
+};
 use kvsim_sim::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use kvsim_sim::cluster::check::rules::{asked, shown};
 use kvsim_sim::cluster::observers::Observer;
@@ -36,24 +38,29 @@ impl Watcher {
         // During a ring change, MOVE-1 checks the write.
         let Some(owners) = self.moves.stable_owners(epoch, key.token()) else { return };
 
-        let is_tombstone =
-            |held: Option<Entry>| held.is_some_and(|held| held.version == version && held.value.is_none());
+        let is_tombstone = |held: Option<Entry>| {
+            held.is_some_and(|held| held.version == version && held.value.is_none())
+        };
         let holds = |node: &NodeId| {
             // A node that is down, has lost data, or is past the epoch must have held it once.
             let Some(replica) = replica_at_epoch(world, *node, epoch) else {
                 return self.has_held(*node, key, version);
             };
-            // It is in the log, or a newer version has come since; or a floor has replaced its tombstone.
+            // It is in the log, or a newer version has come since; or a floor has replaced its
+            // tombstone.
             world.held_of(*node, key) >= Some((version, true))
                 || replica.knows_deleted(key, version).is_some()
-                // It has expired since, and the tombstone of the same version is not in the log yet.
-                || (entry.expires.is_some() && is_tombstone(replica.store().peek(key).ok().flatten()))
+                // It has expired since, and the tombstone of the same version is not in the log
+                // yet.
+                || (entry.expires.is_some()
+                    && is_tombstone(replica.store().peek(key).ok().flatten()))
                 || world.acks.has_lost(*node, key, version)
         };
 
         let confirmed = owners.as_slice().iter().filter(|node| answer.confirmed.contains(**node));
         let holders: Replicas = confirmed.copied().filter(holds).collect();
-        self.findings.extend(self.versions.on_stored(&write, &owners, |node| holders.contains(node)));
+        self.findings
+            .extend(self.versions.on_stored(&write, &owners, |node| holders.contains(node)));
     }
 
     /// KV-5: checks the version that a coordinator is about to return to its client.
@@ -65,48 +72,77 @@ impl Watcher {
         // ONE is a majority of a single replica, but not of the two that it takes over from.
         let is_majority = sets().all(|owners| 2 * asked(read.level, &owners) > owners.len());
         if is_majority {
-            let finding = sets().find_map(|owners| VersionChecker::on_returned(&read, &owners, holds));
+            let finding =
+                sets().find_map(|owners| VersionChecker::on_returned(&read, &owners, holds));
             self.findings.extend(finding);
         }
     }
 
-    /// KV-4: checks the entry in a replica's answer to a read, just before its coordinator handles it.
+    /// KV-4: checks the entry in a replica's answer to a read, just before its coordinator handles
+    /// it.
     pub fn check_sent_value(&mut self, world: &WorldView, envelope: &Envelope) {
-        let Body::Answer(Ok(Reply::Value { entry: Some(entry), .. })) = &envelope.body else { return };
-        let Some(process) = world.process(envelope.to).filter(|it| !it.is_late(envelope.request_id)) else { return };
+        let Body::Answer(Ok(Reply::Value { entry: Some(entry), .. })) = &envelope.body else {
+            return;
+        };
+        let Some(process) =
+            world.process(envelope.to).filter(|it| !it.is_late(envelope.request_id))
+        else {
+            return;
+        };
         if let Some(task) = process.node.task_of(&envelope.request_id) {
             self.check_entry(world, envelope.from, task.key(), entry);
         }
     }
 
-    /// KV-4: checks that an entry which `node` has sent has the value and the expiry that its client wrote.
+    /// KV-4: checks that an entry which `node` has sent has the value and the expiry that its
+    /// client wrote.
     fn check_entry(&mut self, world: &WorldView, node: NodeId, key: &Key, entry: &Entry) {
         if !world.acks.is_written(key, entry, world.latest_clock()) {
             let subject = format!("sends version {} of {}", entry.version, shown(key));
-            self.findings.push(Violation::new(Invariant::Kv4, subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY).by(&[node]));
+            self.findings.push(
+                Violation::new(Invariant::Kv4, subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY).by(&[node]),
+            );
         }
     }
 
-    /// Checks the entries of a request before a replica merges them, and returns what [`Watcher::after_merge`] needs.
+    /// Checks the entries of a request before a replica merges them, and returns what
+    /// [`Watcher::after_merge`] needs.
     pub fn before_merge(&mut self, world: &WorldView, envelope: &Envelope) -> Vec<IncomingVersion> {
-        let mut incoming = |epoch: Epoch, key: &Key, entry: &Entry, floors: &[RangeFloor], is_put: bool| {
-            self.check_entry(world, envelope.from, key, entry);
-            // A new owner takes any put until the first page brings the floor. Then it drops those below the floor.
-            let floor = floors.iter().find(|floor| floor.range.contains(key.token())).map(|floor| floor.floor);
-            let before = world.version_at(envelope.to, key);
-            let may_drop = floor.is_some() && before <= floor && world.is_new_owner(envelope.to, key);
-            IncomingVersion { key: key.clone(), version: entry.version, epoch, is_put, before, may_drop }
-        };
+        let mut incoming =
+            |epoch: Epoch, key: &Key, entry: &Entry, floors: &[RangeFloor], is_put: bool| {
+                self.check_entry(world, envelope.from, key, entry);
+                // A new owner takes any put until the first page brings the floor. Then it drops
+                // those below the floor.
+                let floor = floors
+                    .iter()
+                    .find(|floor| floor.range.contains(key.token()))
+                    .map(|floor| floor.floor);
+                let before = world.version_at(envelope.to, key);
+                let may_drop =
+                    floor.is_some() && before <= floor && world.is_new_owner(envelope.to, key);
+                IncomingVersion {
+                    key: key.clone(),
+                    version: entry.version,
+                    epoch,
+                    is_put,
+                    before,
+                    may_drop,
+                }
+            };
         match &envelope.body {
-            Body::Request(Request::Put { epoch, key, entry, .. }) => vec![incoming(*epoch, key, entry, &[], true)],
-            Body::Request(Request::Absorb { epoch, floors, entries }) => {
-                entries.iter().map(|(key, entry)| incoming(*epoch, key, entry, floors, false)).collect()
+            Body::Request(Request::Put { epoch, key, entry, .. }) => {
+                vec![incoming(*epoch, key, entry, &[], true)]
             }
+            Body::Request(Request::Absorb { epoch, floors, entries }) => entries
+                .iter()
+                .map(|(key, entry)| incoming(*epoch, key, entry, floors, false))
+                .collect(),
             _ => Vec::new(),
         }
     }
 
-    /// Checks the result of merging the `versions` of a request, which is given by its sender and id.
+    /// Checks the result of merging the `versions` of a request, which is given by its sender and
+    /// id.
     pub fn after_merge(
         &mut self,
         world: &WorldView,
@@ -119,10 +155,13 @@ impl Watcher {
             let after = world.version_at(node, &key);
             let confirmations = self.confirmed.entry(node).or_default();
             let due = if may_drop { None } else { before };
-            self.findings.extend(self.versions.on_merged(node, due, after, |version| world.has_failed(version)));
+            self.findings.extend(
+                self.versions.on_merged(node, due, after, |version| world.has_failed(version)),
+            );
             if after != before {
                 confirmations.on_held(&key, after);
-                let misplaced = self.moves.on_taken(node, process.replica().topology_epoch(), key.token());
+                let misplaced =
+                    self.moves.on_taken(node, process.replica().topology_epoch(), key.token());
                 self.findings.extend(misplaced);
             }
 
@@ -134,19 +173,28 @@ impl Watcher {
     }
 
     /// KV-10: checks the version that a coordinator gives a write of `key`.
-    pub fn check_new_version(&mut self, world: &WorldView, node: NodeId, key: &Key, version: Version) {
+    pub fn check_new_version(
+        &mut self,
+        world: &WorldView,
+        node: NodeId,
+        key: &Key,
+        version: Version,
+    ) {
         if !self.issued.insert((version, key.clone())) {
             let subject = format!("assigns version {version} of {}", shown(key));
-            self.findings.push(Violation::new(Invariant::Kv10, subject, "two writes", "one").by(&[node]));
+            self.findings
+                .push(Violation::new(Invariant::Kv10, subject, "two writes", "one").by(&[node]));
         }
-        let held = world.version_at(node, key).filter(|held| !is_from_future(*held, world.now_at(node)));
+        let held =
+            world.version_at(node, key).filter(|held| !is_from_future(*held, world.now_at(node)));
         self.findings.extend(self.versions.on_new_version(node, version, held));
     }
 
     /// KV-6: checks a put that has definitely failed.
     pub fn check_failed_put(&mut self, world: &WorldView, node: NodeId, answer: &ClientAnswer) {
         let Some(Entry { version, .. }) = answer.written else { return };
-        // A put that the network has duplicated may take effect after all, so the cluster does not count it as failed.
+        // A put that the network has duplicated may take effect after all, so the cluster does not
+        // count it as failed.
         if world.has_failed(version) {
             let holds = |node: &NodeId| world.version_at(*node, &answer.key) == Some(version);
             let holders: Vec<NodeId> = world.nodes().copied().filter(holds).collect();
@@ -157,10 +205,20 @@ impl Watcher {
 
 /// Returns the claim that the coordinator `node` makes by giving its client `version`.
 pub(super) fn claim(node: NodeId, answer: &ClientAnswer, version: Version) -> QuorumClaim<'_> {
-    QuorumClaim { node, key: &answer.key, version, epoch: answer.planned.epoch, level: answer.level }
+    QuorumClaim {
+        node,
+        key: &answer.key,
+        version,
+        epoch: answer.planned.epoch,
+        level: answer.level,
+    }
 }
 
 /// Returns the replica of a node that is up, is not recovering, and is at `epoch`.
-pub(super) fn replica_at_epoch<'a>(world: &WorldView<'a>, node: NodeId, epoch: Epoch) -> Option<&'a Replica> {
+pub(super) fn replica_at_epoch<'a>(
+    world: &WorldView<'a>,
+    node: NodeId,
+    epoch: Epoch,
+) -> Option<&'a Replica> {
     world.sound_replica(node).filter(|replica| replica.topology().epoch() == epoch)
 }

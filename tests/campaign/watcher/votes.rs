@@ -1,23 +1,27 @@
 //! The precondition of each message of an election, checked as it leaves.
 //!
-//! A broken rule of elections hurts a client only if further faults follow, which few seeds have. The rule itself is
-//! broken in most seeds.
+//! A broken rule of elections hurts a client only if further faults follow, which few seeds have.
+//! The rule itself is broken in most seeds.
 //!
-//! | step | precondition | invariant |
-//! |---|---|---|
-//! | any message | the sender has not lost its vote | ELECT-1 |
-//! | `PreVoteRequest` | the sender is a voter | ELECT-3 |
-//! | a granted `PreVoteAnswer` | the term is new, the candidate is not behind, and no leader is heard | ELECT-3 |
-//! | a new term | a majority of each set of voters has granted a pre-vote | ELECT-3 |
-//! | `VoteRequest` | its own vote, and the topology that it names, are on disk | ELECT-1 |
-//! | a granted `VoteAnswer` | the vote is on disk and the only one of its term; the candidate is not behind | ELECT-1 |
-//! | taking office | a majority of each set of voters has voted | ELECT-1 |
-//! | `Propose` | it is the only one of its term and epoch, drops no commit, and names the former voters | ELECT-1 |
-//! | `Progress` | the acceptance is on disk | ELECT-1 |
-//! | a commit, and its `Heartbeat` | a majority of the old and of the new voters has accepted it | ELECT-1 |
+//! Each step has a precondition:
 //!
-//! The [`ElectionChecker`](super::rules::election::ElectionChecker) checks the votes and acceptances on
-//! disk, and counts the votes. The rest is here.
+//! - Any message: the sender has not lost its vote (ELECT-1).
+//! - `PreVoteRequest`: the sender is a voter (ELECT-3).
+//! - A granted `PreVoteAnswer`: the term is new, the candidate is not behind, and no leader is
+//!   heard (ELECT-3).
+//! - A new term: a majority of each set of voters has granted a pre-vote (ELECT-3).
+//! - `VoteRequest`: its own vote, and the topology that it names, are on disk (ELECT-1).
+//! - A granted `VoteAnswer`: the vote is on disk and the only one of its term; the candidate is not
+//!   behind (ELECT-1).
+//! - Taking office: a majority of each set of voters has voted (ELECT-1).
+//! - `Propose`: it is the only one of its term and epoch, drops no commit, and names the former
+//!   voters (ELECT-1).
+//! - `Progress`: the acceptance is on disk (ELECT-1).
+//! - A commit, and its `Heartbeat`: a majority of the old and of the new voters has accepted it
+//!   (ELECT-1).
+//!
+//! The [`ElectionChecker`](super::rules::election::ElectionChecker) checks the votes and
+//! acceptances on disk, and counts the votes. The rest is here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,13 +107,18 @@ impl ElectionHistory {
         if prospective <= state.term {
             return Some((format!("term {}", state.term), format!("one below {prospective}")));
         }
-        if let Some(accepted) = state.accepted.as_ref().filter(|accepted| accepted.position() > newest) {
+        if let Some(accepted) =
+            state.accepted.as_ref().filter(|accepted| accepted.position() > newest)
+        {
             return Some(behind(newest, accepted.position()));
         }
 
         let timeout = world.test_options.agents.election.shortest_timeout;
         let is_recent = |at: Time| at > process.started && world.now.since(at) < timeout;
-        let hears = self.heard_leader.get(&voter).is_some_and(|(led, at)| *led == state.term && is_recent(*at));
+        let hears = self
+            .heard_leader
+            .get(&voter)
+            .is_some_and(|(led, at)| *led == state.term && is_recent(*at));
         // A newer term ends that of the leader.
         (term <= state.term && (hears || election.is_leader()))
             .then(|| (format!("a live leader of term {}", state.term), "none".to_owned()))
@@ -128,7 +137,8 @@ impl Watcher {
         let election = world.agent(from)?.election();
         let history = &mut self.election_history;
         let wrong = |invariant: Invariant, (found, expected): Mismatch| {
-            Violation::new(invariant, format!("sends '{}'", sent.name()), found, expected).by(&[from])
+            Violation::new(invariant, format!("sends '{}'", sent.name()), found, expected)
+                .by(&[from])
         };
         if election.has_lost_vote() {
             return Some(wrong(
@@ -141,7 +151,9 @@ impl Watcher {
             ElectionMessage::PreVoteRequest { .. } => {
                 history.forget_leader(from);
                 let is_voter = voter_sets(election).any(|voters| voters.contains(&from));
-                (!is_voter).then(|| wrong(Invariant::Elect3, ("a non-voter".to_owned(), "a voter".to_owned())))
+                (!is_voter).then(|| {
+                    wrong(Invariant::Elect3, ("a non-voter".to_owned(), "a voter".to_owned()))
+                })
             }
             ElectionMessage::PreVoteAnswer { prospective, granted: true, .. } => {
                 history.pre_votes.entry((*prospective, to)).or_default().insert(from);
@@ -149,26 +161,37 @@ impl Watcher {
             }
             ElectionMessage::VoteRequest { term, newest } => {
                 history.candidates.insert((*term, from), *newest);
-                // `check_campaign` counts the pre-votes, but sees only the campaigns that a message starts.
-                if *term > self.elections.first_term + 1 && !history.pre_votes.contains_key(&(*term, from)) {
-                    return Some(wrong(Invariant::Elect3, ("no pre-vote".to_owned(), "a majority".to_owned())));
+                // `check_campaign` counts the pre-votes, but sees only the campaigns that a message
+                // starts.
+                if *term > self.elections.first_term + 1
+                    && !history.pre_votes.contains_key(&(*term, from))
+                {
+                    return Some(wrong(
+                        Invariant::Elect3,
+                        ("no pre-vote".to_owned(), "a majority".to_owned()),
+                    ));
                 }
-                self.elections.on_acceptance(from, (newest.term, newest.epoch), promises_on_disk(world, from)?)
+                self.elections.on_acceptance(
+                    from,
+                    (newest.term, newest.epoch),
+                    promises_on_disk(world, from)?,
+                )
             }
             ElectionMessage::VoteAnswer { term, granted: true } => {
                 let named = *history.candidates.get(&(*term, to))?;
                 let (accepted_in, epoch) = promises_on_disk(world, from)?.accepted?;
                 let accepted = TopologyOrder { term: accepted_in, epoch };
                 // The winner's first proposal may arrive while the vote is being synced.
-                (accepted_in < *term && accepted > named).then(|| wrong(Invariant::Elect1, behind(named, accepted)))
+                (accepted_in < *term && accepted > named)
+                    .then(|| wrong(Invariant::Elect1, behind(named, accepted)))
             }
             ElectionMessage::Progress { newest, .. } => {
                 history.acceptances.entry(*newest).or_default().insert(from);
                 None
             }
-            ElectionMessage::Propose { term, topology, former } => {
-                self.wrong_proposal(*term, topology.record(), former).map(|mismatch| wrong(Invariant::Elect1, mismatch))
-            }
+            ElectionMessage::Propose { term, topology, former } => self
+                .wrong_proposal(*term, topology.record(), former)
+                .map(|mismatch| wrong(Invariant::Elect1, mismatch)),
             ElectionMessage::Heartbeat { term, committed: Some(epoch) } => {
                 let record = election.committed().record();
                 if record.epoch != *epoch {
@@ -185,22 +208,36 @@ impl Watcher {
         }
     }
 
-    fn wrong_proposal(&mut self, term: u64, record: &TopologyRecord, former: &[NodeId]) -> Option<Mismatch> {
+    fn wrong_proposal(
+        &mut self,
+        term: u64,
+        record: &TopologyRecord,
+        former: &[NodeId],
+    ) -> Option<Mismatch> {
         if !self.elections.is_accountable(term) {
             return None;
         }
         let history = &mut self.election_history;
         let epoch = record.epoch;
-        if history.proposals.entry(TopologyOrder { term, epoch }).or_insert_with(|| record.clone()) != record {
-            return Some((format!("two topologies of epoch {} in term {term}", epoch.0), "one".to_owned()));
+        if history.proposals.entry(TopologyOrder { term, epoch }).or_insert_with(|| record.clone())
+            != record
+        {
+            return Some((
+                format!("two topologies of epoch {} in term {term}", epoch.0),
+                "one".to_owned(),
+            ));
         }
 
         // Raft's Leader Completeness: a leader has all that was committed in earlier terms.
         if let Some((_, &committed)) = history.commits.range(..term).next_back()
-            && (epoch < committed || (epoch == committed && self.moves.record(epoch) != Some(record)))
+            && (epoch < committed
+                || (epoch == committed && self.moves.record(epoch) != Some(record)))
         {
             let (epoch, committed) = (epoch.0, committed.0);
-            return Some((format!("a topology of epoch {epoch}"), format!("the committed {committed} or a later one")));
+            return Some((
+                format!("a topology of epoch {epoch}"),
+                format!("the committed {committed} or a later one"),
+            ));
         }
 
         let old = self.former_voters(record)?;
@@ -210,10 +247,12 @@ impl Watcher {
     /// Returns the voters that `record` replaces, unless they stay or it is committed already.
     fn former_voters(&self, record: &TopologyRecord) -> Option<&[NodeId]> {
         let before = self.moves.record(Epoch(record.epoch.0.checked_sub(1)?))?;
-        (self.moves.record(record.epoch).is_none() && before.voters != record.voters).then_some(&before.voters)
+        (self.moves.record(record.epoch).is_none() && before.voters != record.voters)
+            .then_some(&before.voters)
     }
 
-    /// Checks that enough voters have accepted a topology that the `leader` of `term` takes for committed.
+    /// Checks that enough voters have accepted a topology that the `leader` of `term` takes for
+    /// committed.
     pub(super) fn check_commit(
         &mut self,
         world: &WorldView,
@@ -222,25 +261,42 @@ impl Watcher {
         record: &TopologyRecord,
     ) -> Option<Violation> {
         let epoch = record.epoch;
-        if !self.elections.is_accountable(term) || self.election_history.commits.insert(term, epoch) == Some(epoch) {
+        if !self.elections.is_accountable(term)
+            || self.election_history.commits.insert(term, epoch) == Some(epoch)
+        {
             return None;
         }
 
         // The leader sends no message to itself.
         let has_own = promises_on_disk(world, leader)?.accepted >= Some((term, epoch));
         let reported = self.election_history.acceptances.get(&TopologyOrder { term, epoch });
-        let has_accepted =
-            |voter| if voter == leader { has_own } else { reported.is_some_and(|voters| voters.contains(&voter)) };
+        let has_accepted = |voter| {
+            if voter == leader {
+                has_own
+            } else {
+                reported.is_some_and(|voters| voters.contains(&voter))
+            }
+        };
         let mut sets = [Some(&record.voters[..]), self.former_voters(record)].into_iter().flatten();
-        let (found, expected) = sets.find_map(|voters| minority(voters, "acceptances", has_accepted))?;
+        let (found, expected) =
+            sets.find_map(|voters| minority(voters, "acceptances", has_accepted))?;
         Some(
-            Violation::new(Invariant::Elect1, format!("commits epoch {} in term {term}", epoch.0), found, expected)
-                .by(&[leader]),
+            Violation::new(
+                Invariant::Elect1,
+                format!("commits epoch {} in term {term}", epoch.0),
+                found,
+                expected,
+            )
+            .by(&[leader]),
         )
     }
 
     /// Checks a node that a pre-vote has made a candidate.
-    pub(super) fn check_campaign(&self, candidate: NodeId, election: &Election) -> Option<Violation> {
+    pub(super) fn check_campaign(
+        &self,
+        candidate: NodeId,
+        election: &Election,
+    ) -> Option<Violation> {
         let term = election.hard_state().term;
         // Pre-votes for the next term may have been in flight when the watcher was turned on.
         if term <= self.elections.first_term + 1 {
@@ -248,29 +304,42 @@ impl Watcher {
         }
 
         let granted = self.election_history.pre_votes.get(&(term, candidate));
-        let has_granted = |voter| voter == candidate || granted.is_some_and(|voters| voters.contains(&voter));
-        let (found, expected) = voter_sets(election).find_map(|voters| minority(voters, "pre-votes", has_granted))?;
-        Some(Violation::new(Invariant::Elect3, format!("campaigns in term {term}"), found, expected).by(&[candidate]))
+        let has_granted =
+            |voter| voter == candidate || granted.is_some_and(|voters| voters.contains(&voter));
+        let (found, expected) =
+            voter_sets(election).find_map(|voters| minority(voters, "pre-votes", has_granted))?;
+        Some(
+            Violation::new(Invariant::Elect3, format!("campaigns in term {term}"), found, expected)
+                .by(&[candidate]),
+        )
     }
 }
 
-/// Returns the sets of voters in which a node needs a majority: two, while it does not know that new voters are committed.
+/// Returns the sets of voters in which a node needs a majority: two, while it does not know that
+/// new voters are committed.
 pub(super) fn voter_sets(election: &Election) -> impl Iterator<Item = &[NodeId]> {
     let committed = election.committed();
     let sets: [&[NodeId]; 2] = match &election.hard_state().accepted {
-        Some(open) if open.topology.epoch() > committed.epoch() => [&open.topology.record().voters, &open.former],
+        Some(open) if open.topology.epoch() > committed.epoch() => {
+            [&open.topology.record().voters, &open.former]
+        }
         _ => [&committed.record().voters, &[]],
     };
     sets.into_iter().filter(|voters| !voters.is_empty())
 }
 
 /// Describes the lack, unless a majority of `voters` agrees.
-pub(super) fn minority(voters: &[NodeId], things: &str, agrees: impl Fn(NodeId) -> bool) -> Option<Mismatch> {
+pub(super) fn minority(
+    voters: &[NodeId],
+    things: &str,
+    agrees: impl Fn(NodeId) -> bool,
+) -> Option<Mismatch> {
     let (found, all) = (voters.iter().filter(|voter| agrees(**voter)).count(), voters.len());
     (found * 2 <= all).then(|| (format!("{found} of {all} {things}"), (all / 2 + 1).to_string()))
 }
 
 fn behind(named: TopologyOrder, accepted: TopologyOrder) -> Mismatch {
-    let [named, accepted] = [named, accepted].map(|it| format!("epoch {} of term {}", it.epoch.0, it.term));
+    let [named, accepted] =
+        [named, accepted].map(|it| format!("epoch {} of term {}", it.epoch.0, it.term));
     (format!("a candidate with {named}"), format!("{accepted} or newer"))
 }

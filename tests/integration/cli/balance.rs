@@ -1,5 +1,5 @@
-//! `balance` and `plan`, compared with what the cluster then does. The golden scripts `balance` and `planning` pin
-//! their text.
+//! `balance` and `plan`, compared with what the cluster then does. The golden scripts `balance` and
+//! `planning` pin their text.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -24,7 +24,8 @@ fn number(value: &Value) -> f64 {
 #[test]
 fn balance_matches_stats_and_addnode() {
     let setup = "addnode zeta --weight 2; fill 200";
-    let (answers, _) = json(&format!("{setup}; balance --vnodes 8"), &["--nodes", "4", "--vnodes", "32"]);
+    let (answers, _) =
+        json(&format!("{setup}; balance --vnodes 8"), &["--nodes", "4", "--vnodes", "32"]);
     let [ring, modulo] = [0, 1].map(|row| &answers[2]["rows"][row]);
     assert_eq!(answers[2]["joiner"], "node6");
 
@@ -34,15 +35,19 @@ fn balance_matches_stats_and_addnode() {
     assert!((number(&ring["fullest"]) - number(&actual[2]["max_over_mean"])).abs() < 1e-9);
 
     let added = text(&run(&format!("{setup}; addnode node6"), &flags).stdout);
-    let [on_ring, by_modulo] = [ring, modulo].map(|row| (200.0 * number(&row["keys_moved"])).round());
+    let [on_ring, by_modulo] =
+        [ring, modulo].map(|row| (200.0 * number(&row["keys_moved"])).round());
     assert!(added.contains(&format!("\n{on_ring} of 200 keys got a new primary")), "{added}");
     assert!(added.contains(&format!("with hash mod N, {by_modulo} (")), "{added}");
 }
 
-/// With one replica, the spread of a large ring is about 1 / sqrt(vnodes). `hash mod N` moves N / (N + 1) of the keys.
+/// With one replica, the spread of a large ring is about 1 / sqrt(vnodes). `hash mod N` moves N /
+/// (N + 1) of the keys.
 #[test]
 fn balance_matches_theory() {
-    let answers = objects(&subcommand("balance --nodes 199 --replicas 1 --vnodes 4,16,64 --format json").stdout);
+    let answers = objects(
+        &subcommand("balance --nodes 199 --replicas 1 --vnodes 4,16,64 --format json").stdout,
+    );
     let rows = &answers[0]["rows"];
     for (row, expected) in [0.5, 0.25, 0.125].into_iter().enumerate() {
         let spread = number(&rows[row]["spread"]);
@@ -77,7 +82,13 @@ fn subcommand_matches_empty_session() {
 #[test]
 fn invalid_values_are_rejected() {
     let nodes_and_replicas = ["--nodes 0", "--nodes 1025", "--replicas 0", "--replicas 8"];
-    let vnodes = ["--vnodes 0", "--vnodes 4097", "--vnodes 1,", "--vnodes 1,024", "--vnodes 1,2,3,4,5,6,7,8,9"];
+    let vnodes = [
+        "--vnodes 0",
+        "--vnodes 4097",
+        "--vnodes 1,",
+        "--vnodes 1,024",
+        "--vnodes 1,2,3,4,5,6,7,8,9",
+    ];
     for flags in nodes_and_replicas.into_iter().chain(vnodes) {
         let line = format!("balance {flags}");
         assert_eq!(subcommand(&line).status.code(), Some(2), "{line}");
@@ -92,9 +103,18 @@ fn balance_fits_the_terminal() {
         let mut report = BalanceReport::without_cluster(&options).unwrap();
         report.ids[0] = "n".repeat(63);
         let response = Response::Balance(report);
-        let shown = |width| text(&render::text::render(&response, TextStyle { terminal: true, color: false, width }));
+        let shown = |width| {
+            text(&render::text::render(
+                &response,
+                TextStyle { terminal: true, color: false, width },
+            ))
+        };
         for width in [40, 80] {
-            assert!(shown(width).lines().all(|line| line.chars().count() <= width), "{}", shown(width));
+            assert!(
+                shown(width).lines().all(|line| line.chars().count() <= width),
+                "{}",
+                shown(width)
+            );
         }
         assert!(shown(80).lines().count() <= 22, "{}", shown(80));
         assert!(shown(1).contains('█'));
@@ -116,6 +136,10 @@ fn plan_matches_the_change() {
 fn plan_mentions_keys_without_a_live_replica() {
     for (replicas, is_mentioned) in [("1", true), ("2", false)] {
         let output = run("fill 20; kill node1; plan removenode node1", &["--replicas", replicas]);
-        assert_eq!(text(&output.stdout).contains("replicas are all down"), is_mentioned, "{output:?}");
+        assert_eq!(
+            text(&output.stdout).contains("replicas are all down"),
+            is_mentioned,
+            "{output:?}"
+        );
     }
 }

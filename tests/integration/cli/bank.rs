@@ -1,4 +1,5 @@
-//! A bank whose clerk ignores every error, and commits whatever has happened. The accounts must keep their sum.
+//! A bank whose clerk ignores every error, and commits whatever has happened. The accounts must
+//! keep their sum.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
@@ -39,7 +40,8 @@ fn run_banks(seeds: Range<u64>, transfers: usize) {
         script.push(format!("advance 30s; {AUDIT}; check"));
 
         let script = script.join("\n");
-        let (answers, errors) = json(&script, &["--nodes", "6", "--vnodes", "8", "--seed", &seed.to_string()]);
+        let (answers, errors) =
+            json(&script, &["--nodes", "6", "--vnodes", "8", "--seed", &seed.to_string()]);
         let audit = answers.iter().rfind(|answer| answer["command"] == "mget").unwrap();
         assert_eq!(sum(audit), TOTAL, "seed {seed}:\n{script}");
         assert_eq!(answers.last().unwrap()["violations"], Value::Array(Vec::new()), "seed {seed}");
@@ -47,10 +49,18 @@ fn run_banks(seeds: Range<u64>, transfers: usize) {
         all_errors.extend(errors);
     }
 
-    assert!(all_answers.iter().any(|answer| answer["command"] == "commit" && answer["writes"] == 2));
+    assert!(
+        all_answers.iter().any(|answer| answer["command"] == "commit" && answer["writes"] == 2)
+    );
     let is_spoiled_by = |code: &str| all_errors.iter().any(|error| is_spoiled_commit(error, code));
-    assert!(is_spoiled_by("KV-E401") && is_spoiled_by("KV-E137"), "no mistake has spoiled a transfer");
-    assert!(is_spoiled_by("KV-E201") || is_spoiled_by("KV-E202"), "no fault has spoiled a transfer");
+    assert!(
+        is_spoiled_by("KV-E401") && is_spoiled_by("KV-E137"),
+        "no mistake has spoiled a transfer"
+    );
+    assert!(
+        is_spoiled_by("KV-E201") || is_spoiled_by("KV-E202"),
+        "no fault has spoiled a transfer"
+    );
 }
 
 /// Returns the lines of a transfer. One in four has a mistake in one of its two halves.
@@ -58,7 +68,8 @@ pub(crate) fn transfer(rng: &mut Rng) -> [String; 4] {
     let from = rng.below(ACCOUNTS);
     let to = (from + 1 + rng.below(ACCOUNTS - 1)) % ACCOUNTS;
     let amount = 1 + rng.below(20);
-    let mut halves = [format!("incr account{from} -{amount}"), format!("incr account{to} {amount}")];
+    let mut halves =
+        [format!("incr account{from} -{amount}"), format!("incr account{to} {amount}")];
     let half = &mut halves[rng.below(2) as usize];
     match rng.below(24) {
         0 => *half = half.replace("incr", "icnr"),
@@ -86,7 +97,8 @@ fn fault(rng: &mut Rng) -> String {
     }
 }
 
-/// Returns true for the error of a commit that has written nothing, because a step failed with `code`.
+/// Returns true for the error of a commit that has written nothing, because a step failed with
+/// `code`.
 pub(crate) fn is_spoiled_commit(error: &Value, code: &str) -> bool {
     let message = error["message"].as_str().unwrap_or_default();
     error["command"] == "commit" && message.contains(&format!("failed ({code})"))
@@ -94,13 +106,15 @@ pub(crate) fn is_spoiled_commit(error: &Value, code: &str) -> bool {
 
 /// Returns the sum in the answer to [`AUDIT`].
 pub(crate) fn sum(audit: &Value) -> i64 {
-    let balance = |account: &Value| account["value"].as_str().and_then(|value| value.parse::<i64>().ok());
+    let balance =
+        |account: &Value| account["value"].as_str().and_then(|value| value.parse::<i64>().ok());
     // In a transaction, the list has another name.
     let accounts = audit["results"].as_array().or(audit["keys"].as_array()).unwrap();
     accounts.iter().map(|account| balance(account).unwrap_or_else(|| panic!("{audit}"))).sum()
 }
 
-pub(crate) const OPENING: &str = "mput account0 100 account1 100 account2 100 account3 100 account4 100 closed yes";
+pub(crate) const OPENING: &str =
+    "mput account0 100 account1 100 account2 100 account3 100 account4 100 closed yes";
 pub(crate) const AUDIT: &str = "mget account0 account1 account2 account3 account4";
 pub(crate) const TOTAL: i64 = 500;
 const ACCOUNTS: u64 = 5;

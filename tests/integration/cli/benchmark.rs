@@ -1,5 +1,5 @@
-//! Tests for the output, exit codes and cleanup of `kvsim benchmark`. The measured figures depend on the machine and
-//! are not checked.
+//! Tests for the output, exit codes and cleanup of `kvsim benchmark`. The measured figures depend
+//! on the machine and are not checked.
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
@@ -11,8 +11,8 @@ use crate::cli::{fields, kvsim, parsed, text};
 use serde_json::{Value, json};
 
 const NAMES: &str = "write read mixed addnode write read mixed recovery";
-const FIELDS: &str = "name,engine,threads,in_flight,ops,keys,value_bytes,replicas,read_quorum,write_quorum,sync,\
-                      ops_per_sec,p50_us,p99_us,p999_us,hit_rate,moved_share";
+const FIELDS: &str = "name,engine,threads,in_flight,ops,keys,value_bytes,replicas,read_quorum,\
+                      write_quorum,sync,ops_per_sec,p50_us,p99_us,p999_us,hit_rate,moved_share";
 
 /// A small run with its scratch directory in `folder`.
 fn small(folder: &Path, arguments: &str) -> Output {
@@ -27,7 +27,11 @@ fn benchmark(folder: &Path, arguments: &str) -> Output {
 
 #[track_caller]
 fn assert_left_nothing(folder: &Path) {
-    assert_eq!(fs::read_dir(folder).expect("the folder").count(), 0, "the scratch directory is left");
+    assert_eq!(
+        fs::read_dir(folder).expect("the folder").count(),
+        0,
+        "the scratch directory is left"
+    );
 }
 
 #[test]
@@ -41,7 +45,10 @@ fn json_has_all_workloads_and_fields() {
     assert_eq!((&object["command"], &object["ok"]), (&json!("benchmark"), &json!(true)));
     assert_eq!(fields(&object), ["command", "ok", "results"]);
     let results = object["results"].as_array().unwrap();
-    assert_eq!(results.iter().map(|row| row["name"].as_str().unwrap()).collect::<Vec<_>>().join(" "), NAMES);
+    assert_eq!(
+        results.iter().map(|row| row["name"].as_str().unwrap()).collect::<Vec<_>>().join(" "),
+        NAMES
+    );
     for (index, row) in results.iter().enumerate() {
         let name = row["name"].as_str().unwrap();
         let mut expected: Vec<&str> = FIELDS.split(',').collect();
@@ -51,7 +58,10 @@ fn json_has_all_workloads_and_fields() {
         assert_eq!(row["engine"], if is_simulated { "sim" } else { "inline" });
         assert_eq!(row["threads"], if is_simulated || name == "recovery" { 1 } else { 2 });
         assert_eq!(row["in_flight"], 1);
-        assert_eq!((&row["keys"], &row["value_bytes"], &row["sync"]), (&json!(500), &json!(100), &json!("interval")));
+        assert_eq!(
+            (&row["keys"], &row["value_bytes"], &row["sync"]),
+            (&json!(500), &json!(100), &json!("interval"))
+        );
         assert_eq!(
             [&row["replicas"], &row["read_quorum"], &row["write_quorum"]],
             [3, 2, 2].map(|n| json!(n)).each_ref()
@@ -64,10 +74,14 @@ fn json_has_all_workloads_and_fields() {
             "addnode" => assert!((200..300).contains(&ops), "{ops}"),
             _ => assert_eq!(ops, 2_000),
         }
-        let [rate, p50, p99, p999] = ["ops_per_sec", "p50_us", "p99_us", "p999_us"].map(|name| figure(&row[name]));
+        let [rate, p50, p99, p999] =
+            ["ops_per_sec", "p50_us", "p99_us", "p999_us"].map(|name| figure(&row[name]));
         assert!(rate > 0.0 && 0.0 < p50 && p50 <= p99 && p99 <= p999, "{row}");
     }
-    assert!(text(&output.stderr).contains("5 nodes, 3 replicas"), "configuration goes beside the results");
+    assert!(
+        text(&output.stderr).contains("5 nodes, 3 replicas"),
+        "configuration goes beside the results"
+    );
     assert_left_nothing(folder.path());
 }
 
@@ -83,17 +97,25 @@ fn csv_has_header_and_row_per_result() {
     let lines = text(&output.stdout);
     let lines: Vec<Vec<&str>> = lines.lines().map(|line| line.split(',').collect()).collect();
     assert_eq!(lines[0], FIELDS.split(',').collect::<Vec<_>>());
-    assert_eq!(lines[3][..11], "read,inline,1,1,2000,500,100,3,1,3,interval".split(',').collect::<Vec<_>>());
+    assert_eq!(
+        lines[3][..11],
+        "read,inline,1,1,2000,500,100,3,1,3,interval".split(',').collect::<Vec<_>>()
+    );
     assert_eq!(lines[2][0], "write", "in the order they were asked for");
     assert_eq!((lines.len(), lines[2].len()), (5, 17));
-    assert!(lines[1][11..16].iter().all(|figure| figure.parse::<f64>().is_ok_and(|figure| figure > 0.0)));
+    assert!(
+        lines[1][11..16]
+            .iter()
+            .all(|figure| figure.parse::<f64>().is_ok_and(|figure| figure > 0.0))
+    );
     assert_left_nothing(folder.path());
 }
 
 #[test]
 fn text_shows_table_and_settings() {
     let folder = tempfile::tempdir().unwrap();
-    let flags = "--sync never --seed 7 --nodes 4 --replicas 2 --vnodes 16 --consistency one --value-size 0.03KB";
+    let flags = "--sync never --seed 7 --nodes 4 --replicas 2 --vnodes 16 --consistency one \
+                 --value-size 0.03KB";
     let output = small(folder.path(), &format!("{flags} --cache-entries 5 --capacity 90"));
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     let page = text(&output.stdout);
@@ -121,7 +143,8 @@ fn prompt_uses_current_session_settings() {
     let script = "addnode extra; config cache-entries 0; benchmark 50";
     let output = crate::cli::run(script, &["--nodes", "10", "--read", "one"]);
     let page = text(&output.stderr);
-    let heading = "11 nodes, 3 replicas, read quorum 1, write quorum 2, cache off; 10,000 keys of 100 bytes\n";
+    let heading = "11 nodes, 3 replicas, read quorum 1, write quorum 2, cache off; \
+                   10,000 keys of 100 bytes\n";
     assert!(output.status.success() && page.contains(heading), "{page}");
     assert_eq!(workloads(&page), ["write", "read", "mixed"]);
     assert_eq!(page.matches(" 0 %\n").count(), 2, "{page}");
@@ -135,7 +158,10 @@ fn prompt_refuses_unusable_settings() {
     ] {
         let output = crate::cli::run("benchmark 1", flags);
         let error = text(&output.stderr);
-        assert!(!output.status.success() && error.contains("KV-E401") && error.contains(problem), "{error}");
+        assert!(
+            !output.status.success() && error.contains("KV-E401") && error.contains(problem),
+            "{error}"
+        );
     }
 }
 
@@ -143,7 +169,10 @@ fn prompt_refuses_unusable_settings() {
 fn simulated_cluster_follows_latency_and_timeout() {
     let folder = tempfile::tempdir().unwrap();
     for (timeout, code) in [("20ms", 1), ("500ms", 0)] {
-        let output = benchmark(folder.path(), &format!("read --ops 5 --keys 5 --latency const:50 --timeout {timeout}"));
+        let output = benchmark(
+            folder.path(),
+            &format!("read --ops 5 --keys 5 --latency const:50 --timeout {timeout}"),
+        );
         assert_eq!(output.status.code(), Some(code), "{}", text(&output.stderr));
     }
 }
@@ -152,7 +181,8 @@ fn simulated_cluster_follows_latency_and_timeout() {
 fn oversized_data_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let output = benchmark(folder.path(), "write --ops 1 --keys 34 --value-size 1MB");
-    let expected = "KV-E401 benchmark: keys x value size x replicas is 102,000,000 bytes; the limit is 100.0 MB\n\
+    let expected = "KV-E401 benchmark: keys x value size x replicas is 102,000,000 bytes; \
+                    the limit is 100.0 MB\n\
                     hint: lower --keys or --value-size\n";
     assert_eq!((output.status.code(), text(&output.stderr).as_str()), (Some(2), expected));
 }
@@ -167,7 +197,8 @@ fn curve_follows_both_consistency_levels() {
     assert!(curve.contains("three for reads and quorum for writes"), "{curve}");
 }
 
-/// Curves are in virtual time, so their figures can be checked. Half of the requests ask two replicas, and half three.
+/// Curves are in virtual time, so their figures can be checked. Half of the requests ask two
+/// replicas, and half three.
 #[test]
 #[ignore = "slow"]
 fn curves_follow_from_the_capacity() {
@@ -186,7 +217,11 @@ fn curves_follow_from_the_capacity() {
     for (found, expected) in goodput.iter().zip([500.0, 500.0, 600.0, 1_200.0, 2_400.0]) {
         assert!((0.8 * expected..1.01 * expected).contains(found), "{goodput:?}");
     }
-    assert!(fs::read_to_string(folder.path().join("nodes.svg")).unwrap().contains("12 simulated nodes serve"));
+    assert!(
+        fs::read_to_string(folder.path().join("nodes.svg"))
+            .unwrap()
+            .contains("12 simulated nodes serve")
+    );
 
     let p99 = column("--curve load --nodes 1", "p99_us");
     assert!(p99.is_sorted() && p99[0] < 6_000.0 && p99[7] > 100_000.0, "{p99:?}");
@@ -196,11 +231,17 @@ fn curves_follow_from_the_capacity() {
 #[ignore = "slow"]
 fn curve_ends_at_the_limit_of_the_clients() {
     let folder = tempfile::tempdir().unwrap();
-    let curve = parsed(&text(&benchmark(folder.path(), "--format json --curve nodes --capacity 1M").stdout));
+    let curve = parsed(&text(
+        &benchmark(folder.path(), "--format json --curve nodes --capacity 1M").stdout,
+    ));
     assert_eq!(curve["rows"].as_array().unwrap().len(), 1, "{curve}");
-    assert!(curve["answer"].as_str().unwrap().starts_with("1 simulated node serves at least"), "{curve}");
+    assert!(
+        curve["answer"].as_str().unwrap().starts_with("1 simulated node serves at least"),
+        "{curve}"
+    );
 
-    let clients = crate::cli::run("latency const:0; clients 100 --for 50ms; advance 1s", &["--nodes", "1"]);
+    let clients =
+        crate::cli::run("latency const:0; clients 100 --for 50ms; advance 1s", &["--nodes", "1"]);
     assert!(text(&clients.stdout).contains("simulated clients send at most"), "{clients:?}");
 }
 
@@ -234,7 +275,11 @@ fn invalid_arguments_exit_2() {
     ] {
         let output = benchmark(folder.path(), arguments);
         assert_eq!(output.status.code(), Some(2), "{arguments}");
-        assert_eq!((output.stdout.as_slice(), output.stderr.is_empty()), (&b""[..], false), "{arguments}");
+        assert_eq!(
+            (output.stdout.as_slice(), output.stderr.is_empty()),
+            (&b""[..], false),
+            "{arguments}"
+        );
     }
     // Shared flags may stand in front, too.
     for arguments in [&["--bail", "benchmark", "write"][..], &["--format", "csv", "-c", "count"]] {
@@ -250,7 +295,8 @@ fn missing_tmpdir_exits_1() {
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().join("missing");
     let run = |flags: &[&str]| {
-        let output = kvsim(folder.path()).env("TMPDIR", &place).arg("benchmark").args(flags).output();
+        let output =
+            kvsim(folder.path()).env("TMPDIR", &place).arg("benchmark").args(flags).output();
         output.expect("the program")
     };
     let output = run(&["write"]);
@@ -272,7 +318,10 @@ fn missing_tmpdir_exits_1() {
 #[ignore = "slow"]
 fn failed_operations_fail_a_script() {
     let folder = tempfile::tempdir().unwrap();
-    let output = kvsim(folder.path()).args(["-c", "config timeout 2600us; benchmark 20000"]).output().unwrap();
+    let output = kvsim(folder.path())
+        .args(["-c", "config timeout 2600us; benchmark 20000"])
+        .output()
+        .unwrap();
     assert!(text(&output.stderr).contains(" failed; first error: KV-E202"), "{output:?}");
     assert_eq!(output.status.code(), Some(1));
 }

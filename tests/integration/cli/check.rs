@@ -8,10 +8,14 @@ use serde_json::{Value, json};
 use super::{kvsim, objects, parsed, run, text};
 use crate::histories::{json_verdict, reader};
 
-/// Parses events of the form `PROCESS TYPE F KEY VALUE`. Each happens a millisecond after the one before.
+/// Parses events of the form `PROCESS TYPE F KEY VALUE`. Each happens a millisecond after the one
+/// before.
 fn events(lines: &[&str]) -> Vec<Value> {
     let event = |(number, line): (u64, &&str)| {
-        let [process, kind, function, key, value] = line.splitn(5, ' ').collect::<Vec<_>>()[..] else { panic!() };
+        let [process, kind, function, key, value] = line.splitn(5, ' ').collect::<Vec<_>>()[..]
+        else {
+            panic!()
+        };
         json!({
             "process": parsed(process), "type": kind, "f": function,
             "key": key, "value": parsed(value), "time": number * 1_000_000,
@@ -52,10 +56,13 @@ const ANOMALIES: &[&str] = &[
 
 #[test]
 fn exit_code_follows_the_verdict() {
-    let stale = "put a 1 --consistency all; partition node3; put a 2 --via node1; get a --via node3 --consistency one";
-    for (commands, code, verdict) in
-        [("put a 1", 0, "linearizable"), (stale, 1, "not linearizable"), ("put a 1 --ttl 5s", 3, "undecided")]
-    {
+    let stale = "put a 1 --consistency all; partition node3; put a 2 --via node1; \
+                 get a --via node3 --consistency one";
+    for (commands, code, verdict) in [
+        ("put a 1", 0, "linearizable"),
+        (stale, 1, "not linearizable"),
+        ("put a 1 --ttl 5s", 3, "undecided"),
+    ] {
         let output = run(&format!("{commands}; check --history"), &[]);
         assert_eq!(output.status.code(), Some(code), "{output:?}");
         assert!(text(&output.stdout).lines().any(|line| line.starts_with(verdict)), "{output:?}");
@@ -71,10 +78,24 @@ fn violations_are_drawn() {
 #[test]
 fn json_has_verdict_and_proof() {
     let expected = json!({
-        "command": "check", "ok": false, "linearizable": false, "done": 3, "failed": 0, "indeterminate": 0, "keys": 1,
-        "violated_keys": ["apple"], "undecided_keys": [], "unread_keys": 0,
-        "lost_writes": 1, "vanished_values": 0, "stale_reads": 1, "max_staleness_us": 1_000,
-        "unchecked_writes": 0, "written_once": { "checked": 0, "lost": 0 }, "left_out_keys": [], "history_is_full": false,
+        "command": "check",
+        "ok": false,
+        "linearizable": false,
+        "done": 3,
+        "failed": 0,
+        "indeterminate": 0,
+        "keys": 1,
+        "violated_keys": ["apple"],
+        "undecided_keys": [],
+        "unread_keys": 0,
+        "lost_writes": 1,
+        "vanished_values": 0,
+        "stale_reads": 1,
+        "max_staleness_us": 1_000,
+        "unchecked_writes": 0,
+        "written_once": { "checked": 0, "lost": 0 },
+        "left_out_keys": [],
+        "history_is_full": false,
         "read_outage": { "from_us": 4_000, "length_us": 1_000, "key": null },
         "write_outage": { "from_us": 0, "length_us": 1_000, "key": null },
         "violations": [{ "key": "apple", "operations": [
@@ -86,12 +107,15 @@ fn json_has_verdict_and_proof() {
     assert_eq!(json_verdict(&events(&ANOMALIES[..6])), expected);
 }
 
-/// A thousand writes overlap. The two reads after them disagree, but the search learns that only after trying each order.
+/// A thousand writes overlap. The two reads after them disagree, but the search learns that only
+/// after trying each order.
 #[test]
 #[ignore = "slow"]
 fn hard_history_is_undecided() {
-    let writes = |kind| (0..1_000).map(move |client| format!("{client} {kind} write k {}", client % 999));
-    let reads = ["0 invoke read k null", "0 ok read k 1", "0 invoke read k null", "0 ok read k 2"].map(str::to_owned);
+    let writes =
+        |kind| (0..1_000).map(move |client| format!("{client} {kind} write k {}", client % 999));
+    let reads = ["0 invoke read k null", "0 ok read k 1", "0 invoke read k null", "0 ok read k 2"]
+        .map(str::to_owned);
     let events: Vec<String> = writes("invoke").chain(writes("ok")).chain(reads).collect();
     let printed = rendered(verdict(&Vec::from_iter(events.iter().map(String::as_str))));
     assert_eq!(printed.lines().next(), Some("undecided"), "{printed}");
@@ -99,10 +123,16 @@ fn hard_history_is_undecided() {
 
 #[test]
 fn unconfirmed_clear_is_no_lost_write() {
-    let script = "fill 3; disk node3 failing; clear --data --yes; heal; restart node3; advance 9s; check --history";
-    let output = kvsim(&std::env::temp_dir()).args(["--format", "json", "-c", script]).output().expect("kvsim runs");
+    let script = "fill 3; disk node3 failing; clear --data --yes; heal; restart node3; advance 9s; \
+                  check --history";
+    let output = kvsim(&std::env::temp_dir())
+        .args(["--format", "json", "-c", script])
+        .output()
+        .expect("kvsim runs");
     let answers = [objects(&output.stdout), objects(&output.stderr)].concat();
-    let answer = |command: &str| answers.iter().find(|answer| answer["command"] == command).expect("it has answered");
+    let answer = |command: &str| {
+        answers.iter().find(|answer| answer["command"] == command).expect("it has answered")
+    };
     assert_eq!(answer("clear")["code"], "KV-E202");
     assert_eq!(answer("check")["lost_writes"], 0, "{}", answer("check"));
 }

@@ -1,6 +1,7 @@
 //! The demo: its output is deterministic, fits the screen, and unsupported flags are rejected.
 //!
-//! Its output is in `scripts/demo.snap`, and is regenerated with that of the [golden scripts](super::scripts).
+//! Its output is in `scripts/demo.snap`, and is regenerated with that of the
+//! [golden scripts](super::scripts).
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
@@ -39,15 +40,16 @@ fn chapters(seed: &str) -> Vec<String> {
     all.split("\n--- ").skip(1).map(str::to_owned).collect()
 }
 
-/// A screen has 24 rows, and an empty line and the prompt follow each chapter. The whole demo is limited to 7 chapters and
-/// 1,150 words.
+/// A screen has 24 rows, and an empty line and the prompt follow each chapter. The whole demo is
+/// limited to 7 chapters and 1,150 words.
 #[test]
 fn chapters_fit_one_screen() {
     let chapters = chapters("1");
     assert!(chapters.len() <= 7 && chapters.concat().split_whitespace().count() <= 1_150);
     for chapter in chapters {
         assert!(
-            chapter.trim_end().lines().count() <= 22 && chapter.lines().all(|line| line.chars().count() <= 80),
+            chapter.trim_end().lines().count() <= 22
+                && chapter.lines().all(|line| line.chars().count() <= 80),
             "{chapter}"
         );
         assert!(!chapter.contains("tip:") && !chapter.contains("KV-E"), "{chapter}");
@@ -63,15 +65,27 @@ fn claims_hold_for_every_seed() {
             &["\nred\n", "apple belongs on node2 "],
             &["pear is evicted next", "  1  peach = pink", "apple is evicted next"],
             &["  put pear = yellow", "\nyellow\nread from node2; "],
-            &["node2 is down", "\nred\nstale: green was acknowledged ", "\ngreen\n", "repaired node2"],
-            &["\n0 keys moved between the other nodes", "1,003 keys, stored as 3,009 copies on 4 nodes"],
+            &[
+                "node2 is down",
+                "\nred\nstale: green was acknowledged ",
+                "\ngreen\n",
+                "repaired node2",
+            ],
+            &[
+                "\n0 keys moved between the other nodes",
+                "1,003 keys, stored as 3,009 copies on 4 nodes",
+            ],
             &["Node removed: node3", "cache hits", "1,003 keys, 3,009 copies"],
         ];
         for (chapter, claims) in chapters.iter().zip(claims) {
-            claims.iter().for_each(|claim| assert!(chapter.contains(claim), "seed {seed}: {claim} in\n{chapter}"));
+            claims.iter().for_each(|claim| {
+                assert!(chapter.contains(claim), "seed {seed}: {claim} in\n{chapter}")
+            });
         }
-        let primaries = chapters[4].lines().find(|line| line.contains("hash mod N, ")).expect("a comparison");
-        let percents = primaries.split('(').filter_map(|part| part.split_once(" %")?.0.parse::<f64>().ok());
+        let primaries =
+            chapters[4].lines().find(|line| line.contains("hash mod N, ")).expect("a comparison");
+        let percents =
+            primaries.split('(').filter_map(|part| part.split_once(" %")?.0.parse::<f64>().ok());
         let [on_ring, by_modulo] = Vec::from_iter(percents)[..] else { panic!("{primaries}") };
         assert_eq!((by_modulo / on_ring).round(), 3.0, "{primaries}");
     }
@@ -87,14 +101,21 @@ fn custom_script_runs_as_demo() {
         text(&output.stdout) + &text(&output.stderr)
     };
     let story = shown(
-        "# chapter: A\n#: One,\n#: two.\nput a 1  # answers not shown\n# continue: B\nget a -q\n# chapter: C\ncount\n",
+        "# chapter: A\n#: One,\n#: two.\nput a 1  # answers not shown\n# continue: B\nget a -q\n\
+         # chapter: C\ncount\n",
     );
     let expected = "--- 1 of 3: A ---\nOne, two.\nkvsim> put a 1  # answers not shown\n\n\
-        --- 2 of 3: B ---\nkvsim> get a -q\n1\n\n--- 3 of 3: C ---\nkvsim> count\n0 keys\n\n";
+                    --- 2 of 3: B ---\nkvsim> get a -q\n1\n\n--- 3 of 3: C ---\nkvsim> count\n\
+                    0 keys\n\n";
     assert_eq!(story, expected);
     assert!(shown("# nothing\n").contains("there is no command in it"));
-    assert!(shown("# continue: A\ncount\n").contains("line 1: `# continue:` has to follow a chapter"));
-    assert!(shown("count\n# continue: A\n# with: --nodes 2\n").contains("line 3: `# with:` cannot change"));
+    assert!(
+        shown("# continue: A\ncount\n").contains("line 1: `# continue:` has to follow a chapter")
+    );
+    assert!(
+        shown("count\n# continue: A\n# with: --nodes 2\n")
+            .contains("line 3: `# with:` cannot change")
+    );
 }
 
 /// It prints the same as in `--demo`, and does not change the session's data.

@@ -15,8 +15,16 @@ fn temporary() -> tempfile::TempDir {
 }
 
 /// Exit code, standard output and standard error of a `-c` on the directory `d`.
-pub(super) fn on_directory(folder: &Path, commands: &str, flags: &[&str]) -> (Option<i32>, String, String) {
-    let output = kvsim(folder).args(["-c", commands, "--data-dir", "d"]).args(flags).output().expect("the program");
+pub(super) fn on_directory(
+    folder: &Path,
+    commands: &str,
+    flags: &[&str],
+) -> (Option<i32>, String, String) {
+    let output = kvsim(folder)
+        .args(["-c", commands, "--data-dir", "d"])
+        .args(flags)
+        .output()
+        .expect("the program");
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
@@ -40,9 +48,13 @@ fn data_persists_across_sessions() {
     let folder = temporary();
     let (code, _, said) = on_directory(folder.path(), "put a 1; put b 2; addnode x; del b", &[]);
     assert_eq!(code, Some(0), "{said}");
-    assert!(said.starts_with("3 nodes, 3 replicas, quorum 2, virtual time, seed 1, d (new)\n"), "{said}");
+    assert!(
+        said.starts_with("3 nodes, 3 replicas, quorum 2, virtual time, seed 1, d (new)\n"),
+        "{said}"
+    );
     assert!(said.ends_with("4 logs synced in d\n"), "{said}");
-    let (code, out, said) = on_directory(folder.path(), "get a -q; put a 3; get b -q; nodes; check", &[]);
+    let (code, out, said) =
+        on_directory(folder.path(), "get a -q; put a 3; get b -q; nodes; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
     assert!(said.starts_with("4 nodes, ") && said.contains(", d (recovered: "), "{said}");
     assert!(out.starts_with("1\n") && out.contains("(nil)\n") && out.contains("\nx "), "{out}");
@@ -57,7 +69,11 @@ fn kill_in_long_script_loses_no_answered_put() {
     let script = String::from_iter((0..20_000).map(|number| format!("put key{number} 1\n")));
     fs::write(folder.path().join("puts"), script).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-    command.current_dir(&folder).args(["run", "puts", "--data-dir", "d"]).stdout(Stdio::piped()).stderr(Stdio::null());
+    command
+        .current_dir(&folder)
+        .args(["run", "puts", "--data-dir", "d"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null());
     let mut child = command.spawn().unwrap();
     let mut answers = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
     let is_put = |line: &String| line.contains(" PUT ");
@@ -75,7 +91,8 @@ fn kill_in_long_script_loses_no_answered_put() {
 fn long_script_prints_the_same_on_a_directory() {
     let folder = temporary();
     let puts = String::from_iter((0..250).map(|number| format!("put key{number} 1; ")));
-    let commands = format!("{puts}kill node1 --power-loss; restart node1; {puts}back 3; log node2; clock");
+    let commands =
+        format!("{puts}kill node1 --power-loss; restart node1; {puts}back 3; log node2; clock");
     let in_memory = kvsim(folder.path()).args(["-c", &commands]).output().unwrap();
     let (code, out, said) = on_directory(folder.path(), &commands, &[]);
     assert_eq!((code, out), (Some(0), text(&in_memory.stdout)), "{said}");
@@ -85,17 +102,28 @@ fn long_script_prints_the_same_on_a_directory() {
 fn only_prompt_has_default_directory() {
     let folder = temporary();
     let piped = |environment: &str| {
-        kvsim(folder.path()).env("KVSIM_DATA_DIR", environment).write_stdin("put a 1\n").output().expect("the program")
+        kvsim(folder.path())
+            .env("KVSIM_DATA_DIR", environment)
+            .write_stdin("put a 1\n")
+            .output()
+            .expect("the program")
     };
     assert!(text(&piped("").stderr).contains(", ./kvsim-data (new)\n"));
     assert!(text(&piped("").stderr).contains(", ./kvsim-data (recovered"));
     assert!(text(&piped("elsewhere").stderr).contains(", elsewhere (new)\n"));
-    let scripted = kvsim(folder.path()).env("KVSIM_DATA_DIR", "other").args(["-c", "put a 1"]).output();
+    let scripted =
+        kvsim(folder.path()).env("KVSIM_DATA_DIR", "other").args(["-c", "put a 1"]).output();
     assert!(text(&scripted.expect("the program").stderr).contains(", in memory\n"));
-    let ephemeral = kvsim(folder.path()).arg("--ephemeral").write_stdin("count\n").output().expect("the program");
+    let ephemeral = kvsim(folder.path())
+        .arg("--ephemeral")
+        .write_stdin("count\n")
+        .output()
+        .expect("the program");
     assert_eq!(text(&ephemeral.stdout), "0 keys\n");
-    let mut names: Vec<_> =
-        fs::read_dir(folder.path()).expect("the folder").map(|entry| entry.expect("one").file_name()).collect();
+    let mut names: Vec<_> = fs::read_dir(folder.path())
+        .expect("the folder")
+        .map(|entry| entry.expect("one").file_name())
+        .collect();
     names.sort();
     assert_eq!(names, ["elsewhere", "kvsim-data"]);
 }
@@ -109,11 +137,15 @@ fn conflicting_flag_is_refused() {
         let (code, out, said) = on_directory(folder.path(), "put a 2", &flags);
         assert_eq!((code, out.as_str()), (Some(2), ""), "{said}");
         assert!(said.starts_with("KV-E140 ") && said.contains("\nhint: "), "{said}");
-        let as_json = on_directory(folder.path(), "put a 2", &[&flags[..], &["--format", "json"]].concat());
+        let as_json =
+            on_directory(folder.path(), "put a 2", &[&flags[..], &["--format", "json"]].concat());
         assert_eq!(objects(as_json.2.as_bytes())[0]["code"], "KV-E140");
     }
-    let (code, out, _) =
-        on_directory(folder.path(), "get a -q", &["--replicas", "3", "--vnodes", "128", "--nodes", "3"]);
+    let (code, out, _) = on_directory(
+        folder.path(),
+        "get a -q",
+        &["--replicas", "3", "--vnodes", "128", "--nodes", "3"],
+    );
     assert_eq!((code, out.as_str()), (Some(0), "1\n"), "what agrees is welcome");
     assert!(image(folder.path()).len() >= before.len());
 }
@@ -123,7 +155,11 @@ fn conflicting_flag_of_a_server_exits_with_2() {
     let folder = temporary();
     on_directory(folder.path(), "put a 1", &["--nodes", "1"]);
     let ui = ["ui", "--no-open", "--data-dir", "d", "--vnodes", "64"];
-    let output = kvsim(folder.path()).args(ui).timeout(Duration::from_secs(60)).output().expect("the program");
+    let output = kvsim(folder.path())
+        .args(ui)
+        .timeout(Duration::from_secs(60))
+        .output()
+        .expect("the program");
     let said = text(&output.stderr);
     assert!(said.starts_with("KV-E140 "), "{said}");
     assert_eq!(output.status.code(), Some(2));
@@ -165,7 +201,10 @@ fn file_as_directory_is_refused() {
 #[cfg(target_os = "linux")]
 #[test]
 fn uncreatable_directory_gives_io_error() {
-    let output = kvsim(Path::new("/")).args(["-c", "count", "--data-dir", "/proc/x"]).output().expect("the program");
+    let output = kvsim(Path::new("/"))
+        .args(["-c", "count", "--data-dir", "/proc/x"])
+        .output()
+        .expect("the program");
     assert_eq!(output.status.code(), Some(1));
     let said = text(&output.stderr);
     assert!(said.starts_with("KV-E122 cannot create /proc/x ("), "{said}");
@@ -174,7 +213,9 @@ fn uncreatable_directory_gives_io_error() {
 /// The longest log below `d`.
 fn log_of(folder: &Path, node: &str) -> PathBuf {
     let files = image(&folder.join("d").join(node));
-    let logs = files.into_iter().filter(|(path, _)| path.extension().is_some_and(|extension| extension == "wal"));
+    let logs = files
+        .into_iter()
+        .filter(|(path, _)| path.extension().is_some_and(|extension| extension == "wal"));
     logs.max_by_key(|(_, bytes)| bytes.len()).expect("a log").0
 }
 
@@ -189,7 +230,9 @@ fn bad_log_is_refused_unchanged() {
             bytes[middle] ^= 1;
             fs::write(&path, bytes).expect("a damaged log");
         }),
-        ("KV-E103", |folder| fs::write(log_of(folder, "node1"), "no log at all, but of some length").expect("a file")),
+        ("KV-E103", |folder| {
+            fs::write(log_of(folder, "node1"), "no log at all, but of some length").expect("a file")
+        }),
         ("KV-E105", |folder| {
             let bytes = fs::read(log_of(folder, "node1")).expect("a log");
             fs::write(log_of(folder, "node2"), bytes).expect("another node's log");
@@ -209,7 +252,10 @@ fn bad_log_is_refused_unchanged() {
         let logs = |image: Vec<(PathBuf, Vec<u8>)>| -> Vec<_> {
             image.into_iter().filter(|(path, _)| !path.ends_with("LOCK")).collect()
         };
-        assert!(logs(image(&folder.path().join("d"))) == logs(before), "{code}: nothing was changed");
+        assert!(
+            logs(image(&folder.path().join("d"))) == logs(before),
+            "{code}: nothing was changed"
+        );
     }
 }
 
@@ -237,11 +283,16 @@ fn reported_load_progress_survives_kill() {
         child.wait().expect("its end");
         let keys = objects(line.as_bytes())[0]["lines"].as_u64().expect("a number");
         let all: String = (0..keys).map(|n| format!("get key{n}\n")).collect();
-        let (code, out, said) = on_directory(folder.path(), &(all + "check"), &["--format", "json"]);
+        let (code, out, said) =
+            on_directory(folder.path(), &(all + "check"), &["--format", "json"]);
         assert_eq!(code, Some(0), "{said}");
         let values = objects(out.as_bytes());
         for n in 0..keys {
-            assert_eq!(values[n as usize]["value"], format!("value {n}"), "after {reports} reports");
+            assert_eq!(
+                values[n as usize]["value"],
+                format!("value {n}"),
+                "after {reports} reports"
+            );
         }
         fs::remove_dir_all(folder.path().join("d")).expect("the directory");
     }
@@ -260,9 +311,15 @@ fn wiped_node_needs_recover_flag() {
     let (code, _, said) = on_directory(folder.path(), "get a", &[]);
     assert_eq!(code, Some(1));
     assert!(said.starts_with("KV-E102 ") && said.contains("node2"), "{said}");
-    let (code, out, said) = on_directory(folder.path(), "get a -q; keys node2; check", &["--recover", "prefix"]);
+    let (code, out, said) =
+        on_directory(folder.path(), "get a -q; keys node2; check", &["--recover", "prefix"]);
     assert_eq!(code, Some(0), "{out}{said}");
-    assert!(said.contains("note: node2 may have lost data, so it was restored from the other replicas\n"), "{said}");
+    assert!(
+        said.contains(
+            "note: node2 may have lost data, so it was restored from the other replicas\n"
+        ),
+        "{said}"
+    );
     assert!(out.starts_with("1\na\nb\nc\n"), "{out}");
     // Two of three: what only they had acknowledged is gone, and that is said.
     wipe("node1");
@@ -283,21 +340,27 @@ fn backup_log_does_not_resurrect_key() {
     let (_, out, said) = on_directory(folder.path(), "del a; put c 3; run 1s; repair", &[]);
     assert!(out.contains("purged 1 tombstone"), "{out}{said}");
     fs::write(&log, backup).expect("the backup");
-    // Without its marks the directory cannot tell that the log is old. The floors must protect the delete then.
+    // Without its marks the directory cannot tell that the log is old. The floors must protect the
+    // delete then.
     let data = log.ancestors().nth(2).expect("the data directory");
     fs::remove_file(data.join("_MARKS")).expect("the marks");
 
-    let look = "check; get a --via node2 --consistency quorum; explain get a --via node2 --consistency quorum";
+    let look = "check; get a --via node2 --consistency quorum; \
+                explain get a --via node2 --consistency quorum";
     let (code, out, said) = on_directory(folder.path(), look, &[]);
     assert_eq!(code, Some(0), "{out}{said}");
-    assert!(out.contains("(nil): node2 has a value, but another replica knows that it was deleted"), "{out}");
+    assert!(
+        out.contains("(nil): node2 has a value, but another replica knows that it was deleted"),
+        "{out}"
+    );
     let (code, out, said) = on_directory(folder.path(), "repair; repair; metrics; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
     assert!(out.starts_with("repaired 1 version\n"), "{out}");
     assert!(out.contains("dropped 1 value that the other replicas had deleted\n"), "{out}");
     assert!(out.contains("nothing to repair: the replicas are equal\n"), "{out}");
     assert!(out.contains("dropped 1 value that other replicas had deleted\n"), "{out}");
-    let (_, out, _) = on_directory(folder.path(), "get a --via node2 --consistency one -q; repair", &[]);
+    let (_, out, _) =
+        on_directory(folder.path(), "get a --via node2 --consistency one -q; repair", &[]);
     assert!(out.starts_with("(nil)\nnothing to repair: the replicas are equal\n"), "{out}");
 }
 
@@ -322,8 +385,11 @@ fn undo_persists_and_stops_at_session_start() {
     let folder = temporary();
     assert_eq!(on_directory(folder.path(), "put a old; put a mistake; back", &[]).0, Some(0));
     for travel in ["back; back", "undo 2", "back 2; redo 1; back"] {
-        let (code, _, said) =
-            on_directory(folder.path(), &format!("put a new; removenode node3; {travel}; check"), &[]);
+        let (code, _, said) = on_directory(
+            folder.path(),
+            &format!("put a new; removenode node3; {travel}; check"),
+            &[],
+        );
         assert_eq!(code, Some(0), "{said}");
         let (_, out, said) = on_directory(folder.path(), "back; get a -q --consistency three", &[]);
         assert_eq!(out, "old\n", "{said}");
@@ -335,8 +401,15 @@ fn undo_persists_and_stops_at_session_start() {
 #[test]
 fn undo_cannot_replay_piped_load() {
     let (folder, commands) = (temporary(), "load /dev/stdin; put b 2; back; count");
-    let output = kvsim(folder.path()).args(["-c", commands]).write_stdin("a\t1\n").output().expect("the program");
-    assert!(text(&output.stdout).ends_with("2 keys\n") && text(&output.stderr).contains("KV-E142"), "{output:?}");
+    let output = kvsim(folder.path())
+        .args(["-c", commands])
+        .write_stdin("a\t1\n")
+        .output()
+        .expect("the program");
+    assert!(
+        text(&output.stdout).ends_with("2 keys\n") && text(&output.stderr).contains("KV-E142"),
+        "{output:?}"
+    );
 }
 
 /// A real disk that is full. Only root may mount one.
@@ -350,7 +423,10 @@ fn full_disk_opens_read_only() {
         }
     }
     let small = Mounted(temporary());
-    let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"]).arg(small.0.path()).output();
+    let mount = Command::new("mount")
+        .args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"])
+        .arg(small.0.path())
+        .output();
     if !mount.is_ok_and(|mounted| mounted.status.success()) {
         println!("skipped: a small disk cannot be mounted here");
         return;
@@ -369,7 +445,9 @@ fn full_disk_opens_read_only() {
     let (code, out, said) = on_directory(folder, "put a 2; get a -q", &[]);
     assert_eq!((code, out.as_str()), (Some(1), "1\n"), "{said}");
     assert!(said.contains("KV-E120 line 1: the disk is full"), "{said}");
-    let logs = |files: &[(PathBuf, Vec<u8>)]| files.iter().filter(|(path, _)| path.extension().is_some()).count();
+    let logs = |files: &[(PathBuf, Vec<u8>)]| {
+        files.iter().filter(|(path, _)| path.extension().is_some()).count()
+    };
     assert_eq!(logs(&image(&folder.join("d"))), logs(&before), "no file is begun");
 
     fs::remove_file(folder.join("filler")).expect("room");
@@ -386,7 +464,9 @@ fn undo_on_full_disk_loses_nothing() {
     let folder = temporary();
     let lines: String = (0..240).map(|key| format!("{key}\t{}\n", "x".repeat(1_000))).collect();
     fs::write(folder.path().join("in.tsv"), lines).expect("a file");
-    let run = |commands| kvsim(folder.path()).args(["-c", commands, "--data-dir"]).arg(small.directory()).output();
+    let run = |commands| {
+        kvsim(folder.path()).args(["-c", commands, "--data-dir"]).arg(small.directory()).output()
+    };
     let output = run("load in.tsv; advance 1s; goto 180ms; put a 1; back").expect("the program");
     assert_eq!(text(&output.stderr).matches("KV-E142").count(), 2, "{output:?}");
     assert_eq!(text(&run("count").expect("the program").stdout), "241 keys\n");
@@ -413,40 +493,60 @@ fn node_of_another_cluster_is_refused() {
 #[test]
 fn node_of_a_diverged_copy_is_refused() {
     let clear = "clear --data --yes";
-    // A newer ring, another ring of the same epoch, a longer log, and a node that only the copy has.
+    // A newer ring, another ring of the same epoch, a longer log, and a node that only the copy
+    // has.
     for (here, there, node) in [
         ("put b 2", clear, "node2"),
-        ("clear --data --yes; put a 1; put b 2; put c 3", "advance 5s; clear --data --yes", "node2"),
+        (
+            "clear --data --yes; put a 1; put b 2; put c 3",
+            "advance 5s; clear --data --yes",
+            "node2",
+        ),
         ("count", "put a 2; put a 3; put a 4; del a; run 1s; repair", "node1"),
         ("count", "addnode x; clear --data --yes", "x"),
     ] {
         let (mine, copy) = (temporary(), temporary());
         on_directory(mine.path(), "put a 1", &[]);
         assert!(
-            Command::new("cp").arg("-r").arg(mine.path().join("d")).arg(copy.path()).status().expect("cp").success()
+            Command::new("cp")
+                .arg("-r")
+                .arg(mine.path().join("d"))
+                .arg(copy.path())
+                .status()
+                .expect("cp")
+                .success()
         );
         on_directory(mine.path(), here, &[]);
         on_directory(copy.path(), there, &[]);
         let place = mine.path().join("d").join(node);
         let _ = fs::remove_dir_all(&place);
         fs::rename(copy.path().join("d").join(node), &place).expect("a move");
-        let files = || image(mine.path()).into_iter().filter(|(path, _)| !path.ends_with("LOCK")).collect::<Vec<_>>();
+        let files = || {
+            image(mine.path())
+                .into_iter()
+                .filter(|(path, _)| !path.ends_with("LOCK"))
+                .collect::<Vec<_>>()
+        };
         let before = files();
         for flags in [&[][..], &["--recover", "prefix"]] {
             let (code, _, said) = on_directory(mine.path(), "count", flags);
-            assert!(code == Some(1) && said.starts_with(&format!("KV-E105 the log of {node} ")), "{there}: {said}");
+            assert!(
+                code == Some(1) && said.starts_with(&format!("KV-E105 the log of {node} ")),
+                "{there}: {said}"
+            );
         }
         assert!(files() == before, "{there}: nothing was changed");
         fs::remove_dir_all(&place).expect("the hint");
-        let (_, out, said) = on_directory(mine.path(), "get a -q --consistency three", &["--recover", "prefix"]);
+        let (_, out, said) =
+            on_directory(mine.path(), "get a -q --consistency three", &["--recover", "prefix"]);
         assert_eq!(out, "1\n", "{there}: {said}");
     }
 }
 
 #[test]
 fn random_cluster_id_does_not_affect_output() {
-    let commands =
-        "put a 1; kill node2 --power-loss; restart node2; addnode x; nodes; members --as x; put b 2; back; clock";
+    let commands = "put a 1; kill node2 --power-loss; restart node2; addnode x; nodes; \
+                    members --as x; put b 2; back; clock";
     let (code, out, said) = on_directory(temporary().path(), commands, &[]);
     assert_eq!(code, Some(0), "{said}");
     assert_eq!(out, text(&crate::cli::run(commands, &[]).stdout));
@@ -463,7 +563,10 @@ fn recovery_moves_a_leftover_aside() {
     fs::write(&log, &bytes).expect("a backup");
     let (code, _, said) = on_directory(folder.path(), "put b 2; back; check", &[]);
     assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("note: the directory node3 belongs to no member, and was moved to d"), "{said}");
+    assert!(
+        said.contains("note: the directory node3 belongs to no member, and was moved to d"),
+        "{said}"
+    );
     assert_eq!(fs::read(log_of(folder.path(), "_ASIDE.node3.1")).expect("the log"), bytes);
     assert!(!folder.path().join("d/_ASIDE.node3.2").exists(), "back makes no second copy");
     let (code, _, said) = on_directory(folder.path(), "addnode node3; check", &[]);
@@ -483,7 +586,10 @@ fn directory_marked_as_removed_is_moved_aside() {
     let read = "get a -q --via node2 --consistency one";
     let (code, out, said) = on_directory(folder.path(), read, &["--recover", "prefix"]);
     assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
-    assert!(said.contains("note: the directory node2 is marked as removed, and was moved to d"), "{said}");
+    assert!(
+        said.contains("note: the directory node2 is marked as removed, and was moved to d"),
+        "{said}"
+    );
     assert_eq!(fs::read(log_of(folder.path(), "_ASIDE.node2.1")).expect("the log"), bytes);
     assert!(folder.path().join("d/_ASIDE.other.1/mine").exists());
 }
@@ -496,7 +602,8 @@ fn os_metadata_files_are_ignored() {
     for name in [".DS_Store", "._FORMAT", "desktop.ini", "node1/.DS_Store", "node3/Thumbs.db"] {
         fs::write(folder.path().join("d").join(name), "x").expect("a file");
     }
-    let (code, out, said) = on_directory(folder.path(), "get a -q; put b 2; back; removenode node3; check", &[]);
+    let (code, out, said) =
+        on_directory(folder.path(), "get a -q; put b 2; back; removenode node3; check", &[]);
     assert!(code == Some(0) && out.starts_with("1\n"), "{out}{said}");
     assert!(folder.path().join("d/.DS_Store").exists() && !folder.path().join("d/node3").exists());
 }

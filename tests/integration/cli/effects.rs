@@ -1,4 +1,5 @@
-//! A command finishes what it starts, and so does `exit`. The golden script `direct_effects` has the cases in memory.
+//! A command finishes what it starts, and so does `exit`. The golden script `direct_effects` has
+//! the cases in memory.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +8,11 @@ use crate::cli::{json, kvsim, text};
 
 /// Runs a session in a data directory, and returns both streams.
 fn session(folder: &Path, commands: &str, flags: &[&str]) -> String {
-    let output = kvsim(folder).args(["--data-dir", "d", "-c", commands]).args(flags).output().expect("the program");
+    let output = kvsim(folder)
+        .args(["--data-dir", "d", "-c", commands])
+        .args(flags)
+        .output()
+        .expect("the program");
     text(&output.stdout) + &text(&output.stderr)
 }
 
@@ -31,14 +36,27 @@ fn duration(before: &str, command: &str) -> u64 {
 
 #[test]
 fn put_waits_for_no_faulty_replica_and_no_other_client() {
-    for before in ["slow node3 100x", "disk node3 slow", "pause node3", "kill node3", "partition node3", "clients 50"] {
+    for before in [
+        "slow node3 100x",
+        "disk node3 slow",
+        "pause node3",
+        "kill node3",
+        "partition node3",
+        "clients 50",
+    ] {
         assert!(duration(before, "put apple red") < 4_000, "{before}");
     }
 }
 
 #[test]
 fn faults_and_inspection_take_no_time() {
-    assert_eq!(duration("clients 5; drop 100%; advance 5s", "drop 0%; kill node1; show; stats; leader; check"), 0);
+    assert_eq!(
+        duration(
+            "clients 5; drop 100%; advance 5s",
+            "drop 0%; kill node1; show; stats; leader; check"
+        ),
+        0
+    );
 }
 
 #[test]
@@ -49,7 +67,10 @@ fn wait_for_gossip_is_bounded() {
 #[test]
 fn exit_delivers_writes_and_hints() {
     for commands in ["slow node3 100x; put apple red", "kill node3; put apple red; restart node3"] {
-        assert_sessions(&[], [(commands, &["3 logs synced"]), ("show", &["1 key, stored as 3 copies"])]);
+        assert_sessions(
+            &[],
+            [(commands, &["3 logs synced"]), ("show", &["1 key, stored as 3 copies"])],
+        );
     }
 }
 
@@ -64,33 +85,49 @@ fn exit_ends_clients_and_transactions_and_leaves_killed_nodes() {
 fn exit_finishes_a_join() {
     let folder = tempfile::tempdir().expect("a folder");
     let said = session(folder.path(), "fill 20; goto 1s; addnode node4; goto 1005ms", &[]);
-    assert!(said.split_once("node4 joins").is_some_and(|(_, later)| later.contains("Node added")), "{said}");
+    assert!(
+        said.split_once("node4 joins").is_some_and(|(_, later)| later.contains("Node added")),
+        "{said}"
+    );
 }
 
 #[test]
 fn exit_compacts() {
     let folder = tempfile::tempdir().expect("a folder");
-    fs::write(folder.path().join("docs.tsv"), format!("doc\t{}\n", "x".repeat(500_000)).repeat(8)).expect("a file");
+    fs::write(folder.path().join("docs.tsv"), format!("doc\t{}\n", "x".repeat(500_000)).repeat(8))
+        .expect("a file");
     for _ in 0..5 {
         session(folder.path(), "load docs.tsv", &["--nodes", "1"]);
     }
     let files = fs::read_dir(folder.path().join("d/node1")).expect("a log");
-    let bytes: u64 = files.map(|file| file.and_then(|file| file.metadata()).expect("a file").len()).sum();
+    let bytes: u64 =
+        files.map(|file| file.and_then(|file| file.metadata()).expect("a file").len()).sum();
     assert!((500_000..14_000_000).contains(&bytes), "{bytes}");
 }
 
 #[test]
 fn forced_removal_reports_its_losses_after_reopening() {
-    let commands =
-        "addnode node4; addnode node5; fill 20; kill node2; kill node3 --at reading; removenode node2 --force";
-    let said = ["the unfinished removal of node2 is now complete", "lost with node2: ", "lost to removenode --force"];
-    assert_sessions(&["--replicas", "1"], [(commands, &["node2 leaves; the next start"]), ("check", &said)]);
+    let commands = "addnode node4; addnode node5; fill 20; kill node2; kill node3 --at reading; \
+                    removenode node2 --force";
+    let said = [
+        "the unfinished removal of node2 is now complete",
+        "lost with node2: ",
+        "lost to removenode --force",
+    ];
+    assert_sessions(
+        &["--replicas", "1"],
+        [(commands, &["node2 leaves; the next start"]), ("check", &said)],
+    );
 }
 
 #[test]
 fn removal_that_was_only_proposed_is_reported_after_reopening() {
-    let commands = "addnode node4; fill 20; kill node2; advance 5s; partition node3; removenode node2 --force";
-    assert_sessions(&["--replicas", "1"], [(commands, &["unfinished at 5 %"]), ("count", &["lost with node2: "])]);
+    let commands =
+        "addnode node4; fill 20; kill node2; advance 5s; partition node3; removenode node2 --force";
+    assert_sessions(
+        &["--replicas", "1"],
+        [(commands, &["unfinished at 5 %"]), ("count", &["lost with node2: "])],
+    );
 }
 
 #[test]
@@ -103,14 +140,18 @@ fn goto_stops_in_the_wait_of_a_restart() {
 fn healed_skew_does_not_move_the_next_session() {
     let commands = "put session alive --ttl 30m; skew node3 +1h; put other old --via node3; heal";
     let later = "put other new; mget session other; check";
-    assert_sessions(&[], [(commands, &["in the future"]), (later, &["session = alive\nother = new", " hold"])]);
+    assert_sessions(
+        &[],
+        [(commands, &["in the future"]), (later, &["session = alive\nother = new", " hold"])],
+    );
 }
 
 #[test]
 fn clients_name_the_write_backs_of_a_hot_key() {
     let says = |keys| {
         let commands = format!(
-            "clients --rate 150 --mix 90/10 --keys {keys} --for 10s; pause node2; advance 2s; heal; advance 10s"
+            "clients --rate 150 --mix 90/10 --keys {keys} --for 10s; pause node2; advance 2s; \
+             heal; advance 10s"
         );
         text(&crate::cli::run(&commands, &["--capacity", "200"]).stdout).contains("write-backs")
     };

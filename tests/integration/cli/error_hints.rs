@@ -1,6 +1,8 @@
-//! Checks that error hints work. Each test provokes an error, checks its hint, follows the hint, and expects success.
+//! Checks that error hints work. Each test provokes an error, checks its hint, follows the hint,
+//! and expects success.
 //!
-//! A trial is named after its code, as `e133_..` for KV-E133. A code without a trial fails `every_code_has_a_trial`.
+//! A trial is named after its code, as `e133_..` for KV-E133. A code without a trial fails
+//! `every_code_has_a_trial`.
 
 #![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -17,7 +19,8 @@ use crate::cli::{run, text};
 #[test]
 fn every_code_has_a_trial() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let (codes, trials) = (numbers_after("KV-E", &root.join("src")), numbers_after("fn e", &root.join("tests")));
+    let (codes, trials) =
+        (numbers_after("KV-E", &root.join("src")), numbers_after("fn e", &root.join("tests")));
     assert!(codes.contains("133"), "{codes:?}");
     assert_eq!(codes, trials);
 }
@@ -25,26 +28,43 @@ fn every_code_has_a_trial() {
 /// Returns the numbers of three digits that follow `prefix` in the Rust files below `path`.
 fn numbers_after(prefix: &str, path: &Path) -> BTreeSet<String> {
     if path.is_dir() {
-        return fs::read_dir(path).unwrap().flat_map(|entry| numbers_after(prefix, &entry.unwrap().path())).collect();
+        return fs::read_dir(path)
+            .unwrap()
+            .flat_map(|entry| numbers_after(prefix, &entry.unwrap().path()))
+            .collect();
     }
     let is_rust = path.extension().is_some_and(|extension| extension == "rs");
     let source = if is_rust { fs::read_to_string(path).unwrap() } else { String::new() };
     let numbers = source.split(prefix).skip(1).filter_map(|rest| rest.get(..3));
-    numbers.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit())).map(str::to_owned).collect()
+    numbers
+        .filter(|number| number.bytes().all(|byte| byte.is_ascii_digit()))
+        .map(str::to_owned)
+        .collect()
 }
 
-/// Checks that `stderr` has exactly one error, with this `code`, and that its hint contains `advice`.
+/// Checks that `stderr` has exactly one error, with this `code`, and that its hint contains
+/// `advice`.
 #[track_caller]
 fn assert_advises(stderr: &str, code: &str, advice: &str) {
     let errors: Vec<&str> = stderr.lines().filter(|line| line.starts_with("KV-E")).collect();
     assert!(matches!(errors[..], [only] if only.starts_with(code)), "{stderr}");
-    assert!(stderr.lines().any(|line| line.starts_with("hint: ") && line.contains(advice)), "{stderr}");
+    assert!(
+        stderr.lines().any(|line| line.starts_with("hint: ") && line.contains(advice)),
+        "{stderr}"
+    );
 }
 
-/// Returns the text of a FORMAT file as junk, empty, cut within its first line, cut later, and edited.
+/// Returns the text of a FORMAT file as junk, empty, cut within its first line, cut later, and
+/// edited.
 fn damaged_formats(intact: &str) -> [String; 5] {
     let cut = |len: usize| intact[..len].to_owned();
-    ["junk\n".to_owned(), String::new(), cut(5), cut(intact.len() / 2), intact.replace("copies: 3", "copies: 2")]
+    [
+        "junk\n".to_owned(),
+        String::new(),
+        cut(5),
+        cut(intact.len() / 2),
+        intact.replace("copies: 3", "copies: 2"),
+    ]
 }
 
 /// Runs a session whose last command fails, and then the commands `next`, none of which may fail.
@@ -54,7 +74,8 @@ fn advised(failing: &str, code: &str, advice: &str, next: &str) {
     assert_advises(&text(&run(failing, &[]).stderr), code, advice);
 }
 
-/// Like [`advised`], for a hint that names `commands`. After them the last command of `failing` succeeds.
+/// Like [`advised`], for a hint that names `commands`. After them the last command of `failing`
+/// succeeds.
 #[track_caller]
 fn retried(failing: &str, code: &str, commands: &str) {
     let last = failing.rsplit("; ").next().unwrap();
@@ -79,7 +100,11 @@ fn e130_valid_key_is_accepted() {
 
 #[test]
 fn e131_higher_limit_admits_value() {
-    assert_advises(&text(&run("put a 123", &["--max-value", "2"]).stderr), "KV-E131", "raise --max-value");
+    assert_advises(
+        &text(&run("put a 123", &["--max-value", "2"]).stderr),
+        "KV-E131",
+        "raise --max-value",
+    );
     assert!(run("put a 123", &["--max-value", "3"]).status.success());
 }
 
@@ -100,15 +125,27 @@ fn e133_suggested_node_exists() {
 
 #[test]
 fn e139_condition_on_present_value_holds() {
-    advised("put a 1; put a 3 --if 2", "KV-E139", "a condition on the current value", "put a 3 --if 1");
+    advised(
+        "put a 1; put a 3 --if 2",
+        "KV-E139",
+        "a condition on the current value",
+        "put a 3 --if 1",
+    );
 }
 
 #[test]
 fn e141_spoiled_transaction_is_begun_again() {
-    let output = run("begin; put a 1; incr; put b 1; abort; begin; put b 1; incr; commit; begin; put b 1; commit", &[]);
+    let output = run(
+        "begin; put a 1; incr; put b 1; abort; begin; put b 1; incr; commit; begin; put b 1; \
+         commit",
+        &[],
+    );
     let stderr = text(&output.stderr);
     assert!(stderr.contains("failed (KV-E401)\nhint: abort, then begin again\n"), "{stderr}");
-    assert!(stderr.contains("nothing was changed\nhint: begin again, and repeat all its steps\n"), "{stderr}");
+    assert!(
+        stderr.contains("nothing was changed\nhint: begin again, and repeat all its steps\n"),
+        "{stderr}"
+    );
     assert!(text(&output.stdout).contains("[t3] COMMIT"));
 }
 
@@ -119,12 +156,19 @@ fn e202_commit_is_never_to_be_begun_again() {
     for next in ["commit", "abort", "abort t1", "switch t1"] {
         let stderr = text(&run(&format!("{unknown}; {next}"), &[]).stderr);
         let last_hint = stderr.lines().rfind(|line| line.starts_with("hint:"));
-        assert_eq!(last_hint, Some("hint: do not begin again: repeat it with commit t1"), "{stderr}");
+        assert_eq!(
+            last_hint,
+            Some("hint: do not begin again: repeat it with commit t1"),
+            "{stderr}"
+        );
     }
 
     let folder = tempfile::tempdir().unwrap();
     let stderr = text(&run(unknown, &["--data-dir", folder.path().to_str().unwrap()]).stderr);
-    assert!(stderr.contains("note: t1 may or may not have committed, and another session cannot"), "{stderr}");
+    assert!(
+        stderr.contains("note: t1 may or may not have committed, and another session cannot"),
+        "{stderr}"
+    );
 }
 
 #[test]
@@ -137,23 +181,46 @@ fn e201_update_needs_its_majority_back() {
 fn e202_increment_is_settled_by_a_get() {
     for incr in ["incr", "explain incr"] {
         let output = run(&format!("latency const:300; {incr} a --via node1"), &[]);
-        assert_advises(&text(&[output.stdout, output.stderr].concat()), "KV-E202", "resolve it by a get");
+        assert_advises(
+            &text(&[output.stdout, output.stderr].concat()),
+            "KV-E202",
+            "resolve it by a get",
+        );
     }
 }
 
-/// The coordinator is paused, and then a majority is. The first repeat fails, and must not claim that t1 is aborted.
+/// The coordinator is paused, and then a majority is. The first repeat fails, and must not claim
+/// that t1 is aborted.
 #[test]
 fn e202_commit_can_be_repeated() {
     let failing = "put a 1; begin; incr a; pause node1; commit --via node1";
-    advised(failing, "KV-E202", "repeat it with commit t1, which cannot apply it twice", "heal; commit t1");
-    advised("begin; put a 1; pause node1; commit --via node1", "KV-E202", "a second time", "heal; commit t1");
+    advised(
+        failing,
+        "KV-E202",
+        "repeat it with commit t1, which cannot apply it twice",
+        "heal; commit t1",
+    );
+    advised(
+        "begin; put a 1; pause node1; commit --via node1",
+        "KV-E202",
+        "a second time",
+        "heal; commit t1",
+    );
 
-    let output =
-        run(&format!("{failing}\npause node2; commit t1 --via node3\nheal; commit t1; commit t1; get a -q"), &[]);
+    let output = run(
+        &format!(
+            "{failing}\npause node2; commit t1 --via node3\nheal; commit t1; commit t1; get a -q"
+        ),
+        &[],
+    );
     let stderr = text(&output.stderr);
-    assert!(stderr.contains("t1 may have committed already, and its repeat has failed: no quorum"), "{stderr}");
     assert!(
-        !stderr.contains("nothing was changed") && stderr.contains("no open transaction is called 't1'"),
+        stderr.contains("t1 may have committed already, and its repeat has failed: no quorum"),
+        "{stderr}"
+    );
+    assert!(
+        !stderr.contains("nothing was changed")
+            && stderr.contains("no open transaction is called 't1'"),
         "{stderr}"
     );
     assert!(text(&output.stdout).ends_with("\n2\n"), "{}", text(&output.stdout));
@@ -166,7 +233,11 @@ fn e134_another_name_is_free() {
 
 #[test]
 fn e135_first_node_serves() {
-    retried("removenode node1; removenode node2; removenode node3; put a 1", "KV-E135", "addnode node1");
+    retried(
+        "removenode node1; removenode node2; removenode node3; put a 1",
+        "KV-E135",
+        "addnode node1",
+    );
 }
 
 #[test]
@@ -192,7 +263,11 @@ fn e136_resumed_node_shows_its_view() {
 #[test]
 fn e136_aborted_change_succeeds_later() {
     retried("addnode node4; put a 1; kill node3; removenode node4", "KV-E136", "restart node3");
-    retried("addnode node4; put a 1; partition node3 | node1,node2,node4; removenode node4", "KV-E136", "heal");
+    retried(
+        "addnode node4; put a 1; partition node3 | node1,node2,node4; removenode node4",
+        "KV-E136",
+        "heal",
+    );
     retried("pause node3; removenode node3", "KV-E136", "heal");
     let full_disk = "addnode node4; put a 1; put b 1; disk node3 full; removenode node4";
     retried(full_disk, "KV-E136", "heal; restart node3; advance 10s");
@@ -202,10 +277,14 @@ fn e136_aborted_change_succeeds_later() {
 fn e136_hint_ends_slowness_anywhere() {
     for (faults, command) in [
         ("slow node4 1000x; kill node1 --power-loss; restart node1", "addnode zz"),
-        ("slow node3 10000x; disk node3 slow; put a 1 --via node1; advance 20s; heal", "removenode node3"),
+        (
+            "slow node3 10000x; disk node3 slow; put a 1 --via node1; advance 20s; heal",
+            "removenode node3",
+        ),
         ("slow node1 10000x", "clear --data --yes"),
     ] {
-        let stderr = |script: String| text(&run(&script, &["--nodes", "4", "--vnodes", "8"]).stderr);
+        let stderr =
+            |script: String| text(&run(&script, &["--nodes", "4", "--vnodes", "8"]).stderr);
         let failed = stderr(format!("{faults}\n{command}"));
         let (_, hint) = failed.trim_end().rsplit_once("(at the prompt: ").expect(&failed);
         let hint = hint.strip_suffix(')').expect(&failed);
@@ -215,7 +294,8 @@ fn e136_hint_ends_slowness_anywhere() {
 
 #[test]
 fn e136_restart_unblocks_recovery() {
-    let failing = "put a 1; kill node2 --power-loss; kill node3; advance 10s; restart node2; advance 5s; addnode node4";
+    let failing = "put a 1; kill node2 --power-loss; kill node3; advance 10s; restart node2; \
+                   advance 5s; addnode node4";
     assert!(text(&run(failing, &[]).stderr).contains("'node2' has lost data"));
     retried(failing, "KV-E136", "restart node3");
 }
@@ -237,7 +317,10 @@ fn e137_smaller_number_avoids_overflow() {
     store.add_server("a").unwrap();
     store.set("visits", i64::MAX.to_string()).unwrap();
     let error = store.increment("visits", 1).unwrap_err().to_string();
-    assert!(error.starts_with("KV-E137") && error.contains("; set it to another number"), "{error}");
+    assert!(
+        error.starts_with("KV-E137") && error.contains("; set it to another number"),
+        "{error}"
+    );
     store.set("visits", "1").unwrap();
     assert_eq!(store.increment("visits", 1).unwrap(), 2);
 }
@@ -246,7 +329,12 @@ fn e137_smaller_number_avoids_overflow() {
 fn e201_lower_level_or_restart_succeeds() {
     let failing = "kill node1; kill node2; advance 10s; put a 1";
     advised(failing, "KV-E201", "--consistency 1", "put a 1 --consistency 1");
-    advised("consistency 7; put a 1", "KV-E201", "so lower the consistency level", "put a 1 --consistency 3");
+    advised(
+        "consistency 7; put a 1",
+        "KV-E201",
+        "so lower the consistency level",
+        "put a 1 --consistency 3",
+    );
     retried(failing, "KV-E201", "restart node2; restart node1");
 }
 
@@ -255,9 +343,15 @@ const COMMIT: &str = "begin; mput a 1 b 1; commit";
 #[test]
 fn e201_partitioned_commit_succeeds_via_another_node() {
     for wait in ["1ms", "10s"] {
-        let failing = format!("partition node1 | node2,node3; advance {wait}; {COMMIT} --via node1");
+        let failing =
+            format!("partition node1 | node2,node3; advance {wait}; {COMMIT} --via node1");
         advised(&failing, "KV-E201", "(--via NODE)", &format!("{COMMIT} --via node2"));
-        advised(&failing, "KV-E201", "heal network", &format!("heal network; {COMMIT} --via node1"));
+        advised(
+            &failing,
+            "KV-E201",
+            "heal network",
+            &format!("heal network; {COMMIT} --via node1"),
+        );
     }
 }
 
@@ -278,8 +372,8 @@ fn e202_paused_nodes_are_to_be_resumed() {
 }
 
 /// All three nodes have lost power, and node1 is back.
-const AFTER_POWER_LOSS: &str = "put a 1 --consistency all; advance 1s; kill node1 --power-loss; kill node2 --power-loss; \
-                                kill node3 --power-loss; restart node1";
+const AFTER_POWER_LOSS: &str = "put a 1 --consistency all; advance 1s; kill node1 --power-loss; \
+                                kill node2 --power-loss; kill node3 --power-loss; restart node1";
 
 #[test]
 fn e201_recovering_replicas_name_awaited_node() {
@@ -288,11 +382,19 @@ fn e201_recovering_replicas_name_awaited_node() {
         retried(&format!("{two_up}; {request}"), "KV-E201", "restart node3");
     }
     let removal = "removenode node3 --force";
-    advised(&format!("{two_up}; get a"), "KV-E201", removal, &format!("{removal}; advance 10s; get a"));
+    advised(
+        &format!("{two_up}; get a"),
+        "KV-E201",
+        removal,
+        &format!("{removal}; advance 10s; get a"),
+    );
     retried(&format!("{two_up}; {removal}; get a"), "KV-E201", "advance 10s");
     let commit = format!("{two_up}; begin; put a 2; put b 2; commit");
     advised(&commit, "KV-E201", "restart node3", "restart node3; begin; put a 2; put b 2; commit");
-    assert!(text(&run(&format!("{two_up}; members"), &[]).stdout).contains("node2 is running, but recovering"));
+    assert!(
+        text(&run(&format!("{two_up}; members"), &[]).stdout)
+            .contains("node2 is running, but recovering")
+    );
 }
 
 /// The only replica that is up would refuse a read at a lower level too.
@@ -309,7 +411,12 @@ fn e201_lone_recovering_replica_names_the_others() {
 #[test]
 fn e202_put_can_be_written_again() {
     let again = "restart node2; put a 1 --consistency all";
-    advised("kill node2; put a 1 --consistency all", "KV-E202", "restart node2), then write it again", again);
+    advised(
+        "kill node2; put a 1 --consistency all",
+        "KV-E202",
+        "restart node2), then write it again",
+        again,
+    );
     advised(
         "kill node2; get a --consistency all",
         "KV-E202",
@@ -323,16 +430,28 @@ fn note_names_the_end_of_a_slow_commit() {
     let slow = "disk node1 slow; slow node1 1000x; put a 1; advance 2s";
     for cure in ["heal", "heal disk; slow node1 1x", "slow node1 1x; disk node1 ok"] {
         let stdout = text(&run(&format!("{slow}; {cure}"), &["--sync", "always"]).stdout);
-        let note = stdout.lines().last().unwrap().strip_prefix("note: node1 is still in a slow disk write: ");
+        let note = stdout
+            .lines()
+            .last()
+            .unwrap()
+            .strip_prefix("note: node1 is still in a slow disk write: ");
         let advance = note.and_then(|note| note.strip_suffix(" finishes it")).expect(&stdout);
-        let cured = run(&format!("{slow}; {cure}; {advance}; put a 2 --consistency all"), &["--sync", "always"]);
+        let cured = run(
+            &format!("{slow}; {cure}; {advance}; put a 2 --consistency all"),
+            &["--sync", "always"],
+        );
         assert!(cured.status.success(), "{}", text(&cured.stderr));
     }
 }
 
 #[test]
 fn e203_advance_finishes_running_clients() {
-    advised("clients 2 --for 1s; clients 2 --for 1s", "KV-E203", "advance until", "advance 3s; clients 2 --for 1s");
+    advised(
+        "clients 2 --for 1s; clients 2 --for 1s",
+        "KV-E203",
+        "advance until",
+        "advance 3s; clients 2 --for 1s",
+    );
 }
 
 #[test]
@@ -352,7 +471,8 @@ fn e301_change_without_a_leader_names_the_fault() {
 
 #[test]
 fn e301_restart_and_heal_unblock_change() {
-    let failing = "addnode node4; addnode node5; kill node3 --at reading; partition node1 -> node4; addnode node6";
+    let failing = "addnode node4; addnode node5; kill node3 --at reading; \
+                   partition node1 -> node4; addnode node6";
     advised(
         failing,
         "KV-E301",
@@ -373,13 +493,19 @@ fn e301_forced_removal_unblocks_change() {
     advised(BLOCKED_CHANGE, "KV-E301", advice, &format!("{advice}; addnode node5; check"));
 }
 
-/// No command pauses a node during a change. So the test blocks the change first, and then pauses the node.
+/// No command pauses a node during a change. So the test blocks the change first, and then pauses
+/// the node.
 #[test]
 fn e301_resumed_node_unblocks_change() {
     let failing = format!("{BLOCKED_CHANGE}; pause node1; restart node2; addnode node5");
-    let stderr = text(&run(&format!("{failing}\nresume node1; advance 10s; addnode node5"), &[]).stderr);
+    let stderr =
+        text(&run(&format!("{failing}\nresume node1; advance 10s; addnode node5"), &[]).stderr);
     let (_, after_first) = stderr.split_once("removenode node2 --force\n").unwrap();
-    assert_advises(after_first, "KV-E301", "resume the node to continue (at the prompt: resume node1)");
+    assert_advises(
+        after_first,
+        "KV-E301",
+        "resume the node to continue (at the prompt: resume node1)",
+    );
     assert!(after_first.starts_with("KV-E301 line 1:"), "{stderr}");
 }
 
@@ -398,9 +524,11 @@ fn e302_addnode_or_delete_allows_removal() {
 
 #[test]
 fn e401_suggested_command_runs() {
-    for (failing, command) in
-        [("pt apple 2", "put apple 2"), ("clear --data", "clear --data --yes"), ("put b 1; back 99", "back 1")]
-    {
+    for (failing, command) in [
+        ("pt apple 2", "put apple 2"),
+        ("clear --data", "clear --data --yes"),
+        ("put b 1; back 99", "back 1"),
+    ] {
         advised(failing, "KV-E401", command, command);
     }
 }

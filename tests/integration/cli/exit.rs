@@ -64,7 +64,11 @@ fn wrong_program_arguments_exit_with_2() {
     ] {
         let output = kvsim(folder.path()).args(arguments.split(' ')).output().expect("the program");
         assert_eq!(output.status.code(), Some(2), "{arguments}");
-        assert_eq!((output.stdout.as_slice(), output.stderr.is_empty()), (&b""[..], false), "{arguments}");
+        assert_eq!(
+            (output.stdout.as_slice(), output.stderr.is_empty()),
+            (&b""[..], false),
+            "{arguments}"
+        );
     }
     assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 0, "nothing was made");
 }
@@ -84,7 +88,10 @@ fn wrong_capacity_flags_name_their_range() {
         ("--capacity 9 --engine kvsim", "--engine does not take --capacity"),
     ] {
         let output = kvsim(temporary().path()).args(arguments.split(' ')).output().unwrap();
-        assert!(output.status.code() == Some(2) && text(&output.stderr).contains(said), "{arguments}: {output:?}");
+        assert!(
+            output.status.code() == Some(2) && text(&output.stderr).contains(said),
+            "{arguments}: {output:?}"
+        );
     }
 }
 
@@ -97,7 +104,8 @@ fn fill_does_not_overload_slow_nodes() {
 
 #[test]
 fn argument_errors_escape_input() {
-    let output = kvsim(temporary().path()).args(["--format", "\x1b[2Jxml"]).output().expect("the program");
+    let output =
+        kvsim(temporary().path()).args(["--format", "\x1b[2Jxml"]).output().expect("the program");
     assert!(!text(&output.stderr).contains('\x1b'));
 }
 
@@ -137,7 +145,10 @@ fn script_continues_after_error_unless_bail() {
 fn piped_output_is_raw() {
     let output = run("put a 1; get a -q; get b -q", &[]);
     assert!(text(&output.stdout).ends_with("\n1\n(nil)\n"), "{}", text(&output.stdout));
-    assert!(text(&output.stderr).starts_with("3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory\n"));
+    assert!(
+        text(&output.stderr)
+            .starts_with("3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory\n")
+    );
     assert!(!text(&output.stdout).contains('\x1b'), "no colour in a pipe");
     let output = run(r#"put a "\x00\xff\x1b"; get a -q"#, &[]);
     assert!(output.stdout.ends_with(b"\n\x00\xff\x1b\n"), "a value in a pipe is itself");
@@ -146,13 +157,21 @@ fn piped_output_is_raw() {
 #[test]
 fn run_reads_file_or_stdin() {
     let folder = temporary();
-    fs::write(folder.path().join("s.kvsim"), "\u{feff}put a 1\r\nget a -q\r\nput \"x\n").expect("a script");
+    fs::write(folder.path().join("s.kvsim"), "\u{feff}put a 1\r\nget a -q\r\nput \"x\n")
+        .expect("a script");
     let output = kvsim(folder.path()).args(["run", "s.kvsim"]).output().expect("the program");
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output.stdout).ends_with("\n1\n"));
-    assert!(text(&output.stderr).contains("\nKV-E401 line 3: a double quote"), "{}", text(&output.stderr));
-    let output =
-        kvsim(folder.path()).args(["run", "-"]).write_stdin("put a 1\nget a -q").output().expect("the program");
+    assert!(
+        text(&output.stderr).contains("\nKV-E401 line 3: a double quote"),
+        "{}",
+        text(&output.stderr)
+    );
+    let output = kvsim(folder.path())
+        .args(["run", "-"])
+        .write_stdin("put a 1\nget a -q")
+        .output()
+        .expect("the program");
     assert_eq!((output.status.code(), text(&output.stdout).ends_with("\n1\n")), (Some(0), true));
     let missing = kvsim(folder.path()).args(["run", "missing"]).output().expect("the program");
     assert_eq!(missing.status.code(), Some(1));
@@ -160,7 +179,11 @@ fn run_reads_file_or_stdin() {
     let directory = kvsim(folder.path()).args(["run", "."]).output().expect("the program");
     assert_eq!(directory.status.code(), Some(1));
     assert!(text(&directory.stderr).contains("\nKV-E402 .: "), "{}", text(&directory.stderr));
-    assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 1, "scripts run in memory");
+    assert_eq!(
+        fs::read_dir(folder.path()).expect("the folder").count(),
+        1,
+        "scripts run in memory"
+    );
 }
 
 #[test]
@@ -172,7 +195,8 @@ fn pipe_is_answered_line_by_line() {
         let mut output = BufReader::new(child.stdout.take().expect("its output")).lines();
         for n in 0..3 {
             writeln!(input, "put a {n}").expect("a line");
-            let answer = parsed(&output.next().expect("an answer before the next line").expect("text"));
+            let answer =
+                parsed(&output.next().expect("an answer before the next line").expect("text"));
             assert_eq!(answer["value"], n.to_string());
         }
         drop(input);
@@ -212,7 +236,10 @@ fn broken_pipe_exits_quietly() {
     let ended = child.wait_with_output().expect("its end");
     assert_eq!(ended.status.code(), Some(0), "{}", text(&ended.stderr));
     assert!(!text(&ended.stderr).contains("panic"));
-    let again = kvsim(folder.path()).args(["-c", "get a -q", "--data-dir", "d"]).output().expect("the program");
+    let again = kvsim(folder.path())
+        .args(["-c", "get a -q", "--data-dir", "d"])
+        .output()
+        .expect("the program");
     assert!(text(&again.stdout).starts_with("1\n"), "what was answered is there");
 }
 
@@ -220,7 +247,11 @@ fn broken_pipe_exits_quietly() {
 fn no_panic_on_arbitrary_bytes() {
     let mut rng = Rng::from_seed(1);
     let bytes: Vec<u8> = (0..200_000).map(|_| rng.next_u64() as u8).collect();
-    let output = kvsim(&std::env::temp_dir()).args(["run", "-"]).write_stdin(bytes).output().expect("the program");
+    let output = kvsim(&std::env::temp_dir())
+        .args(["run", "-"])
+        .write_stdin(bytes)
+        .output()
+        .expect("the program");
     assert_eq!(output.status.code(), Some(1));
     assert!(!text(&output.stderr).contains("panicked"));
 }
@@ -273,21 +304,33 @@ fn bad_input_changes_nothing() {
         let shown = &line[..line.len().min(60)];
         assert_eq!(output.status.code(), Some(1), "{shown}");
         let errors = objects(&output.stderr);
-        assert_eq!((errors.len(), &errors[0]["code"], &errors[0]["line"]), (1, &code.into(), &3.into()), "{shown}");
+        assert_eq!(
+            (errors.len(), &errors[0]["code"], &errors[0]["line"]),
+            (1, &code.into(), &3.into()),
+            "{shown}"
+        );
         let answers = objects(&output.stdout);
         assert_eq!(
             (&answers[1]["keys"], &answers[1]["copies"]),
             (&answers[2]["keys"], &answers[2]["copies"]),
             "{shown}"
         );
-        assert_eq!(answers[1]["nodes"].as_array().map(Vec::len), answers[2]["nodes"].as_array().map(Vec::len));
-        assert_eq!((&answers[3]["value"], &answers[4]["ok"]), (&"1".into(), &true.into()), "{shown}");
+        assert_eq!(
+            answers[1]["nodes"].as_array().map(Vec::len),
+            answers[2]["nodes"].as_array().map(Vec::len)
+        );
+        assert_eq!(
+            (&answers[3]["value"], &answers[4]["ok"]),
+            (&"1".into(), &true.into()),
+            "{shown}"
+        );
     }
 }
 
 #[test]
 fn last_node_with_data_cannot_leave() {
-    let (answers, errors) = json("put a 1; removenode node1; get a; del a; removenode node1; count", &["--nodes", "1"]);
+    let (answers, errors) =
+        json("put a 1; removenode node1; get a; del a; removenode node1; count", &["--nodes", "1"]);
     assert_eq!((errors.len(), &errors[0]["code"]), (1, &"KV-E302".into()));
     assert_eq!(answers[1]["value"], "1");
 }
@@ -305,7 +348,8 @@ fn requests_fail_without_nodes_or_quorum() {
 fn view_of_dead_node_is_rejected() {
     let output = run("kill node2; members --as node2; members; leader", &["--format", "json"]);
     assert_eq!(output.status.code(), Some(1));
-    let codes: Vec<_> = objects(&output.stderr).into_iter().map(|error| error["code"].clone()).collect();
+    let codes: Vec<_> =
+        objects(&output.stderr).into_iter().map(|error| error["code"].clone()).collect();
     assert_eq!(codes, ["KV-E136"]);
     assert_eq!(objects(&output.stdout).len(), 3, "the others are asked");
 }
@@ -313,12 +357,18 @@ fn view_of_dead_node_is_rejected() {
 #[test]
 fn dead_node_rejects_join_and_plain_removal() {
     let (answers, errors) = json(
-        "kill node2; addnode x --via node2; nodes; removenode node2; addnode x --via node1; removenode node2 --force",
+        "kill node2; addnode x --via node2; nodes; removenode node2; addnode x --via node1; \
+         removenode node2 --force",
         &[],
     );
     let told: Vec<(&str, bool)> = errors
         .iter()
-        .map(|error| (error["code"].as_str().expect("a code"), error.to_string().contains("removenode node2 --force")))
+        .map(|error| {
+            (
+                error["code"].as_str().expect("a code"),
+                error.to_string().contains("removenode node2 --force"),
+            )
+        })
         .collect();
     assert_eq!(told, [("KV-E136", false), ("KV-E136", true)]);
     assert_eq!(answers[1]["nodes"].as_array().map(Vec::len), Some(3), "nothing was changed");
@@ -330,7 +380,10 @@ fn dead_node_rejects_join_and_plain_removal() {
 fn dump_and_load_round_trip() {
     let folder = temporary();
     let on = |commands: &str| {
-        let output = kvsim(folder.path()).args(["-c", commands, "--format", "json"]).output().expect("the program");
+        let output = kvsim(folder.path())
+            .args(["-c", commands, "--format", "json"])
+            .output()
+            .expect("the program");
         (output.status.code(), objects(&output.stdout), objects(&output.stderr))
     };
     let (code, answers, _) = on(r#"put a 1; put "b c" " x\ty\r"; put d ""; dump d.tsv"#);
@@ -340,19 +393,29 @@ fn dump_and_load_round_trip() {
     let (_, answers, _) = on(r#"load d.tsv; get "b c"; get d; count"#);
     assert_eq!((&answers[1]["value"], &answers[2]["value"]), (&" x\ty\r".into(), &"".into()));
     let (code, _, errors) = on("put a 2; dump d.tsv");
-    assert_eq!((code, &errors[0]["code"]), (Some(1), &"KV-E402".into()), "a file that is there stays");
+    assert_eq!(
+        (code, &errors[0]["code"]),
+        (Some(1), &"KV-E402".into()),
+        "a file that is there stays"
+    );
     assert_eq!(fs::read(folder.path().join("d.tsv")).expect("the file"), dumped);
 }
 
-/// A spreadsheet on Windows writes a byte order mark and `\r\n`, which `load` strips. The same bytes in a dump are
-/// data, and are kept.
+/// A spreadsheet on Windows writes a byte order mark and `\r\n`, which `load` strips. The same
+/// bytes in a dump are data, and are kept.
 #[test]
 fn load_handles_bom_and_crlf() {
     let folder = tempfile::tempdir().expect("a directory");
-    let on = |commands: &str| text(&kvsim(folder.path()).args(["-c", commands]).output().expect("the program").stdout);
-    fs::write(folder.path().join("excel.tsv"), "\u{feff}apple\tred\r\npear\tgreen\r\n").expect("a file");
+    let on = |commands: &str| {
+        text(&kvsim(folder.path()).args(["-c", commands]).output().expect("the program").stdout)
+    };
+    fs::write(folder.path().join("excel.tsv"), "\u{feff}apple\tred\r\npear\tgreen\r\n")
+        .expect("a file");
     let loaded = on("load excel.tsv; get apple -q; get pear -q; keys");
-    assert!(loaded.contains("Windows formatting") && loaded.contains("\nred\ngreen\napple\npear\n"), "{loaded:?}");
+    assert!(
+        loaded.contains("Windows formatting") && loaded.contains("\nred\ngreen\napple\npear\n"),
+        "{loaded:?}"
+    );
     fs::write(folder.path().join("wide.tsv"), b"\xff\xfea\0\t\0b\0").expect("a file");
     assert_eq!(on("load wide.tsv; count"), "0 keys\n");
     let dumped = on("put \"\u{feff}a\" \"1\\r\"; put b \"2\\r\"; dump odd.tsv");
@@ -364,11 +427,16 @@ fn load_handles_bom_and_crlf() {
 #[test]
 fn script_header_sets_cluster_flags() {
     let folder = tempfile::tempdir().expect("a directory");
-    fs::write(folder.path().join("five"), "# Five nodes.\n# with: --nodes 5\nnodes\n").expect("a file");
+    fs::write(folder.path().join("five"), "# Five nodes.\n# with: --nodes 5\nnodes\n")
+        .expect("a file");
     fs::write(folder.path().join("wrong"), "# with: --data-dir x\nnodes\n").expect("a file");
-    let run = |arguments: &[&str]| kvsim(folder.path()).args(arguments).output().expect("the program");
+    let run =
+        |arguments: &[&str]| kvsim(folder.path()).args(arguments).output().expect("the program");
     assert!(text(&run(&["run", "five"]).stderr).starts_with("5 nodes, "));
-    assert!(text(&run(&["run", "five", "--nodes", "2"]).stderr).starts_with("2 nodes, "), "the command line wins");
+    assert!(
+        text(&run(&["run", "five", "--nodes", "2"]).stderr).starts_with("2 nodes, "),
+        "the command line wins"
+    );
     let refused = run(&["run", "wrong"]);
     assert_eq!(refused.status.code(), Some(2));
     assert!(text(&refused.stderr).contains("does not take --data-dir"), "{refused:?}");
@@ -428,9 +496,13 @@ fn stdout_write_failure_is_reported() {
 #[test]
 fn error_is_printed_once() {
     for arguments in ["lesson 99", "demo 99", "lesson 0 --format json", "run missing.kvsim"] {
-        let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
+        let output =
+            kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
         let said = text(&output.stderr);
-        assert!(said.matches("KV-E").count() == 1 && !output.status.success(), "{arguments}: {said}");
+        assert!(
+            said.matches("KV-E").count() == 1 && !output.status.success(),
+            "{arguments}: {said}"
+        );
     }
 }
 
@@ -447,19 +519,25 @@ fn argument_error_has_message_and_hint() {
         ("--node 5", "'--nodes'"),
         ("--nodes many", "--help lists the arguments"),
     ] {
-        let output =
-            kvsim(env!("CARGO_MANIFEST_DIR").as_ref()).args(arguments.split(' ')).output().expect("the program");
+        let output = kvsim(env!("CARGO_MANIFEST_DIR").as_ref())
+            .args(arguments.split(' '))
+            .output()
+            .expect("the program");
         let said = text(&output.stderr);
         let [what, next] = said.lines().collect::<Vec<_>>()[..] else { panic!("{said}") };
-        assert!(what.starts_with("KV-E401 ") && next.starts_with("hint: ") && next.ends_with(hint), "{said}");
+        assert!(
+            what.starts_with("KV-E401 ") && next.starts_with("hint: ") && next.ends_with(hint),
+            "{said}"
+        );
         assert_eq!(output.status.code(), Some(2));
     }
 }
 
 #[test]
 fn only_failed_writes_say_nothing_changed() {
-    let reads = "get k; exists k; mget k l; explain get k; keys; keys node1; count; where k; nodes; leader; \
-                 members --as node1; plan addnode x; plan removenode node1; latency file:missing; dump .; get";
+    let reads = "get k; exists k; mget k l; explain get k; keys; keys node1; count; where k; \
+                 nodes; leader; members --as node1; plan addnode x; plan removenode node1; \
+                 latency file:missing; dump .; get";
     for (nodes, trouble, write) in [
         ("1", "put k v", "removenode node1"),
         ("3", "put k v; kill node1; kill node2; advance 10s", "put k w"),
@@ -468,17 +546,28 @@ fn only_failed_writes_say_nothing_changed() {
     ] {
         let count = |commands: &str| {
             let script = format!("{trouble}; {commands}");
-            let output =
-                crate::cli::kvsim(&std::env::temp_dir()).args(["--nodes", nodes, "-c", &script]).output().unwrap();
-            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).matches("nothing was changed").count()
+            let output = crate::cli::kvsim(&std::env::temp_dir())
+                .args(["--nodes", nodes, "-c", &script])
+                .output()
+                .unwrap();
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+                .matches("nothing was changed")
+                .count()
         };
         let before = count("clock");
-        assert_eq!((count(reads), count(&format!("{reads}; {write}"))), (before, before + 1), "{trouble}");
+        assert_eq!(
+            (count(reads), count(&format!("{reads}; {write}"))),
+            (before, before + 1),
+            "{trouble}"
+        );
     }
 }
 
 #[test]
 fn hint_for_a_prompt_command_keeps_its_flags() {
-    let output = kvsim(&std::env::temp_dir()).args(["get", "a", "-q", "--via", "node1"]).output().expect("the program");
+    let output = kvsim(&std::env::temp_dir())
+        .args(["get", "a", "-q", "--via", "node1"])
+        .output()
+        .expect("the program");
     assert!(text(&output.stderr).contains("echo 'get a -q --via node1' | kvsim"), "{output:?}");
 }

@@ -28,8 +28,8 @@ impl Home {
         self.0.path().join(name)
     }
 
-    /// Returns both streams of a run in `work`. `script` is in the file [`SCRIPT`], and on standard input
-    /// unless an argument is that file.
+    /// Returns both streams of a run in `work`. `script` is in the file [`SCRIPT`], and on standard
+    /// input unless an argument is that file.
     fn run(&self, arguments: &[&str], script: &str) -> String {
         fs::write(self.path("course/script"), script).unwrap();
         let input = if arguments.contains(&SCRIPT) { "" } else { script };
@@ -44,18 +44,24 @@ const SCRIPT: &str = "../course/script";
 
 /// Counts the refusals in an output, whose lines may be folded.
 fn refusals(output: &str) -> usize {
-    output.lines().filter(|line| line.contains("--trust") || line.ends_with("choose another name")).count()
+    output
+        .lines()
+        .filter(|line| line.contains("--trust") || line.ends_with("choose another name"))
+        .count()
 }
 
 fn count_files(dir: &Path) -> usize {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    paths.map(|path| if path.symlink_metadata().unwrap().is_dir() { count_files(&path) } else { 1 }).sum()
+    paths
+        .map(|path| if path.symlink_metadata().unwrap().is_dir() { count_files(&path) } else { 1 })
+        .sum()
 }
 
 #[test]
 fn script_uses_visible_files_nearby() {
     let home = Home::new();
-    let script = "# with: --latency file:sub/data\nload data; load ../course/data; dump sub/new; save new.html";
+    let script = "# with: --latency file:sub/data\n\
+                  load data; load ../course/data; dump sub/new; save new.html";
     let output = home.run(&["run", SCRIPT], script);
     assert!(!output.contains("KV-E"), "{output}");
     assert!(home.path("work/sub/new").exists() && home.path("work/new.html").exists());
@@ -65,7 +71,15 @@ fn script_uses_visible_files_nearby() {
 fn script_cannot_read_outside_sandbox() {
     let home = Home::new();
     let absolute = home.path("data").display().to_string().replace('\\', "/");
-    for file in ["../data", "sub/../../data", "missing/../../data", ".git/data", "../missing", &absolute, "~/data"] {
+    for file in [
+        "../data",
+        "sub/../../data",
+        "missing/../../data",
+        ".git/data",
+        "../missing",
+        &absolute,
+        "~/data",
+    ] {
         let commands = ["load FILE", "source FILE", "lesson FILE", "latency file:FILE"];
         let output = home.run(&["run", SCRIPT], &commands.join("\n").replace("FILE", file));
         assert_eq!(refusals(&output), commands.len(), "{output}");
@@ -78,7 +92,10 @@ fn only_save_is_told_of_overwriting() {
     let home = Home::new();
     for (command, is_told) in [("save old.html", true), ("dump old.html", false)] {
         let output = home.run(&["run", SCRIPT], command);
-        assert!(output.contains("choose another name") && output.contains("save --yes") == is_told, "{output}");
+        assert!(
+            output.contains("choose another name") && output.contains("save --yes") == is_told,
+            "{output}"
+        );
     }
 }
 
@@ -87,9 +104,15 @@ fn script_cannot_write_outside_sandbox() {
     let home = Home::new();
     home.run(&["run", SCRIPT], "");
     let before = count_files(home.0.path());
-    for file in
-        ["../new.html", "../course/new.html", ".new.html", ".git/new.html", "old.html", "../old.html", "~/new.html"]
-    {
+    for file in [
+        "../new.html",
+        "../course/new.html",
+        ".new.html",
+        ".git/new.html",
+        "old.html",
+        "../old.html",
+        "~/new.html",
+    ] {
         let output = home.run(&["run", SCRIPT], &format!("dump {file}; save {file} --yes"));
         assert_eq!(refusals(&output), 2, "{output}");
     }
@@ -103,12 +126,22 @@ fn script_cannot_write_outside_sandbox() {
 #[test]
 fn script_cannot_escape_via_symlink() {
     let home = Home::new();
-    for (target, link) in [("..", "up"), ("../data", "out"), ("../new.html", "broken.html"), (".git/data", "hidden")] {
+    for (target, link) in
+        [("..", "up"), ("../data", "out"), ("../new.html", "broken.html"), (".git/data", "hidden")]
+    {
         std::os::unix::fs::symlink(target, home.path("work").join(link)).unwrap();
     }
-    assert!(std::process::Command::new("mkfifo").arg(home.path("work/fifo")).status().unwrap().success());
+    assert!(
+        std::process::Command::new("mkfifo")
+            .arg(home.path("work/fifo"))
+            .status()
+            .unwrap()
+            .success()
+    );
     // The comment is read when it is recorded, and must not wait for the FIFO.
-    let script = "load out; load up/data; load hidden; load fifo; dump up/new; save broken.html --yes\n# with: --latency file:fifo";
+    let script = "load out; load up/data; load hidden; load fifo; dump up/new; \
+                  save broken.html --yes\n\
+                  # with: --latency file:fifo";
     let output = home.run(&["run", SCRIPT], script);
     assert_eq!(refusals(&output), 6, "{output}");
 }
@@ -120,8 +153,12 @@ fn all_script_sources_are_confined() {
     let with_header: [&[&str]; 4] =
         [&["run", SCRIPT], &["run", "--demo", SCRIPT], &["lesson", SCRIPT], &["-c", &lesson]];
     let without_header: [&[&str]; 3] = [&["run", "-"], &["--ephemeral"], &["-c", &source]];
-    let headers = with_header.map(|arguments| (arguments, "# with: --latency file:../data\nput a 1\n"));
-    let loads = with_header.into_iter().chain(without_header).map(|arguments| (arguments, "load ../data\n"));
+    let headers =
+        with_header.map(|arguments| (arguments, "# with: --latency file:../data\nput a 1\n"));
+    let loads = with_header
+        .into_iter()
+        .chain(without_header)
+        .map(|arguments| (arguments, "load ../data\n"));
     for (arguments, script) in loads.chain(headers) {
         let output = home.run(arguments, script);
         assert_eq!(refusals(&output), 1, "{arguments:?}: {output}");
@@ -160,17 +197,29 @@ fn dump_round_trips_arbitrary_bytes() {
     let all: String = (0..=255).map(|byte| format!("\\x{byte:02x}")).collect();
     // The last value has the largest size, and each of its bytes is escaped.
     let largest = format!("\\n{}", "\\x00".repeat(1_023));
-    let pairs =
-        [(&*all, &*all), ("\\t", r#"\"a\"\t\"b\""#), ("note", r"one\ntwo\r"), ("plain", r"\\n"), ("z", &largest)];
-    let puts: String = pairs.iter().map(|(key, value)| format!("put \"{key}\" \"{value}\"\n")).collect();
+    let pairs = [
+        (&*all, &*all),
+        ("\\t", r#"\"a\"\t\"b\""#),
+        ("note", r"one\ntwo\r"),
+        ("plain", r"\\n"),
+        ("z", &largest),
+    ];
+    let puts: String =
+        pairs.iter().map(|(key, value)| format!("put \"{key}\" \"{value}\"\n")).collect();
     let gets: String = pairs.iter().map(|(key, _)| format!("get \"{key}\" -q\n")).collect();
     let values = |commands: String| {
-        let output = kvsim(&home.path("work")).args(["--max-value", "1KiB", "-c", &commands]).output().unwrap();
+        let output = kvsim(&home.path("work"))
+            .args(["--max-value", "1KiB", "-c", &commands])
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
         let start = output.stdout.windows(8).rposition(|bytes| bytes == b"\n5 keys\n").unwrap();
         output.stdout[start..].to_vec()
     };
-    assert_eq!(values(format!("{puts}dump all; count; {gets}")), values(format!("load all; count; {gets}")));
+    assert_eq!(
+        values(format!("{puts}dump all; count; {gets}")),
+        values(format!("load all; count; {gets}"))
+    );
     let dumped = text(&fs::read(home.path("work/all")).unwrap());
     assert!(dumped.contains("\n\t\"note\"\t\"one\\ntwo\\r\"\nplain\t\\n\n"), "{dumped}");
 }
@@ -180,9 +229,17 @@ fn dump_round_trips_arbitrary_bytes() {
 #[test]
 fn killed_dump_leaves_no_file() {
     let home = Home::new();
-    fs::write(home.path("work/many"), (0..20).map(|key| format!("{key}\t{:1000}\n", "")).collect::<String>()).unwrap();
+    fs::write(
+        home.path("work/many"),
+        (0..20).map(|key| format!("{key}\t{:1000}\n", "")).collect::<String>(),
+    )
+    .unwrap();
     let mut shell = std::process::Command::new("sh");
-    shell.args(["-c", "ulimit -c 0; ulimit -f 4; exec \"$0\" -c 'load many; dump all'", env!("CARGO_BIN_EXE_kvsim")]);
+    shell.args([
+        "-c",
+        "ulimit -c 0; ulimit -f 4; exec \"$0\" -c 'load many; dump all'",
+        env!("CARGO_BIN_EXE_kvsim"),
+    ]);
     let output = shell.current_dir(home.path("work")).output().unwrap();
     assert!(!output.status.success() && text(&output.stdout).contains("20 keys"), "{output:?}");
     assert!(!home.path("work/all").exists());
@@ -191,7 +248,8 @@ fn killed_dump_leaves_no_file() {
 /// The replica that is up has missed every key, so no read fails.
 #[test]
 fn dump_refuses_without_a_read_quorum() {
-    let output = crate::cli::run("kill node3; fill 5; kill node1; kill node2; restart node3; dump -", &[]);
+    let output =
+        crate::cli::run("kill node3; fill 5; kill node1; kill node2; restart node3; dump -", &[]);
     assert!(text(&output.stderr).contains("too few replicas of some keys are up"), "{output:?}");
 }
 
@@ -204,11 +262,17 @@ fn dump_refuses_when_all_replicas_of_a_range_are_down() {
         (output.status.code(), text(&[output.stdout, output.stderr].concat()))
     };
     let (code, said) = dump("1");
-    assert!(code == Some(1) && said.contains("too few replicas of some keys are up (down: node1)"), "{said}");
+    assert!(
+        code == Some(1) && said.contains("too few replicas of some keys are up (down: node1)"),
+        "{said}"
+    );
     assert!(!home.path("work/keys.tsv").exists());
 
     let (code, said) = dump("3");
-    assert!(code == Some(0) && said.contains("dumped 20 keys") && said.contains("note: node1 is down"), "{said}");
+    assert!(
+        code == Some(0) && said.contains("dumped 20 keys") && said.contains("note: node1 is down"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -216,7 +280,13 @@ fn load_counts_a_repeated_key_once() {
     let home = Home::new();
     fs::write(home.path("work/in"), "\t\"a\"\t\"1\"\tttl=1s\nb\t2\r\na\t3\n").unwrap();
     let output = home.run(&["-c", "load in; advance 2s; get a -q"], "");
-    for part in ["loaded 2 keys", "1 repeat in 3 lines", "1 line with a TTL", "at the end of 1 value", "\n3\n"] {
+    for part in [
+        "loaded 2 keys",
+        "1 repeat in 3 lines",
+        "1 line with a TTL",
+        "at the end of 1 value",
+        "\n3\n",
+    ] {
         assert!(output.contains(part), "{part}: {output}");
     }
     let load = &objects(home.run(&["--format", "json", "-c", "load in"], "").as_bytes())[0];
@@ -227,10 +297,17 @@ fn load_counts_a_repeated_key_once() {
 fn tilde_is_the_home_directory() {
     let home = Home::new();
     let commands = [
-        "load ~/data; dump ~/new.tsv; put a 1; back; latency file:~/data; save ~/new.kvsim; source ~/course/script",
+        "load ~/data; dump ~/new.tsv; put a 1; back; latency file:~/data; save ~/new.kvsim; \
+         source ~/course/script",
         "save ~/new.svg; lesson ~/course/script",
     ];
-    let arguments = ["--latency=file:~/data", "--save=~/run.html", "--data-dir=~/d", "-c", &commands.join("; ")];
+    let arguments = [
+        "--latency=file:~/data",
+        "--save=~/run.html",
+        "--data-dir=~/d",
+        "-c",
+        &commands.join("; "),
+    ];
     let output = home.run(&arguments, "count");
     assert!(!output.contains("KV-E"), "{output}");
     home.run(&["-c", "count", "--save=~/new.html"], "");
@@ -256,9 +333,14 @@ fn dump_can_be_piped_into_load() {
     assert_eq!(dumped.stdout, b"a\t\x1b\xff\nb\t2\n");
     assert!(text(&dumped.stderr).contains("dumped 2 keys"), "{dumped:?}");
 
-    let loaded = kvsim(&work).args(["-c", "load -; put c 3; back; keys"]).write_stdin(dumped.stdout).output().unwrap();
+    let loaded = kvsim(&work)
+        .args(["-c", "load -; put c 3; back; keys"])
+        .write_stdin(dumped.stdout)
+        .output()
+        .unwrap();
     assert!(
-        text(&loaded.stdout).contains("\na\nb\nc\n") && text(&loaded.stderr).contains("has read a pipe"),
+        text(&loaded.stdout).contains("\na\nb\nc\n")
+            && text(&loaded.stderr).contains("has read a pipe"),
         "{loaded:?}"
     );
     assert!(home.run(&["run", SCRIPT], "load ./-; dump -").contains("other\t1\n"));
@@ -296,8 +378,12 @@ fn failed_load_prints_no_answer() {
     let folder = tempfile::tempdir().unwrap();
     let lines: String = (0..1_200).map(|number| format!("k{number}\tv\n")).collect();
     fs::write(folder.path().join("rows.tsv"), lines + "no tab\n").unwrap();
-    let output = kvsim(folder.path()).args(["--format", "json", "-c", "load rows.tsv"]).output().unwrap();
-    assert!(output.stdout.is_empty() && text(&output.stderr).contains(r#""lines":1000"#), "{output:?}");
+    let output =
+        kvsim(folder.path()).args(["--format", "json", "-c", "load rows.tsv"]).output().unwrap();
+    assert!(
+        output.stdout.is_empty() && text(&output.stderr).contains(r#""lines":1000"#),
+        "{output:?}"
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! A node whose terminal is closed. Outside Linux, any end but a graceful one counts as a power loss.
+//! A node whose terminal is closed. Outside Linux, any end but a graceful one counts as a power
+//! loss.
 
 #![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -20,7 +21,10 @@ fn closed_terminal_stops_a_node_gracefully() {
     let node = start_node("env", folder.path());
     kill_process(Pid::from_child(&node), Signal::HUP).unwrap();
     let output = node.wait_with_output().unwrap();
-    assert!(output.status.success() && text(&output.stdout).contains("the log is synced"), "{output:?}");
+    assert!(
+        output.status.success() && text(&output.stdout).contains("the log is synced"),
+        "{output:?}"
+    );
 }
 
 /// No wait could show that a signal has no effect, so this asks the kernel.
@@ -36,7 +40,8 @@ fn node_under_nohup_ignores_the_closed_terminal() {
     assert_eq!(u64::from_str_radix(ignored.trim(), 16).unwrap() & 1, 1, "SIGHUP is the lowest bit");
 }
 
-/// Lets later children receive SIGHUP, even if the tests run under `nohup`. A child does not inherit a handler.
+/// Lets later children receive SIGHUP, even if the tests run under `nohup`. A child does not
+/// inherit a handler.
 pub(super) fn undo_nohup() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
     drop(runtime.block_on(async { signal(SignalKind::hangup()) }).unwrap());
@@ -45,7 +50,13 @@ pub(super) fn undo_nohup() {
 /// Starts a node through the program `launcher`, and waits until it listens.
 fn start_node(launcher: &str, folder: &Path) -> Child {
     let mut command = Command::new(launcher);
-    command.args([env!("CARGO_BIN_EXE_kvsim"), "node", &free_port().to_string(), "--data-dir", "d"]);
+    command.args([
+        env!("CARGO_BIN_EXE_kvsim"),
+        "node",
+        &free_port().to_string(),
+        "--data-dir",
+        "d",
+    ]);
     command.current_dir(folder).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut node = command.spawn().unwrap();
     let mut lines = BufReader::new(node.stdout.as_mut().unwrap()).lines();

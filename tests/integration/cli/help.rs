@@ -1,4 +1,5 @@
-//! Every text of `help`, every error of the grammar, completions and man pages, as a person sees them.
+//! Every text of `help`, every error of the grammar, completions and man pages, as a person sees
+//! them.
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
@@ -12,13 +13,15 @@ use crate::cli::{kvsim, text};
 
 #[test]
 fn overview() {
-    let lists = [HelpSubject::Basics, HelpSubject::Everything].map(|list| help_text(list, 80).join("\n"));
+    let lists =
+        [HelpSubject::Basics, HelpSubject::Everything].map(|list| help_text(list, 80).join("\n"));
     insta::assert_snapshot!(lists.join("\n\n--------\n\n"));
 }
 
 #[test]
 fn each_command() {
-    let all: Vec<String> = SPECS.iter().map(|spec| help_text(HelpSubject::Command(spec), 80).join("\n")).collect();
+    let all: Vec<String> =
+        SPECS.iter().map(|spec| help_text(HelpSubject::Command(spec), 80).join("\n")).collect();
     insta::assert_snapshot!(all.join("\n\n--------\n\n"));
 }
 
@@ -78,7 +81,8 @@ fn errors_of_the_grammar() {
         "latency",
     ];
     let texts = lines.map(|line| {
-        let first = statements(line.as_bytes()).and_then(|mut all| all.next().expect("a statement"));
+        let first =
+            statements(line.as_bytes()).and_then(|mut all| all.next().expect("a statement"));
         let error = first.and_then(parse).expect_err(line);
         format!("{line}\n  {error}")
     });
@@ -88,7 +92,10 @@ fn errors_of_the_grammar() {
 #[test]
 fn help_fits_screen_and_lists_event_kinds() {
     for first_screen in [help_text(HelpSubject::Basics, 80).join("\n"), printed("--help")] {
-        assert!(first_screen.lines().count() <= 22, "the command and the next prompt need a line each");
+        assert!(
+            first_screen.lines().count() <= 22,
+            "the command and the next prompt need a line each"
+        );
         assert!(first_screen.lines().all(|line| line.len() <= 80), "{first_screen}");
     }
     let events = find_spec("events").expect("events");
@@ -100,8 +107,13 @@ fn help_fits_screen_and_lists_event_kinds() {
 
 /// What the program prints, which must be all there is to say.
 fn printed(arguments: &str) -> String {
-    let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
-    assert_eq!((output.status.code(), text(&output.stderr)), (Some(0), String::new()), "{arguments}");
+    let output =
+        kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
+    assert_eq!(
+        (output.status.code(), text(&output.stderr)),
+        (Some(0), String::new()),
+        "{arguments}"
+    );
     text(&output.stdout)
 }
 
@@ -111,15 +123,25 @@ fn help_covers_commands_and_terms() {
     assert_eq!(printed("help node"), printed("node --help"));
     assert!(printed("help quorum").starts_with("A quorum is a majority"));
     assert!(printed("help addnode").contains("Example: addnode node4"));
-    assert!(["completions", "--interactive", "--cache-entries"].iter().all(|word| printed("help all").contains(word)));
-    let unknown = kvsim(&std::env::temp_dir()).args(["help", "qorum"]).output().expect("the program");
-    assert_eq!(text(&unknown.stderr), "KV-E401 there is no help for 'qorum'\nhint: did you mean quorum?\n");
+    assert!(
+        ["completions", "--interactive", "--cache-entries"]
+            .iter()
+            .all(|word| printed("help all").contains(word))
+    );
+    let unknown =
+        kvsim(&std::env::temp_dir()).args(["help", "qorum"]).output().expect("the program");
+    assert_eq!(
+        text(&unknown.stderr),
+        "KV-E401 there is no help for 'qorum'\nhint: did you mean quorum?\n"
+    );
 }
 
 #[test]
 fn subcommand_help_hides_unsupported_flags() {
     let benchmark = printed("benchmark --help");
-    for listed in ["--threads <N>", "--seed <N>", "--sync <POLICY>", "--cache-entries <N>", "--read <LEVEL>"] {
+    for listed in
+        ["--threads <N>", "--seed <N>", "--sync <POLICY>", "--cache-entries <N>", "--read <LEVEL>"]
+    {
         assert!(benchmark.contains(listed), "{listed} is not in\n{benchmark}");
     }
     for refused in ["--data-dir", "--ephemeral", "--recover", "--max-value", "--bail"] {
@@ -127,17 +149,30 @@ fn subcommand_help_hides_unsupported_flags() {
     }
     assert!(!printed("completions --help").contains("--data-dir"));
     let ui = printed("ui --help");
-    assert!(ui.contains("--seed <N>") && !ui.contains("--format") && !ui.contains("--bail"), "{ui}");
+    assert!(
+        ui.contains("--seed <N>") && !ui.contains("--format") && !ui.contains("--bail"),
+        "{ui}"
+    );
     assert!(printed("run --help").contains("--bail"));
 }
 
 /// The flag may come before or after the subcommand.
 #[test]
 fn unsupported_shared_flags_are_rejected() {
-    for arguments in ["--bail completions bash", "completions bash --bail", "man --bail", "--bail benchmark write"] {
-        let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
+    for arguments in [
+        "--bail completions bash",
+        "completions bash --bail",
+        "man --bail",
+        "--bail benchmark write",
+    ] {
+        let output =
+            kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
         let said = text(&output.stderr);
-        assert_eq!((output.status.code(), text(&output.stdout)), (Some(2), String::new()), "{arguments}");
+        assert_eq!(
+            (output.status.code(), text(&output.stdout)),
+            (Some(2), String::new()),
+            "{arguments}"
+        );
         assert!(said.contains("does not take --bail"), "{said}");
     }
     for (arguments, refused) in [
@@ -154,8 +189,13 @@ fn unsupported_shared_flags_are_rejected() {
         ("--data-dir d run x --ephemeral", "cannot be used with '--ephemeral'"),
         ("--seed 2 -c count run x", "-c cannot be used with a subcommand"),
     ] {
-        let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
-        assert_eq!((output.status.code(), text(&output.stdout)), (Some(2), String::new()), "{arguments}");
+        let output =
+            kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
+        assert_eq!(
+            (output.status.code(), text(&output.stdout)),
+            (Some(2), String::new()),
+            "{arguments}"
+        );
         assert!(text(&output.stderr).contains(refused), "{output:?}");
     }
 }
@@ -190,19 +230,24 @@ fn completions_cover_commands_flags_and_values() {
 #[test]
 fn man_pages_cover_program_and_subcommands() {
     let page = printed("man");
-    for part in [".TH kvsim 1", "kvsim\\-benchmark(1)", "\\-\\-data\\-dir", "KVSIM_DATA_DIR", "Exit codes"] {
+    for part in
+        [".TH kvsim 1", "kvsim\\-benchmark(1)", "\\-\\-data\\-dir", "KVSIM_DATA_DIR", "Exit codes"]
+    {
         assert!(page.contains(part), "{part} is not in\n{page}");
     }
     let benchmark = printed("man benchmark");
-    assert!(benchmark.contains(".TH kvsim-benchmark 1") && benchmark.contains("value\\-size"), "{benchmark}");
-    assert!(!benchmark.contains("max\\-value"), "{benchmark}");
-    let unknown = kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
-    assert_eq!(unknown.status.code(), Some(2));
     assert!(
-        text(&unknown.stderr).contains(
-            "expected one of run, demo, lesson, ui, benchmark, node, client, balance, completions, guide, man"
-        )
+        benchmark.contains(".TH kvsim-benchmark 1") && benchmark.contains("value\\-size"),
+        "{benchmark}"
     );
+    assert!(!benchmark.contains("max\\-value"), "{benchmark}");
+    let unknown =
+        kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
+    assert_eq!(unknown.status.code(), Some(2));
+    assert!(text(&unknown.stderr).contains(
+        "expected one of run, demo, lesson, ui, benchmark, node, client, balance, completions, \
+         guide, man"
+    ));
 }
 
 #[test]
@@ -210,12 +255,17 @@ fn help_fits_80_columns() {
     for words in ["help all", "help benchmark", "help hint"] {
         assert_eq!(printed(words).lines().find(|line| line.chars().count() > 80), None, "{words}");
     }
-    assert!(printed("help hint").contains(" events --kind hint\n"), "an example breaks between its commands");
+    assert!(
+        printed("help hint").contains(" events --kind hint\n"),
+        "an example breaks between its commands"
+    );
 }
 
 #[test]
 fn shared_flags_have_help_for_their_subcommand() {
-    let help = |subcommand| Vec::from_iter(printed(&format!("help {subcommand}")).split_whitespace()).join(" ");
+    let help = |subcommand| {
+        Vec::from_iter(printed(&format!("help {subcommand}")).split_whitespace()).join(" ")
+    };
     assert!(!help("benchmark").contains("0 for none"));
     assert!(help("run").contains("0 for none") && help("run").contains(".kvsim"));
 }
@@ -230,7 +280,8 @@ fn demo_flag_with_number_suggests_subcommand() {
 fn interactive_pipe_drops_no_line() {
     let directory = tempfile::tempdir().expect("a directory");
     let lines = "kvsim> put c 3\nput a \"x\nput b 2\n";
-    let output = kvsim(directory.path()).args(["--interactive", "--ephemeral"]).write_stdin(lines).output();
+    let output =
+        kvsim(directory.path()).args(["--interactive", "--ephemeral"]).write_stdin(lines).output();
     let said = text(&output.expect("the program").stdout);
     assert!(said.contains("is not closed") && said.contains("PUT b = 2"), "{said}");
 }

@@ -1,4 +1,5 @@
-//! Ctrl-C in scripts and pipes: the command stops, acknowledged writes are kept, and the program exits with 130.
+//! Ctrl-C in scripts and pipes: the command stops, acknowledged writes are kept, and the program
+//! exits with 130.
 
 #![cfg(unix)]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
@@ -12,7 +13,8 @@ use crate::cli::{kvsim, parsed, text};
 
 /// Sends SIGINT, as a terminal does on Ctrl-C. Gives the exit code and standard error.
 fn interrupt(mut child: Child) -> (Option<i32>, String) {
-    let killed = Command::new("kill").args(["-INT", &child.id().to_string()]).status().expect("kill");
+    let killed =
+        Command::new("kill").args(["-INT", &child.id().to_string()]).status().expect("kill");
     assert!(killed.success());
     let code = child.wait().expect("its end").code();
     let mut said = String::new();
@@ -29,7 +31,8 @@ fn interrupted_load_keeps_acknowledged_lines() {
     let mut child = spawn(folder.path(), &["-c", commands, "--data-dir", "d", "--format", "json"]);
     // Without a buffer, the rest stays in the pipe.
     let notes = BufReader::with_capacity(1, child.stderr.as_mut().expect("its notes"));
-    let report = notes.lines().map_while(Result::ok).find(|line| line.starts_with('{')).expect("a report");
+    let report =
+        notes.lines().map_while(Result::ok).find(|line| line.starts_with('{')).expect("a report");
     let (code, said) = interrupt(child);
     assert_eq!(code, Some(130), "{said}");
     assert!(said.ends_with("3 logs synced in d\n"), "{said}");
@@ -39,7 +42,10 @@ fn interrupted_load_keeps_acknowledged_lines() {
         .strip_prefix("load stopped: the first ")
         .and_then(|rest| rest.strip_suffix(" lines are acknowledged")?.parse().ok())
         .unwrap_or_else(|| panic!("{message}"));
-    assert!(keys >= parsed(&report)["lines"].as_u64().expect("a count") && keys < 200_000, "{message}");
+    assert!(
+        keys >= parsed(&report)["lines"].as_u64().expect("a count") && keys < 200_000,
+        "{message}"
+    );
     let found = kvsim(folder.path())
         .args(["-c", "count; get after; check", "--data-dir", "d", "--format", "json"])
         .output()

@@ -21,9 +21,11 @@ const REQUEST: &str = "command ok key value node primary replicas acks needed ve
 
 #[test]
 fn single_key_command_fields() {
-    for (commands, name, val) in
-        [("PUT a 1", "put", value!("1")), ("put a 1; GET a", "get", value!("1")), ("get a", "get", Value::Null)]
-    {
+    for (commands, name, val) in [
+        ("PUT a 1", "put", value!("1")),
+        ("put a 1; GET a", "get", value!("1")),
+        ("get a", "get", Value::Null),
+    ] {
         let object = last(commands);
         assert_fields(&object, REQUEST);
         assert_eq!((&object["command"], &object["ok"]), (&value!(name), &value!(true)));
@@ -43,7 +45,10 @@ fn single_key_command_fields() {
         (&value!("del"), &Value::Null, &value!(true))
     );
     assert_eq!(last("del a")["existed"], false);
-    assert_eq!(last("put a 1; exists a"), value!({"command": "exists", "ok": true, "key": "a", "exists": true}));
+    assert_eq!(
+        last("put a 1; exists a"),
+        value!({"command": "exists", "ok": true, "key": "a", "exists": true})
+    );
     assert_eq!(last("exists a")["exists"], false);
 }
 
@@ -53,7 +58,10 @@ fn multi_key_command_fields() {
     assert_fields(&object, "command ok results");
     assert_fields(&object["results"][1], &REQUEST.replace("command", ""));
     let object = last("put b 2; mget a b");
-    assert_eq!((&object["results"][0]["value"], &object["results"][1]["value"]), (&Value::Null, &value!("2")));
+    assert_eq!(
+        (&object["results"][0]["value"], &object["results"][1]["value"]),
+        (&Value::Null, &value!("2"))
+    );
 
     let (objects, _) = json("mget a b", &["--nodes", "0"]);
     assert_eq!(objects[0]["ok"], false);
@@ -65,9 +73,15 @@ fn multi_key_command_fields() {
 fn non_utf8_bytes_are_base64() {
     let object = last(r#"put "\xff\x00" "\xfe""#);
     assert_fields(&object, &REQUEST.replace("key", "key_base64").replace("value", "value_base64"));
-    assert_eq!((&object["key_base64"], &object["value_base64"]), (&value!("/wA="), &value!("/g==")));
+    assert_eq!(
+        (&object["key_base64"], &object["value_base64"]),
+        (&value!("/wA="), &value!("/g=="))
+    );
     let object = last(r#"put "\xff" 1; put a 2; keys"#);
-    assert_eq!(object, value!({"command": "keys", "ok": true, "keys": ["a"], "keys_base64": ["/w=="]}));
+    assert_eq!(
+        object,
+        value!({"command": "keys", "ok": true, "keys": ["a"], "keys_base64": ["/w=="]})
+    );
 }
 
 #[test]
@@ -90,8 +104,8 @@ fn inspection_command_fields() {
 #[test]
 fn ring_change_fields() {
     let object = last("put a 1; addnode node4");
-    let names = "command ok node tokens moved_keys copied minimum copies fair_share modulo_moved between_others pairs \
-                 epoch virtual_us new_primaries";
+    let names = "command ok node tokens moved_keys copied minimum copies fair_share modulo_moved \
+                 between_others pairs epoch virtual_us new_primaries";
     assert_fields(&object, names);
     assert_eq!((&object["command"], &object["between_others"]), (&value!("addnode"), &value!(0)));
     assert_eq!(object["copied"], object["minimum"]);
@@ -107,7 +121,10 @@ fn ring_change_fields() {
 #[test]
 fn figures_of_a_dead_node_are_null() {
     let object = last("put a 1; kill node1; stats");
-    assert!(object["nodes"][0]["keys"].is_null() && object["nodes"][0]["log_bytes"].is_null(), "{object}");
+    assert!(
+        object["nodes"][0]["keys"].is_null() && object["nodes"][0]["log_bytes"].is_null(),
+        "{object}"
+    );
 }
 
 #[test]
@@ -130,7 +147,10 @@ fn stats_fields() {
 fn leader_and_members_fields() {
     let object = last("advance 1s; leader");
     assert_fields(&object, "command ok leader term epoch ready voters known_to");
-    assert_eq!((&object["leader"], &object["term"], &object["epoch"]), (&value!("node1"), &value!(1), &value!(1)));
+    assert_eq!(
+        (&object["leader"], &object["term"], &object["epoch"]),
+        (&value!("node1"), &value!(1), &value!(1))
+    );
     assert_eq!(object["voters"][2], value!({"id": "node3", "state": "up"}));
     let object = last("advance 1s; kill node1; kill node2; advance 5s; leader");
     assert_fields(&object, "command ok leader term epoch ready voters known_to why");
@@ -138,11 +158,16 @@ fn leader_and_members_fields() {
 
     let object = last("advance 1s; members");
     assert_fields(&object, "command ok members");
-    assert_eq!(object["members"].as_array().unwrap().len(), 9, "a row for each member and observer");
+    assert_eq!(
+        object["members"].as_array().unwrap().len(),
+        9,
+        "a row for each member and observer"
+    );
     let object = last("advance 1s; kill node2; advance 2500ms; members --as node3");
     let rows = object["members"].as_array().unwrap();
     rows.iter().for_each(|row| assert_fields(row, "id state phi incarnation epoch as_seen_by"));
-    let told: Vec<_> = rows.iter().map(|row| (&row["id"], &row["state"], &row["as_seen_by"])).collect();
+    let told: Vec<_> =
+        rows.iter().map(|row| (&row["id"], &row["state"], &row["as_seen_by"])).collect();
     let [up, suspect, node3] = [value!("up"), value!("suspect"), value!("node3")];
     assert_eq!(told[1], (&value!("node2"), &suspect, &node3));
     assert_eq!(told[2], (&node3, &up, &node3));
@@ -199,8 +224,12 @@ fn errors_are_json_on_stderr() {
     assert_eq!((&errors[0]["command"], &errors[0]["line"]), (&Value::Null, &value!(3)));
 
     let (_, errors) = json("\nput a; Pt", &[]);
-    let heads: Vec<_> = errors.iter().map(|error| (&error["command"], &error["ok"], &error["line"])).collect();
-    assert_eq!(heads, [(&value!("put"), &value!(false), &value!(2)), (&value!("Pt"), &value!(false), &value!(2))]);
+    let heads: Vec<_> =
+        errors.iter().map(|error| (&error["command"], &error["ok"], &error["line"])).collect();
+    assert_eq!(
+        heads,
+        [(&value!("put"), &value!(false), &value!(2)), (&value!("Pt"), &value!(false), &value!(2))]
+    );
     assert!(errors.iter().all(|error| error["code"] == "KV-E401"));
     assert!(errors.iter().all(|error| !error["message"].as_str().unwrap().contains("KV-E401")));
 }

@@ -1,5 +1,5 @@
-//! Sends `kill -9` to the program. A killed first start leaves no partial state, and a killed load loses no
-//! acknowledged key.
+//! Sends `kill -9` to the program. A killed first start leaves no partial state, and a killed load
+//! loses no acknowledged key.
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
@@ -16,13 +16,15 @@ use crate::cities::cities;
 use crate::cli::directory::on_directory;
 use crate::cli::{kvsim, parsed, text};
 
-/// Every so many lines a value is large, so that a kill meets an append under way: the system finishes a small write.
+/// Every so many lines a value is large, so that a kill meets an append under way: the system
+/// finishes a small write.
 const LARGE_EVERY: usize = 500;
 const LARGE: usize = 1 << 20;
 const KILLS: usize = 5;
 
 /// What a first start makes, in this order.
-const MADE: [&str; 8] = ["d", "d/LOCK", "d/FORMAT.tmp", "d/node1", "d/node2", "d/node3", "d/FORMAT", "never"];
+const MADE: [&str; 8] =
+    ["d", "d/LOCK", "d/FORMAT.tmp", "d/node1", "d/node2", "d/node3", "d/FORMAT", "never"];
 
 #[test]
 #[ignore = "slow"]
@@ -57,7 +59,8 @@ fn first_start_is_atomic_under_sigkill() {
         assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
         assert!(said.contains("3 nodes, ") && said.contains("3 logs synced"), "{said}");
     }
-    // Which of the two a kill leaves is the machine's choice; the tests of the directory end its start at every step.
+    // Which of the two a kill leaves is the machine's choice; the tests of the directory end its
+    // start at every step.
     eprintln!("{anew} starts begun anew, {whole} found whole");
 }
 
@@ -65,9 +68,13 @@ fn first_start_is_atomic_under_sigkill() {
 #[ignore = "slow"]
 fn acknowledged_load_survives_sigkill() {
     let cities = cities();
-    let cities: Vec<(&str, &str)> = cities.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+    let cities: Vec<(&str, &str)> =
+        cities.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
     let folder = tempfile::tempdir().expect("a temporary directory");
-    write_lines(&folder.path().join("first.tsv"), cities.iter().map(|(key, value)| (*key, (*value).to_owned())));
+    write_lines(
+        &folder.path().join("first.tsv"),
+        cities.iter().map(|(key, value)| (*key, (*value).to_owned())),
+    );
     let (code, out, said) = on_directory(folder.path(), "load first.tsv; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
 
@@ -76,9 +83,11 @@ fn acknowledged_load_survives_sigkill() {
     let mut torn = 0;
     let mut rng = Rng::from_seed(1);
     for kill in 0..KILLS {
-        let values: Vec<(&str, String)> = (0..).zip(&cities).map(|(at, city)| new_value(kill, at, city)).collect();
+        let values: Vec<(&str, String)> =
+            (0..).zip(&cities).map(|(at, city)| new_value(kill, at, city)).collect();
         write_lines(&folder.path().join("next.tsv"), values.iter().cloned());
-        let acknowledged = load_and_kill(folder.path(), rng.below(10) as usize, rng.below(3_000_000));
+        let acknowledged =
+            load_and_kill(folder.path(), rng.below(10) as usize, rng.below(3_000_000));
         for (at, (key, value)) in values.iter().enumerate() {
             let possible = expected.get_mut(key).expect("a city");
             if at < acknowledged {
@@ -88,12 +97,13 @@ fn acknowledged_load_survives_sigkill() {
         }
         torn += usize::from(reopen_and_compare(folder.path(), &mut expected));
     }
-    // Where a kill meets an append is the machine's choice; the tests of the log tear one at every byte.
+    // Where a kill meets an append is the machine's choice; the tests of the log tear one at every
+    // byte.
     eprintln!("{torn} of {KILLS} kills met an append under way");
 }
 
-/// Loads `next.tsv` and kills the program after some of its lines were read and then some turns of a loop. Returns how
-/// many lines of the file were acknowledged.
+/// Loads `next.tsv` and kills the program after some of its lines were read and then some turns of
+/// a loop. Returns how many lines of the file were acknowledged.
 fn load_and_kill(folder: &Path, lines: usize, turns: u64) -> usize {
     let mut child = Command::new(env!("CARGO_BIN_EXE_kvsim"))
         .current_dir(folder)
@@ -102,7 +112,8 @@ fn load_and_kill(folder: &Path, lines: usize, turns: u64) -> usize {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the program");
-    let notes = BufReader::new(child.stderr.take().expect("its notes")).lines().map_while(Result::ok);
+    let notes =
+        BufReader::new(child.stderr.take().expect("its notes")).lines().map_while(Result::ok);
     let mut output = notes.filter(|line| line.ends_with('}'));
     let mut acknowledged = 0;
     for line in output.by_ref().take(lines) {
@@ -126,7 +137,8 @@ fn keys(line: &str) -> usize {
     usize::try_from(loaded["lines"].as_u64().expect("a count")).expect("a small count")
 }
 
-/// Compares every key with what it may be, which is then what it is. Returns whether a torn record was reported.
+/// Compares every key with what it may be, which is then what it is. Returns whether a torn record
+/// was reported.
 fn reopen_and_compare(folder: &Path, expected: &mut BTreeMap<&str, Vec<String>>) -> bool {
     let mut script = String::new();
     for key in expected.keys() {
@@ -134,7 +146,8 @@ fn reopen_and_compare(folder: &Path, expected: &mut BTreeMap<&str, Vec<String>>)
     }
     script.push_str("check\n");
     fs::write(folder.join("compare.kvsim"), script).expect("a script");
-    let args = ["run", "compare.kvsim", "--data-dir", "d", "--format", "json", "--max-value", "2MiB"];
+    let args =
+        ["run", "compare.kvsim", "--data-dir", "d", "--format", "json", "--max-value", "2MiB"];
     let output = kvsim(folder).args(args).output().expect("the program");
     let said = text(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{said}");
@@ -147,7 +160,10 @@ fn reopen_and_compare(folder: &Path, expected: &mut BTreeMap<&str, Vec<String>>)
         assert!(possible.contains(&value), "{key} is {value}, should be one of {possible:?}");
         *possible = vec![value];
     }
-    assert_eq!(parsed(lines.next().expect("the check"))["violations"].as_array().map(Vec::len), Some(0));
+    assert_eq!(
+        parsed(lines.next().expect("the check"))["violations"].as_array().map(Vec::len),
+        Some(0)
+    );
     said.contains("dropped an incomplete")
 }
 

@@ -17,12 +17,18 @@ use crate::processes::world::free_port;
 #[test]
 fn old_manifest_is_refused() {
     let root = with_data();
-    let fields = "kvsim data directory\nformat: 1\nclock: virtual\ncopies: 3\nvnodes: 4\ncluster: 0000000000000007\n";
-    fs::write(root.path().join("d/FORMAT"), format!("{fields}check: {:016x}\n", xxh3_64(fields.as_bytes()))).unwrap();
+    let fields = "kvsim data directory\nformat: 1\nclock: virtual\ncopies: 3\nvnodes: 4\n\
+                  cluster: 0000000000000007\n";
+    fs::write(
+        root.path().join("d/FORMAT"),
+        format!("{fields}check: {:016x}\n", xxh3_64(fields.as_bytes())),
+    )
+    .unwrap();
     assert_refused_unchanged(root.path(), "FORMAT has an old format");
 }
 
-/// Only the last node is old. Recovery must not truncate the torn write of the first node before it notices that.
+/// Only the last node is old. Recovery must not truncate the torn write of the first node before it
+/// notices that.
 #[test]
 fn old_segment_is_refused() {
     let root = with_data();
@@ -59,12 +65,17 @@ fn with_data() -> TempDir {
 
 fn assert_refused_unchanged(root: &Path, expected: &str) {
     let before = image(root);
-    let assert_error = |error: String| assert!(error.starts_with("KV-E104 ") && error.contains(expected), "{error}");
+    let assert_error = |error: String| {
+        assert!(error.starts_with("KV-E104 ") && error.contains(expected), "{error}")
+    };
     for arguments in ["-c check", "-c check --recover prefix", &format!("node {}", free_port())] {
-        let output = kvsim(root).args(arguments.split(' ')).args(["--data-dir", "d"]).output().unwrap();
+        let output =
+            kvsim(root).args(arguments.split(' ')).args(["--data-dir", "d"]).output().unwrap();
         assert_error(text(&output.stderr));
         assert_eq!(output.status.code(), Some(1));
     }
-    assert_error(KeyValueStore::builder().directory(root.join("d")).build().unwrap_err().to_string());
+    assert_error(
+        KeyValueStore::builder().directory(root.join("d")).build().unwrap_err().to_string(),
+    );
     assert_eq!(image(root), before);
 }

@@ -14,13 +14,19 @@ fn pipe_gets_all_answers_before_the_script_waits() {
     let mut input = child.stdin.take().unwrap();
     let output = BufReader::new(child.stdout.take().unwrap());
     let (sender, answers) = std::sync::mpsc::channel();
-    std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
+    std::thread::spawn(move || {
+        output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+    });
 
     let series = "get a -q\n".repeat(300);
     for end in ["", "# a comment\n", "\n", "get unfinished"] {
         input.write_all(format!("{series}get b -q; get c -q\n{end}").as_bytes()).unwrap();
         for _ in 0..302 {
-            assert_eq!(answers.recv_timeout(Duration::from_secs(60)).as_deref(), Ok("(nil)"), "{end}");
+            assert_eq!(
+                answers.recv_timeout(Duration::from_secs(60)).as_deref(),
+                Ok("(nil)"),
+                "{end}"
+            );
         }
     }
     drop(input);
@@ -32,7 +38,11 @@ fn answers_and_errors_keep_their_order_in_one_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = fs::File::create(folder.path().join("both")).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-    command.args(["--ephemeral", "-c", &("get a -q; ".repeat(300) + "get b --via nobody; get c -q")]);
+    command.args([
+        "--ephemeral",
+        "-c",
+        &("get a -q; ".repeat(300) + "get b --via nobody; get c -q"),
+    ]);
     command.stdout(file.try_clone().unwrap()).stderr(file).status().unwrap();
     let both = fs::read_to_string(folder.path().join("both")).unwrap();
     let (before, after) = both.split_once("KV-E133").unwrap();
@@ -50,7 +60,10 @@ fn slow_command_or_full_buffer_flushes() {
             command.arg("--data-dir").arg(folder.path()).args(["-c", script]).stderr(Stdio::null());
             command
         };
-        kvsim(&format!("put a 1; put b 2; {flushing}; put c 3")).stdout(closed_pipe()).status().unwrap();
+        kvsim(&format!("put a 1; put b 2; {flushing}; put c 3"))
+            .stdout(closed_pipe())
+            .status()
+            .unwrap();
         assert_eq!(kvsim("get b -q; get c -q").output().unwrap().stdout, b"2\n(nil)\n");
     }
 }
@@ -80,14 +93,20 @@ fn closed_pipe() -> PipeWriter {
     closed
 }
 
-/// The timer opens a log by its name, so it fails once the file is gone. The node keeps its handle, and notices nothing.
+/// The timer opens a log by its name, so it fails once the file is gone. The node keeps its handle,
+/// and notices nothing.
 #[cfg(unix)]
 #[test]
 fn failed_sync_of_the_timer_ends_a_script_with_bail() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
     command.args(["--nodes", "1", "--bail", "--data-dir"]).arg(folder.path());
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     let mut input = child.stdin.take().unwrap();
     let mut answers = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
 
@@ -96,7 +115,9 @@ fn failed_sync_of_the_timer_ends_a_script_with_bail() {
     fs::remove_file(folder.path().join("node1/00000000000000000001.wal")).unwrap();
     input.write_all(b"put a 1\n").unwrap();
     // No virtual time passes, so only the timer can end this.
-    let is_running = |_: &u32| input.write_all(b"count\n").is_ok() && answers.any(|line| line.starts_with("21 keys"));
+    let is_running = |_: &u32| {
+        input.write_all(b"count\n").is_ok() && answers.any(|line| line.starts_with("21 keys"))
+    };
     assert!((0..1_000_000).take_while(is_running).count() < 1_000_000);
 
     let output = child.wait_with_output().unwrap();

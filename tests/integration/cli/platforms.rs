@@ -1,4 +1,5 @@
-//! The ways in which Windows and macOS differ from Linux: names, paths, text files and the user's directories.
+//! The ways in which Windows and macOS differ from Linux: names, paths, text files and the user's
+//! directories.
 
 use std::fs;
 
@@ -27,12 +28,17 @@ fn new_node_needs_a_name_that_windows_accepts() {
 fn real_node_with_a_reserved_name_creates_nothing() {
     let folder = tempdir().unwrap();
     let port = crate::processes::world::free_port().to_string();
-    let output = kvsim(folder.path()).args(["node", &port, "--id", "aux"]).timeout(PATIENCE).output().unwrap();
+    let output = kvsim(folder.path())
+        .args(["node", &port, "--id", "aux"])
+        .timeout(PATIENCE)
+        .output()
+        .unwrap();
     assert!(text(&output.stderr).contains("KV-E132"), "{output:?}");
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
-/// The files are from a kvsim that still accepted the name: `--nodes 0 --vnodes 4 -c "addnode aux; put apple red"`.
+/// The files are from a kvsim that still accepted the name:
+/// `--nodes 0 --vnodes 4 -c "addnode aux; put apple red"`.
 #[cfg(unix)]
 #[test]
 fn existing_node_keeps_its_reserved_name() {
@@ -40,9 +46,11 @@ fn existing_node_keeps_its_reserved_name() {
     let data = folder.path().join("d");
     fs::create_dir_all(data.join("aux")).unwrap();
     fs::write(data.join("FORMAT"), include_bytes!("platforms/node_aux.format")).unwrap();
-    fs::write(data.join("aux/00000000000000000001.wal"), include_bytes!("platforms/node_aux.wal")).unwrap();
+    fs::write(data.join("aux/00000000000000000001.wal"), include_bytes!("platforms/node_aux.wal"))
+        .unwrap();
 
-    let commands = "kill aux; restart aux; addnode b; plan removenode aux; removenode aux; get apple -q";
+    let commands =
+        "kill aux; restart aux; addnode b; plan removenode aux; removenode aux; get apple -q";
     let (code, out, said) = on_directory(folder.path(), commands, &[]);
     assert!(code == Some(0) && out.ends_with("\nred\n"), "{out}{said}");
 }
@@ -52,7 +60,9 @@ fn backslash_path_needs_single_quotes() {
     let folder = tempdir().unwrap();
     fs::create_dir(folder.path().join("data")).unwrap();
     fs::write(folder.path().join(r"data\new.tsv"), "apple\tred\n").unwrap();
-    for command in [r#"load "data\new.tsv""#, r#"dump "data\all.tsv""#, r#"latency "file:data\times""#] {
+    for command in
+        [r#"load "data\new.tsv""#, r#"dump "data\all.tsv""#, r#"latency "file:data\times""#]
+    {
         let (code, _, said) = on_directory(folder.path(), command, &[]);
         assert!(code != Some(0) && said.contains("single quotes"), "{said}");
     }
@@ -68,8 +78,12 @@ fn every_reader_names_utf_16_and_directories() {
     fs::create_dir(folder.path().join("sub")).unwrap();
     for (file, problem) in [("./wide", "is UTF-16"), ("./sub", "is a directory")] {
         for reader in ["run|@", "lesson|@", "-c|load @", "-c|latency file:@"] {
-            let output = kvsim(folder.path()).args(reader.replace('@', file).split('|')).output().unwrap();
-            assert!(!output.status.success() && text(&output.stderr).contains(problem), "{reader}: {output:?}");
+            let output =
+                kvsim(folder.path()).args(reader.replace('@', file).split('|')).output().unwrap();
+            assert!(
+                !output.status.success() && text(&output.stderr).contains(problem),
+                "{reader}: {output:?}"
+            );
         }
     }
     let said = text(&kvsim(folder.path()).write_stdin(utf_16).output().unwrap().stderr);
@@ -91,7 +105,9 @@ fn byte_order_mark_is_no_part_of_the_first_line() {
 fn history_needs_no_home_variable() {
     let folder = tempdir().unwrap();
     let mut prompt = kvsim(folder.path());
-    prompt.env_remove("HOME").env(if cfg!(windows) { "LOCALAPPDATA" } else { "XDG_STATE_HOME" }, folder.path());
+    prompt
+        .env_remove("HOME")
+        .env(if cfg!(windows) { "LOCALAPPDATA" } else { "XDG_STATE_HOME" }, folder.path());
     prompt.args(["--ephemeral", "--interactive"]).write_stdin("put a 1\n").assert().success();
     assert!(fs::read_to_string(folder.path().join("kvsim/history")).unwrap().contains("put a 1"));
 }

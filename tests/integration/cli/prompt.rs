@@ -1,4 +1,5 @@
-//! The prompt in a terminal, as a person meets it: TAB, Ctrl-C, Ctrl-D, history, paste, the walkthrough.
+//! The prompt in a terminal, as a person meets it: TAB, Ctrl-C, Ctrl-D, history, paste, the
+//! walkthrough.
 
 #![cfg(unix)]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
@@ -34,15 +35,19 @@ fn spawn(folder: &Path, arguments: &[&str]) -> OsSession {
 
 fn on_terminal(folder: &Path, mut command: Command) -> OsSession {
     command.current_dir(folder).env_remove("KVSIM_DATA_DIR");
-    command.env("XDG_STATE_HOME", folder).env("TERM", "xterm").env("NO_COLOR", "1").env("TMPDIR", folder);
+    command
+        .env("XDG_STATE_HOME", folder)
+        .env("TERM", "xterm")
+        .env("NO_COLOR", "1")
+        .env("TMPDIR", folder);
     let mut terminal = Session::spawn(command).expect("a terminal");
     // Only a test that fails waits so long.
     terminal.set_expect_timeout(Some(Duration::from_secs(30)));
     terminal
 }
 
-/// Waits until `text` is on the screen, behind what was seen before. The editor draws the prompt anew as one types: a
-/// prompt says that a command is done only once its answer was seen.
+/// Waits until `text` is on the screen, behind what was seen before. The editor draws the prompt
+/// anew as one types: a prompt says that a command is done only once its answer was seen.
 #[track_caller]
 fn see(terminal: &mut OsSession, text: &str) {
     if let Err(error) = terminal.expect(text) {
@@ -62,7 +67,8 @@ fn rest_of(mut terminal: OsSession) -> (String, i32) {
 
 /// Whether a benchmark's scratch directory is in `folder`.
 fn has_scratch(folder: &Path) -> bool {
-    let names = fs::read_dir(folder).expect("the folder").map(|entry| entry.expect("an entry").file_name());
+    let names =
+        fs::read_dir(folder).expect("the folder").map(|entry| entry.expect("an entry").file_name());
     names.into_iter().any(|name| name.to_string_lossy().starts_with("kvsim-benchmark-"))
 }
 
@@ -95,7 +101,11 @@ fn first_put_is_explained_once() {
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("put apple red; put apple green; exit\r").expect("keys");
     let (output, _) = rest_of(terminal);
-    assert_eq!(output.matches("tip: node2 is the first of this key's 3 replicas").count(), 1, "{output}");
+    assert_eq!(
+        output.matches("tip: node2 is the first of this key's 3 replicas").count(),
+        1,
+        "{output}"
+    );
 }
 
 #[test]
@@ -135,8 +145,13 @@ fn long_advance_shows_progress() {
 #[test]
 fn help_wraps_to_terminal_width() {
     let mut command = Command::new("sh");
-    // The terminal gets its default size just after the shell has started, so the shell waits for a line.
-    command.args(["-c", "read go; stty cols 50 rows 24; exec \"$0\" --help", env!("CARGO_BIN_EXE_kvsim")]);
+    // The terminal gets its default size just after the shell has started, so the shell waits for a
+    // line.
+    command.args([
+        "-c",
+        "read go; stty cols 50 rows 24; exec \"$0\" --help",
+        env!("CARGO_BIN_EXE_kvsim"),
+    ]);
     let directory = temporary();
     let mut terminal = on_terminal(directory.path(), command);
     terminal.send("\n").expect("a key");
@@ -227,9 +242,11 @@ fn command_without_a_bar_shows_a_spinner() {
 fn history_persists_across_sessions() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
-    for (line, answer) in
-        [("put first 1\r", "PUT first = 1"), (" put secret 2\r", "PUT secret = 2"), ("history\r", "1  put first 1")]
-    {
+    for (line, answer) in [
+        ("put first 1\r", "PUT first = 1"),
+        (" put secret 2\r", "PUT secret = 2"),
+        ("history\r", "1  put first 1"),
+    ] {
         terminal.send(line).expect("keys");
         see(&mut terminal, answer);
     }
@@ -299,7 +316,9 @@ fn bracketed_paste_runs_each_line() {
 fn unbracketed_paste_runs_each_line() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
-    terminal.send("put a 1\rput b \"two\rlines\"\rclear --data\ry\rput c 3\rcount\r").expect("keys");
+    terminal
+        .send("put a 1\rput b \"two\rlines\"\rclear --data\ry\rput c 3\rcount\r")
+        .expect("keys");
     for answer in ["PUT a = 1", "PUT b = two\\nlines", "cleared 2 keys", "PUT c = 3", "1 key"] {
         see(&mut terminal, answer);
     }
@@ -311,7 +330,8 @@ fn unbracketed_paste_runs_each_line() {
 fn pasted_transcript_runs_only_commands() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
-    let session = "kvsim> put a 1\n[node2] PUT a = 1\nstored on node2's log\nkvsim> count\n1 key\nkvsim> put b 2";
+    let session = "kvsim> put a 1\n[node2] PUT a = 1\nstored on node2's log\nkvsim> count\n1 key\n\
+                   kvsim> put b 2";
     terminal.send(format!("\x1b[200~{session}\x1b[201~\r")).expect("keys");
     see(&mut terminal, "PUT b = 2");
     see(&mut terminal, PROMPT);
@@ -339,9 +359,10 @@ fn typeahead_runs_after_command() {
 fn ctrl_c_discards_queued_lines() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
-    for lines in
-        ["clock; advance 1000h\rput a 1\rput b 2\r", "\x1b[200~clock; advance 1000h\nput a 1\nput b 2\n\x1b[201~\r"]
-    {
+    for lines in [
+        "clock; advance 1000h\rput a 1\rput b 2\r",
+        "\x1b[200~clock; advance 1000h\nput a 1\nput b 2\n\x1b[201~\r",
+    ] {
         terminal.send(lines).expect("keys");
         see(&mut terminal, "event hash");
         terminal.send("put c 3\r").expect("keys");
@@ -417,7 +438,8 @@ fn goto_and_reset_ask_in_a_data_directory() {
     assert_eq!(leave(terminal), 0);
 }
 
-/// Runs the program to its end on a terminal of this width. Returns what it has printed, and its exit code.
+/// Runs the program to its end on a terminal of this width. Returns what it has printed, and its
+/// exit code.
 fn in_columns(folder: &Path, columns: &str, arguments: &[&str]) -> (String, i32) {
     let mut command = Command::new("sh");
     // The terminal gets a size of its own while the shell starts: it waits for that.
@@ -430,8 +452,9 @@ fn in_columns(folder: &Path, columns: &str, arguments: &[&str]) -> (String, i32)
 
 #[test]
 fn answers_fit_40_columns() {
-    let commands = "config; config capacity 100; clients --rate 50 --every 500ms; advance 2s; explain put a 1; \
-                    explain get a; begin; incr b; incr c; explain commit; log node1; cache node2";
+    let commands = "config; config capacity 100; clients --rate 50 --every 500ms; advance 2s; \
+                    explain put a 1; explain get a; begin; incr b; incr c; explain commit; \
+                    log node1; cache node2";
     let (text, code) = in_columns(temporary().path(), "40", &["-c", commands]);
     assert_eq!(code, 0, "{text}");
     // A spinner may have been on the line before.
@@ -449,7 +472,11 @@ fn script_tables_fit_terminal_width() {
             assert_eq!(code, 0, "{text}");
             let header = text.lines().find(|line| line.starts_with("op ")).unwrap_or_default();
             assert_eq!(header.trim_end().ends_with("max"), has_all, "{columns} columns: {text}");
-            assert_eq!(text.contains("a wider window shows"), !has_all, "{columns} columns: {text}");
+            assert_eq!(
+                text.contains("a wider window shows"),
+                !has_all,
+                "{columns} columns: {text}"
+            );
         }
     }
 }
@@ -458,9 +485,12 @@ fn script_tables_fit_terminal_width() {
 fn demo_pauses_after_each_chapter() {
     let folder = temporary();
     let mut terminal = spawn(folder.path(), &["--demo"]);
-    for (heading, answer) in
-        [("--- 1 of 7", "\r"), ("--- 2 of 7", "5\r"), ("--- 5 of 7", "l\r"), ("  6  A node leaves", "b\r")]
-    {
+    for (heading, answer) in [
+        ("--- 1 of 7", "\r"),
+        ("--- 2 of 7", "5\r"),
+        ("--- 5 of 7", "l\r"),
+        ("  6  A node leaves", "b\r"),
+    ] {
         see(&mut terminal, heading);
         see(&mut terminal, MORE);
         terminal.send(answer).expect("keys");
@@ -511,7 +541,9 @@ fn benchmark_uses_session_node_count() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral", "--nodes", "2"]);
     terminal.send("benchmark 100\r").expect("keys");
-    for part in ["2 nodes, 2 replicas", "3/3 simulated mixed: ", "p99 us", "your data is unchanged", PROMPT] {
+    for part in
+        ["2 nodes, 2 replicas", "3/3 simulated mixed: ", "p99 us", "your data is unchanged", PROMPT]
+    {
         see(&mut terminal, part);
     }
     assert_eq!(leave(terminal), 0);

@@ -1,5 +1,5 @@
-//! Checks the README and the guide against the program: transcripts, generated lists, error codes, and links.
-//! `KVSIM_BLESS=1` rewrites the transcripts and the lists.
+//! Checks the README and the guide against the program: transcripts, generated lists, error codes,
+//! and links. `KVSIM_BLESS=1` rewrites the transcripts and the lists.
 
 #![expect(clippy::expect_used, reason = "a test that cannot read the page must say so")]
 
@@ -59,7 +59,12 @@ fn check_page(path: &Path, make: impl FnOnce(&str) -> String) {
 
     let page = text(path);
     let generated = make(&page);
-    similar_asserts::assert_eq!(stored: page, generated: generated, "KVSIM_BLESS=1 regenerates {}", path.display());
+    similar_asserts::assert_eq!(
+        stored: page,
+        generated: generated,
+        "KVSIM_BLESS=1 regenerates {}",
+        path.display()
+    );
 }
 
 #[test]
@@ -69,10 +74,13 @@ fn docs_fit_size_limits() {
     for path in pages().into_iter().filter(|path| *path != readme()) {
         let page = text(&path);
         // What kvsim prints itself has the width of an explanation.
-        let written = page.split("```console").map(|part| part.split_once("```\n").map_or(part, |(_, after)| after));
+        let written = page
+            .split("```console")
+            .map(|part| part.split_once("```\n").map_or(part, |(_, after)| after));
         let wide = written.flat_map(str::lines).find(|line| {
             // A command or a row of a table cannot be folded; a sentence can.
-            line.chars().count() > if line.ends_with(['`', '|']) || line.contains("  ") { 100 } else { 80 }
+            line.chars().count()
+                > if line.ends_with(['`', '|']) || line.contains("  ") { 100 } else { 80 }
         });
         assert_eq!(wide, None, "{}", path.display());
     }
@@ -89,7 +97,11 @@ fn every_error_code_is_explained_once() {
     for file in sources(&Path::new(ROOT).join("src")) {
         known.extend(codes(&text(&file)));
     }
-    assert_eq!(explained, known.into_iter().collect::<Vec<_>>(), "items of the page; codes in src/");
+    assert_eq!(
+        explained,
+        known.into_iter().collect::<Vec<_>>(),
+        "items of the page; codes in src/"
+    );
 }
 
 #[test]
@@ -98,12 +110,18 @@ fn referenced_files_exist() {
     for path in pages() {
         let page = text(&path);
         let folder = path.parent().expect("its folder");
-        let links = page.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(target, _)| target);
-        let links = links.filter(|target| !target.starts_with("http")).map(|target| folder.join(target));
-        let paths = page
-            .split('`')
-            .filter(|code| ["src/", "tests/", "examples/", ".ci/"].iter().any(|at| code.starts_with(at)));
-        let paths = paths.filter_map(|code| code.split(' ').next()).map(|code| Path::new(ROOT).join(code));
+        let links = page
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split_once(')'))
+            .map(|(target, _)| target);
+        let links =
+            links.filter(|target| !target.starts_with("http")).map(|target| folder.join(target));
+        let paths = page.split('`').filter(|code| {
+            ["src/", "tests/", "examples/", ".ci/"].iter().any(|at| code.starts_with(at))
+        });
+        let paths =
+            paths.filter_map(|code| code.split(' ').next()).map(|code| Path::new(ROOT).join(code));
         for file in links.chain(paths) {
             assert!(file.exists(), "{}: {}", path.display(), file.display());
             named += 1;
@@ -114,15 +132,19 @@ fn referenced_files_exist() {
 
 #[test]
 fn checked_invariants_are_documented() {
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_kvsim")).args(["-c", "put a 1; check --all"]).output().expect("the program");
+    let output = Command::new(env!("CARGO_BIN_EXE_kvsim"))
+        .args(["-c", "put a 1; check --all"])
+        .output()
+        .expect("the program");
     let printed = String::from_utf8(output.stdout).expect("text");
     let (_, checked) = printed.split_once("checked ").expect("what was checked");
-    let words = checked.split(|separator: char| !separator.is_ascii_alphanumeric() && separator != '-');
+    let words =
+        checked.split(|separator: char| !separator.is_ascii_alphanumeric() && separator != '-');
     let names: BTreeSet<&str> = words.filter(|word| word.contains('-')).collect();
     assert!(names.contains("RING-1"), "{names:?}");
     let page = guide::page("testing").expect("a page");
-    let unexplained: Vec<&str> = names.into_iter().filter(|name| !page.contains(&format!("`{name}`"))).collect();
+    let unexplained: Vec<&str> =
+        names.into_iter().filter(|name| !page.contains(&format!("`{name}`"))).collect();
     assert_eq!(unexplained, [""; 0]);
 }
 
@@ -147,7 +169,8 @@ fn with_transcripts(page: &str) -> String {
 
 /// A line of a shell in `folder`, and what it prints.
 fn in_a_shell(line: &str, folder: &Path) -> String {
-    let programs = Path::new(env!("CARGO_BIN_EXE_kvsim")).parent().expect("its folder").display().to_string();
+    let programs =
+        Path::new(env!("CARGO_BIN_EXE_kvsim")).parent().expect("its folder").display().to_string();
     let output = Command::new("sh")
         .args(["-c", &format!("exec 2>&1; {line}")])
         .env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap_or_default()))
@@ -158,7 +181,8 @@ fn in_a_shell(line: &str, folder: &Path) -> String {
     format!("$ {line}\n{}", String::from_utf8(output.stdout).expect("text"))
 }
 
-/// A session at the prompt that `start` begins (`$ kvsim --ephemeral`): its commands, each with what it prints.
+/// A session at the prompt that `start` begins (`$ kvsim --ephemeral`): its commands, each with
+/// what it prints.
 fn session(start: &str, transcript: &str) -> String {
     let flags = start.strip_prefix("$ kvsim ").expect("how the session begins");
     let mut played = format!("{start}\n");
@@ -196,7 +220,9 @@ fn with_lists(page: &str, names: &mut BTreeSet<String>) -> String {
 /// The codes that a text names.
 fn codes(text: &str) -> impl Iterator<Item = String> {
     let numbers = text.split(CODE).skip(1).filter_map(|rest| rest.get(..3));
-    numbers.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit())).map(|number| format!("{CODE}{number}"))
+    numbers
+        .filter(|number| number.bytes().all(|byte| byte.is_ascii_digit()))
+        .map(|number| format!("{CODE}{number}"))
 }
 
 /// The sources below a folder, without those of tests.
@@ -215,7 +241,8 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
 
 fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).expect("a folder");
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("a readable folder").path()).collect();
+    let mut paths: Vec<PathBuf> =
+        entries.map(|entry| entry.expect("a readable folder").path()).collect();
     paths.sort_unstable();
     paths
 }
@@ -223,7 +250,9 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 /// The README, then the guide's.
 fn pages() -> Vec<PathBuf> {
     let guide = files(&Path::new(ROOT).join("src/guide"));
-    let guide = guide.into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "md"));
+    let guide = guide
+        .into_iter()
+        .filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     std::iter::once(readme()).chain(guide).collect()
 }
 

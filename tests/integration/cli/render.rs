@@ -1,4 +1,5 @@
-//! Renders hand-made responses as text and JSON. They cover every response type, including rare cases.
+//! Renders hand-made responses as text and JSON. They cover every response type, including rare
+//! cases.
 
 use kvsim::command::Response;
 use kvsim::command::grammar::{HelpSubject, SPECS};
@@ -7,8 +8,8 @@ use kvsim::command::render::json::render as render_json;
 use kvsim::command::render::text::render as render_text;
 use kvsim::command::response::{KeyResult, LoadReport, PutResponse};
 use kvsim::simulator::{
-    Absence, CheckReport, DiskFault, Error, Invariant, NewPrimaries, PairReport, Placement, ReadReport, RepairReport,
-    RepairStats, RestartReport, RingChangeReport, Violation, WriteReport,
+    Absence, CheckReport, DiskFault, Error, Invariant, NewPrimaries, PairReport, Placement,
+    ReadReport, RepairReport, RepairStats, RestartReport, RingChangeReport, Violation, WriteReport,
 };
 use kvsim::{Level, Time};
 use kvsim_core::protocol::membership::MemberState;
@@ -17,9 +18,9 @@ use kvsim_core::types::escape::is_unsafe;
 use kvsim_core::types::{Duration, Epoch, Levels, NodeId, Version};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{
-    AdminResult, ChangeUnderWay, EventReport, Fault, FaultReport, HealReport, LeaderReport, LeaderView,
-    MemberViewReport, MembersReport, NoLeaderReason, NodeCounters, NodeReport, NodeState, OperationCounts, StatsReport,
-    StatusReport, VoterReport,
+    AdminResult, ChangeUnderWay, EventReport, Fault, FaultReport, HealReport, LeaderReport,
+    LeaderView, MemberViewReport, MembersReport, NoLeaderReason, NodeCounters, NodeReport,
+    NodeState, OperationCounts, StatsReport, StatusReport, VoterReport,
 };
 
 const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
@@ -110,13 +111,24 @@ fn stats() -> StatsReport {
         ],
         cv: 0.041_234,
         max_over_mean: 1.0512,
-        operations: OperationCounts { issued: 3_100, ok: 3_090, failed: 4, indeterminate: 5, in_flight: 1 },
+        operations: OperationCounts {
+            issued: 3_100,
+            ok: 3_090,
+            failed: 4,
+            indeterminate: 5,
+            in_flight: 1,
+        },
         notes: vec!["node2 is down: its copies are not counted".to_owned()],
     }
 }
 
 fn ring_change() -> RingChangeReport {
-    let pair = |from: &str, keys, bytes| PairReport { from: from.to_owned(), to: "D".to_owned(), keys, bytes };
+    let pair = |from: &str, keys, bytes| PairReport {
+        from: from.to_owned(),
+        to: "D".to_owned(),
+        keys,
+        bytes,
+    };
     RingChangeReport {
         nodes: vec!["D".to_owned()],
         tokens: 128,
@@ -142,27 +154,38 @@ fn check(violations: &[&str]) -> CheckReport {
     CheckReport {
         unchecked: vec![("AV-2", "a healed cluster recovers by itself")],
         checked: vec![("RING", 1_152), ("WAL-3", 3_000), ("KV-1", 3_000)],
-        violations: violations.iter().map(|what| Violation::described(Invariant::Kv1, *what)).collect(),
+        violations: violations
+            .iter()
+            .map(|what| Violation::described(Invariant::Kv1, *what))
+            .collect(),
         notes: vec!["node2 is down: its copies were not checked".to_owned()],
     }
 }
 
 fn leader(leader: Option<&str>) -> LeaderReport {
     let voter = |id: &str, state| VoterReport { id: id.to_owned(), state };
-    let belief =
-        |leader: Option<&str>| LeaderView { node: "node4".to_owned(), leader: leader.map(str::to_owned), term: 6 };
+    let belief = |leader: Option<&str>| LeaderView {
+        node: "node4".to_owned(),
+        leader: leader.map(str::to_owned),
+        term: 6,
+    };
     LeaderReport {
         leader: leader.map(str::to_owned),
         is_ready: leader.is_some(),
         term: 7,
         epoch: Epoch(12),
-        voters: vec![voter("node1", NodeState::Up), voter("node2", NodeState::Down), voter("node3", NodeState::Paused)],
+        voters: vec![
+            voter("node1", NodeState::Up),
+            voter("node2", NodeState::Down),
+            voter("node3", NodeState::Paused),
+        ],
         lost_votes: labels("node5"),
         known_to: leader.map(|_| labels("node1 node5")).unwrap_or_default(),
         others: vec![belief(None), belief(Some("node3")), belief(Some("node4"))],
         absence: leader.is_none().then(|| NoLeaderReason {
             why: "of the voters (node1, node2, node3) node2, node3 cannot vote".to_owned(),
-            remedy: "bring them back until a majority is up (at the prompt: restart node2)".to_owned(),
+            remedy: "bring them back until a majority is up (at the prompt: restart node2)"
+                .to_owned(),
         }),
     }
 }
@@ -189,12 +212,24 @@ fn members(seen_by: Option<&str>) -> MembersReport {
         belief("node3", MemberState::Up, 0.0, "node3"),
     ];
     let asked = |observer: &str| seen_by.is_none_or(|node| node == observer);
-    let leads = |node: &str| LeaderView { node: node.to_owned(), leader: Some("node1".to_owned()), term: 7 };
+    let leads = |node: &str| LeaderView {
+        node: node.to_owned(),
+        leader: Some("node1".to_owned()),
+        term: 7,
+    };
     MembersReport {
         members: rows.into_iter().filter(|row| asked(&row.as_seen_by)).collect(),
-        leaders: ["node1", "node2", "node3"].into_iter().filter(|node| asked(node)).map(leads).collect(),
+        leaders: ["node1", "node2", "node3"]
+            .into_iter()
+            .filter(|node| asked(node))
+            .map(leads)
+            .collect(),
         seen_by: seen_by.map(str::to_owned),
-        notes: if seen_by.is_none() { vec!["node4 is down: it is not asked".to_owned()] } else { vec![] },
+        notes: if seen_by.is_none() {
+            vec!["node4 is down: it is not asked".to_owned()]
+        } else {
+            vec![]
+        },
     }
 }
 
@@ -203,7 +238,11 @@ fn joining() -> ChangeUnderWay {
 }
 
 fn status() -> Vec<StatusReport> {
-    stats().nodes.into_iter().map(|node| StatusReport { node, primary: 0.25, owns: 0.75, host_id: 0xabcd }).collect()
+    stats()
+        .nodes
+        .into_iter()
+        .map(|node| StatusReport { node, primary: 0.25, owns: 0.75, host_id: 0xabcd })
+        .collect()
 }
 
 fn event(at: u64, node: Option<&str>, kind: &'static str, detail: &str) -> EventReport {
@@ -215,7 +254,14 @@ fn partition(is_one_way: bool) -> Fault {
 }
 
 fn fault(fault: Fault, is_on: bool) -> FaultReport {
-    FaultReport { fault, is_on, bystanders: labels("node4"), waited: Some(12), notes: Vec::new(), now: Time(412_999) }
+    FaultReport {
+        fault,
+        is_on,
+        bystanders: labels("node4"),
+        waited: Some(12),
+        notes: Vec::new(),
+        now: Time(412_999),
+    }
 }
 
 /// Every answer there is, with the name of its command.
@@ -233,7 +279,13 @@ fn answers() -> Vec<(&'static str, Response)> {
                 ..ring_change()
             })),
         ),
-        ("removenode", Response::Admin(AdminResult::Removed(RingChangeReport { notes: vec![], ..ring_change() }))),
+        (
+            "removenode",
+            Response::Admin(AdminResult::Removed(RingChangeReport {
+                notes: vec![],
+                ..ring_change()
+            })),
+        ),
         ("put", Response::Put(written(b"apple", b"1"))),
         ("put", Response::Put(written(b"two words", &[b'v'; 70]))),
         ("put", Response::Put(written(hostile, hostile))),
@@ -245,14 +297,20 @@ fn answers() -> Vec<(&'static str, Response)> {
                 value: b"1"[..].into(),
             }),
         ),
-        ("put", Response::Put(PutResponse { report: without_its_primary(), ..written(b"apple", b"1") })),
+        (
+            "put",
+            Response::Put(PutResponse { report: without_its_primary(), ..written(b"apple", b"1") }),
+        ),
         ("get", Response::Get { read: read(b"apple", Some(b"1")), quiet: false }),
         ("get", Response::Get { read: read(b"apple", Some(b"1")), quiet: true }),
         ("get", Response::Get { read: read(b"pear", None), quiet: false }),
         ("get", Response::Get { read: read(hostile, Some(hostile)), quiet: true }),
         (
             "get",
-            Response::Get { read: ReadReport { repaired: labels("node3"), ..read(b"a", Some(b"")) }, quiet: false },
+            Response::Get {
+                read: ReadReport { repaired: labels("node3"), ..read(b"a", Some(b"")) },
+                quiet: false,
+            },
         ),
         ("del", Response::Deleted(write(b"apple"))),
         ("del", Response::Deleted(WriteReport { existed: false, ..write(b"pear") })),
@@ -290,7 +348,11 @@ fn answers() -> Vec<(&'static str, Response)> {
             "where",
             Response::Where {
                 key: b"apple".to_vec(),
-                placement: Placement { hash: 0xab, token: u64::MAX, replicas: labels("node2 node3 node1") },
+                placement: Placement {
+                    hash: 0xab,
+                    token: u64::MAX,
+                    replicas: labels("node2 node3 node1"),
+                },
                 verbose: true,
             },
         ),
@@ -310,14 +372,29 @@ fn answers() -> Vec<(&'static str, Response)> {
         ("stats", Response::Stats(stats())),
         ("leader", Response::Leader(leader(Some("node1")))),
         ("leader", Response::Leader(leader(None))),
-        ("leader", Response::Leader(LeaderReport { is_ready: false, others: vec![], ..leader(Some("node1")) })),
+        (
+            "leader",
+            Response::Leader(LeaderReport {
+                is_ready: false,
+                others: vec![],
+                ..leader(Some("node1"))
+            }),
+        ),
         ("members", Response::Members(members(None))),
         ("members", Response::Members(members(Some("node2")))),
         (
             "members",
-            Response::Members(MembersReport { members: vec![], leaders: vec![], seen_by: None, notes: vec![] }),
+            Response::Members(MembersReport {
+                members: vec![],
+                leaders: vec![],
+                seen_by: None,
+                notes: vec![],
+            }),
         ),
-        ("kill", Response::Killed { node: "node2".to_owned(), orphans: Vec::new(), now: Time(412_999) }),
+        (
+            "kill",
+            Response::Killed { node: "node2".to_owned(), orphans: Vec::new(), now: Time(412_999) },
+        ),
         (
             "restart",
             Response::Admin(AdminResult::Restarted(RestartReport {
@@ -331,14 +408,26 @@ fn answers() -> Vec<(&'static str, Response)> {
         ("drop", Response::Faulted(fault(Fault::Drop { percent: 0.5 }, true))),
         ("drop", Response::Faulted(fault(Fault::Drop { percent: 0.0 }, false))),
         ("duplicate", Response::Faulted(fault(Fault::Duplicate { percent: 1.0 }, true))),
-        ("latency", Response::Faulted(fault(Fault::Latency(Latency::Uniform { from: 1.0, to: 3.0 }), true))),
-        ("slow", Response::Faulted(fault(Fault::Slow { node: "node2".to_owned(), factor: 10.0 }, true))),
-        ("skew", Response::Faulted(fault(Fault::Skew { node: "node2".to_owned(), us: -400_000 }, true))),
+        (
+            "latency",
+            Response::Faulted(fault(Fault::Latency(Latency::Uniform { from: 1.0, to: 3.0 }), true)),
+        ),
+        (
+            "slow",
+            Response::Faulted(fault(Fault::Slow { node: "node2".to_owned(), factor: 10.0 }, true)),
+        ),
+        (
+            "skew",
+            Response::Faulted(fault(Fault::Skew { node: "node2".to_owned(), us: -400_000 }, true)),
+        ),
         ("pause", Response::Faulted(fault(Fault::Pause { node: "node2".to_owned() }, true))),
         ("resume", Response::Faulted(fault(Fault::Pause { node: "node2".to_owned() }, false))),
         (
             "disk",
-            Response::Faulted(fault(Fault::Disk { node: "node2".to_owned(), fault: Some(DiskFault::Full) }, true)),
+            Response::Faulted(fault(
+                Fault::Disk { node: "node2".to_owned(), fault: Some(DiskFault::Full) },
+                true,
+            )),
         ),
         (
             "heal",
@@ -348,7 +437,10 @@ fn answers() -> Vec<(&'static str, Response)> {
                 notes: vec!["node3 is down: restart node3 brings it back".to_owned()],
             }),
         ),
-        ("advance", Response::Advanced { now: Time(5_412_999), in_flight: Vec::new(), change: None }),
+        (
+            "advance",
+            Response::Advanced { now: Time(5_412_999), in_flight: Vec::new(), change: None },
+        ),
         ("clock", Response::Clock { now: Time(5_412_999), event_hash: 0x1234_5678_9abc_def0 }),
         (
             "events",
@@ -358,15 +450,25 @@ fn answers() -> Vec<(&'static str, Response)> {
                 event(1_000_346, Some("node1"), "a-long-kind", ""),
             ]),
         ),
-        ("consistency", Response::Consistency { levels: Levels::default(), set: false, notes: vec![] }),
         (
             "consistency",
-            Response::Consistency { levels: Levels { read: Level::One, write: Level::All }, set: true, notes: vec![] },
+            Response::Consistency { levels: Levels::default(), set: false, notes: vec![] },
+        ),
+        (
+            "consistency",
+            Response::Consistency {
+                levels: Levels { read: Level::One, write: Level::All },
+                set: true,
+                notes: vec![],
+            },
         ),
         ("check", Response::Checked { report: check(&[]), lists: true }),
         (
             "check",
-            Response::Checked { report: check(&["apple was acknowledged at 0.412 s and is gone"]), lists: false },
+            Response::Checked {
+                report: check(&["apple was acknowledged at 0.412 s and is gone"]),
+                lists: false,
+            },
         ),
         ("help", Response::Help(HelpSubject::find("put").unwrap_or(HelpSubject::Everything))),
         ("exit", Response::Exit),
@@ -422,7 +524,11 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         ("stats", Response::Stats(stats())),
         (
             "metrics",
-            Response::NodeCounters(vec![NodeCounters { id: "8082".to_owned(), hints: 3, ..Default::default() }]),
+            Response::NodeCounters(vec![NodeCounters {
+                id: "8082".to_owned(),
+                hints: 3,
+                ..Default::default()
+            }]),
         ),
         ("help", Response::Help(HelpSubject::find("kill").unwrap_or(HelpSubject::Everything))),
     ];
@@ -501,9 +607,15 @@ fn narrow_windows_shorten_the_bars() {
 #[test]
 fn nodes_fit_40_columns() {
     let listed = |state| {
-        let status = StatusReport { node: node("node1", state, 0, 0, 0.0), primary: 0.25, owns: 1.0, host_id: 0xabcd };
+        let status = StatusReport {
+            node: node("node1", state, 0, 0, 0.0),
+            primary: 0.25,
+            owns: 1.0,
+            host_id: 0xabcd,
+        };
         let response = Response::Nodes { nodes: vec![status], change: None };
-        String::from_utf8(render_text(&response, TextStyle { width: 40, ..TERMINAL })).expect("text")
+        String::from_utf8(render_text(&response, TextStyle { width: 40, ..TERMINAL }))
+            .expect("text")
     };
     for text in [NodeState::Up, NodeState::Recovering].map(listed) {
         assert!(text.lines().all(|line| line.chars().count() <= 40), "{text}");
@@ -533,7 +645,10 @@ fn json_lines_start_with_command_and_ok() {
     for (command, response) in answers() {
         let line = String::from_utf8(render_json(command, &response)).expect("text");
         assert_eq!(line.matches('\n').count(), 1, "{line}");
-        assert!(line.starts_with(&format!("{{\"command\":\"{command}\",\"ok\":{}", response.ok())), "{line}");
+        assert!(
+            line.starts_with(&format!("{{\"command\":\"{command}\",\"ok\":{}", response.ok())),
+            "{line}"
+        );
         serde_json::from_str::<serde_json::Value>(&line).expect("JSON");
     }
 }

@@ -15,8 +15,9 @@ use tempfile::tempdir;
 use crate::cli::{kvsim, objects, parsed, simulate, text};
 
 const LECTURE: &str = include_str!("../../../examples/lecture.kvsim");
-const ROUGH: &str = "put a 1; duplicate 20%; drop 10%; kill node2; advance 5s; put a 2; del b; restart node2; pause node3; \
-    get a --consistency all; heal; advance 2s; addnode node4; kill node1 --power-loss; restart node1; removenode node2";
+const ROUGH: &str = "put a 1; duplicate 20%; drop 10%; kill node2; advance 5s; put a 2; del b; \
+                     restart node2; pause node3; get a --consistency all; heal; advance 2s; \
+                     addnode node4; kill node1 --power-loss; restart node1; removenode node2";
 
 /// Returns the exit code, and standard output followed by standard error.
 fn run(folder: &Path, arguments: &[&str]) -> (i32, String) {
@@ -77,37 +78,50 @@ fn lecture_recording_explains_lost_write() {
     );
     assert_eq!(of(&events, "say").count(), 3);
     let lost = of(&events, "mark").find(|mark| mark["kind"] == "lost").unwrap();
-    let value = |op: &Value| &of(&events, "start").find(|start| start["op"] == *op).unwrap()["value"];
+    let value =
+        |op: &Value| &of(&events, "start").find(|start| start["op"] == *op).unwrap()["value"];
     assert_eq!([value(&lost["ops"][0]), value(&lost["ops"][1])], ["left", "right"]);
-    let fate = |send: &Value| &of(&events, "arrive").find(|arrive| arrive["id"] == send["id"]).unwrap()["fate"];
-    let crossing = of(&events, "send").filter(|send| send["op"] == lost["ops"][0] && send["to"] != "node1");
+    let fate = |send: &Value| {
+        &of(&events, "arrive").find(|arrive| arrive["id"] == send["id"]).unwrap()["fate"]
+    };
+    let crossing =
+        of(&events, "send").filter(|send| send["op"] == lost["ops"][0] && send["to"] != "node1");
     assert_eq!(crossing.map(fate).collect::<Vec<_>>(), ["cut", "cut"]);
-    let on_node1 = of(&events, "store").filter(|store| store["node"] == "node1").map(|store| &store["value"]);
+    let on_node1 =
+        of(&events, "store").filter(|store| store["node"] == "node1").map(|store| &store["value"]);
     assert_eq!(on_node1.collect::<Vec<_>>(), ["red", "left", "right"]);
 }
 
 #[test]
 fn recording_matches_command_output() {
-    let (file, output) =
-        saved("a.html", &["--format", "json", "-c", &format!("{ROUGH}; stats; leader; where a; clock")]);
+    let (file, output) = saved(
+        "a.html",
+        &["--format", "json", "-c", &format!("{ROUGH}; stats; leader; where a; clock")],
+    );
     let (events, answers) = (page_events(&file), objects(output.as_bytes()));
-    let answer = |command: &str| answers.iter().find(|answer| answer["command"] == command).unwrap();
+    let answer =
+        |command: &str| answers.iter().find(|answer| answer["command"] == command).unwrap();
     assert_connected(&events);
     assert_eq!(page_data(&file)["recordings"][0]["event_hash"], answer("clock")["event_hash"]);
     for node in answer("stats")["nodes"].as_array().unwrap() {
         let last = |kind| of(&events, kind).rfind(|event| event["node"] == node["id"]).unwrap();
-        assert_eq!([&last("node")["state"], &last("figures")["keys"]], [&node["state"], &node["keys"]]);
+        assert_eq!(
+            [&last("node")["state"], &last("figures")["keys"]],
+            [&node["state"], &node["keys"]]
+        );
     }
     assert_eq!(of(&events, "beliefs").next_back().unwrap()["leader"], answer("leader")["leader"]);
     assert!(of(&events, "beliefs").any(|beliefs| beliefs["dead"] == json!(["node2"])));
     let stores = of(&events, "store").filter(|store| store["key"] == "a");
-    let held: BTreeMap<_, _> = stores.map(|store| (store["node"].as_str(), &store["value"])).collect();
+    let held: BTreeMap<_, _> =
+        stores.map(|store| (store["node"].as_str(), &store["value"])).collect();
     for replica in answer("where")["replicas"].as_array().unwrap() {
         assert_eq!(held[&replica.as_str()], "2");
     }
     let hints = of(&events, "hint").filter(|hint| hint["key"] == "a").map(|hint| &hint["what"]);
     assert_eq!(hints.collect::<Vec<_>>(), ["kept", "delivered"]);
-    let marks: BTreeSet<_> = of(&events, "mark").map(|mark| mark["kind"].as_str().unwrap()).collect();
+    let marks: BTreeSet<_> =
+        of(&events, "mark").map(|mark| mark["kind"].as_str().unwrap()).collect();
     assert_eq!(Vec::from_iter(marks), ["election", "failed", "fault", "heal", "ring"]);
     assert_eq!(
         of(&events, "ring").next_back().unwrap()["members"],
@@ -128,7 +142,10 @@ fn log_of(events: &[Value]) -> (u64, Vec<Value>) {
         if numbers.last().is_some_and(|last| *last > total) {
             assert!(is_compacted && numbers.is_sorted_by(|a, b| a < b), "{records:?}");
         } else {
-            assert!(numbers.iter().rev().zip(0..).all(|(number, back)| *number == total - back), "{records:?}");
+            assert!(
+                numbers.iter().rev().zip(0..).all(|(number, back)| *number == total - back),
+                "{records:?}"
+            );
         }
     }
     (total, records)
@@ -139,28 +156,47 @@ fn recorded_log_reflects_power_loss() {
     let commands = format!("{} kill node1 --power-loss; restart node1", "put a 1; ".repeat(30));
     let (file, output) = saved("a.html", &["--sync", "never", "--format", "json", "-c", &commands]);
     let events = page_events(&file);
-    let before = |text: &str| log_of(&events[..events.iter().position(|event| event["text"] == text).unwrap()]);
-    let ((written, records), (left, _)) = (before("kill node1 --power-loss"), before("restart node1"));
+    let before = |text: &str| {
+        log_of(&events[..events.iter().position(|event| event["text"] == text).unwrap()])
+    };
+    let ((written, records), (left, _)) =
+        (before("kill node1 --power-loss"), before("restart node1"));
     assert!(records.len() as u64 == written && left < written, "{left} of {written}");
     assert!(output.contains(&format!("{left} records kept")), "{left}: {output}");
     let mut until_answered = events.iter().take_while(|event| event["type"] != "end");
-    assert!(until_answered.any(|event| event["records"][0][1] == "put"), "a write is logged before it is acknowledged");
+    assert!(
+        until_answered.any(|event| event["records"][0][1] == "put"),
+        "a write is logged before it is acknowledged"
+    );
 }
 
-/// The recorder judges only the end of a log, and records only what has changed. The prompt reads all of it.
+/// The recorder judges only the end of a log, and records only what has changed. The prompt reads
+/// all of it.
 #[test]
 fn recorded_log_and_cache_match_the_prompt() {
-    let start = "advance 1s; mput a 1 b 2 c 3; mget a b c; put b 4; del a; advance 150ms; put c 5; put c 6";
-    for end in ["get b", "kill node1", "kill node1 --power-loss", "kill node1 --power-loss; restart node1; get b"] {
-        let commands = format!("{start}; {end}; log node1 20{}", if end.ends_with('b') { "; cache node1" } else { "" });
-        let (file, output) =
-            saved("a.html", &["--nodes", "1", "--cache-entries", "2", "--format", "json", "-c", &commands]);
+    let start =
+        "advance 1s; mput a 1 b 2 c 3; mget a b c; put b 4; del a; advance 150ms; put c 5; put c 6";
+    for end in [
+        "get b",
+        "kill node1",
+        "kill node1 --power-loss",
+        "kill node1 --power-loss; restart node1; get b",
+    ] {
+        let commands = format!(
+            "{start}; {end}; log node1 20{}",
+            if end.ends_with('b') { "; cache node1" } else { "" }
+        );
+        let (file, output) = saved(
+            "a.html",
+            &["--nodes", "1", "--cache-entries", "2", "--format", "json", "-c", &commands],
+        );
         let (events, answers) = (page_events(&file), objects(output.as_bytes()));
         let answer = |command: &str| answers.iter().find(|answer| answer["command"] == command);
 
         let log = answer("log").unwrap();
         assert_eq!(of(&events, "log").next_back().unwrap()["synced"], log["synced"], "{end}");
-        let lost = of(&events, "log").rev().find_map(|event| event.get("lost")).unwrap_or(&Value::Null);
+        let lost =
+            of(&events, "log").rev().find_map(|event| event.get("lost")).unwrap_or(&Value::Null);
         assert_eq!(lost["count"], log["lost"]["count"], "{end}");
         let mut obsolete = Vec::new();
         for event in of(&events, "log") {
@@ -168,23 +204,40 @@ fn recorded_log_and_cache_match_the_prompt() {
             obsolete.extend(event["obsolete"].as_array().into_iter().flatten());
         }
         for record in log["records"].as_array().unwrap() {
-            assert_eq!(obsolete.contains(&&record["sequence"]), record["obsolete"], "{end}: {record}");
+            assert_eq!(
+                obsolete.contains(&&record["sequence"]),
+                record["obsolete"],
+                "{end}: {record}"
+            );
         }
 
         let Some(cache) = answer("cache") else { continue };
         let (recorded, shard) = (of(&events, "cache").next_back().unwrap(), &cache["shards"][0]);
-        let keys = Vec::from_iter(shard["newest"].as_array().unwrap().iter().map(|value| &value["key"]));
-        assert_eq!([&recorded["newest"], &recorded["oldest"]], [&json!(keys), &shard["oldest"]["key"]], "{end}");
-        assert_eq!([&recorded["hits"], &recorded["misses"]], [&cache["hits"], &cache["misses"]], "{end}");
+        let keys =
+            Vec::from_iter(shard["newest"].as_array().unwrap().iter().map(|value| &value["key"]));
+        assert_eq!(
+            [&recorded["newest"], &recorded["oldest"]],
+            [&json!(keys), &shard["oldest"]["key"]],
+            "{end}"
+        );
+        assert_eq!(
+            [&recorded["hits"], &recorded["misses"]],
+            [&cache["hits"], &cache["misses"]],
+            "{end}"
+        );
     }
 }
 
 #[test]
 fn recorded_log_includes_earlier_sessions() {
     let folder = tempdir().unwrap();
-    run(folder.path(), &["--data-dir", "data", "-c", &format!("{} del a; advance 1s", "put a 1; ".repeat(30))]);
+    run(
+        folder.path(),
+        &["--data-dir", "data", "-c", &format!("{} del a; advance 1s", "put a 1; ".repeat(30))],
+    );
     run(folder.path(), &["--data-dir", "data", "-c", "save a.html"]);
-    let (total, records) = log_of(&page_events(&fs::read_to_string(folder.path().join("a.html")).unwrap()));
+    let (total, records) =
+        log_of(&page_events(&fs::read_to_string(folder.path().join("a.html")).unwrap()));
     assert!(total > 31 && records.len() == 20, "{total}");
     for part in [r#""put","1","a""#, r#""delete","","a""#, r#""clock""#] {
         assert!(json!(records).to_string().contains(part), "{records:?}");
@@ -202,14 +255,26 @@ fn saved_files_are_deterministic() {
 #[ignore = "slow"]
 fn recording_does_not_change_a_run() {
     for (seed, profile) in (1..).zip(Profile::ALL) {
-        let arguments = ["--seed", &seed.to_string(), "--profile", profile.name(), "--ops", "200", "--save", "a.html"];
+        let arguments = [
+            "--seed",
+            &seed.to_string(),
+            "--profile",
+            profile.name(),
+            "--ops",
+            "200",
+            "--save",
+            "a.html",
+        ];
         let folder = tempdir().unwrap();
         let output = simulate::program(folder.path()).args(arguments).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         let file = fs::read_to_string(folder.path().join("a.html")).unwrap();
         let events = page_events(&file);
         let unrecorded = seed_run::play(&SeedPlan::draw(seed, profile, None, 200));
-        assert_eq!(page_data(&file)["recordings"][0]["event_hash"], format!("{:016x}", unrecorded.hash));
+        assert_eq!(
+            page_data(&file)["recordings"][0]["event_hash"],
+            format!("{:016x}", unrecorded.hash)
+        );
         assert_connected(&events);
     }
 }
@@ -217,23 +282,32 @@ fn recording_does_not_change_a_run() {
 /// Reads time out, and writes are indeterminate. Each request is tried twice.
 #[test]
 fn outage_has_one_count() {
-    let commands = "config timeout 20ms; clients --rate 200 --retries 1 --for 200ms; advance 100ms; \
-                    latency 50ms; advance 1s";
+    let commands = "config timeout 20ms; clients --rate 200 --retries 1 --for 200ms; \
+                    advance 100ms; latency 50ms; advance 1s";
     let report = crate::cli::json(commands, &[]).0.pop().unwrap();
     let [put, get] = [0, 1].map(|kind| &report["operations"][kind]);
-    let [failed, indeterminate] = [&get["failed"], &put["indeterminate"]].map(|count| count.as_u64().unwrap());
-    assert!(failed > 0 && indeterminate > 0 && put["failed"] == 0 && get["indeterminate"] == 0, "{report}");
+    let [failed, indeterminate] =
+        [&get["failed"], &put["indeterminate"]].map(|count| count.as_u64().unwrap());
+    assert!(
+        failed > 0 && indeterminate > 0 && put["failed"] == 0 && get["indeterminate"] == 0,
+        "{report}"
+    );
     assert_eq!(report["total"]["failures"], failed + indeterminate);
     assert_eq!(report["frequent_error"]["count"], failed.max(indeterminate));
 
     let (recording, output) = saved("a.html", &["-c", commands]);
     assert!(
-        output.contains(&format!(" per second), {failed} failed, {indeterminate} indeterminate\nmost")),
+        output.contains(&format!(
+            " per second), {failed} failed, {indeterminate} indeterminate\nmost"
+        )),
         "{output}"
     );
     let events = page_events(&recording);
     let on_page = ["ok", "failed", "indeterminate"].map(|field| counted(&events, field));
-    assert_eq!(on_page, [put["ok"].as_u64().unwrap() + get["ok"].as_u64().unwrap(), failed, indeterminate]);
+    assert_eq!(
+        on_page,
+        [put["ok"].as_u64().unwrap() + get["ok"].as_u64().unwrap(), failed, indeterminate]
+    );
 }
 
 #[test]
@@ -246,8 +320,8 @@ fn jsonl_file_has_the_history() {
 
 #[test]
 fn saved_script_repeats_settings() {
-    let commands = "put a 1; config sync always; config vnodes 4; put b 1; config vnodes 8; back; config hedge off; \
-                    clients 2; advance 5ms; clients stop";
+    let commands = "put a 1; config sync always; config vnodes 4; put b 1; config vnodes 8; back; \
+                    config hedge off; clients 2; advance 5ms; clients stop";
     let (script, _) = saved("a.kvsim", &["-c", commands]);
     let folder = tempdir().unwrap();
     fs::write(folder.path().join("a.kvsim"), &script).unwrap();
@@ -275,8 +349,9 @@ fn undo_truncates_recording() {
 
 fn assert_small_under_load(clients: u64, seconds: u64) {
     let commands = format!(
-        "clients {clients} --for {seconds}s --consistency one; drop 5%; partition node1 | node2,node3,node4,node5; \
-         advance {half}s; explain put apple red --via node2; heal; kill node2; advance {half}s; advance 2s; metrics",
+        "clients {clients} --for {seconds}s --consistency one; drop 5%; \
+         partition node1 | node2,node3,node4,node5; advance {half}s; \
+         explain put apple red --via node2; heal; kill node2; advance {half}s; advance 2s; metrics",
         half = seconds / 2
     );
     let (file, output) = saved("a.html", &["--nodes", "5", "--format", "json", "-c", &commands]);
@@ -285,7 +360,12 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
     let (events, answers) = (page_events(&file), objects(output.as_bytes()));
     assert_connected(&events);
     let metrics = answers.iter().find(|answer| answer["command"] == "metrics").unwrap();
-    let ok: u64 = metrics["operations"].as_array().unwrap().iter().map(|kind| kind["ok"].as_u64().unwrap()).sum();
+    let ok: u64 = metrics["operations"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|kind| kind["ok"].as_u64().unwrap())
+        .sum();
     assert_eq!(counted(&events, "ok"), ok);
     assert!(log_of(&events).0 > 100);
     assert!(of(&events, "start").count() < 1_000 && ok > 4_000, "{ok}");
@@ -297,7 +377,8 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
     assert!((stale + lost..=stale + lost + errors).contains(&marked), "{marked}");
     assert_eq!(of(&events, "start").filter(|start| start["sample"] == false).count(), 1);
     for kind in ["stale", "lost", "failed"] {
-        let is_kept = |mark: &Value| of(&events, "start").any(|start| start["op"] == mark["ops"][0]);
+        let is_kept =
+            |mark: &Value| of(&events, "start").any(|start| start["op"] == mark["ops"][0]);
         assert!(of(&events, "mark").any(|mark| mark["kind"] == kind && is_kept(mark)), "{kind}");
     }
 }
@@ -310,7 +391,8 @@ fn load_is_counted_and_sampled() {
 #[test]
 fn saved_script_replays_to_same_hash() {
     let commands = format!(
-        "{ROUGH}; put 'a b' \"\\xff;\\n\"; put \u{200b} '--via'; nonsense; put c 1; back; advance 3s; goto 12s; get a"
+        "{ROUGH}; put 'a b' \"\\xff;\\n\"; put \u{200b} '--via'; nonsense; put c 1; back; \
+         advance 3s; goto 12s; get a"
     );
     let shape = ["--seed", "7", "--nodes", "4", "--latency", "uniform:1,3", "--read", "one"];
     for flags in [&[][..], &shape, &["--data-dir", "data"]] {
@@ -318,29 +400,46 @@ fn saved_script_replays_to_same_hash() {
         assert!(!script.contains("# note") && !script.contains("nonsense"), "{script}{output}");
         let folder = tempdir().unwrap();
         fs::write(folder.path().join("a.kvsim"), &script).unwrap();
-        let (again, _) = saved("b.kvsim", &["run", folder.path().join("a.kvsim").to_str().unwrap()]);
+        let (again, _) =
+            saved("b.kvsim", &["run", folder.path().join("a.kvsim").to_str().unwrap()]);
         assert_eq!(again, script, "its last line is the event hash");
     }
 }
 
 #[test]
 fn save_replays_to_the_live_recording() {
-    let commands =
-        format!("{ROUGH}; dump a.tsv; help put; puf; show; explain put b 1; put c 1; back; begin; count; abort");
+    let commands = format!(
+        "{ROUGH}; dump a.tsv; help put; puf; show; explain put b 1; put c 1; back; begin; count; \
+         abort"
+    );
     let [live, replayed] = [(); 2].map(|()| tempdir().unwrap());
     for folder in [&live, &replayed] {
         run(folder.path(), &["--data-dir", "data", "-c", "put old 1"]);
     }
     let (_, expected) = run(
         live.path(),
-        &["--data-dir", "data", "-c", &format!("{commands}; save a.html; save a.svg; clock"), "--save", "b.svg"],
+        &[
+            "--data-dir",
+            "data",
+            "-c",
+            &format!("{commands}; save a.html; save a.svg; clock"),
+            "--save",
+            "b.svg",
+        ],
     );
-    let (_, found) =
-        run(replayed.path(), &["--data-dir", "data", "-c", &format!("{commands}; save a.html; save a.svg; clock")]);
-    let hash = |output: &str| output.lines().find(|line| line.contains("event hash")).unwrap().to_owned();
+    let (_, found) = run(
+        replayed.path(),
+        &["--data-dir", "data", "-c", &format!("{commands}; save a.html; save a.svg; clock")],
+    );
+    let hash =
+        |output: &str| output.lines().find(|line| line.contains("event hash")).unwrap().to_owned();
     assert_eq!(hash(&found), hash(&expected));
     for name in ["a.html", "a.svg"] {
-        assert!(fs::read(live.path().join(name)).unwrap() == fs::read(replayed.path().join(name)).unwrap(), "{name}");
+        assert!(
+            fs::read(live.path().join(name)).unwrap()
+                == fs::read(replayed.path().join(name)).unwrap(),
+            "{name}"
+        );
     }
 }
 
@@ -348,7 +447,12 @@ fn save_replays_to_the_live_recording() {
 fn session_that_cannot_be_replayed_needs_the_flag() {
     let folder = tempdir().unwrap();
     let run = |flags: &[&str]| {
-        kvsim(folder.path()).args(["-c", "load -; save a.html"]).args(flags).write_stdin("a\t1\n").output().unwrap()
+        kvsim(folder.path())
+            .args(["-c", "load -; save a.html"])
+            .args(flags)
+            .write_stdin("a\t1\n")
+            .output()
+            .unwrap()
     };
     let error = text(&run(&[]).stderr);
     assert!(error.contains("has read a pipe") && error.contains("--save FILE"), "{error}");
@@ -359,11 +463,15 @@ fn session_that_cannot_be_replayed_needs_the_flag() {
 fn save_notes_missing_script_inputs() {
     let folder = tempdir().unwrap();
     run(folder.path(), &["--data-dir", "data", "-c", "put a 1; dump a.tsv"]);
-    let (_, output) =
-        run(folder.path(), &["--data-dir", "data", "--max-value", "99", "-c", "load a.tsv; save a.kvsim"]);
-    for note in
-        ["lacks what the data directory held", "run it with them: --max-value 99\n", "'load a.tsv' needs its file"]
-    {
+    let (_, output) = run(
+        folder.path(),
+        &["--data-dir", "data", "--max-value", "99", "-c", "load a.tsv; save a.kvsim"],
+    );
+    for note in [
+        "lacks what the data directory held",
+        "run it with them: --max-value 99\n",
+        "'load a.tsv' needs its file",
+    ] {
         assert!(output.contains(note), "{output}");
     }
 }
@@ -384,7 +492,10 @@ fn save_rejects_existing_or_invalid_paths() {
         (&["--data-dir", "data", "-c", "dump data/a.tsv"], "inside the data directory"),
     ] {
         let (code, output) = run(folder.path(), arguments);
-        assert!(code == 1 && output.contains(why) && !output.contains("PUT"), "{arguments:?}: {output}");
+        assert!(
+            code == 1 && output.contains(why) && !output.contains("PUT"),
+            "{arguments:?}: {output}"
+        );
     }
     assert_eq!(fs::read_to_string(&old).unwrap(), "old");
     assert_eq!(run(folder.path(), &["-c", "save old.html --yes"]).0, 0);
@@ -397,17 +508,27 @@ fn values_are_escaped_in_markup() {
     let hostile = "</script><script>alert(1)</script><!--";
     let (page, _) = saved("a.html", &["-c", &format!("put '{hostile}' '{hostile}'")]);
     let data = page_data(&page);
-    assert_eq!(of(data["recordings"][0]["events"].as_array().unwrap(), "start").next().unwrap()["value"], hostile);
+    assert_eq!(
+        of(data["recordings"][0]["events"].as_array().unwrap(), "start").next().unwrap()["value"],
+        hostile
+    );
     for commands in ["put <b>& <i>; where <b>&", "explain put <b>& <i>"] {
         let (svg, _) = saved("a.svg", &["-c", commands]);
-        assert!(svg.contains("&lt;b&gt;&amp;") && svg.contains("&lt;i&gt;") && !svg.contains("<i>"), "{svg}");
+        assert!(
+            svg.contains("&lt;b&gt;&amp;") && svg.contains("&lt;i&gt;") && !svg.contains("<i>"),
+            "{svg}"
+        );
     }
 }
 
 #[test]
 fn svg_shows_last_explain_or_ring() {
-    let (svg, _) = saved("a.svg", &["-c", "kill node3; explain put apple red --consistency all; stats"]);
-    assert!(svg.contains("<title>put apple = red<") && svg.matches("put, lost").count() == 1, "{svg}");
+    let (svg, _) =
+        saved("a.svg", &["-c", "kill node3; explain put apple red --consistency all; stats"]);
+    assert!(
+        svg.contains("<title>put apple = red<") && svg.matches("put, lost").count() == 1,
+        "{svg}"
+    );
     for commands in ["stats", "explain get apple; ring", "explain put a 1; back"] {
         assert!(saved("a.svg", &["-c", commands]).0.contains(">3 nodes, 384 virtual nodes"));
     }
@@ -418,10 +539,17 @@ fn svg_compares_only_with_enough_keys() {
     let svg = |commands| saved("a.svg", &["-c", commands]).0;
     assert!(svg("fill 200; addnode node4; stats").contains("hash mod N"));
     assert!(svg("fill 200; addnode node4; removenode node1").contains("<title>node1 leaves"));
-    assert!(svg("fill 20; partition node3; put a 1 --via node3 --consistency one; kill node3; advance 9s; removenode node3 --force").contains("Lost with node3"));
+    assert!(
+        svg("fill 20; partition node3; put a 1 --via node3 --consistency one; kill node3; \
+             advance 9s; removenode node3 --force")
+        .contains("Lost with node3")
+    );
     let few = svg("fill 20; addnode node4");
     assert!(few.contains("<title>node4 joins") && !few.contains("hash mod N"));
-    assert!(svg("fill 20; addnode node4; clear --data --yes; put a 1; addnode node5").contains("<title>5 nodes, 640"));
+    assert!(
+        svg("fill 20; addnode node4; clear --data --yes; put a 1; addnode node5")
+            .contains("<title>5 nodes, 640")
+    );
 }
 
 #[test]
@@ -435,8 +563,12 @@ fn dots_follow_the_stored_keys() {
     ] {
         let (page, _) = saved("a.html", &["-c", commands]);
         let data = page_data(&page);
-        let last = |kind| of(data["recordings"][0]["events"].as_array().unwrap(), kind).last().unwrap()["id"].clone();
-        let name = format!("dots/{}/{}", last("ring").as_str().unwrap(), last("keys").as_str().unwrap());
+        let last = |kind| {
+            of(data["recordings"][0]["events"].as_array().unwrap(), kind).last().unwrap()["id"]
+                .clone()
+        };
+        let name =
+            format!("dots/{}/{}", last("ring").as_str().unwrap(), last("keys").as_str().unwrap());
         let dots = data["layers"][&name]["svg"].as_str().unwrap();
         assert!(saved("a.svg", &["-c", commands]).0.contains(dots), "{commands}");
     }
@@ -444,8 +576,13 @@ fn dots_follow_the_stored_keys() {
 
 #[test]
 fn readme_command_reproduces_its_picture() {
-    let line = include_str!("../../../README.md").lines().find(|line| line.contains("--save join.svg")).unwrap();
-    let [flags, commands, _] = line.split_once("kvsim ").unwrap().1.split('"').collect::<Vec<_>>()[..] else {
+    let line = include_str!("../../../README.md")
+        .lines()
+        .find(|line| line.contains("--save join.svg"))
+        .unwrap();
+    let [flags, commands, _] =
+        line.split_once("kvsim ").unwrap().1.split('"').collect::<Vec<_>>()[..]
+    else {
         panic!("{line}")
     };
     let arguments: Vec<&str> = flags.split_whitespace().chain([commands]).collect();
@@ -456,21 +593,32 @@ fn readme_command_reproduces_its_picture() {
 fn each_chapter_gets_own_recording() {
     let folder = tempdir().unwrap();
     let path = folder.path().join("two.kvsim");
-    fs::write(&path, format!("{LECTURE}# chapter: Two\n# with: --nodes 5\nput a 1  # answers not shown\n")).unwrap();
+    fs::write(
+        &path,
+        format!("{LECTURE}# chapter: Two\n# with: --nodes 5\nput a 1  # answers not shown\n"),
+    )
+    .unwrap();
     let data = page_data(&saved("a.html", &["run", "--demo", path.to_str().unwrap()]).0);
     let recordings = data["recordings"].as_array().unwrap();
     assert_eq!((recordings.len(), &recordings[1]["title"]), (2, &json!("Two")));
     let second = recordings[1]["events"].as_array().unwrap();
     assert_eq!(["node", "command", "answer"].map(|kind| of(second, kind).count()), [5, 1, 0]);
-    assert!(run(folder.path(), &["run", "two.kvsim"]).1.contains("kvsim run --demo gives each its own"));
+    assert!(
+        run(folder.path(), &["run", "two.kvsim"]).1.contains("kvsim run --demo gives each its own")
+    );
     assert!(saved("a.kvsim", &["demo", "4"]).0.contains("\nget apple --consistency one "));
 }
 
 #[test]
 fn source_runs_in_current_session() {
     let folder = tempdir().unwrap();
-    fs::write(folder.path().join("a"), "# with: --nodes 5\nget a\nput b 2\nsource a\nexit\nput b 3\n").unwrap();
-    let (code, output) = run(folder.path(), &["-c", "put a 1; source a; get b; source none; save b.kvsim"]);
+    fs::write(
+        folder.path().join("a"),
+        "# with: --nodes 5\nget a\nput b 2\nsource a\nexit\nput b 3\n",
+    )
+    .unwrap();
+    let (code, output) =
+        run(folder.path(), &["-c", "put a 1; source a; get b; source none; save b.kvsim"]);
     for part in [
         "\n1\n",
         "\n2\n",
@@ -480,13 +628,19 @@ fn source_runs_in_current_session() {
     ] {
         assert!(code == 1 && output.contains(part), "{part}: {output}");
     }
-    assert!(fs::read_to_string(folder.path().join("b.kvsim")).unwrap().contains("\nput a 1\nget a\nput b 2\nget b\n#"));
+    assert!(
+        fs::read_to_string(folder.path().join("b.kvsim"))
+            .unwrap()
+            .contains("\nput a 1\nget a\nput b 2\nget b\n#")
+    );
 }
 
 #[test]
 #[ignore = "slow"]
 fn recording_keeps_final_value_despite_sampling() {
-    let pairs: String = (0..600).map(|n| if n == 100 { "apple new ".to_owned() } else { format!("k{n} v ") }).collect();
+    let pairs: String = (0..600)
+        .map(|n| if n == 100 { "apple new ".to_owned() } else { format!("k{n} v ") })
+        .collect();
     for commands in [
         format!("get b; get b; put apple new; {}", "get apple; ".repeat(400)),
         format!("mput {pairs}"),
@@ -494,7 +648,8 @@ fn recording_keeps_final_value_despite_sampling() {
     ] {
         let events = events(&format!("put apple old; {commands}"));
         let stores = of(&events, "store").filter(|store| store["key"] == "apple");
-        let held: BTreeMap<_, _> = stores.map(|store| (store["node"].as_str(), &store["value"])).collect();
+        let held: BTreeMap<_, _> =
+            stores.map(|store| (store["node"].as_str(), &store["value"])).collect();
         assert_eq!(Vec::from_iter(held.into_values()), ["new"; 3]);
     }
 }
@@ -508,7 +663,10 @@ fn save_prefers_session_over_open_lesson() {
 #[test]
 fn saved_lesson_includes_solution_with_note() {
     let (page, output) = saved("a.html", &["lesson", "9"]);
-    assert!(page.contains("left is hidden by right") && output.contains("the page has the solutions"), "{output}");
+    assert!(
+        page.contains("left is hidden by right") && output.contains("the page has the solutions"),
+        "{output}"
+    );
 }
 
 #[cfg(unix)]
@@ -564,7 +722,14 @@ mod long {
 /// Without the failed steps, the script would commit what the session did not.
 #[test]
 fn saved_script_repeats_failed_steps() {
-    let steps = ["icnr b", "put b \"1", "count", "remove node1", "source missing.kvsim", "get b --via @nobody"];
+    let steps = [
+        "icnr b",
+        "put b \"1",
+        "count",
+        "remove node1",
+        "source missing.kvsim",
+        "get b --via @nobody",
+    ];
     for (start, step) in steps
         .map(|step| ("begin; put a 1", step))
         .into_iter()

@@ -1,8 +1,10 @@
-//! Golden scripts: each `tests/integration/cli/scripts/NAME.kvsim` is run by the program itself, and what it prints,
-//! results and errors in the order a terminal would show them, is compared with the snapshot `NAME.snap` beside it.
+//! Golden scripts: each `tests/integration/cli/scripts/NAME.kvsim` is run by the program itself,
+//! and what it prints, results and errors in the order a terminal would show them, is compared with
+//! the snapshot `NAME.snap` beside it.
 //!
-//! A script's first comment says what to look at and why. Flags that `# with:` does not accept follow `# flags:`.
-//! After an intended change, regenerate the snapshots and review them with `git diff`:
+//! A script's first comment says what to look at and why. Flags that `# with:` does not accept
+//! follow `# flags:`. After an intended change, regenerate the snapshots and review them with
+//! `git diff`:
 //!
 //! ```text
 //! INSTA_UPDATE=always cargo test golden -- --include-ignored
@@ -71,7 +73,8 @@ const SLOW: [&str; 13] = [
 
 #[test]
 fn scripts_match_golden_output() {
-    let is_slow = |script: &PathBuf| SLOW.iter().any(|name| script.ends_with(format!("{name}.kvsim")));
+    let is_slow =
+        |script: &PathBuf| SLOW.iter().any(|name| script.ends_with(format!("{name}.kvsim")));
     compare_with_golden_output(scripts().into_iter().filter(|script| !is_slow(script)));
 }
 
@@ -91,7 +94,11 @@ fn compare_with_golden_output(scripts: impl Iterator<Item = PathBuf>) {
             differing.push(name.to_owned());
         }
     }
-    assert!(differing.is_empty(), "the output of these scripts has changed: {}", differing.join(", "));
+    assert!(
+        differing.is_empty(),
+        "the output of these scripts has changed: {}",
+        differing.join(", ")
+    );
 }
 
 /// Compares `output` with `scripts/NAME.snap`, and prints a diff if they differ.

@@ -38,13 +38,18 @@ const SETTINGS: [(&str, &str); 8] = [
 fn config_takes_the_values_of_flags() {
     let flags = SETTINGS.map(|(name, value)| format!("--{name}={value}"));
     let commands = SETTINGS.map(|(name, value)| format!("config {name} {value}; ")).concat();
-    assert_eq!(last(&format!("{commands}config"), &[]), last("config", &flags.each_ref().map(String::as_str)));
+    assert_eq!(
+        last(&format!("{commands}config"), &[]),
+        last("config", &flags.each_ref().map(String::as_str))
+    );
     assert_eq!(last(&format!("{commands}back 8; config"), &[]), last("config", &[]));
 }
 
 #[test]
 fn invalid_setting_changes_nothing() {
-    for line in ["config nodes 5", "config sync 1", "config vnodes 0", "config queue 5", "clients stop"] {
+    for line in
+        ["config nodes 5", "config sync 1", "config vnodes 0", "config queue 5", "clients stop"]
+    {
         let output = printed(&format!("{line}; back"), &[]);
         assert_eq!(output.matches("KV-E401").count(), 2, "{output}");
     }
@@ -54,14 +59,18 @@ fn invalid_setting_changes_nothing() {
 #[test]
 fn cache_size_applies_to_all_nodes() {
     let flags = ["--nodes", "2", "--replicas", "1", "--vnodes", "16"];
-    let reads = format!("mget{}", String::from_iter((1..=30).map(|number| format!(" key{number}"))));
-    let commands =
-        format!("fill 30; kill node2; config cache-entries 1; restart node2; addnode node3; {reads}; {reads}");
+    let reads =
+        format!("mget{}", String::from_iter((1..=30).map(|number| format!(" key{number}"))));
+    let commands = format!(
+        "fill 30; kill node2; config cache-entries 1; restart node2; addnode node3; {reads}; \
+         {reads}"
+    );
     assert_eq!(last(&format!("{commands}; metrics"), &flags)["cache_hits"], 0);
     assert_eq!(last(&format!("fill 30; {reads}; config cache-entries 1"), &flags)["evicted"], 28);
 }
 
-/// The boot record makes a node distrust its log exactly if it may have acknowledged writes that were not synced.
+/// The boot record makes a node distrust its log exactly if it may have acknowledged writes that
+/// were not synced.
 #[test]
 fn power_loss_follows_the_sync_policy() {
     const PUT: &str = "put a 1 --consistency all";
@@ -70,29 +79,45 @@ fn power_loss_follows_the_sync_policy() {
         ("never", format!("{PUT}; config sync always; {LOSS}"), true, false),
         ("never", format!("config sync always; {PUT}; {LOSS}"), true, false),
         ("never", format!("{PUT}; pause node1; config sync always; {LOSS}"), true, false),
-        ("never", format!("{PUT}; kill node1; config sync always; restart node1; {LOSS}"), true, false),
+        (
+            "never",
+            format!("{PUT}; kill node1; config sync always; restart node1; {LOSS}"),
+            true,
+            false,
+        ),
         ("never", format!("{PUT}; {LOSS}; config sync always"), false, true),
         ("never", format!("config sync interval; {PUT}; advance 200ms; {LOSS}"), true, true),
         ("always", format!("config sync never; {PUT}; {LOSS}"), false, true),
     ] {
-        let output =
-            printed(&format!("advance 1s; {commands}; restart node1; check"), &["--sync", from, "--vnodes", "4"]);
-        let found = ["no confirmed write is lost", "was restored", "cannot know", "invariant holds"]
-            .map(|it| output.contains(it));
-        assert_eq!(found, [is_synced, is_restored, is_synced && is_restored, true], "{commands}\n{output}");
+        let output = printed(
+            &format!("advance 1s; {commands}; restart node1; check"),
+            &["--sync", from, "--vnodes", "4"],
+        );
+        let found =
+            ["no confirmed write is lost", "was restored", "cannot know", "invariant holds"]
+                .map(|it| output.contains(it));
+        assert_eq!(
+            found,
+            [is_synced, is_restored, is_synced && is_restored, true],
+            "{commands}\n{output}"
+        );
     }
 }
 
 #[test]
 fn sync_always_is_not_advised_twice() {
     let output = printed("explain put a 1; log node3", &["--sync", "always"]);
-    assert!(output.contains("only after its sync") && !output.contains("config sync always"), "{output}");
+    assert!(
+        output.contains("only after its sync") && !output.contains("config sync always"),
+        "{output}"
+    );
 }
 
 #[test]
 fn hedge_applies_to_running_nodes() {
     let took = |hedge| {
-        let read = last(&format!("put a 1; config hedge {hedge}; pause node1; get a --via node2"), &[]);
+        let read =
+            last(&format!("put a 1; config hedge {hedge}; pause node1; get a --via node2"), &[]);
         read["virtual_us"].as_u64().unwrap()
     };
     assert!(took("30ms") >= took("5ms") + 20_000);
@@ -103,21 +128,31 @@ fn hedge_applies_to_running_nodes() {
 fn open_requests_keep_their_timeout() {
     let stuck = "pause node3; clients 8 --for 1ms --consistency all; advance 50ms";
     for timeout in ["10ms", "5s"] {
-        let report = last(&format!("{stuck}; config timeout {timeout}; kill node1; clients stop"), &[]);
-        assert!((1_000_000..1_010_000).contains(&report["virtual_us"].as_u64().unwrap()), "{report}");
+        let report =
+            last(&format!("{stuck}; config timeout {timeout}; kill node1; clients stop"), &[]);
+        assert!(
+            (1_000_000..1_010_000).contains(&report["virtual_us"].as_u64().unwrap()),
+            "{report}"
+        );
     }
 }
 
 #[test]
 fn queues_drain_without_capacity() {
-    let report = last("config capacity 10; clients 20 --for 1ms; advance 5ms; config capacity off; clients stop", &[]);
+    let report = last(
+        "config capacity 10; clients 20 --for 1ms; advance 5ms; config capacity off; clients stop",
+        &[],
+    );
     assert_eq!(report["total"]["failures"], 0, "{report}");
 }
 
 #[test]
 fn stop_does_not_wait_for_backoff() {
     let clients = "clients --rate 100 --for 1h --consistency all --retries 9 --backoff 1m";
-    let (answers, _) = json(&format!("config timeout 10ms; pause node3; {clients}; advance 100ms; clients stop"), &[]);
+    let (answers, _) = json(
+        &format!("config timeout 10ms; pause node3; {clients}; advance 100ms; clients stop"),
+        &[],
+    );
     let report = answers.last().unwrap();
     assert!(report["virtual_us"].as_u64().unwrap() < 150_000, "{report}");
     assert_eq!(report["total"]["to_us"], 100_000);
@@ -130,28 +165,49 @@ fn rates_agree_with_counts() {
     for clients in ["clients --rate 1000", "clients 4 --retries 1"] {
         let commands = format!("{clients} --for 10s; advance 5ms; clients stop");
         let report = last(&commands, &[]);
-        let ok: u64 = report["operations"].as_array().unwrap().iter().map(|kind| kind["ok"].as_u64().unwrap()).sum();
-        assert_eq!([&report["total"]["successes"], &report["total"]["offered"]], [ok, ok], "{report}");
+        let ok: u64 = report["operations"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|kind| kind["ok"].as_u64().unwrap())
+            .sum();
+        assert_eq!(
+            [&report["total"]["successes"], &report["total"]["offered"]],
+            [ok, ok],
+            "{report}"
+        );
 
-        let rate = grouped((ok as f64 * 1e6 / report["total"]["to_us"].as_f64().unwrap()).round() as u64);
+        let rate =
+            grouped((ok as f64 * 1e6 / report["total"]["to_us"].as_f64().unwrap()).round() as u64);
         let output = printed(&commands, &[]);
         assert!(output.contains(&format!("{ok} ok ({rate} per second)")), "{output}");
-        assert!(output.contains(&format!("{rate} offered, {rate} attempts, {rate} goodput")), "{output}");
+        assert!(
+            output.contains(&format!("{rate} offered, {rate} attempts, {rate} goodput")),
+            "{output}"
+        );
     }
 }
 
 #[test]
 fn report_names_successes_of_draining_queue() {
     let report = |rate| {
-        printed(&format!("clients --rate {rate} --mix 100/0; advance 3s"), &["--nodes", "1", "--capacity", "100"])
+        printed(
+            &format!("clients --rate {rate} --mix 100/0; advance 3s"),
+            &["--nodes", "1", "--capacity", "100"],
+        )
     };
-    assert!(report(150).contains("after the load had ended; until then the goodput was 9"), "{}", report(150));
+    assert!(
+        report(150).contains("after the load had ended; until then the goodput was 9"),
+        "{}",
+        report(150)
+    );
     assert!(!report(50).contains("after the load"));
 }
 
 #[test]
 fn goto_reaches_a_moment_inside_stop() {
-    let commands = "pause node3; clients 2 --consistency all; advance 5ms; clients stop; goto 500500us; clock";
+    let commands =
+        "pause node3; clients 2 --consistency all; advance 5ms; clients stop; goto 500500us; clock";
     let (answers, _) = json(commands, &[]);
     assert_eq!(answers.last().unwrap()["virtual_us"], 500_500);
 }
@@ -159,7 +215,10 @@ fn goto_reaches_a_moment_inside_stop() {
 #[test]
 fn report_has_no_row_of_zeros() {
     let output = printed("clients 1 --mix 0/100; advance 5ms; clients stop; metrics", &[]);
-    assert!(!["\nget ", "\ndel ", "0 failed", "stale"].iter().any(|zeros| output.contains(zeros)), "{output}");
+    assert!(
+        !["\nget ", "\ndel ", "0 failed", "stale"].iter().any(|zeros| output.contains(zeros)),
+        "{output}"
+    );
 }
 
 #[test]
@@ -167,13 +226,15 @@ fn vnodes_replay_the_session() {
     let session = "put a 1; addnode node4; kill node2";
     let replayed = last(&format!("{session}; config vnodes 16; clock"), &["--vnodes", "1"]);
     assert_eq!(replayed, last(&format!("{session}; clock"), &["--vnodes", "16"]));
-    let undone = last(&format!("{session}; config vnodes 16; put b 1; back 2; clock"), &["--vnodes", "1"]);
+    let undone =
+        last(&format!("{session}; config vnodes 16; put b 1; back 2; clock"), &["--vnodes", "1"]);
     assert_eq!(undone, last(&format!("{session}; clock"), &["--vnodes", "1"]));
 }
 
 /// Runs a session on the data directory in `folder`, and returns all that it prints.
 fn on_directory(folder: &Path, commands: &str, flags: &[&str]) -> String {
-    let output = kvsim(folder).args(["--data-dir", "data", "-c", commands]).args(flags).output().unwrap();
+    let output =
+        kvsim(folder).args(["--data-dir", "data", "-c", commands]).args(flags).output().unwrap();
     text(&output.stdout) + &text(&output.stderr)
 }
 
@@ -181,20 +242,32 @@ fn on_directory(folder: &Path, commands: &str, flags: &[&str]) -> String {
 fn directory_keeps_its_ring() {
     let folder = tempfile::tempdir().unwrap();
     let output = on_directory(folder.path(), "config vnodes 4; config vnodes", &[]);
-    assert!(output.starts_with("vnodes 128\n") && output.contains("kvsim --ephemeral --vnodes 4"), "{output}");
+    assert!(
+        output.starts_with("vnodes 128\n") && output.contains("kvsim --ephemeral --vnodes 4"),
+        "{output}"
+    );
 }
 
 #[test]
 fn directory_stores_two_settings() {
     let folder = tempfile::tempdir().unwrap();
     let run = |commands, flags: &[&str]| on_directory(folder.path(), commands, flags);
-    let first = run("config sync always; config cache-entries 2; config timeout 2s; config sync never; back", &[]);
-    assert_eq!(["for later sessions", "for this session only"].map(|text| first.matches(text).count()), [3, 1]);
+    let first = run(
+        "config sync always; config cache-entries 2; config timeout 2s; config sync never; back",
+        &[],
+    );
+    assert_eq!(
+        ["for later sessions", "for this session only"].map(|text| first.matches(text).count()),
+        [3, 1]
+    );
 
     // A flag wins even if it names the default, but only for its own session.
     assert!(run("clock", &["--sync", "interval"]).contains("quorum 2, cache-entries 2, virtual"));
     let second = run("config timeout; save a.kvsim", &[]);
-    assert!(second.starts_with("timeout 1s") && second.contains(", sync always, cache-entries 2,"), "{second}");
+    assert!(
+        second.starts_with("timeout 1s") && second.contains(", sync always, cache-entries 2,"),
+        "{second}"
+    );
     let replay = kvsim(folder.path()).args(["run", "a.kvsim"]).output().unwrap();
     assert!(text(&replay.stderr).contains(", sync always, cache-entries 2,"));
 

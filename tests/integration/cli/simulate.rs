@@ -1,6 +1,7 @@
 //! `cargo simulate`: its text and JSON output, and invalid arguments.
 //!
-//! These tests run an example. `cargo test` builds it, but `cargo test --test integration` does not.
+//! These tests run an example. `cargo test` builds it, but `cargo test --test integration` does
+//! not.
 
 use std::env::consts::EXE_SUFFIX;
 use std::path::Path;
@@ -10,8 +11,13 @@ use crate::cli::{parsed, text};
 
 /// The program that `cargo simulate` runs, in `folder`.
 pub(super) fn program(folder: &Path) -> Command {
-    let path = Path::new(env!("CARGO_BIN_EXE_kvsim")).with_file_name(format!("examples/simulate{EXE_SUFFIX}"));
-    assert!(path.exists(), "{} is missing: run `cargo build --example simulate` with this profile", path.display());
+    let path = Path::new(env!("CARGO_BIN_EXE_kvsim"))
+        .with_file_name(format!("examples/simulate{EXE_SUFFIX}"));
+    assert!(
+        path.exists(),
+        "{} is missing: run `cargo build --example simulate` with this profile",
+        path.display()
+    );
     let mut command = Command::new(path);
     command.current_dir(folder);
     command
@@ -27,13 +33,18 @@ fn simulate(flags: &str) -> (Option<i32>, String, String) {
 fn campaign_prints_summary() {
     let (code, out, said) = simulate("--seeds 1..5 --ops 100");
     assert_eq!((code, said.as_str()), (Some(0), ""), "{out}");
-    for line in
-        ["4 seeds, 1 to 4, profile default\n", "400 operations: ", " faults: ", "campaign hash ", "no violation\n"]
-    {
+    for line in [
+        "4 seeds, 1 to 4, profile default\n",
+        "400 operations: ",
+        " faults: ",
+        "campaign hash ",
+        "no violation\n",
+    ] {
         assert!(out.contains(line), "{line} in {out}");
     }
     let (_, again, _) = simulate("--seeds 1..5 --ops 100 --threads 7");
-    let hash = |out: &str| out.lines().find(|line| line.starts_with("campaign hash")).map(str::to_owned);
+    let hash =
+        |out: &str| out.lines().find(|line| line.starts_with("campaign hash")).map(str::to_owned);
     assert_eq!(hash(&out), hash(&again));
 }
 
@@ -46,13 +57,17 @@ fn seed_flag_runs_single_seed() {
         ["command", "profile", "first_seed", "seeds", "ops"].map(|name| summary[name].clone());
     assert_eq!(command, "simulate");
     assert_eq!((profile, seed, seeds, ops), ("network".into(), 3.into(), 1.into(), 50.into()));
-    assert_eq!((&summary["ok"], summary["violations"].as_array().map(Vec::len)), (&true.into(), Some(0)));
+    assert_eq!(
+        (&summary["ok"], summary["violations"].as_array().map(Vec::len)),
+        (&true.into(), Some(0))
+    );
 }
 
 #[test]
 fn story_plays_only_its_steps() {
     let summary = |story: &str| {
-        let (code, out, said) = simulate(&format!("--seed 3 --ops 50 --profile network --format json --story {story}"));
+        let (code, out, said) =
+            simulate(&format!("--seed 3 --ops 50 --profile network --format json --story {story}"));
         assert_eq!((code, said.as_str()), (Some(0), ""));
         parsed(out.trim_end())
     };
@@ -102,7 +117,8 @@ fn save_keeps_an_existing_file() {
     let folder = tempfile::tempdir().unwrap();
     let old = folder.path().join("old.html");
     std::fs::write(&old, "old").unwrap();
-    let output = program(folder.path()).args(["--seed", "1", "--save", "old.html"]).output().unwrap();
+    let output =
+        program(folder.path()).args(["--seed", "1", "--save", "old.html"]).output().unwrap();
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
     assert!(text(&output.stderr).contains("the file exists"), "{}", text(&output.stderr));
     assert_eq!(std::fs::read_to_string(&old).unwrap(), "old");

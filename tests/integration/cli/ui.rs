@@ -1,5 +1,5 @@
-//! The server of `kvsim ui`, tested with the requests that the page sends. `.ci/test-page` tests the page itself in a
-//! browser.
+//! The server of `kvsim ui`, tested with the requests that the page sends. `.ci/test-page` tests
+//! the page itself in a browser.
 
 #![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -31,7 +31,8 @@ struct Ui {
 /// Uses HTTP/1.0, so that the answer does not come in chunks.
 fn request(host: &str, start: &str, headers: &str, body: &str) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(host).unwrap();
-    write!(stream, "{start} HTTP/1.0\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+    write!(stream, "{start} HTTP/1.0\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+        .unwrap();
     BufReader::new(stream)
 }
 
@@ -46,28 +47,48 @@ impl Ui {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
         command.current_dir(folder.path());
-        command.args(["ui", "--no-open"]).args(arguments).stdout(Stdio::piped()).stderr(Stdio::null());
+        command
+            .args(["ui", "--no-open"])
+            .args(arguments)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
         let mut process = command.spawn().unwrap();
         let url = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
         let (host, query) = url.strip_prefix("http://").unwrap().split_once('/').unwrap();
         let updates = request(host, &format!("GET /updates{query}"), &format!("Host: {host}"), "");
-        Ui { process, folder, host: host.to_owned(), query: query.to_owned(), updates, events: Vec::new(), lines: 0 }
+        Ui {
+            process,
+            folder,
+            host: host.to_owned(),
+            query: query.to_owned(),
+            updates,
+            events: Vec::new(),
+            lines: 0,
+        }
     }
 
     fn status(&self, start: &str, headers: &str, body: &str) -> u16 {
-        request(&self.host, start, headers, body).lines().next().unwrap().unwrap()[9..12].parse().unwrap()
+        request(&self.host, start, headers, body).lines().next().unwrap().unwrap()[9..12]
+            .parse()
+            .unwrap()
     }
 
     fn post(&self, path: &str, body: &str) -> u16 {
-        self.status(&format!("POST {path}{}", self.query), &format!("Host: {0}\r\nOrigin: http://{0}", self.host), body)
+        self.status(
+            &format!("POST {path}{}", self.query),
+            &format!("Host: {0}\r\nOrigin: http://{0}", self.host),
+            body,
+        )
     }
 
     /// Applies updates until one is as wanted, and returns it.
     #[expect(clippy::disallowed_methods, reason = "a test that would hang fails instead")]
     fn wait(&mut self, is_wanted: impl Fn(&Value) -> bool) -> Value {
         let started = Instant::now();
-        for line in
-            (&mut self.updates).lines().map(Result::unwrap).take_while(|_| started.elapsed() < Duration::from_secs(300))
+        for line in (&mut self.updates)
+            .lines()
+            .map(Result::unwrap)
+            .take_while(|_| started.elapsed() < Duration::from_secs(300))
         {
             let Some(update) = line.strip_prefix("data: ").map(parsed) else { continue };
             self.events.truncate(update["keep"].as_u64().unwrap() as usize);
@@ -88,7 +109,10 @@ impl Ui {
     }
 
     fn count(&self, part: &str) -> usize {
-        self.events.iter().filter(|event| event["text"].as_str().is_some_and(|text| text.contains(part))).count()
+        self.events
+            .iter()
+            .filter(|event| event["text"].as_str().is_some_and(|text| text.contains(part)))
+            .count()
     }
 
     fn end(&mut self, saved: &str) -> String {
@@ -114,9 +138,11 @@ fn foreign_requests_and_file_commands_are_rejected() {
     let (own, other) = (format!("Host: {}", ui.host), Ui::start(&[]));
     assert_eq!(ui.status(&format!("GET /{}", ui.query), &own, ""), 200);
     let posts = "command speed complete stop continue undo replay preview layer save".split(' ');
-    for start in
-        &Vec::from_iter(posts.map(|path| format!("POST /{path}")).chain(["GET /", "GET /updates"].map(String::from)))
-    {
+    for start in &Vec::from_iter(
+        posts
+            .map(|path| format!("POST /{path}"))
+            .chain(["GET /", "GET /updates"].map(String::from)),
+    ) {
         for (query, headers, status) in [
             ("", own.clone(), 403),
             ("?token=", own.clone(), 403),
@@ -135,17 +161,26 @@ fn foreign_requests_and_file_commands_are_rejected() {
     }
     assert_eq!(["NaN", "-1", "11"].map(|speed| ui.post("/speed", speed)), [400; 3]);
     let rings = [r#"{"vnodes":0,"replicas":1}"#, r#"{"vnodes":1,"replicas":8}"#, "{}"];
-    assert_eq!(rings.map(|ring| [ui.post("/replay", ring), ui.post("/preview", ring)]), [[400; 2]; 3]);
+    assert_eq!(
+        rings.map(|ring| [ui.post("/replay", ring), ui.post("/preview", ring)]),
+        [[400; 2]; 3]
+    );
     ui.run("save a.html; source a; load a; dump a; lesson a; latency file:a; exit; benchmark");
-    assert_eq!([ui.count("KV-E147"), ui.count("not allowed in the browser"), ui.count("kill")], [6, 2, 0]);
+    assert_eq!(
+        [ui.count("KV-E147"), ui.count("not allowed in the browser"), ui.count("kill")],
+        [6, 2, 0]
+    );
     assert_eq!(fs::read_dir(ui.folder.path()).unwrap().count(), 0);
 }
 
 #[test]
 fn only_a_new_session_in_memory_gets_keys_and_few_arcs() {
-    for (arguments, vnodes, fills) in
-        [(&[][..], 4, 1), (&["--vnodes", "9"], 9, 1), (&["--data-dir", "data"], 128, 0), (&["/dev/null"], 128, 0)]
-    {
+    for (arguments, vnodes, fills) in [
+        (&[][..], 4, 1),
+        (&["--vnodes", "9"], 9, 1),
+        (&["--data-dir", "data"], 128, 0),
+        (&["/dev/null"], 128, 0),
+    ] {
         let mut ui = Ui::start_plain(arguments);
         assert_eq!(ui.wait(|_| true)["settings"]["vnodes"], vnodes);
         assert_eq!(ui.events.iter().filter(|event| event["text"] == "fill 10").count(), fills);
@@ -157,15 +192,22 @@ fn only_a_new_session_in_memory_gets_keys_and_few_arcs() {
 #[test]
 fn browser_without_token_gets_a_sentence() {
     let ui = Ui::start(&[]);
-    let answer = std::io::read_to_string(request(&ui.host, "GET /", &format!("Host: {}", ui.host), "")).unwrap();
+    let answer =
+        std::io::read_to_string(request(&ui.host, "GET /", &format!("Host: {}", ui.host), ""))
+            .unwrap();
     assert!(answer.contains("text/html") && answer.contains("open the whole address"), "{answer}");
     assert!(!answer.contains(&ui.query));
 }
 
 #[test]
 fn streamed_updates_match_recording() {
-    let mut ui = Ui::start(&[concat!(env!("CARGO_MANIFEST_DIR"), "/examples/lecture.kvsim"), "--save", "a.html"]);
-    for line in ["clients 5 --for 200ms; advance 50ms", "advance 1s", "kill node1", "back", "'open"] {
+    let mut ui = Ui::start(&[
+        concat!(env!("CARGO_MANIFEST_DIR"), "/examples/lecture.kvsim"),
+        "--save",
+        "a.html",
+    ]);
+    for line in ["clients 5 --for 200ms; advance 50ms", "advance 1s", "kill node1", "back", "'open"]
+    {
         ui.run(line);
     }
     assert!(ui.run("put a 1")["keep"].as_u64() > Some(100) && ui.count("lost write") == 2);
@@ -177,7 +219,10 @@ fn streamed_updates_match_recording() {
 fn refused_line_spoils_its_transaction() {
     let mut ui = Ui::start(&[]);
     ui.run("begin; put a 1");
-    let head = format!("POST /command{} HTTP/1.0\r\nHost: {}\r\nContent-Length: 2000000\r\n\r\n", ui.query, ui.host);
+    let head = format!(
+        "POST /command{} HTTP/1.0\r\nHost: {}\r\nContent-Length: 2000000\r\n\r\n",
+        ui.query, ui.host
+    );
     let mut too_long = TcpStream::connect(&ui.host).unwrap();
     too_long.write_all(head.as_bytes()).unwrap();
     assert!(BufReader::new(too_long).lines().next().unwrap().unwrap().contains(" 413 "));
@@ -233,7 +278,9 @@ fn continued_session_saves_replayable_script() {
         "Continued from 2.000 s, and dropped 2 later commands."
     );
     assert_eq!(ui.run("put c 1; get c")["can_undo"], false);
-    assert!(replayable_script(&mut ui).contains("\nput a 1\nadvance 5s\ngoto 2s\nput c 1\nget c\n"));
+    assert!(
+        replayable_script(&mut ui).contains("\nput a 1\nadvance 5s\ngoto 2s\nput c 1\nget c\n")
+    );
 }
 
 #[test]
@@ -276,7 +323,10 @@ fn undo_returns_to_the_present_until_the_next_change() {
     assert_eq!(ui.count("kill node"), 3);
 
     ui.post("/continue", r#"{"commands": 1, "virtual_us": 0, "line": "pause node2"}"#);
-    assert_eq!(ui.wait(|update| update["notice"].to_string().contains("discards 2 undone"))["can_undo"], false);
+    assert_eq!(
+        ui.wait(|update| update["notice"].to_string().contains("discards 2 undone"))["can_undo"],
+        false
+    );
 }
 
 #[test]
@@ -294,7 +344,11 @@ fn replay_names_a_different_result() {
     ui.run("put a 1 --consistency three");
     ui.post("/replay", r#"{"vnodes": 4, "replicas": 2}"#);
     let update = ui.wait(|update| update["notice"].is_string());
-    assert!(update["notice"].to_string().contains("three' has a different result"), "{}", update["notice"]);
+    assert!(
+        update["notice"].to_string().contains("three' has a different result"),
+        "{}",
+        update["notice"]
+    );
 }
 
 #[test]
@@ -311,7 +365,10 @@ fn replayed_session_saves_replayable_script() {
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.run("put a 1; advance 9s; goto 1s; addnode node4");
     ui.post("/replay", r#"{"vnodes": 4, "replicas": 2}"#);
-    assert_eq!(ui.run("get a")["settings"], serde_json::json!({ "vnodes": 4, "replicas": 2, "read": 2, "write": 2 }));
+    assert_eq!(
+        ui.run("get a")["settings"],
+        serde_json::json!({ "vnodes": 4, "replicas": 2, "read": 2, "write": 2 })
+    );
     let script = replayable_script(&mut ui);
     assert!(script.contains("--replicas 2 --vnodes 4") && script.contains("9s\ngoto "), "{script}");
 }

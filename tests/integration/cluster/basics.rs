@@ -10,7 +10,8 @@ use kvsim_sim::cluster::{Backing, ClusterConfig, MAX_IN_FLIGHT};
 use super::workload::assert_sound;
 use super::{add_nodes, at, cluster_of, fill, open_segmented, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
+const PLAIN: RequestOptions =
+    RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[track_caller]
 fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> &'static str {
@@ -20,7 +21,8 @@ fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> &'static str {
 #[test]
 fn initial_nodes_start_immediately() {
     for nodes in [0, 1, 3, 40] {
-        let (mut cluster, opened) = Cluster::open(ClusterConfig { nodes, ..small(1) }, Backing::Memory).unwrap();
+        let (mut cluster, opened) =
+            Cluster::open(ClusterConfig { nodes, ..small(1) }, Backing::Memory).unwrap();
         assert!(opened.is_new);
         assert_eq!((cluster.inspect().nodes().len(), cluster.now()), (nodes, Time(0)));
         assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up));
@@ -40,11 +42,18 @@ fn initial_nodes_start_immediately() {
 fn put_get_delete() {
     let mut cluster = cluster_of(3, ClusterConfig::default());
     let written = cluster.put(b"apple", b"1", &PLAIN).unwrap();
-    assert_eq!((written.needed, written.acks.len(), written.existed, written.newer), (2, 2, false, None));
+    assert_eq!(
+        (written.needed, written.acks.len(), written.existed, written.newer),
+        (2, 2, false, None)
+    );
     assert_eq!(written.replicas.join(" "), cluster.locate(b"apple").unwrap().replicas.join(" "));
-    assert_eq!(written.acks[0], written.replicas[0], "the coordinator is the first replica and answers first");
+    assert_eq!(
+        written.acks[0], written.replicas[0],
+        "the coordinator is the first replica and answers first"
+    );
     assert!(
-        (Duration::from_micros(600)..Duration::from_millis(5)).contains(&Duration::from(written.took)),
+        (Duration::from_micros(600)..Duration::from_millis(5))
+            .contains(&Duration::from(written.took)),
         "{:?}",
         written.took
     );
@@ -64,7 +73,9 @@ fn put_get_delete() {
 #[test]
 fn consistency_level_sets_required_acks() {
     let mut cluster = cluster_of(3, small(1));
-    for (level, needed) in [(Level::One, 1), (Level::Two, 2), (Level::Three, 3), (Level::Quorum, 2), (Level::All, 3)] {
+    for (level, needed) in
+        [(Level::One, 1), (Level::Two, 2), (Level::Three, 3), (Level::Quorum, 2), (Level::All, 3)]
+    {
         let written = cluster.put(b"key", level.name().as_bytes(), &at(level)).unwrap();
         assert_eq!((written.needed, written.acks.len()), (needed, needed));
         let read = cluster.get(b"key", &at(level)).unwrap();
@@ -94,7 +105,11 @@ fn any_node_can_coordinate() {
 #[test]
 fn bad_input_changes_nothing() {
     let mut cluster = cluster_of(0, small(1));
-    for result in [cluster.put(b"k", b"v", &PLAIN).err(), cluster.get(b"k", &PLAIN).err(), cluster.locate(b"k").err()] {
+    for result in [
+        cluster.put(b"k", b"v", &PLAIN).err(),
+        cluster.get(b"k", &PLAIN).err(),
+        cluster.locate(b"k").err(),
+    ] {
         assert_eq!(result.unwrap().code(), "KV-E135");
     }
     assert_eq!(cluster.clear_data().unwrap(), 0);
@@ -159,7 +174,13 @@ fn concurrent_ring_change_is_rejected() {
     }
     assert_eq!(
         stages,
-        [Some(Stage::Fencing), Some(Stage::Copying), Some(Stage::ReadBoth), Some(Stage::Retiring), None]
+        [
+            Some(Stage::Fencing),
+            Some(Stage::Copying),
+            Some(Stage::ReadBoth),
+            Some(Stage::Retiring),
+            None
+        ]
     );
     assert!(cluster.session().take_ring_change().unwrap().1.is_ok());
     assert!(cluster.session().take_ring_change().is_none());
@@ -229,17 +250,33 @@ fn stats_add_up() {
     assert_eq!((stats.keys, stats.copies), (200, 600));
     assert_eq!(stats.nodes.iter().map(|node| node.primaries).sum::<u64>(), 200);
     assert!((stats.nodes.iter().map(|node| node.share).sum::<f64>() - 1.0).abs() < 1e-9);
-    assert!(stats.nodes.iter().all(|node| node.tokens == 128 && node.log_bytes > 0 && node.state == NodeState::Up));
+    assert!(
+        stats
+            .nodes
+            .iter()
+            .all(|node| node.tokens == 128 && node.log_bytes > 0 && node.state == NodeState::Up)
+    );
     assert!(stats.cv < 0.5 && stats.max_over_mean < 2.0);
     assert_eq!((stats.operations.issued, stats.operations.ok), (200, 200));
-    let by_node: usize =
-        ["node1", "node2", "node3", "node4"].map(|node| cluster.inspect().keys(Some(node)).unwrap().len()).iter().sum();
+    let by_node: usize = ["node1", "node2", "node3", "node4"]
+        .map(|node| cluster.inspect().keys(Some(node)).unwrap().len())
+        .iter()
+        .sum();
     assert_eq!(by_node, 600);
     let placed = cluster.locate(b"key7").unwrap();
     assert_eq!(placed.replicas.len(), 3);
-    assert!(placed.replicas.iter().all(|node| cluster.inspect().keys(Some(node)).unwrap().contains(&b"key7".to_vec())));
+    assert!(
+        placed.replicas.iter().all(|node| cluster
+            .inspect()
+            .keys(Some(node))
+            .unwrap()
+            .contains(&b"key7".to_vec()))
+    );
     let tokens: Vec<u64> = cluster.ring_report().tokens.iter().map(|token| token.token).collect();
-    assert_eq!(placed.token, *tokens.iter().find(|token| **token >= placed.hash).unwrap_or(&tokens[0]));
+    assert_eq!(
+        placed.token,
+        *tokens.iter().find(|token| **token >= placed.hash).unwrap_or(&tokens[0])
+    );
     cluster.kill("node1").unwrap();
     let stats = cluster.inspect().stats();
     assert_eq!((stats.keys, stats.nodes[0].keys, stats.nodes[0].state), (200, 0, NodeState::Down));
@@ -250,8 +287,13 @@ fn stats_add_up() {
 fn events_trace_an_operation() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"apple", b"1", &PLAIN).unwrap();
-    let kinds: Vec<&str> =
-        cluster.inspect().last_events(100, None, None).unwrap().iter().map(|event| event.kind).collect();
+    let kinds: Vec<&str> = cluster
+        .inspect()
+        .last_events(100, None, None)
+        .unwrap()
+        .iter()
+        .map(|event| event.kind)
+        .collect();
     for kind in ["start", "send", "deliver", "local", "commit", "answer", "stage", "change"] {
         assert!(kinds.contains(&kind), "{kind} in {kinds:?}");
     }
@@ -264,7 +306,8 @@ fn events_trace_an_operation() {
 #[test]
 fn operations_in_flight_are_bounded() {
     let mut cluster = cluster_of(1, small(1));
-    let ids: Vec<_> = (0..MAX_IN_FLIGHT).map(|_| cluster.start_put(b"k", b"v", &PLAIN).unwrap()).collect();
+    let ids: Vec<_> =
+        (0..MAX_IN_FLIGHT).map(|_| cluster.start_put(b"k", b"v", &PLAIN).unwrap()).collect();
     assert_eq!(code(cluster.start_get(b"k", &PLAIN)), "KV-E203");
     cluster.advance(Duration::from_secs(3));
     for id in ids {

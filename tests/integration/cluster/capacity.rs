@@ -1,11 +1,14 @@
-//! Nodes that get busy. The expected figures come from queueing theory; a client's way there and back adds 1 ms.
+//! Nodes that get busy. The expected figures come from queueing theory; a client's way there and
+//! back adds 1 ms.
 
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Level};
 use kvsim_core::protocol::operation::WIDEN_AFTER;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::api::{ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, Ycsb};
+use kvsim_sim::api::{
+    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, Ycsb,
+};
 use kvsim_sim::cluster::{Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, ServiceTime};
 
 use super::workload::assert_sound;
@@ -28,7 +31,8 @@ fn exponential() -> Capacity {
 
 /// Returns a cluster without the watcher, which would make these long runs several times slower.
 fn open(nodes: usize, capacity: Capacity, hedge: Option<Duration>) -> Cluster {
-    let config = ClusterConfig { nodes, capacity: Some(capacity), hedge, ..ClusterConfig::default() };
+    let config =
+        ClusterConfig { nodes, capacity: Some(capacity), hedge, ..ClusterConfig::default() };
     Cluster::open(config, Backing::Memory).unwrap().0
 }
 
@@ -41,7 +45,12 @@ fn reads(rate: usize, duration: Duration) -> ClientsOptions {
 }
 
 fn puts_at_all(clients: usize, duration: Duration) -> ClientsOptions {
-    ClientsOptions { reads: 0.0, level: Some(Level::All), duration, ..ClientsOptions::new(Load::Clients(clients)) }
+    ClientsOptions {
+        reads: 0.0,
+        level: Some(Level::All),
+        duration,
+        ..ClientsOptions::new(Load::Clients(clients))
+    }
 }
 
 fn run(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
@@ -98,20 +107,29 @@ fn high_capacity_is_not_rounded() {
 #[ignore = "slow"]
 fn more_nodes_serve_more() {
     for (nodes, throughput) in [(3, 1_000.0), (6, 1_799.0), (12, 3_559.0)] {
-        assert_near(run(&mut busy(nodes, fixed()), puts_at_all(120, seconds(5))).total.goodput(), throughput, 6.0);
+        assert_near(
+            run(&mut busy(nodes, fixed()), puts_at_all(120, seconds(5))).total.goodput(),
+            throughput,
+            6.0,
+        );
     }
 }
 
 #[test]
 fn hot_key_is_limited_by_one_node() {
-    let report = run(&mut busy(12, fixed()), ClientsOptions { keys: 1, ..puts_at_all(120, seconds(3)) });
+    let report =
+        run(&mut busy(12, fixed()), ClientsOptions { keys: 1, ..puts_at_all(120, seconds(3)) });
     assert_near(report.total.goodput(), 1_000.0, 6.0);
 }
 
 #[test]
 fn bytes_of_requests_and_replies_take_time() {
     let mut cluster = busy(3, Capacity { bandwidth: Some(100_000_000), ..fixed() });
-    let puts = ClientsOptions { keys: 10, value_size: 100_000, ..puts_at_all(10, Duration::from_millis(500)) };
+    let puts = ClientsOptions {
+        keys: 10,
+        value_size: 100_000,
+        ..puts_at_all(10, Duration::from_millis(500))
+    };
     assert_near(run(&mut cluster, puts).total.goodput(), 500.0, 6.0);
 
     let get = cluster.get(b"kvsim:client:1", &at(Level::One)).unwrap();
@@ -127,16 +145,18 @@ fn only_a_cache_miss_costs_extra() {
         cluster.put(key, b"1", &usual).unwrap();
     }
     cluster.get(b"b", &usual).unwrap();
-    let took = [b"a", b"a", b"b", b"c"].map(|key| ms(cluster.get(key, &usual).unwrap().took.into()));
+    let took =
+        [b"a", b"a", b"b", b"c"].map(|key| ms(cluster.get(key, &usual).unwrap().took.into()));
     assert_eq!(took, [6.0, 1.0, 6.0, 1.0]);
 
     // The read of a delete counts no miss, but it still has to read the log.
-    let [uncached, cached] = [b"a", b"b"].map(|key| ms(cluster.delete(key, &usual).unwrap().took.into()));
+    let [uncached, cached] =
+        [b"a", b"b"].map(|key| ms(cluster.delete(key, &usual).unwrap().took.into()));
     assert!(uncached > cached + 3.0, "{uncached} ms and {cached} ms");
 }
 
-/// `slow` also multiplies the time of a node's messages, and no hedge helps the clients that it coordinates. The network is
-/// fast here, so that only its queue counts.
+/// `slow` also multiplies the time of a node's messages, and no hedge helps the clients that it
+/// coordinates. The network is fast here, so that only its queue counts.
 #[test]
 #[ignore = "slow"]
 fn hedging_hides_a_slow_replica() {
@@ -148,7 +168,10 @@ fn hedging_hides_a_slow_replica() {
     };
     let unhedged = p99(UNHEDGED);
     let hedged = p99(HEDGED);
-    assert!((55.0..85.0).contains(&unhedged) && (13.0..18.0).contains(&hedged), "{unhedged} {hedged}");
+    assert!(
+        (55.0..85.0).contains(&unhedged) && (13.0..18.0).contains(&hedged),
+        "{unhedged} {hedged}"
+    );
 }
 
 /// Quorum reads keep the nodes 80 % busy. If every read asks its third replica too, that is 120 %.
@@ -161,7 +184,10 @@ fn budget_keeps_hedging_from_collapsing() {
     };
     for hedge in [UNHEDGED, HEDGED] {
         let interval = last_seconds(hedge);
-        assert!(interval.failures == 0 && interval.p99 < Some(Duration::from_millis(45)), "{interval:?}");
+        assert!(
+            interval.failures == 0 && interval.p99 < Some(Duration::from_millis(45)),
+            "{interval:?}"
+        );
     }
     let unhedged = run(&mut open(3, exponential(), UNHEDGED), reads(1_200, seconds(25))).total;
     assert!(unhedged.p99 < Some(Duration::from_millis(40)), "{unhedged:?}");
@@ -193,7 +219,8 @@ fn budget_fails_no_read_of_a_dead_replica() {
     );
 }
 
-/// Answers are late here although no node is busy: from the start, or since the network has become slower.
+/// Answers are late here although no node is busy: from the start, or since the network has become
+/// slower.
 #[test]
 fn budget_fails_no_read_on_a_slow_network() {
     let slow = Latency::Constant { ms: 100.0 };
@@ -209,21 +236,34 @@ fn budget_fails_no_read_on_a_slow_network() {
     }
 }
 
-/// The retry storm of Bronson et al., "Metastable Failures in Distributed Systems", 2021. Returns the time in seconds from
-/// which the goodput stays above 80 % of the load, and the intervals.
-fn storm(rate: usize, shed: Option<Duration>, retry_budget: Option<f64>, duration: u64) -> (u64, Vec<LoadInterval>) {
+/// The retry storm of Bronson et al., "Metastable Failures in Distributed Systems", 2021. Returns
+/// the time in seconds from which the goodput stays above 80 % of the load, and the intervals.
+fn storm(
+    rate: usize,
+    shed: Option<Duration>,
+    retry_budget: Option<f64>,
+    duration: u64,
+) -> (u64, Vec<LoadInterval>) {
     let mut cluster = busy(1, Capacity { shed, ..Capacity::new(300) });
-    let options =
-        ClientsOptions { retries: 1, retry_budget, every: Some(seconds(1)), ..reads(rate, seconds(duration)) };
+    let options = ClientsOptions {
+        retries: 1,
+        retry_budget,
+        every: Some(seconds(1)),
+        ..reads(rate, seconds(duration))
+    };
     cluster.clients().start_workload(options).unwrap();
     cluster.advance(seconds(10));
     cluster.slow("node1", 100.0).unwrap();
     cluster.advance(seconds(10));
     cluster.slow("node1", 1.0).unwrap();
     let report = finish(&mut cluster);
-    assert_eq!(Vec::from_iter(report.faults.iter().map(|it| (it.from, it.to))), [(seconds(10), seconds(20))]);
+    assert_eq!(
+        Vec::from_iter(report.faults.iter().map(|it| (it.from, it.to))),
+        [(seconds(10), seconds(20))]
+    );
 
-    let last_bad = report.intervals.iter().rfind(|it| (it.successes as f64) < 0.8 * it.offered as f64);
+    let last_bad =
+        report.intervals.iter().rfind(|it| (it.successes as f64) < 0.8 * it.offered as f64);
     (last_bad.unwrap().to.as_micros() / Duration::SECOND.as_micros(), report.intervals)
 }
 
@@ -250,14 +290,24 @@ fn retry_budget_ends_a_storm_slowly() {
 
 #[test]
 fn every_request_has_one_fate() {
-    let capacity = Some(Capacity { queue: 50, shed: Some(Duration::from_millis(300)), ..Capacity::new(100) });
+    let capacity =
+        Some(Capacity { queue: 50, shed: Some(Duration::from_millis(300)), ..Capacity::new(100) });
     let mut cluster = cluster_of(3, ClusterConfig { capacity, ..small(1) });
-    cluster.clients().start_workload(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) }).unwrap();
+    cluster
+        .clients()
+        .start_workload(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) })
+        .unwrap();
     cluster.advance(Duration::SECOND);
     cluster.kill("node2").unwrap();
     let queues = cluster.inspect().metrics().queues.unwrap();
-    assert!([queues.copies, queues.overflowed, queues.shed].iter().all(|count| *count > 0), "{queues:?}");
-    assert!((1..=51).contains(&queues.lost_by_kill) && (1..=102).contains(&queues.queued), "{queues:?}");
+    assert!(
+        [queues.copies, queues.overflowed, queues.shed].iter().all(|count| *count > 0),
+        "{queues:?}"
+    );
+    assert!(
+        (1..=51).contains(&queues.lost_by_kill) && (1..=102).contains(&queues.queued),
+        "{queues:?}"
+    );
     assert_eq!(cluster.check().violations, []);
 
     cluster.restart("node2").unwrap();
@@ -283,7 +333,10 @@ fn overload_never_looks_like_death() {
     cluster.advance(seconds(3));
     let term = cluster.inspect().leader().term;
     let total = run(&mut cluster, reads(1_000, seconds(10))).total;
-    assert!(total.failures > total.offered * 98 / 100, "those of the last second count too: {total:?}");
+    assert!(
+        total.failures > total.offered * 98 / 100,
+        "those of the last second count too: {total:?}"
+    );
     assert!(cluster.inspect().leader().term == term);
     assert!(cluster.inspect().last_events(1, None, Some("suspect")).unwrap().is_empty());
 }
@@ -295,27 +348,51 @@ fn join_names_the_overload_that_rolls_it_back() {
         cluster.put(&[key], &[b'x'; 2_000], &super::at(kvsim::Level::All)).unwrap();
     }
     let error = cluster.add_node("node4", 1.0).unwrap_err();
-    assert!(error.to_string().contains("is overloaded, so the ring change was rolled back"), "{error}");
+    assert!(
+        error.to_string().contains("is overloaded, so the ring change was rolled back"),
+        "{error}"
+    );
 }
 
 /// The pages of all streams wait at the new node for longer than a leader waits for a silent one.
 #[test]
 fn join_needs_its_bytes_over_the_bandwidth() {
-    let mut cluster =
-        cluster_of(3, ClusterConfig { capacity: Some(Capacity { bandwidth: Some(1_000_000), ..fixed() }), ..small(1) });
-    run(&mut cluster, ClientsOptions { value_size: 5_000, ..ClientsOptions::of_ycsb(Load::Clients(4), Ycsb::Load) });
+    let mut cluster = cluster_of(
+        3,
+        ClusterConfig {
+            capacity: Some(Capacity { bandwidth: Some(1_000_000), ..fixed() }),
+            ..small(1)
+        },
+    );
+    run(
+        &mut cluster,
+        ClientsOptions {
+            value_size: 5_000,
+            ..ClientsOptions::of_ycsb(Load::Clients(4), Ycsb::Load)
+        },
+    );
     let before = cluster.now();
     let moved = cluster.add_node("node4", 1.0).unwrap().copied;
     let least = Duration::from_micros(moved * 5_000);
-    assert!(moved > 500 && (least..least.times(2)).contains(&cluster.now().since(before)), "{moved}");
+    assert!(
+        moved > 500 && (least..least.times(2)).contains(&cluster.now().since(before)),
+        "{moved}"
+    );
     assert_sound(&mut cluster);
 }
 
-/// With many virtual nodes each survivor has a part of the data, and all of them send and receive at once.
+/// With many virtual nodes each survivor has a part of the data, and all of them send and receive
+/// at once.
 #[test]
 fn forced_removal_uses_all_donors_at_once() {
     let mut cluster = busy(20, Capacity { bandwidth: Some(1_000_000), ..Capacity::new(10_000) });
-    run(&mut cluster, ClientsOptions { value_size: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) });
+    run(
+        &mut cluster,
+        ClientsOptions {
+            value_size: 10_000,
+            ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load)
+        },
+    );
     cluster.kill("node20").unwrap();
     cluster.advance(seconds(10));
     let report = cluster.remove_node("node20", true).unwrap();
@@ -323,14 +400,21 @@ fn forced_removal_uses_all_donors_at_once() {
     assert!(report.copied > 100 && report.took < one_by_one.divided_by(2).into(), "{report:?}");
 }
 
-/// Clients keep the busiest owner about 90 % busy. At full speed, the pages would take the rest and fill the queues.
+/// Clients keep the busiest owner about 90 % busy. At full speed, the pages would take the rest and
+/// fill the queues.
 #[test]
 #[ignore = "slow"]
 fn join_yields_to_clients() {
     let mut cluster = busy(4, Capacity { bandwidth: Some(3_000_000), ..Capacity::new(500) });
-    run(&mut cluster, ClientsOptions { keys: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) });
+    run(
+        &mut cluster,
+        ClientsOptions { keys: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) },
+    );
     let load = ClientsOptions::of_ycsb(Load::Rate(690), Ycsb::B);
-    cluster.clients().start_workload(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
+    cluster
+        .clients()
+        .start_workload(ClientsOptions { keys: 10_000, duration: seconds(16), ..load })
+        .unwrap();
     cluster.advance(Duration::SECOND);
     let before = cluster.now();
     cluster.add_node("node5", 1.0).unwrap();
@@ -342,7 +426,8 @@ fn join_yields_to_clients() {
 #[test]
 fn operations_in_flight_count_per_coordinator() {
     let mut cluster = busy(2, fixed());
-    let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..RequestOptions::default() };
+    let via =
+        |node: &str| RequestOptions { via: Some(node.to_owned()), ..RequestOptions::default() };
     for _ in 0..MAX_IN_FLIGHT {
         cluster.start_get(b"k", &via("node1")).unwrap();
     }
@@ -371,11 +456,15 @@ fn puts(rate: usize, duration: Duration) -> ClientsOptions {
     ClientsOptions { reads: 0.0, ..reads(rate, duration) }
 }
 
-/// Every put times out until the queues have drained, and leaves hints for replicas that are about to store it.
+/// Every put times out until the queues have drained, and leaves hints for replicas that are about
+/// to store it.
 #[test]
 fn late_puts_cause_no_hint_storm() {
     let mut cluster = busy(3, Capacity::new(100));
-    cluster.clients().start_workload(ClientsOptions { every: Some(seconds(5)), ..puts(60, seconds(15)) }).unwrap();
+    cluster
+        .clients()
+        .start_workload(ClientsOptions { every: Some(seconds(5)), ..puts(60, seconds(15)) })
+        .unwrap();
     cluster.advance(seconds(1));
     for node in ["node2", "node3"] {
         cluster.pause(node).unwrap();
@@ -402,16 +491,22 @@ fn hints_yield_to_clients_and_end() {
     }
     assert!(cluster.inspect().metrics().hints.pending > 100);
 
-    let total = run(&mut cluster, ClientsOptions { level: Some(Level::All), ..puts(75, seconds(15)) }).total;
+    let total =
+        run(&mut cluster, ClientsOptions { level: Some(Level::All), ..puts(75, seconds(15)) })
+            .total;
     assert!(total.failures == 0 && total.p99 < Some(Duration::from_millis(250)), "{total:?}");
     assert_eq!(cluster.inspect().metrics().hints.pending, 0);
 }
 
-/// The restarted node has never seen a quick answer of the others, whose queues have grown while it was down.
+/// The restarted node has never seen a quick answer of the others, whose queues have grown while it
+/// was down.
 #[test]
 fn restarted_coordinator_prolongs_no_overload() {
     let mut cluster = busy(3, Capacity::new(100));
-    cluster.clients().start_workload(ClientsOptions { every: Some(seconds(10)), ..reads(127, seconds(60)) }).unwrap();
+    cluster
+        .clients()
+        .start_workload(ClientsOptions { every: Some(seconds(10)), ..reads(127, seconds(60)) })
+        .unwrap();
     cluster.advance(seconds(5));
     cluster.kill("node2").unwrap();
     cluster.advance(seconds(10));

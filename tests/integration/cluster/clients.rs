@@ -27,7 +27,10 @@ fn ring_changes_fail_no_client_request() {
     cluster.advance(Duration::SECOND);
     let report = cluster.clients().take_report().unwrap();
     assert!(cluster.clients().take_report().is_none());
-    assert!((HALF_A_SECOND..HALF_A_SECOND.plus(Duration::from_millis(50))).contains(&report.took), "{report:?}");
+    assert!(
+        (HALF_A_SECOND..HALF_A_SECOND.plus(Duration::from_millis(50))).contains(&report.took),
+        "{report:?}"
+    );
     let [put, get] = report.operations[..] else { panic!("{report:?}") };
     assert_eq!((put.failed, put.indeterminate, get.failed, get.indeterminate), (0, 0, 0, 0));
     // Each client has a request under way all the time, and one takes about a millisecond.
@@ -37,8 +40,8 @@ fn ring_changes_fail_no_client_request() {
     assert_sound(&mut cluster);
 }
 
-/// The estimate and the number of copies must be taken at the same time. Otherwise the estimate looks too small under
-/// load.
+/// The estimate and the number of copies must be taken at the same time. Otherwise the estimate
+/// looks too small under load.
 #[test]
 fn modulo_estimate_includes_concurrent_writes() {
     let mut cluster = cluster_of(3, small(1));
@@ -46,7 +49,8 @@ fn modulo_estimate_includes_concurrent_writes() {
     let report = cluster.add_node("node4", 1.0).unwrap();
     assert_eq!(report.minimum, 0, "there were no keys when it began");
     assert!(report.copies > 100, "{report:?}");
-    // A key goes from three nodes in order to three of four: one copy in four moves, but for chance.
+    // A key goes from three nodes in order to three of four: one copy in four moves, but for
+    // chance.
     let part = report.modulo_moved as f64 / report.copies as f64;
     assert!((0.15..0.35).contains(&part), "{part} of {report:?}");
 }
@@ -78,15 +82,24 @@ fn client_outcomes_are_counted() {
     assert!((1..10).contains(&put.indeterminate) && put.failed > 100 && put.ok > 300, "{report:?}");
     assert_eq!(get.ok, 0);
     let counts = cluster.inspect().stats().operations;
-    assert_eq!((counts.ok, counts.failed, counts.indeterminate), (put.ok, put.failed, put.indeterminate));
+    assert_eq!(
+        (counts.ok, counts.failed, counts.indeterminate),
+        (put.ok, put.failed, put.indeterminate)
+    );
 }
 
 #[test]
 fn invalid_client_runs_are_rejected() {
-    assert_eq!(cluster_of(0, small(1)).clients().start_workload(clients(1, 0.5)).unwrap_err().code(), "KV-E135");
+    assert_eq!(
+        cluster_of(0, small(1)).clients().start_workload(clients(1, 0.5)).unwrap_err().code(),
+        "KV-E135"
+    );
     let mut cluster = cluster_of(1, small(1));
     assert_eq!(cluster.clients().start_workload(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
-    assert_eq!(cluster.clients().start_workload(clients(1_001, 0.5)).unwrap_err().code(), "KV-E401");
+    assert_eq!(
+        cluster.clients().start_workload(clients(1_001, 0.5)).unwrap_err().code(),
+        "KV-E401"
+    );
     cluster.clients().start_workload(clients(1, 0.5)).unwrap();
     assert_eq!(cluster.clients().start_workload(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
     cluster.put(b"apple", b"1", &RequestOptions::default()).unwrap();
@@ -101,7 +114,8 @@ fn total_request_rate_is_capped() {
     let mut cluster = cluster_of(3, small(1));
     cluster.clients().start_workload(clients(1_000, 0.5)).unwrap();
     cluster.advance(Duration::SECOND);
-    let ok: u64 = cluster.clients().take_report().unwrap().operations.iter().map(|kind| kind.ok).sum();
+    let ok: u64 =
+        cluster.clients().take_report().unwrap().operations.iter().map(|kind| kind.ok).sum();
     assert!((45_000..51_000).contains(&ok), "{ok} in half a second");
 }
 
@@ -111,7 +125,10 @@ fn total_request_rate_is_capped() {
 fn reads_go_stale_at_one_not_quorum() {
     let stale = |level| {
         let mut cluster = cluster_of(3, small(1));
-        cluster.clients().start_workload(ClientsOptions { level: Some(level), ..clients(50, 0.5) }).unwrap();
+        cluster
+            .clients()
+            .start_workload(ClientsOptions { level: Some(level), ..clients(50, 0.5) })
+            .unwrap();
         cluster.advance(Duration::from_millis(100));
         cluster.kill("node2").unwrap();
         cluster.advance(Duration::from_millis(100));
@@ -129,11 +146,18 @@ fn reads_go_stale_at_one_not_quorum() {
 fn latency_at_one_includes_client_round_trip() {
     let latency = Latency::Constant { ms: 1.0 };
     let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
-    let options = ClientsOptions { level: Some(Level::One), duration: Duration::from_secs(5), ..clients(20, 0.5) };
+    let options = ClientsOptions {
+        level: Some(Level::One),
+        duration: Duration::from_secs(5),
+        ..clients(20, 0.5)
+    };
     cluster.clients().start_workload(options).unwrap();
     cluster.advance(Duration::from_secs(6));
     let report = cluster.clients().take_report().unwrap();
-    assert!(report.operations.iter().all(|kind| kind.p50 >= Duration::from_micros(1_990)), "{report:?}");
+    assert!(
+        report.operations.iter().all(|kind| kind.p50 >= Duration::from_micros(1_990)),
+        "{report:?}"
+    );
     assert!(report.stale > Some(0), "{report:?}");
 }
 
@@ -144,23 +168,33 @@ fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
     cluster.clients().take_report().unwrap()
 }
 
-/// Each client has one slow request among hundreds, which the percentiles hide. The longer pause ends in timeouts.
+/// Each client has one slow request among hundreds, which the percentiles hide. The longer pause
+/// ends in timeouts.
 #[test]
 fn pause_is_reported_as_stall() {
     for pause in [Duration::from_millis(300), Duration::from_secs(5)] {
         let mut cluster = cluster_of(3, small(1));
-        cluster.clients().start_workload(ClientsOptions { duration: Duration::SECOND, ..clients(10, 0.5) }).unwrap();
+        cluster
+            .clients()
+            .start_workload(ClientsOptions { duration: Duration::SECOND, ..clients(10, 0.5) })
+            .unwrap();
         cluster.advance(Duration::from_millis(100));
         cluster.pause("node2").unwrap();
         cluster.advance(pause);
         cluster.resume("node2").unwrap();
         cluster.advance(Duration::from_secs(5));
         let report = cluster.clients().take_report().unwrap();
-        assert!(report.operations.iter().all(|kind| kind.p50 < Duration::from_millis(20)), "{report:?}");
+        assert!(
+            report.operations.iter().all(|kind| kind.p50 < Duration::from_millis(20)),
+            "{report:?}"
+        );
         let stall = report.stall.unwrap();
         assert_eq!((stall.requests, stall.threshold), (10, Duration::from_millis(100)));
         let longest = pause.min(Duration::SECOND).as_micros();
-        assert!((longest / 2..longest + 10_000).contains(&(stall.waited.as_micros() / 10)), "{report:?}");
+        assert!(
+            (longest / 2..longest + 10_000).contains(&(stall.waited.as_micros() / 10)),
+            "{report:?}"
+        );
     }
 }
 
@@ -178,8 +212,13 @@ fn steady_network_has_no_stall() {
 fn clients_and_metrics_agree() {
     let mut cluster = cluster_of(6, small(1));
     cluster.slow("node1", 50.0).unwrap();
-    let report = report_of(&mut cluster, ClientsOptions { duration: Duration::from_secs(2), ..clients(20, 0.5) });
-    for (client, coordinator) in report.operations.iter().zip(cluster.inspect().metrics().operations) {
+    let report = report_of(
+        &mut cluster,
+        ClientsOptions { duration: Duration::from_secs(2), ..clients(20, 0.5) },
+    );
+    for (client, coordinator) in
+        report.operations.iter().zip(cluster.inspect().metrics().operations)
+    {
         assert_eq!(client.ok, coordinator.ok);
         // The client also waits for its own round trip, of about a millisecond.
         assert!(

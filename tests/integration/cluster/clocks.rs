@@ -32,7 +32,9 @@ fn ahead_by(us: i64) -> Cluster {
     let mut cluster = cluster_of(5, small(1));
     cluster.rig().skew_all(us);
     fill(&mut cluster, 40);
-    (10..40).for_each(|key| drop(cluster.delete(format!("key{key}").as_bytes(), &at(Level::All)).unwrap()));
+    (10..40).for_each(|key| {
+        drop(cluster.delete(format!("key{key}").as_bytes(), &at(Level::All)).unwrap())
+    });
     assert!(cluster.repair().unwrap().compared.tombstones > 0);
     cluster
 }
@@ -58,7 +60,13 @@ fn writes_succeed_after_step_back() {
 fn values_expire_after_step_back() {
     let mut cluster = ahead_by(HOUR_US);
     cluster.rig().skew_all(0);
-    cluster.put(b"key1", b"brief", &RequestOptions { ttl: Some(Duration::SECOND.into()), ..at(Level::All) }).unwrap();
+    cluster
+        .put(
+            b"key1",
+            b"brief",
+            &RequestOptions { ttl: Some(Duration::SECOND.into()), ..at(Level::All) },
+        )
+        .unwrap();
     cluster.repair().unwrap();
     assert_eq!(value(&mut cluster, "key1").as_deref(), Some("brief"));
     cluster.advance(Duration::SECOND);
@@ -66,7 +74,8 @@ fn values_expire_after_step_back() {
 }
 
 fn put_for(cluster: &mut Cluster, key: &str, seconds: u64) {
-    let options = RequestOptions { ttl: Some(Duration::from_secs(seconds).into()), ..at(Level::All) };
+    let options =
+        RequestOptions { ttl: Some(Duration::from_secs(seconds).into()), ..at(Level::All) };
     cluster.put(key.as_bytes(), b"brief", &options).unwrap();
 }
 
@@ -90,7 +99,11 @@ fn ttl_from_skewed_coordinator_expires() {
     let mut cluster = cluster_of(3, small(1));
     cluster.skew("node1", HOUR_US).unwrap();
     cluster
-        .put(b"apple", b"1", &RequestOptions { ttl: Some(Duration::SECOND.into()), ..via("node1", Level::All) })
+        .put(
+            b"apple",
+            b"1",
+            &RequestOptions { ttl: Some(Duration::SECOND.into()), ..via("node1", Level::All) },
+        )
         .unwrap();
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len(), 0);
@@ -110,7 +123,10 @@ fn ttl_survives_restart_with_earlier_clock() {
     assert!(value(&mut cluster, "before").is_some());
     cluster.advance(Duration::from_secs(21));
     assert_eq!(value(&mut cluster, "before"), None);
-    assert!(value(&mut cluster, "key1").is_some(), "its TTL is of the new time, though its version is not");
+    assert!(
+        value(&mut cluster, "key1").is_some(),
+        "its TTL is of the new time, though its version is not"
+    );
     assert_sound(&mut cluster);
 }
 
@@ -147,7 +163,10 @@ fn read_repairs_a_version_from_the_future() {
     cluster.kill("node1").unwrap();
     cluster.rig().skew_all(0);
     cluster.restart("node3").unwrap();
-    assert_eq!(cluster.get(b"apple", &via("node3", Level::Quorum)).unwrap().repaired, ["node3".into()]);
+    assert_eq!(
+        cluster.get(b"apple", &via("node3", Level::Quorum)).unwrap().repaired,
+        ["node3".into()]
+    );
 }
 
 #[test]
@@ -169,7 +188,10 @@ fn large_skew_affects_no_other_key() {
     cluster.heal(HealScope::Clock);
     write_through_all(&mut cluster, "apple");
     for label in cluster.members() {
-        assert!(cluster.put(b"pear", b"1", &via(&label, Level::All)).unwrap().version.time <= cluster.now());
+        assert!(
+            cluster.put(b"pear", b"1", &via(&label, Level::All)).unwrap().version.time
+                <= cluster.now()
+        );
     }
     assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 0);
     assert_sound(&mut cluster);
@@ -180,7 +202,9 @@ fn large_skew_affects_no_other_key() {
 fn recovered_future_version_blocks_no_write() {
     let mut cluster = cluster_of(3, small(1));
     cluster.skew("node1", HOUR_US).unwrap();
-    cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned(), "node3".to_owned()]], false).unwrap();
+    cluster
+        .partition(&[vec!["node1".to_owned()], vec!["node2".to_owned(), "node3".to_owned()]], false)
+        .unwrap();
     cluster.put(b"apple", b"1", &via("node1", Level::One)).unwrap();
     cluster.heal(HealScope::All);
     cluster.kill("node1").unwrap();
@@ -236,7 +260,8 @@ fn clear_needs_every_node() {
     assert_sound(&mut cluster);
 }
 
-/// The clear is far ahead of node3's clock. Had it succeeded without node3, it would delete what node3 acknowledges next.
+/// The clear is far ahead of node3's clock. Had it succeeded without node3, it would delete what
+/// node3 acknowledges next.
 #[test]
 fn write_after_a_successful_clear_is_kept() {
     let mut cluster = cluster_of(3, small(1));
@@ -265,7 +290,8 @@ fn clear_that_loses_its_leader_is_indeterminate() {
     assert_eq!(cluster.inspect().count(), 0);
 }
 
-/// node2 has a version from the future, and node3 a ballot that outvotes the put. That version is no later write.
+/// node2 has a version from the future, and node3 a ballot that outvotes the put. That version is
+/// no later write.
 #[test]
 fn outvoted_put_is_not_acknowledged_below_a_version_from_the_future() {
     let mut cluster = cluster_of(3, small(1));
@@ -275,7 +301,9 @@ fn outvoted_put_is_not_acknowledged_below_a_version_from_the_future() {
     cluster.kill("node1").unwrap();
     cluster.skew("node3", 1_300_000).unwrap();
     let increment = KeyAction::Change(KeyChange::Increment(1));
-    let prepare = cluster.start(KeyRequest::new(b"key", increment, &via("node3", Level::Quorum)).unwrap()).unwrap();
+    let prepare = cluster
+        .start(KeyRequest::new(b"key", increment, &via("node3", Level::Quorum)).unwrap())
+        .unwrap();
     cluster.wait(prepare).unwrap_err();
     cluster.heal(HealScope::All);
 

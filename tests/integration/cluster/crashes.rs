@@ -15,7 +15,8 @@ use kvsim_sim::cluster::{Backing, ClusterConfig};
 use super::workload::{TestClients, assert_sound, none};
 use super::{assert_filled, at, cluster_on, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
+const PLAIN: RequestOptions =
+    RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 fn on(disk: &MemoryDisk) -> Backing {
     Backing::Disk(Arc::new(disk.clone()))
@@ -25,12 +26,14 @@ fn reopen(config: &ClusterConfig, disk: &MemoryDisk) -> (Cluster, OpenReport) {
     Cluster::open(config.clone(), on(disk)).unwrap()
 }
 
-/// After a kill or power loss at any step of the first start, the next start finds every node or begins anew.
+/// After a kill or power loss at any step of the first start, the next start finds every node or
+/// begins anew.
 #[test]
 fn first_start_is_crash_atomic() {
     let config = ClusterConfig { nodes: 3, ..small(1) };
-    let start =
-        |disk: &Arc<FaultyDisk>| Cluster::open(config.clone(), Backing::Disk(Arc::clone(disk) as Arc<dyn Disk>));
+    let start = |disk: &Arc<FaultyDisk>| {
+        Cluster::open(config.clone(), Backing::Disk(Arc::clone(disk) as Arc<dyn Disk>))
+    };
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     start(&whole).unwrap();
     let mut found = [0; 2];
@@ -40,14 +43,21 @@ fn first_start_is_crash_atomic() {
             let disk = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
             disk.crash_at(step, effect);
             start(&disk).unwrap_err();
-            for image in [below.after_kill(), below.after_power_loss(), below.after_power_loss_keeping_names()] {
+            for image in [
+                below.after_kill(),
+                below.after_power_loss(),
+                below.after_power_loss_keeping_names(),
+            ] {
                 let (mut cluster, opened) = reopen(&config, &image);
                 found[usize::from(opened.is_new)] += 1;
                 assert_eq!(cluster.inspect().nodes().len(), 3, "step {step}, {effect:?}");
                 fill(&mut cluster, 3);
                 cluster.close().unwrap();
                 let (mut cluster, opened) = reopen(&config, &image.after_power_loss());
-                assert!(!opened.is_new && opened.recovered.len() == 3, "step {step}, {effect:?}: {opened:?}");
+                assert!(
+                    !opened.is_new && opened.recovered.len() == 3,
+                    "step {step}, {effect:?}: {opened:?}"
+                );
                 assert_filled(&mut cluster, 3);
                 assert_sound(&mut cluster);
             }
@@ -96,8 +106,15 @@ fn acknowledged_writes_survive_crash() {
     assert_sound(&mut cluster);
 }
 
-/// MOVE-4: at every event of a change everything stops. What is found is the old ring or the new one, and every key.
-fn crash_at_every_event(config: &ClusterConfig, nodes: u32, begin: fn(&mut Cluster), before: usize, after: usize) {
+/// MOVE-4: at every event of a change everything stops. What is found is the old ring or the new
+/// one, and every key.
+fn crash_at_every_event(
+    config: &ClusterConfig,
+    nodes: u32,
+    begin: fn(&mut Cluster),
+    before: usize,
+    after: usize,
+) {
     const KEYS: u64 = 12;
     let base = MemoryDisk::new();
     let mut cluster = cluster_on(nodes, config.clone(), on(&base));
@@ -141,14 +158,26 @@ fn join_is_crash_atomic() {
 
 #[test]
 fn removal_is_crash_atomic() {
-    crash_at_every_event(&small(1), 4, |cluster| cluster.start_remove_node("node2", false).unwrap(), 4, 3);
+    crash_at_every_event(
+        &small(1),
+        4,
+        |cluster| cluster.start_remove_node("node2", false).unwrap(),
+        4,
+        3,
+    );
 }
 
 #[test]
 fn unreplicated_ring_changes_are_crash_atomic() {
     let config = ClusterConfig { replicas: 1, ..small(3) };
     crash_at_every_event(&config, 2, |cluster| cluster.start_add_node("x", 1.0).unwrap(), 2, 3);
-    crash_at_every_event(&config, 3, |cluster| cluster.start_remove_node("node1", false).unwrap(), 3, 2);
+    crash_at_every_event(
+        &config,
+        3,
+        |cluster| cluster.start_remove_node("node1", false).unwrap(),
+        3,
+        2,
+    );
 }
 
 #[test]
@@ -183,8 +212,8 @@ fn clear_survives_crash() {
     assert_sound(&mut cluster);
 }
 
-/// Runs the change under way to `stage`, kills node1 to node3, waits, and opens the disk again without them having
-/// been restarted.
+/// Runs the change under way to `stage`, kills node1 to node3, waits, and opens the disk again
+/// without them having been restarted.
 fn crash_without_survivors(
     config: &ClusterConfig,
     disk: &MemoryDisk,
@@ -248,11 +277,16 @@ fn torn_tail_is_truncated_and_reported() {
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
     fill(&mut cluster, 10);
     drop(cluster);
-    let (name, bytes) = disk.dump().into_iter().find(|(name, _)| name.starts_with("node2/")).unwrap();
+    let (name, bytes) =
+        disk.dump().into_iter().find(|(name, _)| name.starts_with("node2/")).unwrap();
     disk.plant(&name, &bytes[..bytes.len() - 5]);
     let (mut cluster, opened) = reopen(&config, &disk);
     assert_eq!(opened.notes.len(), 1);
-    assert!(opened.notes[0].starts_with("node2: dropped an incomplete last record ("), "{:?}", opened.notes);
+    assert!(
+        opened.notes[0].starts_with("node2: dropped an incomplete last record ("),
+        "{:?}",
+        opened.notes
+    );
     assert_filled(&mut cluster, 10);
 }
 
@@ -266,7 +300,8 @@ fn damaged_log_is_refused_or_restored() {
     cluster.advance(Duration::SECOND);
     fill(&mut cluster, 30);
     cluster.close().unwrap();
-    let (name, mut bytes) = disk.dump().into_iter().find(|(name, _)| name.starts_with("node2/")).unwrap();
+    let (name, mut bytes) =
+        disk.dump().into_iter().find(|(name, _)| name.starts_with("node2/")).unwrap();
     let middle = bytes.len() / 3;
     bytes[middle] ^= 1;
     disk.plant(&name, &bytes);
@@ -275,8 +310,16 @@ fn damaged_log_is_refused_or_restored() {
     assert_eq!(disk.dump(), before, "a refusal changes nothing");
     let prefix = ClusterConfig { recover_prefix: true, ..config };
     let (mut cluster, opened) = Cluster::open(prefix, on(&disk)).unwrap();
-    assert!(opened.notes.iter().any(|note| note.contains("moved the damaged file")), "{:?}", opened.notes);
-    assert!(opened.notes.iter().any(|note| note.contains("restored from the other replicas")), "{:?}", opened.notes);
+    assert!(
+        opened.notes.iter().any(|note| note.contains("moved the damaged file")),
+        "{:?}",
+        opened.notes
+    );
+    assert!(
+        opened.notes.iter().any(|note| note.contains("restored from the other replicas")),
+        "{:?}",
+        opened.notes
+    );
     assert_filled(&mut cluster, 30);
     assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len(), 30, "it has everything again");
     assert_sound(&mut cluster);
@@ -291,12 +334,14 @@ fn open_detects_missing_node_directory() {
     cluster.close().unwrap();
     disk.remove_dir_all("node3").unwrap();
     assert_eq!(Cluster::open(config.clone(), on(&disk)).unwrap_err().code(), "KV-E102");
-    let (mut cluster, _) = Cluster::open(ClusterConfig { recover_prefix: true, ..config }, on(&disk)).unwrap();
+    let (mut cluster, _) =
+        Cluster::open(ClusterConfig { recover_prefix: true, ..config }, on(&disk)).unwrap();
     assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 30);
     assert_sound(&mut cluster);
 }
 
-/// Regression: the node started empty, as if it had never voted or stored anything, and its replies counted.
+/// Regression: the node started empty, as if it had never voted or stored anything, and its replies
+/// counted.
 #[test]
 fn restart_detects_missing_log() {
     for recover_prefix in [false, true] {
@@ -310,12 +355,20 @@ fn restart_detects_missing_log() {
         match cluster.restart("node3") {
             Err(error) => {
                 assert_eq!((recover_prefix, error.code().name()), (false, "KV-E102"));
-                assert_eq!(cluster.restart("node3").unwrap_err().code(), "KV-E102", "nothing was begun");
+                assert_eq!(
+                    cluster.restart("node3").unwrap_err().code(),
+                    "KV-E102",
+                    "nothing was begun"
+                );
                 cluster.remove_node("node3", true).unwrap();
                 cluster.add_node("node4", 1.0).unwrap();
             }
             Ok(report) => {
-                assert!(recover_prefix && report.notes[0].contains("its log is missing"), "{:?}", report.notes);
+                assert!(
+                    recover_prefix && report.notes[0].contains("its log is missing"),
+                    "{:?}",
+                    report.notes
+                );
                 assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 30);
             }
         }
@@ -328,7 +381,8 @@ fn restart_detects_missing_log() {
 fn opening_notices_log_from_backup() {
     let (disk, config) = (MemoryDisk::new(), small(9));
     cluster_on(3, config.clone(), on(&disk)).close().unwrap();
-    let (name, backup) = disk.dump().into_iter().find(|(name, _)| name.starts_with("node2/")).unwrap();
+    let (name, backup) =
+        disk.dump().into_iter().find(|(name, _)| name.starts_with("node2/")).unwrap();
     let (mut cluster, _) = reopen(&config, &disk);
     fill(&mut cluster, 30);
     drop(cluster);
@@ -343,12 +397,17 @@ fn opening_notices_log_from_backup() {
 /// A voter that has lost its log could vote twice in a term. Its restore makes that impossible.
 #[test]
 fn restored_voter_votes_again() {
-    let mut cluster = cluster_on(3, ClusterConfig { recover_prefix: true, ..small(9) }, on(&MemoryDisk::new()));
+    let mut cluster =
+        cluster_on(3, ClusterConfig { recover_prefix: true, ..small(9) }, on(&MemoryDisk::new()));
     fill(&mut cluster, 30);
     for node in ["node2", "node1", "node3"] {
         cluster.rig().damage_disk(node, DiskCorruption::Wiped).unwrap();
         let report = cluster.restart(node).unwrap();
-        assert!(report.notes.iter().any(|note| note.contains("neither votes nor serves")), "{:?}", report.notes);
+        assert!(
+            report.notes.iter().any(|note| note.contains("neither votes nor serves")),
+            "{:?}",
+            report.notes
+        );
         cluster.advance(Duration::from_secs(20));
         assert_eq!(cluster.inspect().leader().lost_votes, [""; 0]);
         assert_eq!(voters(&cluster), ["node1", "node2", "node3"]);
@@ -360,7 +419,8 @@ fn restored_voter_votes_again() {
 /// The leader learns only during the removal that node2 has lost its vote.
 #[test]
 fn only_voter_stays_without_successor() {
-    let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, Backing::Memory);
+    let mut cluster =
+        cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, Backing::Memory);
     fill(&mut cluster, 3);
     cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.start_remove_node("node1", false).unwrap();
@@ -373,7 +433,8 @@ fn only_voter_stays_without_successor() {
     assert_sound(&mut cluster);
 }
 
-/// Two of three voters lose their logs. No leader can be elected, and the error tells the operator what to do.
+/// Two of three voters lose their logs. No leader can be elected, and the error tells the operator
+/// what to do.
 #[test]
 fn majority_vote_loss_requires_forced_removal() {
     let disk = MemoryDisk::new();
@@ -389,7 +450,10 @@ fn majority_vote_loss_requires_forced_removal() {
     let error = cluster.add_node("node4", 1.0).unwrap_err();
     assert_eq!(error.code(), "KV-E204");
     let text = error.to_string();
-    assert!(text.contains("node1, node2 cannot vote") && text.contains("removenode node1 --force"), "{text}");
+    assert!(
+        text.contains("node1, node2 cannot vote") && text.contains("removenode node1 --force"),
+        "{text}"
+    );
     for node in ["node1", "node2"] {
         cluster.kill(node).unwrap();
     }
@@ -403,7 +467,8 @@ fn majority_vote_loss_requires_forced_removal() {
 #[test]
 fn single_node_elects_itself_after_vote_loss() {
     for close in [false, true] {
-        let (disk, config) = (MemoryDisk::new(), ClusterConfig { recover_prefix: true, ..small(9) });
+        let (disk, config) =
+            (MemoryDisk::new(), ClusterConfig { recover_prefix: true, ..small(9) });
         let mut cluster = cluster_on(1, config.clone(), on(&disk));
         fill(&mut cluster, 30);
         cluster.advance(Duration::SECOND);
@@ -503,7 +568,10 @@ fn open_detects_missing_log() {
         let mut cluster = cluster_on(3, ClusterConfig { replicas: 1, ..config.clone() }, on(&disk));
         fill(&mut cluster, 20);
         cluster.close().unwrap();
-        for name in gone.iter().flat_map(|label| disk.list(label).unwrap().into_iter().map(move |name| (label, name))) {
+        for name in gone
+            .iter()
+            .flat_map(|label| disk.list(label).unwrap().into_iter().map(move |name| (label, name)))
+        {
             disk.remove(&format!("{}/{}", name.0, name.1)).unwrap();
         }
         let before = disk.dump();
@@ -515,7 +583,8 @@ fn open_detects_missing_log() {
     }
 }
 
-/// A node with a full disk still serves reads. Its keys are counted, and `check` does not report them lost.
+/// A node with a full disk still serves reads. Its keys are counted, and `check` does not report
+/// them lost.
 #[test]
 fn data_on_full_disks_still_counts() {
     let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
@@ -532,7 +601,11 @@ fn data_on_full_disks_still_counts() {
     assert!(cluster.inspect().stats().copies >= 60);
     let report = cluster.check();
     assert!(report.violations.is_empty(), "{:?}", report.violations);
-    assert!(report.notes.iter().any(|note| note.contains("node2 has failed")), "{:?}", report.notes);
+    assert!(
+        report.notes.iter().any(|note| note.contains("node2 has failed")),
+        "{:?}",
+        report.notes
+    );
     disk.set_room(None);
     for label in ["node1", "node2", "node3"] {
         cluster.kill(label).unwrap();
@@ -580,8 +653,9 @@ fn copy(from: &MemoryDisk, to: &MemoryDisk, is_wanted: impl Fn(&str) -> bool) {
 mod long {
     use super::*;
 
-    /// Crashes at the end of a removal, and again at each step of the next start. The removed node's files are deleted only
-    /// after its removal is logged, so recovery never reports them missing.
+    /// Crashes at the end of a removal, and again at each step of the next start. The removed
+    /// node's files are deleted only after its removal is logged, so recovery never reports them
+    /// missing.
     #[test]
     #[ignore = "long: .ci/run-long has it"]
     fn removal_survives_crash_during_recovery() {
@@ -592,8 +666,10 @@ mod long {
         let (mut tried, mut before) = (0, disk.dump());
         while cluster.inspect().ring_change().is_some() {
             cluster.step();
-            let is_last =
-                cluster.inspect().ring_change().is_some_and(|(stage, _)| matches!(stage, Some(Stage::Retiring) | None));
+            let is_last = cluster
+                .inspect()
+                .ring_change()
+                .is_some_and(|(stage, _)| matches!(stage, Some(Stage::Retiring) | None));
             let start = disk.after_kill();
             if !is_last || std::mem::replace(&mut before, start.dump()) == start.dump() {
                 continue;

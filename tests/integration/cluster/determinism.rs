@@ -59,7 +59,11 @@ fn inspection_does_not_affect_run() {
 fn disk_and_memory_runs_match() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("data");
-    let backing =
-        Backing::Directory { locked: LockedDir::lock(&path).unwrap(), replicas: None, vnodes: None, new_uid: 7 };
+    let backing = Backing::Directory {
+        locked: LockedDir::lock(&path).unwrap(),
+        replicas: None,
+        vnodes: None,
+        new_uid: 7,
+    };
     assert_eq!(story(4, backing, false), story(4, Backing::Memory, false));
 }

@@ -15,7 +15,8 @@ use kvsim_sim::cluster::{Backing, ClusterConfig};
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, cluster_on, fill, open_segmented, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
+const PLAIN: RequestOptions =
+    RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 fn faulty() -> (Arc<FaultyDisk>, Cluster) {
     let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
@@ -39,7 +40,10 @@ fn full_disk_is_read_only_until_restart() {
         Error::ReplicaDisks { acks, missing, .. } => {
             assert_eq!(acks, Vec::<String>::new());
             // Two of three are enough to know.
-            assert!(missing.iter().filter(|(_, why)| *why == Absence::DiskFull).count() >= 2, "{missing:?}");
+            assert!(
+                missing.iter().filter(|(_, why)| *why == Absence::DiskFull).count() >= 2,
+                "{missing:?}"
+            );
         }
         error => panic!("{error}"),
     }
@@ -91,8 +95,12 @@ fn failed_sync_stops_node() {
     assert_eq!(cluster.inspect().nodes().len(), 3, "a node whose log cannot be made is none");
     assert_eq!(cluster.session().sync_host().unwrap_err().code(), "KV-E121");
     disk.fail_syncs(SyncFault::None);
-    let stopped: Vec<_> =
-        cluster.inspect().nodes().into_iter().filter(|node| node.state == NodeState::Stopped).collect();
+    let stopped: Vec<_> = cluster
+        .inspect()
+        .nodes()
+        .into_iter()
+        .filter(|node| node.state == NodeState::Stopped)
+        .collect();
     assert!(!stopped.is_empty());
     for node in stopped {
         cluster.kill(&node.id).unwrap();
@@ -144,12 +152,19 @@ fn undeletable_node_files_are_reported() {
     let stubborn = || Backing::Disk(Arc::new(Stubborn(disk.clone())));
     let mut cluster = cluster_on(3, small(1), stubborn());
     fill(&mut cluster, 10);
-    let told = |notes: &[String]| notes.iter().filter(|note| note.contains("node2 has left, but its files")).count();
+    let told = |notes: &[String]| {
+        notes.iter().filter(|note| note.contains("node2 has left, but its files")).count()
+    };
     let report = cluster.remove_node("node2", false).unwrap();
     assert_eq!(told(&report.notes), 1, "{:?}", report.notes);
     cluster.close().unwrap();
     let (mut cluster, opened) = Cluster::open(small(1), stubborn()).unwrap();
-    assert_eq!((told(&opened.notes), cluster.inspect().nodes().len()), (1, 2), "{:?}", opened.notes);
+    assert_eq!(
+        (told(&opened.notes), cluster.inspect().nodes().len()),
+        (1, 2),
+        "{:?}",
+        opened.notes
+    );
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
     cluster.close().unwrap();
@@ -186,7 +201,8 @@ fn restart_recovers_failed_log() {
     assert_eq!(cluster.check().violations, []);
 }
 
-/// A node with a failed log routes by the newest topology. Its views and hints must follow that topology too.
+/// A node with a failed log routes by the newest topology. Its views and hints must follow that
+/// topology too.
 #[test]
 fn node_with_failed_log_tracks_topology() {
     for steps in (0..300).step_by(6) {
@@ -211,8 +227,13 @@ fn open_with_room(image: &MemoryDisk, room: u64) -> (Cluster, OpenReport) {
 }
 
 fn assert_whole_with_room(image: &MemoryDisk, keys: u64) {
-    let (mut cluster, opened) = Cluster::open(small(1), Backing::Disk(Arc::new(image.clone()))).unwrap();
-    assert!(opened.notes.iter().all(|note| note.ends_with("is now complete")), "{:?}", opened.notes);
+    let (mut cluster, opened) =
+        Cluster::open(small(1), Backing::Disk(Arc::new(image.clone()))).unwrap();
+    assert!(
+        opened.notes.iter().all(|note| note.ends_with("is now complete")),
+        "{:?}",
+        opened.notes
+    );
     cluster.put(b"new", b"2", &at(Level::All)).unwrap();
     assert_filled(&mut cluster, keys);
     assert_sound(&mut cluster);
@@ -231,7 +252,11 @@ fn full_disk_opens_read_only() {
         let image = filled.after_kill();
         let (mut cluster, opened) = open_with_room(&image, room);
         assert_filled(&mut cluster, 10);
-        if opened.notes.iter().any(|note| note.starts_with("the disk is full: the cluster is read-only")) {
+        if opened
+            .notes
+            .iter()
+            .any(|note| note.starts_with("the disk is full: the cluster is read-only"))
+        {
             only_read += 1;
             let refused = [
                 cluster.put(b"new", b"1", &PLAIN).unwrap_err(),
@@ -242,7 +267,9 @@ fn full_disk_opens_read_only() {
             ];
             for error in refused {
                 assert!(
-                    error.to_string().starts_with("KV-E120 the disk is full (read-only: node1, node2, node3"),
+                    error
+                        .to_string()
+                        .starts_with("KV-E120 the disk is full (read-only: node1, node2, node3"),
                     "{error}"
                 );
             }
@@ -263,7 +290,8 @@ fn full_disk_opens_read_only() {
     assert!((10..60).contains(&only_read), "{only_read}");
 }
 
-/// A node that has not logged the newest topology rejects requests under it. No read returns a wrong value.
+/// A node that has not logged the newest topology rejects requests under it. No read returns a
+/// wrong value.
 #[test]
 fn full_disk_opens_during_ring_change() {
     for steps in (0..600).step_by(20) {
@@ -278,7 +306,9 @@ fn full_disk_opens_during_ring_change() {
         for key in 0..10 {
             match cluster.get(format!("key{key}").as_bytes(), &PLAIN) {
                 Ok(read) => assert_eq!(read.value, Some(format!("value{key}").into_bytes().into())),
-                Err(error) => assert!(error.to_string().contains("KV-E120"), "after {steps} steps: {error}"),
+                Err(error) => {
+                    assert!(error.to_string().contains("KV-E120"), "after {steps} steps: {error}")
+                }
             }
         }
         cluster.close().unwrap();
@@ -286,8 +316,8 @@ fn full_disk_opens_during_ring_change() {
     }
 }
 
-/// The backup has a floor of its own above the value, and the donors have purged the tombstone. So nothing that they send
-/// replaces the value. Their floors hide it only until they leave the ring.
+/// The backup has a floor of its own above the value, and the donors have purged the tombstone. So
+/// nothing that they send replaces the value. Their floors hide it only until they leave the ring.
 #[test]
 fn restore_drops_deleted_values() {
     for nodes in [2, 3] {
@@ -316,19 +346,23 @@ fn restore_drops_deleted_values() {
     }
 }
 
-/// Only node2 gets a new value, and a merge drops the old one from its log. Then damage takes the new one. The floor of
-/// node2 must not pass for proof of a delete, or the next repair would drop the old value from all replicas.
+/// Only node2 gets a new value, and a merge drops the old one from its log. Then damage takes the
+/// new one. The floor of node2 must not pass for proof of a delete, or the next repair would drop
+/// the old value from all replicas.
 #[test]
 fn damage_to_merged_log_deletes_no_key() {
     for nodes in [2, 3] {
         let config = ClusterConfig { nodes, vnodes: 2, recover_prefix: true, ..small(1) };
         let disk = MemoryDisk::new();
-        let open = || open_segmented(2_048, config.clone(), Backing::Disk(Arc::new(disk.clone()))).0;
+        let open =
+            || open_segmented(2_048, config.clone(), Backing::Disk(Arc::new(disk.clone()))).0;
         let find = |value: &[u8]| {
-            disk.dump().into_iter().filter(|(name, _)| name.starts_with("node2/")).find_map(|(name, bytes)| {
-                let offset = bytes.windows(value.len()).position(|window| window == value)?;
-                Some((name, bytes, offset))
-            })
+            disk.dump().into_iter().filter(|(name, _)| name.starts_with("node2/")).find_map(
+                |(name, bytes)| {
+                    let offset = bytes.windows(value.len()).position(|window| window == value)?;
+                    Some((name, bytes, offset))
+                },
+            )
         };
         // Its size makes a merge of its segment worthwhile, once it is garbage.
         let old = b"old value ".repeat(300);
@@ -358,12 +392,16 @@ fn damage_to_merged_log_deletes_no_key() {
 
         let mut cluster = open();
         cluster.repair().unwrap();
-        assert!(cluster.get(b"apple", &PLAIN).unwrap().value.is_some_and(|value| *value == *old), "{nodes} nodes");
+        assert!(
+            cluster.get(b"apple", &PLAIN).unwrap().value.is_some_and(|value| *value == *old),
+            "{nodes} nodes"
+        );
         assert_sound(&mut cluster);
     }
 }
 
-/// node1 keeps its log up to the tombstone. node2 has the floor, but is recovering from a power loss.
+/// node1 keeps its log up to the tombstone. node2 has the floor, but is recovering from a power
+/// loss.
 #[test]
 fn restore_after_power_loss_drops_deleted_values() {
     let config = ClusterConfig { nodes: 2, recover_prefix: true, ..small(1) };
@@ -408,14 +446,15 @@ fn wiped_node_gets_floors_despite_power_losses() {
     assert!(cluster.put(b"apple", b"ripe", &at(Level::One)).unwrap().version > deleted);
 }
 
-/// node1 is restored first, from a replica that is recovering too. It has to take the promises of that replica, or it
-/// would acknowledge a put that the next repair drops.
+/// node1 is restored first, from a replica that is recovering too. It has to take the promises of
+/// that replica, or it would acknowledge a put that the next repair drops.
 #[test]
 fn restore_without_sound_replica_keeps_promises() {
     for is_damaged in [false, true] {
         let config = ClusterConfig { nodes: 2, recover_prefix: true, ..small(1) };
         let disk = MemoryDisk::new();
-        let open = || Cluster::open(config.clone(), Backing::Disk(Arc::new(disk.clone()))).unwrap().0;
+        let open =
+            || Cluster::open(config.clone(), Backing::Disk(Arc::new(disk.clone()))).unwrap().0;
         let mut cluster = open();
         cluster.advance(Duration::from_secs(10));
         let deleted = cluster.delete(b"apple", &PLAIN).unwrap().version;
@@ -443,7 +482,8 @@ fn restore_without_sound_replica_keeps_promises() {
 
 /// Damages the last record that contains `text`, in the first file of a `directory`.
 fn flip_bit_in(disk: &MemoryDisk, directory: &str, text: &[u8]) {
-    let (name, mut bytes) = disk.dump().into_iter().find(|(name, _)| name.starts_with(directory)).unwrap();
+    let (name, mut bytes) =
+        disk.dump().into_iter().find(|(name, _)| name.starts_with(directory)).unwrap();
     let offset = bytes.windows(text.len()).rposition(|window| window == text).unwrap();
     bytes[offset] ^= 1;
     disk.plant(&name, &bytes);
@@ -469,14 +509,19 @@ fn backup_from_before_ring_change_is_rebuilt() {
         cluster.advance(Duration::from_secs(10));
         cluster.kill("node2").unwrap();
         let via_founder = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
-        assert_eq!(cluster.get(b"apple", &via_founder).unwrap().value.as_deref(), Some(&b"new"[..]), "seed {seed}");
+        assert_eq!(
+            cluster.get(b"apple", &via_founder).unwrap().value.as_deref(),
+            Some(&b"new"[..]),
+            "seed {seed}"
+        );
         assert_sound(&mut cluster);
     }
 }
 
 #[test]
 fn failing_disk_keeps_no_other_log_from_its_last_sync() {
-    let config = ClusterConfig { nodes: 3, sync: kvsim::SyncPolicy::Never, ..ClusterConfig::default() };
+    let config =
+        ClusterConfig { nodes: 3, sync: kvsim::SyncPolicy::Never, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     cluster.advance(Duration::SECOND);
     cluster.put(b"apple", b"red", &PLAIN).unwrap();

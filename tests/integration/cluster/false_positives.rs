@@ -1,5 +1,5 @@
-//! Regression tests for false positives: legal runs that a checker or a campaign's healing phase once reported as
-//! violations.
+//! Regression tests for false positives: legal runs that a checker or a campaign's healing phase
+//! once reported as violations.
 //!
 //! Where the order of a few messages matters, a test tries many moments.
 
@@ -23,7 +23,14 @@ fn play_clean(nodes: usize, config: ClusterConfig, steps: Vec<PlanStep>) -> Seed
     let mut test_options = TestOptions::default();
     // The healing waits for a repair.
     test_options.agents.repair_every = Duration::from_secs(3);
-    let outcome = play(&SeedPlan { config, test_options, steps, outage: None, damages_all: false, only: None });
+    let outcome = play(&SeedPlan {
+        config,
+        test_options,
+        steps,
+        outage: None,
+        damages_all: false,
+        only: None,
+    });
     assert_eq!((&outcome.violation, outcome.is_undecided), (&None, false));
     outcome
 }
@@ -33,7 +40,12 @@ fn recovering() -> ClusterConfig {
 }
 
 fn request(key: &str, op: PlanOp) -> PlanStep {
-    PlanStep::Request(PlanRequest { key: key.to_owned(), level: Level::All, via: Some(node(1)), op })
+    PlanStep::Request(PlanRequest {
+        key: key.to_owned(),
+        level: Level::All,
+        via: Some(node(1)),
+        op,
+    })
 }
 
 fn node(number: u32) -> String {
@@ -48,18 +60,25 @@ fn at_first_ack(number: u32, effect: TrapEffect) -> Trap {
     Trap { node: node(number), event: TrapEvent::Message(MessageKind::Stored), nth: 1, effect }
 }
 
-/// A put is sent again after its key was deleted, repaired and written anew. The joining node confirms it, and drops it
-/// when the first page brings the floor.
+/// A put is sent again after its key was deleted, repaired and written anew. The joining node
+/// confirms it, and drops it when the first page brings the floor.
 #[test]
 fn new_owner_may_drop_overwritten_put() {
     for moment in 0..20 {
         let limits = Limits { page_keys: 1, ..Limits::DEFAULT };
         let config = ClusterConfig { nodes: 2, vnodes: 4, ..ClusterConfig::default() };
         let test_options = TestOptions { limits, ..TestOptions::default() };
-        let (mut cluster, _) = Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
+        let (mut cluster, _) =
+            Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
         cluster.watch(true);
-        let all = RequestOptions { level: Some(Level::All), via: Some(node(1)), ..RequestOptions::default() };
-        (1..9).for_each(|key| drop(cluster.put(format!("dall{key}").as_bytes(), b"other", &all).unwrap()));
+        let all = RequestOptions {
+            level: Some(Level::All),
+            via: Some(node(1)),
+            ..RequestOptions::default()
+        };
+        (1..9).for_each(|key| {
+            drop(cluster.put(format!("dall{key}").as_bytes(), b"other", &all).unwrap())
+        });
         cluster.rig().set_trap(at_first_ack(2, TrapEffect::Lose)).unwrap();
         let (start, late) = (cluster.now(), cluster.start_put(b"dall0", b"old", &all).unwrap());
         cluster.advance(Duration::from_millis(2));
@@ -69,17 +88,24 @@ fn new_owner_may_drop_overwritten_put() {
         // The put is sent again after 50 ms.
         cluster.advance_part(start.plus(Duration::from_micros(40_000 + 500 * moment)));
         cluster.start_add_node("node3", 1.0).unwrap();
-        cluster.rig().set_trap(at_first_ack(3, TrapEffect::Delay(Duration::from_micros(1_500)))).unwrap();
+        cluster
+            .rig()
+            .set_trap(at_first_ack(3, TrapEffect::Delay(Duration::from_micros(1_500))))
+            .unwrap();
         cluster.advance(Duration::SECOND);
         assert!(matches!(cluster.take_answer(late), Some(Ok(_))));
         assert_eq!(cluster.check().violations, []);
         let joiner_alone = RequestOptions { level: Some(Level::One), via: Some(node(3)), ..all };
         [1, 2].into_iter().for_each(|other| cluster.kill(&node(other)).unwrap());
-        assert_eq!(cluster.get(b"dall0", &joiner_alone).unwrap().value.as_deref(), Some(&b"new"[..]));
+        assert_eq!(
+            cluster.get(b"dall0", &joiner_alone).unwrap().value.as_deref(),
+            Some(&b"new"[..])
+        );
     }
 }
 
-/// The floor was all that was left of a delete from the future. Without it, a lower put is accepted.
+/// The floor was all that was left of a delete from the future. Without it, a lower put is
+/// accepted.
 #[test]
 fn wiped_disk_loses_its_floor() {
     let steps = vec![
@@ -97,7 +123,8 @@ fn wiped_disk_loses_its_floor() {
     play_clean(1, recovering(), steps);
 }
 
-/// The only voter refuses its log in the middle of a join. It can be removed once the joiner knows that it has all data.
+/// The only voter refuses its log in the middle of a join. It can be removed once the joiner knows
+/// that it has all data.
 #[test]
 fn damaged_founder_strands_only_early_join() {
     let stranded = (0..12).map(|moment| {
@@ -117,12 +144,17 @@ fn damaged_founder_strands_only_early_join() {
 /// The only voter loses its vote only when the other node has noticed the backup.
 #[test]
 fn healing_waits_until_backup_is_noticed() {
-    let mut steps = vec![Advance(Duration::SECOND), Nemesis(BackUp(node(1))), request("all0", PlanOp::Put(1, None))];
+    let mut steps = vec![
+        Advance(Duration::SECOND),
+        Nemesis(BackUp(node(1))),
+        request("all0", PlanOp::Put(1, None)),
+    ];
     steps.extend([Advance(Duration::SECOND), damage(1, DiskCorruption::Backup)]);
     play_clean(2, recovering(), steps);
 }
 
-/// A single node on a backup leads an earlier term again. The repair of its last process must still end.
+/// A single node on a backup leads an earlier term again. The repair of its last process must still
+/// end.
 #[test]
 fn only_voter_may_lead_earlier_term() {
     let mut steps = vec![Advance(Duration::SECOND), Nemesis(BackUp(node(1)))];
@@ -138,16 +170,24 @@ fn only_voter_may_lead_earlier_term() {
     play_clean(1, recovering(), steps);
 }
 
-/// The backup has a value whose tombstone all nodes have purged since. The others' floors keep it deleted.
+/// The backup has a value whose tombstone all nodes have purged since. The others' floors keep it
+/// deleted.
 #[test]
 fn backup_may_hold_a_deleted_value() {
     // The third node's confirmation of the delete is lost, so nothing is promised of that node.
     for nodes in [2, 3] {
-        let mut steps =
-            vec![request("dall0", PlanOp::Put(1, None)), Advance(Duration::SECOND), Nemesis(BackUp(node(nodes)))];
+        let mut steps = vec![
+            request("dall0", PlanOp::Put(1, None)),
+            Advance(Duration::SECOND),
+            Nemesis(BackUp(node(nodes))),
+        ];
         steps.push(Nemesis(NemesisOp::Trap(at_first_ack(3, TrapEffect::Lose))));
-        let delete =
-            PlanRequest { key: "dall0".to_owned(), level: Level::Quorum, via: Some(node(1)), op: PlanOp::Delete };
+        let delete = PlanRequest {
+            key: "dall0".to_owned(),
+            level: Level::Quorum,
+            via: Some(node(1)),
+            op: PlanOp::Delete,
+        };
         steps.extend([
             PlanStep::Request(delete),
             Advance(Duration::from_millis(10)),
@@ -159,18 +199,22 @@ fn backup_may_hold_a_deleted_value() {
     }
 }
 
-/// The node that confirmed the write has left, and the only replica loses its disk. A later join has nothing to copy.
+/// The node that confirmed the write has left, and the only replica loses its disk. A later join
+/// has nothing to copy.
 #[test]
 fn destroyed_write_is_not_copied() {
     let mut steps = vec![request("all0", PlanOp::Put(1, None)), Advance(Duration::SECOND)];
     steps.extend([Nemesis(Join(node(2), 1.0)), Advance(Duration::SECOND)]);
-    steps.extend([Nemesis(NemesisOp::Leave { nodes: vec![node(1)], force: false }), Advance(Duration::SECOND)]);
+    steps.extend([
+        Nemesis(NemesisOp::Leave { nodes: vec![node(1)], force: false }),
+        Advance(Duration::SECOND),
+    ]);
     steps.extend([damage(2, DiskCorruption::Wiped), Nemesis(Restart(node(2)))]);
     play_clean(1, recovering(), steps);
 }
 
-/// A put with a TTL times out while the coordinator's clock is ahead. Its TTL starts over on each replica,
-/// so one owner has purged it when the other hands it over.
+/// A put with a TTL times out while the coordinator's clock is ahead. Its TTL starts over on each
+/// replica, so one owner has purged it when the other hands it over.
 #[test]
 fn owner_may_have_purged_unacknowledged_put() {
     for wait_ms in (600..1_500).step_by(100) {
@@ -211,7 +255,11 @@ fn change_may_need_a_wiped_replica() {
     let steps = vec![
         Advance(Duration::SECOND),
         // The leader's next process has to fence the owners again.
-        Nemesis(NemesisOp::Fault(Fault::ScheduledKill { node: node(1), at: KillStage::Retiring, power_loss: false })),
+        Nemesis(NemesisOp::Fault(Fault::ScheduledKill {
+            node: node(1),
+            at: KillStage::Retiring,
+            power_loss: false,
+        })),
         Nemesis(Join(node(3), 1.0)),
         Advance(Duration::from_millis(100)),
         damage(2, DiskCorruption::Wiped),
@@ -220,22 +268,32 @@ fn change_may_need_a_wiped_replica() {
     assert_eq!(outcome.probes.get(&Probe::CrashAtRetiring), Some(&2), "{outcome:?}");
 }
 
-/// Otherwise this run fails AV-2, and the shrinker takes it for the cause of any other violation of AV-2.
+/// Otherwise this run fails AV-2, and the shrinker takes it for the cause of any other violation of
+/// AV-2.
 #[test]
 fn empty_cluster_needs_no_leader() {
-    let steps = vec![Advance(Duration::SECOND), Nemesis(NemesisOp::Leave { nodes: vec![node(1)], force: false })];
+    let steps = vec![
+        Advance(Duration::SECOND),
+        Nemesis(NemesisOp::Leave { nodes: vec![node(1)], force: false }),
+    ];
     let outcome = play_clean(1, ClusterConfig::default(), steps);
     assert_eq!(outcome.messages, 0, "the healing has found a node that another could join");
 }
 
-/// A trap waits for a sync that takes seconds. It must not kill its node later, when no fault is allowed any more.
+/// A trap waits for a sync that takes seconds. It must not kill its node later, when no fault is
+/// allowed any more.
 #[test]
 fn healing_waits_for_slow_trap() {
     let effect = TrapEffect::Kill { power_loss: false, down_for: Duration::from_millis(10) };
     let steps = vec![
         Advance(Duration::SECOND),
         Nemesis(NemesisOp::Fault(Fault::Slow { node: node(1), factor: 10_000.0 })),
-        Nemesis(NemesisOp::Trap(Trap { node: node(1), event: TrapEvent::DiskSync, nth: 1, effect })),
+        Nemesis(NemesisOp::Trap(Trap {
+            node: node(1),
+            event: TrapEvent::DiskSync,
+            nth: 1,
+            effect,
+        })),
         request("all0", PlanOp::Put(1, None)),
         Advance(Duration::from_millis(10)),
     ];
@@ -245,10 +303,12 @@ fn healing_waits_for_slow_trap() {
     assert!(next.since(healed) > Duration::from_secs(2), "{:?}", outcome.healing);
 }
 
-/// The only voter takes bit rot for a torn tail. It loses its vote a moment after its start, when node2 notices.
+/// The only voter takes bit rot for a torn tail. It loses its vote a moment after its start, when
+/// node2 notices.
 #[test]
 fn healing_waits_for_witness_of_bit_rot() {
-    // These puts share the last sync and are most of the log, so the bit is likely to be one of theirs.
+    // These puts share the last sync and are most of the log, so the bit is likely to be one of
+    // theirs.
     let mut steps = vec![Advance(Duration::SECOND)];
     steps.extend((1..=40).map(|number| request("all0", PlanOp::Put(number, None))));
     steps.extend([Advance(Duration::from_millis(300)), damage(1, DiskCorruption::Rot)]);

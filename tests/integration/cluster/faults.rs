@@ -1,5 +1,5 @@
-//! Injected faults, alone and combined. Checks client errors and operator reports, and that no acknowledged write is
-//! lost.
+//! Injected faults, alone and combined. Checks client errors and operator reports, and that no
+//! acknowledged write is lost.
 
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions};
 use kvsim::{Cluster, Level, SyncPolicy};
@@ -37,25 +37,34 @@ fn replica_and_stranger(cluster: &Cluster, key: &[u8]) -> (String, String) {
 fn only_majority_side_serves_quorum() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 5);
-    let report = cluster.inject(Fault::Partition { sides: sides("node1 | node2 node3"), is_one_way: false }).unwrap();
+    let report = cluster
+        .inject(Fault::Partition { sides: sides("node1 | node2 node3"), is_one_way: false })
+        .unwrap();
     assert!(report.is_on && report.bystanders.is_empty());
     cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
     let refused = text(cluster.put(b"key1", b"lost", &via("node1", Level::Quorum)));
-    assert!(refused.starts_with("KV-E202 ") && refused.contains("node2: partitioned from node1"), "{refused}");
+    assert!(
+        refused.starts_with("KV-E202 ") && refused.contains("node2: partitioned from node1"),
+        "{refused}"
+    );
     assert!(refused.contains("node3: partitioned from node1"), "{refused}");
     let stale = cluster.get(b"key1", &via("node1", Level::One)).unwrap();
     assert_ne!(stale.value.as_deref(), Some(&b"new"[..]), "the minority has not heard of it");
     let healed = cluster.heal_faults(HealScope::Network);
-    assert_eq!(healed.ended.iter().map(ToString::to_string).collect::<Vec<_>>(), ["partition node1 | node2,node3"]);
+    assert_eq!(
+        healed.ended.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        ["partition node1 | node2,node3"]
+    );
     assert!(cluster.inspect().faults().is_empty());
     cluster.repair().unwrap();
-    let reads = ["node1", "node2", "node3"].map(|node| cluster.get(b"key1", &via(node, Level::One)).unwrap().value);
+    let reads = ["node1", "node2", "node3"]
+        .map(|node| cluster.get(b"key1", &via(node, Level::One)).unwrap().value);
     assert!(reads.iter().all(|value| *value == reads[0]), "after the repair all say the same");
     assert_sound(&mut cluster);
 }
 
-/// KV-6: the coordinator decides by its own view, and sends nothing. The error says why each replica is unreachable.
-/// Gossip corrects the view after the partition heals.
+/// KV-6: the coordinator decides by its own view, and sends nothing. The error says why each
+/// replica is unreachable. Gossip corrects the view after the partition heals.
 #[test]
 fn coordinator_fails_fast_without_quorum() {
     let gossip = MembershipOptions::default();
@@ -71,16 +80,30 @@ fn coordinator_fails_fast_without_quorum() {
         text(cluster.delete(b"key1", &usual)),
     ];
     for told in refused {
-        assert!(told.starts_with("KV-E201 no quorum: 2 answers needed, 1 reachable (node"), "{told}");
-        assert!(told.contains("node2: partitioned from node1") && told.contains("node3: partitioned from"), "{told}");
+        assert!(
+            told.starts_with("KV-E201 no quorum: 2 answers needed, 1 reachable (node"),
+            "{told}"
+        );
+        assert!(
+            told.contains("node2: partitioned from node1")
+                && told.contains("node3: partitioned from"),
+            "{told}"
+        );
     }
-    assert_eq!((cluster.now(), cluster.inspect().metrics().messages.sent), (now, sent), "at once, and nothing sent");
+    assert_eq!(
+        (cluster.now(), cluster.inspect().metrics().messages.sent),
+        (now, sent),
+        "at once, and nothing sent"
+    );
     assert_eq!(cluster.inspect().stats().operations.failed, 3);
     cluster.get(b"key1", &via("node1", Level::One)).unwrap();
     cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
     cluster.heal(HealScope::Network);
     let told = text(cluster.put(b"key1", b"early", &usual));
-    assert!(told.contains("node2: node1 believes it is down"), "it has not heard them again: {told}");
+    assert!(
+        told.contains("node2: node1 believes it is down"),
+        "it has not heard them again: {told}"
+    );
     cluster.advance(gossip.healing_bound(3));
     assert_eq!(cluster.get(b"key1", &usual).unwrap().value.as_deref(), Some(&b"new"[..]));
     cluster.put(b"key1", b"newer", &usual).unwrap();
@@ -94,8 +117,9 @@ fn suspects_still_receive_requests() {
     cluster.kill("node3").unwrap();
     let gossip = MembershipOptions::default();
     cluster.advance(gossip.conviction().plus(gossip.interval.times(2)));
-    let told =
-        |cluster: &Cluster, kind| cluster.inspect().last_events(usize::MAX, Some("node1"), Some(kind)).unwrap().len();
+    let told = |cluster: &Cluster, kind| {
+        cluster.inspect().last_events(usize::MAX, Some("node1"), Some(kind)).unwrap().len()
+    };
     assert_eq!((told(&cluster, "suspect"), told(&cluster, "dead")), (2, 0));
     let refused = text(cluster.put(b"k", b"v", &via("node1", Level::Quorum)));
     assert!(refused.starts_with("KV-E202 "), "{refused}");
@@ -104,7 +128,9 @@ fn suspects_still_receive_requests() {
 #[test]
 fn unlisted_node_reaches_both_sides() {
     let mut cluster = cluster_of(3, small(1));
-    let report = cluster.inject(Fault::Partition { sides: sides("node1 | node3"), is_one_way: false }).unwrap();
+    let report = cluster
+        .inject(Fault::Partition { sides: sides("node1 | node3"), is_one_way: false })
+        .unwrap();
     assert_eq!(report.bystanders, ["node2"]);
     for node in ["node1", "node2", "node3"] {
         cluster.put(b"apple", node.as_bytes(), &via(node, Level::Quorum)).unwrap();
@@ -123,10 +149,19 @@ fn one_way_partition_drops_one_direction() {
     assert!(cluster.put(b"apple", b"1", &via("node1", Level::All)).is_err());
     assert!(cluster.get(b"apple", &via("node2", Level::One)).unwrap().value.is_none());
     assert!(cluster.put(b"apple", b"2", &via("node2", Level::All)).is_err());
-    assert_eq!(cluster.get(b"apple", &via("node1", Level::One)).unwrap().value.as_deref(), Some(&b"2"[..]));
+    assert_eq!(
+        cluster.get(b"apple", &via("node1", Level::One)).unwrap().value.as_deref(),
+        Some(&b"2"[..])
+    );
     let cuts = cluster.inspect().last_events(10_000, None, Some("cut")).unwrap();
-    assert!(!cuts.is_empty() && cuts.iter().all(|event| event.node.as_deref() == Some("node2")), "{cuts:?}");
-    assert_eq!(cluster.heal_faults(HealScope::All).ended[0].to_string(), "partition node1 -> node2");
+    assert!(
+        !cuts.is_empty() && cuts.iter().all(|event| event.node.as_deref() == Some("node2")),
+        "{cuts:?}"
+    );
+    assert_eq!(
+        cluster.heal_faults(HealScope::All).ended[0].to_string(),
+        "partition node1 -> node2"
+    );
     assert_sound(&mut cluster);
 }
 
@@ -150,13 +185,19 @@ fn faults_reject_invalid_nodes() {
     assert_eq!(cluster.partition(&sides("node1 | node1"), false).unwrap_err().code(), "KV-E401");
     assert_eq!(cluster.partition(&sides("node1 | node9"), false).unwrap_err().code(), "KV-E133");
     assert!(cluster.inspect().faults().is_empty());
-    for error in [cluster.pause("x"), cluster.resume("x"), cluster.slow("x", 2.0), cluster.skew("x", 5)] {
+    for error in
+        [cluster.pause("x"), cluster.resume("x"), cluster.slow("x", 2.0), cluster.skew("x", 5)]
+    {
         assert_eq!(error.unwrap_err().code(), "KV-E133");
     }
     assert_eq!(cluster.set_disk("x", None).unwrap_err().code(), "KV-E133");
     cluster.kill("node2").unwrap();
-    for error in [cluster.pause("node2"), cluster.resume("node2"), cluster.slow("node2", 2.0), cluster.skew("node2", 5)]
-    {
+    for error in [
+        cluster.pause("node2"),
+        cluster.resume("node2"),
+        cluster.slow("node2", 2.0),
+        cluster.skew("node2", 5),
+    ] {
         assert_eq!(error.unwrap_err().code(), "KV-E136");
     }
     assert_eq!(cluster.resume("node1").unwrap_err().code(), "KV-E136");
@@ -174,7 +215,8 @@ fn requests_tolerate_drops_and_duplicates() {
     }
     let counts = cluster.inspect().metrics().messages;
     assert!(counts.dropped > 100 && counts.duplicated > 100, "{counts:?}");
-    // A ring change gives a node up that has not answered for half a second, which is five sendings.
+    // A ring change gives a node up that has not answered for half a second, which is five
+    // sendings.
     cluster.drop_messages(5.0);
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
@@ -191,14 +233,18 @@ fn requests_tolerate_drops_and_duplicates() {
 #[test]
 fn latency_faults_apply_until_healed() {
     let mut cluster = cluster_of(3, small(1));
-    let took = |cluster: &mut Cluster| cluster.put(b"apple", b"1", &at(Level::All)).unwrap().took.as_micros();
+    let took = |cluster: &mut Cluster| {
+        cluster.put(b"apple", b"1", &at(Level::All)).unwrap().took.as_micros()
+    };
     cluster.inject(Fault::Latency(Latency::parse("const:5").unwrap())).unwrap();
     assert!((10_000..11_000).contains(&took(&mut cluster)));
     cluster.heal(HealScope::Network);
     assert!(took(&mut cluster) < 5_000);
     cluster.slow("node2", 20.0).unwrap();
     assert!((12_000..60_000).contains(&took(&mut cluster)), "there and back takes 0.6 ms at least");
-    assert!(cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap().took.as_micros() < 5_000);
+    assert!(
+        cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap().took.as_micros() < 5_000
+    );
     cluster.heal(HealScope::Network);
     let slow = [Fault::Slow { node: "node2".to_owned(), factor: 20.0 }];
     assert_eq!(cluster.inspect().faults(), slow, "it is the node's");
@@ -223,7 +269,11 @@ fn resumed_replica_processes_queued_messages() {
     assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 0);
     assert_sound(&mut cluster);
     let resumed = cluster.resume_node("node3").unwrap();
-    assert!(resumed.waited > Some(10), "the second put was sent again and again: {:?}", resumed.waited);
+    assert!(
+        resumed.waited > Some(10),
+        "the second put was sent again and again: {:?}",
+        resumed.waited
+    );
     cluster.advance(Duration::from_millis(10));
     assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 1);
     assert_sound(&mut cluster);
@@ -236,7 +286,11 @@ fn requests_to_paused_coordinator_time_out() {
     cluster.pause("node1").unwrap();
     let asked = cluster.now();
     let late = text(cluster.put(b"apple", b"2", &via("node1", Level::Quorum)));
-    assert!(late.starts_with("KV-E202 ") && late.contains("(node1: paused while coordinating this request)"), "{late}");
+    assert!(
+        late.starts_with("KV-E202 ")
+            && late.contains("(node1: paused while coordinating this request)"),
+        "{late}"
+    );
     assert_eq!(cluster.now().since(asked), Duration::SECOND);
     assert_eq!(cluster.take_answer(early).unwrap().unwrap_err().code(), "KV-E202");
     let waiting = cluster.start_put(b"pear", b"3", &via("node1", Level::Quorum)).unwrap();
@@ -272,12 +326,16 @@ fn paused_node_queue_is_bounded() {
     // A coordinator limits its requests in flight, so it takes several rounds to fill the queue.
     for _ in 0..3 {
         for key in 0..3_000 {
-            cluster.start_put(format!("{key}").as_bytes(), b"0", &via("node1", Level::Quorum)).unwrap();
+            cluster
+                .start_put(format!("{key}").as_bytes(), b"0", &via("node1", Level::Quorum))
+                .unwrap();
         }
         cluster.advance(Duration::from_millis(20));
     }
     let started: Vec<_> = (0..3_000)
-        .map(|key| cluster.start_put(format!("{key}").as_bytes(), b"1", &via("node1", Level::All)).unwrap())
+        .map(|key| {
+            cluster.start_put(format!("{key}").as_bytes(), b"1", &via("node1", Level::All)).unwrap()
+        })
         .collect();
     cluster.advance(Duration::from_millis(400));
     assert_sound(&mut cluster);
@@ -303,7 +361,8 @@ fn ring_change_waits_for_paused_nodes() {
     cluster.advance(Duration::from_secs(60));
     let blocked = text(cluster.repair());
     assert!(
-        blocked.starts_with("KV-E301 ") && blocked.contains("(node1: paused, node2: paused, node3: paused)"),
+        blocked.starts_with("KV-E301 ")
+            && blocked.contains("(node1: paused, node2: paused, node3: paused)"),
         "{blocked}"
     );
     cluster.heal(HealScope::All);
@@ -312,8 +371,8 @@ fn ring_change_waits_for_paused_nodes() {
     assert_sound(&mut cluster);
 }
 
-/// The coordinator's clock ignored a version from the future. It must advance past that version once its timestamp is
-/// near.
+/// The coordinator's clock ignored a version from the future. It must advance past that version
+/// once its timestamp is near.
 #[test]
 fn write_supersedes_coordinators_version() {
     let mut cluster = cluster_of(3, small(4));
@@ -326,7 +385,10 @@ fn write_supersedes_coordinators_version() {
     cluster.advance(Duration::from_millis(100));
     let above = cluster.put(b"a", b"2", &via("node1", Level::Quorum)).unwrap();
     assert!(above.version > report.version, "{:?} after {:?}", above.version, report.version);
-    assert_eq!(cluster.get(b"a", &via("node3", Level::All)).unwrap().value.as_deref(), Some(&b"2"[..]));
+    assert_eq!(
+        cluster.get(b"a", &via("node3", Level::All)).unwrap().value.as_deref(),
+        Some(&b"2"[..])
+    );
     assert_sound(&mut cluster);
 }
 
@@ -339,8 +401,17 @@ fn write_lost_to_skew_is_counted() {
     let hidden = cluster.put(b"apple", b"second", &via(&stranger, Level::Quorum)).unwrap();
     assert!(hidden.newer.is_some());
     assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 1);
-    assert_eq!(cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(), Some(&b"first"[..]));
-    assert!(cluster.check().notes.iter().any(|note| note.starts_with("acknowledged writes lost to clock skew: 1")));
+    assert_eq!(
+        cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(),
+        Some(&b"first"[..])
+    );
+    assert!(
+        cluster
+            .check()
+            .notes
+            .iter()
+            .any(|note| note.starts_with("acknowledged writes lost to clock skew: 1"))
+    );
     cluster.heal(HealScope::All);
     cluster.put(b"apple", b"third", &via(&replica, Level::All)).unwrap();
     assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 1);
@@ -353,10 +424,18 @@ fn disk_faults_need_heal_and_restart() {
     cluster.set_disk("node1", Some(DiskFault::Full)).unwrap();
     cluster.set_disk("node2", Some(DiskFault::Failing)).unwrap();
     let refused = text(cluster.put(b"apple", b"1", &via("node3", Level::Quorum)));
-    assert!(refused.contains("node1: KV-E120 disk full") && refused.contains("node2: stopped"), "{refused}");
-    let states = |cluster: &Cluster| cluster.inspect().nodes().iter().map(|node| node.state).collect::<Vec<_>>();
+    assert!(
+        refused.contains("node1: KV-E120 disk full") && refused.contains("node2: stopped"),
+        "{refused}"
+    );
+    let states = |cluster: &Cluster| {
+        cluster.inspect().nodes().iter().map(|node| node.state).collect::<Vec<_>>()
+    };
     assert_eq!(states(&cluster), [NodeState::ReadOnly, NodeState::Stopped, NodeState::Up]);
-    assert_eq!(cluster.inject(Fault::Disk { node: "node1".to_owned(), fault: None }).unwrap().notes.len(), 1);
+    assert_eq!(
+        cluster.inject(Fault::Disk { node: "node1".to_owned(), fault: None }).unwrap().notes.len(),
+        1
+    );
     assert_eq!(cluster.heal_faults(HealScope::All).notes.len(), 2, "both logs stay as they are");
     for node in ["node1", "node2"] {
         cluster.kill(node).unwrap();
@@ -394,12 +473,19 @@ fn newest_write_wins_and_conflict_is_reported() {
     cluster.put(b"apple", b"left", &via("node1", Level::One)).unwrap();
     cluster.put(b"apple", b"right", &via("node2", Level::One)).unwrap();
     let losses = cluster.inspect().metrics().lost_to_conflict;
-    let told = losses.newest.iter().map(|loss| (&*loss.lost.through, &*loss.winner.through)).collect::<Vec<_>>();
+    let told = losses
+        .newest
+        .iter()
+        .map(|loss| (&*loss.lost.through, &*loss.winner.through))
+        .collect::<Vec<_>>();
     assert_eq!((losses.count, told), (1, vec![("node1", "node2")]));
     assert_eq!(losses.newest[0].lost.value.as_deref(), Some(&b"left"[..]));
     cluster.heal(HealScope::All);
     cluster.repair().unwrap();
-    assert_eq!(cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(), Some(&b"right"[..]));
+    assert_eq!(
+        cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(),
+        Some(&b"right"[..])
+    );
     // By now every replica has what any of them overwrites.
     for (number, node) in ["node1", "node2", "node3"].into_iter().enumerate() {
         cluster.put(b"apple", number.to_string().as_bytes(), &via(node, Level::One)).unwrap();
@@ -408,5 +494,8 @@ fn newest_write_wins_and_conflict_is_reported() {
     let metrics = cluster.inspect().metrics();
     assert_eq!((metrics.lost_to_conflict.count, metrics.lost_to_skew.count), (1, 0));
     let notes = cluster.check().notes;
-    assert!(notes.iter().any(|note| note.starts_with("acknowledged writes lost to conflicts: 1")), "{notes:?}");
+    assert!(
+        notes.iter().any(|note| note.starts_with("acknowledged writes lost to conflicts: 1")),
+        "{notes:?}"
+    );
 }

@@ -1,4 +1,5 @@
-//! Forced removal of permanently dead nodes. Data on the survivors is kept, and lost keys are reported exactly.
+//! Forced removal of permanently dead nodes. Data on the survivors is kept, and lost keys are
+//! reported exactly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +36,11 @@ fn forced_removal_completes_despite_restart() {
     let others: Vec<String> = cluster.members().into_iter().filter(|node| *node != alone).collect();
     cluster.partition(&[vec![alone.clone()], others], false).unwrap();
     cluster
-        .put(b"alone", b"1", &RequestOptions { level: one, via: Some(alone.clone()), ..RequestOptions::default() })
+        .put(
+            b"alone",
+            b"1",
+            &RequestOptions { level: one, via: Some(alone.clone()), ..RequestOptions::default() },
+        )
         .unwrap();
     cluster.heal(HealScope::Network);
     cluster.kill(&alone).unwrap();
@@ -48,8 +53,9 @@ fn forced_removal_completes_despite_restart() {
 
 /// Runs the forced removal of `node` until a survivor has appointed voters, and no further.
 fn appoint_without(cluster: &mut Cluster, node: &str) {
-    let mut job =
-        cluster.start_admin(AdminCommand::RemoveNodes { labels: vec![node.to_owned()], force: true }).unwrap();
+    let mut job = cluster
+        .start_admin(AdminCommand::RemoveNodes { labels: vec![node.to_owned()], force: true })
+        .unwrap();
     while cluster.world_view().agents().all(|(_, agent)| agent.election().appointment().is_none()) {
         assert!(cluster.step() && job.poll(cluster).is_pending());
     }
@@ -72,7 +78,9 @@ fn replaced_voter_is_not_started_again() {
     let error = cluster.restart("node1").unwrap_err();
     assert!(error.to_string().ends_with("finish its removal: removenode node1 --force"), "{error}");
     assert_eq!(cluster.add_node("node3", 1.0).unwrap_err().to_string(), error.to_string());
-    assert!(cluster.inspect().leader().absence.unwrap().remedy.starts_with("finish the forced removal"));
+    assert!(
+        cluster.inspect().leader().absence.unwrap().remedy.starts_with("finish the forced removal")
+    );
     assert_eq!(cluster.heal_faults(HealScope::All).notes, [""; 0]);
 
     cluster.remove_node("node1", true).unwrap();
@@ -117,7 +125,11 @@ fn appointment_counts_only_once_it_is_durable() {
 #[test]
 fn reopened_directory_keeps_an_open_appointment() {
     let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
-    let open = || Cluster::open(ClusterConfig { nodes: 2, ..small(5) }, Backing::Disk(Arc::clone(&disk))).unwrap().0;
+    let open = || {
+        Cluster::open(ClusterConfig { nodes: 2, ..small(5) }, Backing::Disk(Arc::clone(&disk)))
+            .unwrap()
+            .0
+    };
     let mut cluster = open();
     cluster.advance(Duration::SECOND);
     cluster.kill("node1").unwrap();
@@ -143,7 +155,10 @@ fn appointment_is_above_all_that_the_dead_have_done() {
         cluster.kill("node1").unwrap();
     }
     cluster.restart("node2").unwrap();
-    let (newest, own) = (cluster.world_view().topology.epoch(), cluster.world_view().topology_at(NodeId(2)).unwrap());
+    let (newest, own) = (
+        cluster.world_view().topology.epoch(),
+        cluster.world_view().topology_at(NodeId(2)).unwrap(),
+    );
     assert!(own.epoch().next() < newest, "node2 has missed topologies");
 
     cluster.remove_node("node1", true).unwrap();
@@ -162,7 +177,9 @@ fn survivors_must_know_the_last_clear() {
     cluster.restart("node3").unwrap();
     let error = cluster.remove_nodes(&dead, true).unwrap_err();
     assert!(
-        error.to_string().ends_with("restart node1; restart node2; advance 5s; kill node1; kill node2)"),
+        error
+            .to_string()
+            .ends_with("restart node1; restart node2; advance 5s; kill node1; kill node2)"),
         "{error}"
     );
 
@@ -195,7 +212,8 @@ fn appointment_aborts_a_change_whose_end_the_survivor_has_missed() {
     assert_sound(&mut cluster);
 }
 
-/// Returns a cluster with 20 keys in which a node joins or `leaver` leaves, and the `dead` have died at the stage `at`.
+/// Returns a cluster with 20 keys in which a node joins or `leaver` leaves, and the `dead` have
+/// died at the stage `at`.
 fn stuck(nodes: u32, replicas: u8, leaver: Option<&str>, dead: &[&str], at: Stage) -> Cluster {
     let mut cluster = cluster_of(nodes, ClusterConfig { vnodes: 4, ..copies(replicas, 5) });
     fill(&mut cluster, 20);
@@ -213,7 +231,8 @@ fn stuck(nodes: u32, replicas: u8, leaver: Option<&str>, dead: &[&str], at: Stag
     cluster
 }
 
-/// Removes the `dead` by force. Then the cluster must have these `members` and all keys, and take another change.
+/// Removes the `dead` by force. Then the cluster must have these `members` and all keys, and take
+/// another change.
 #[track_caller]
 fn assert_way_out(mut cluster: Cluster, dead: &[&str], members: &[&str]) {
     cluster.remove_nodes(dead, true).unwrap();
@@ -250,7 +269,8 @@ fn appointment_ignores_leader_without_majority() {
     assert_way_out(stuck(4, 3, Some("node1"), &dead, Stage::ReadBoth), &dead, &["node4"]);
 }
 
-/// The founder has taken its term from its clock, and dies before the joiner has heard of that term.
+/// The founder has taken its term from its clock, and dies before the joiner has heard of that
+/// term.
 #[test]
 fn appointed_leader_may_have_a_lower_term() {
     let mut cluster = cluster_of(1, ClusterConfig { recover_prefix: true, ..copies(3, 5) });
@@ -299,7 +319,9 @@ fn running_node_is_not_removed_by_force() {
 
 #[test]
 fn dead_nodes_are_removed_together() {
-    for (nodes, of, dead) in [(5, 3, [1, 2].as_slice()), (4, 2, &[2, 3]), (5, 3, &[1, 3, 4]), (3, 3, &[1, 3])] {
+    for (nodes, of, dead) in
+        [(5, 3, [1, 2].as_slice()), (4, 2, &[2, 3]), (5, 3, &[1, 3, 4]), (3, 3, &[1, 3])]
+    {
         let mut cluster = cluster_of(nodes, copies(of, 5));
         fill(&mut cluster, 80);
         let labels = killed(&mut cluster, dead);
@@ -309,8 +331,13 @@ fn dead_nodes_are_removed_together() {
         assert_eq!((report.copied, report.between_others), (report.minimum, Some(0)), "{dead:?}");
         assert_eq!(report.lost_keys, Some(80 - left), "{dead:?}");
         assert_eq!(report.lost.len() as u64, (80 - left).min(10));
-        let note = format!("lost with {}: the newest version of {} keys (", labels.join(", "), 80 - left);
-        assert_eq!(report.notes.iter().any(|told| told.starts_with(&note)), left < 80, "{report:?}");
+        let note =
+            format!("lost with {}: the newest version of {} keys (", labels.join(", "), 80 - left);
+        assert_eq!(
+            report.notes.iter().any(|told| told.starts_with(&note)),
+            left < 80,
+            "{report:?}"
+        );
         assert_eq!(cluster.inspect().count(), left);
         assert_eq!(cluster.inspect().nodes().len(), nodes as usize - dead.len());
         assert_sound(&mut cluster);
@@ -331,7 +358,11 @@ fn error_names_other_dead_nodes() {
     assert!(error.to_string().ends_with(way_out), "{error}");
     assert_eq!(error.code(), "KV-E136");
     let error = cluster.remove_node("node2", true).unwrap_err();
-    assert!(error.to_string().ends_with("restart node1 first, or remove it too: removenode node1 node2 --force"));
+    assert!(
+        error
+            .to_string()
+            .ends_with("restart node1 first, or remove it too: removenode node1 node2 --force")
+    );
     assert_eq!(cluster.inspect().nodes().len(), 5);
     cluster.remove_nodes(&both, true).unwrap();
     assert_sound(&mut cluster);
@@ -345,7 +376,8 @@ fn error_names_a_whole_lost_majority() {
     assert!(error.to_string().ends_with("removenode node1 node2 node3 --force"), "{error}");
 }
 
-/// Several nodes can be removed together only by force, and only if they are down. At least one node must remain.
+/// Several nodes can be removed together only by force, and only if they are down. At least one
+/// node must remain.
 #[test]
 fn batch_removal_rejects_invalid_node_sets() {
     let mut cluster = cluster_of(4, copies(3, 3));
@@ -356,7 +388,14 @@ fn batch_removal_rejects_invalid_node_sets() {
     labels.push("node3".to_owned());
     let error = cluster.remove_nodes(&labels, true).unwrap_err();
     assert!(error.to_string().contains("node 'node3' is up"), "{error}");
-    assert!(cluster.inspect().plan_remove_nodes(&labels).unwrap_err().to_string().contains("node 'node3' is up"));
+    assert!(
+        cluster
+            .inspect()
+            .plan_remove_nodes(&labels)
+            .unwrap_err()
+            .to_string()
+            .contains("node 'node3' is up")
+    );
     assert_eq!(code(cluster.remove_nodes(&["node1", "node9"], true)), "KV-E133");
     labels.extend(["node4".to_owned()]);
     cluster.kill("node3").unwrap();
@@ -395,8 +434,8 @@ fn plan_matches_forced_removal() {
     assert!((report.fair_share - 1.0 / 3.0).abs() < 1e-9);
 }
 
-/// Writes at quorum while nodes are killed and restarted, and then removes the dead nodes. A quorum read must return
-/// the newest version that any survivor had.
+/// Writes at quorum while nodes are killed and restarted, and then removes the dead nodes. A quorum
+/// read must return the newest version that any survivor had.
 #[test]
 #[ignore = "slow"]
 fn forced_removal_keeps_survivors_newest_versions() {
@@ -421,7 +460,11 @@ fn forced_removal_keeps_survivors_newest_versions() {
                 _ => {
                     let key = format!("key{}", rng.below(25));
                     // Without a quorum it is refused, or may be stored in part.
-                    let put = cluster.put(key.as_bytes(), step.to_string().as_bytes(), &at(Level::Quorum));
+                    let put = cluster.put(
+                        key.as_bytes(),
+                        step.to_string().as_bytes(),
+                        &at(Level::Quorum),
+                    );
                     puts.extend(put.map(|report| (key, step, report.acks)));
                 }
             }
@@ -433,16 +476,24 @@ fn forced_removal_keeps_survivors_newest_versions() {
         down.sort_unstable();
         let labels: Vec<String> = down.iter().map(|node| format!("node{node}")).collect();
         let held = cluster.inspect().keys(None).unwrap();
-        // The last put of each key that a survivor confirmed; a later one may have reached it after the answer.
+        // The last put of each key that a survivor confirmed; a later one may have reached it after
+        // the answer.
         puts.retain(|(_, _, acks)| acks.iter().any(|node| !labels.contains(&node.to_string())));
-        let newest: BTreeMap<String, u64> = puts.into_iter().map(|(key, step, _)| (key, step)).collect();
-        let report = cluster.remove_nodes(&labels, true).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        let newest: BTreeMap<String, u64> =
+            puts.into_iter().map(|(key, step, _)| (key, step)).collect();
+        let report = cluster
+            .remove_nodes(&labels, true)
+            .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(report.between_others, Some(0), "seed {seed}");
         for key in &held {
             let read = cluster.get(key, &at(Level::Quorum)).unwrap().value.unwrap();
             let step: u64 = std::str::from_utf8(&read).unwrap().parse().unwrap();
-            let least = newest.get(&String::from_utf8_lossy(key).into_owned()).copied().unwrap_or(0);
-            assert!(step >= least, "seed {seed}: {step} of {least}, {down:?} of {nodes}, {of} copies");
+            let least =
+                newest.get(&String::from_utf8_lossy(key).into_owned()).copied().unwrap_or(0);
+            assert!(
+                step >= least,
+                "seed {seed}: {step} of {least}, {down:?} of {nodes}, {of} copies"
+            );
         }
         assert!(newest.keys().all(|key| held.contains(&key.clone().into_bytes())), "seed {seed}");
         assert_sound(&mut cluster);
@@ -456,7 +507,10 @@ fn rejected_removal_keeps_voters() {
     let cases: [(Breaking, &[&str]); 5] = [
         // Two other voters are down too, and may return.
         (|_| (), &["node1"]),
-        (|cluster| (4..6).for_each(|node| cluster.kill(&format!("node{node}")).unwrap()), &["node1"]),
+        (
+            |cluster| (4..6).for_each(|node| cluster.kill(&format!("node{node}")).unwrap()),
+            &["node1"],
+        ),
         (|cluster| cluster.pause("node4").unwrap(), &["node1", "node2", "node3"]),
         (
             |cluster| {
@@ -488,7 +542,8 @@ fn rejected_removal_keeps_voters() {
         assert_eq!(refused.code(), "KV-E136", "case {number}: {refused}");
         assert_eq!(cluster.inspect().leader().voters.len(), 5, "case {number}");
         cluster.heal(HealScope::All);
-        for node in cluster.inspect().nodes().into_iter().filter(|node| node.state != NodeState::Up) {
+        for node in cluster.inspect().nodes().into_iter().filter(|node| node.state != NodeState::Up)
+        {
             drop(cluster.kill(&node.id));
             drop(cluster.restart(&node.id));
         }
@@ -517,7 +572,8 @@ fn only_node_that_has_lost_a_clear_needs_a_reopening() {
     assert_filled(&mut cluster, 10);
 }
 
-/// No node notices the backup, because node2 has restarted too. It must tell node1 of the terms that node1 has lost.
+/// No node notices the backup, because node2 has restarted too. It must tell node1 of the terms
+/// that node1 has lost.
 #[test]
 fn non_voter_corrects_a_leader_that_has_lost_its_terms() {
     let mut cluster = cluster_of(2, copies(3, 5));

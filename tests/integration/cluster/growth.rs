@@ -13,7 +13,9 @@ const ALL: [Level; 5] = [Level::One, Level::Two, Level::Three, Level::Quorum, Le
 fn too_few(error: &Error, level: Level) -> bool {
     match error {
         Error::NoNodes => true,
-        Error::NoQuorum { needed, .. } => matches!((level, needed), (Level::Two, 2) | (Level::Three, 3)),
+        Error::NoQuorum { needed, .. } => {
+            matches!((level, needed), (Level::Two, 2) | (Level::Three, 3))
+        }
         _ => false,
     }
 }
@@ -21,7 +23,8 @@ fn too_few(error: &Error, level: Level) -> bool {
 fn change(cluster: &mut Cluster, clients: &mut TestClients) {
     let done = clients.run(cluster, 1_000_000, |cluster| cluster.inspect().ring_change().is_none());
     assert!(done, "the change makes no end: {:?}", cluster.inspect().ring_change());
-    let Some((_, Ok(AdminResult::Added(report) | AdminResult::Removed(report)))) = cluster.session().take_ring_change()
+    let Some((_, Ok(AdminResult::Added(report) | AdminResult::Removed(report)))) =
+        cluster.session().take_ring_change()
     else {
         panic!("the change has not succeeded")
     };
@@ -52,7 +55,11 @@ fn scaling_up_and_down_stays_available() {
         clients.finish(&mut cluster);
         assert_sound(&mut cluster);
         clients.judge();
-        assert!(clients.answers["ok"] > 1_000 && clients.answers["KV-E201"] > 50, "{:?}", clients.answers);
+        assert!(
+            clients.answers["ok"] > 1_000 && clients.answers["KV-E201"] > 50,
+            "{:?}",
+            clients.answers
+        );
         assert!(!clients.answers.contains_key("KV-E202"));
         assert_eq!(cluster.inspect().nodes().len(), 1);
     }

@@ -112,7 +112,8 @@ fn hints_for_removed_node_are_redirected() {
 
 #[test]
 fn hints_are_bounded_and_expire() {
-    let options = HintOptions { capacity: 3, ttl: Duration::from_secs(20), ..HintOptions::default() };
+    let options =
+        HintOptions { capacity: 3, ttl: Duration::from_secs(20), ..HintOptions::default() };
     let mut cluster = missed(ClusterConfig { hints: options, ..small(6) });
     assert_eq!((hints(&cluster).ended(HintOutcome::NoRoom), hints(&cluster).pending), (2, 3));
     cluster.put(b"key0", b"newer", &via("node1")).unwrap();
@@ -148,7 +149,11 @@ fn hints_are_delivered_after_partition_heals() {
     cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(NOTICED);
     let counts = hints(&cluster);
-    assert_eq!((counts.pending, counts.ended(HintOutcome::Delivered)), (0, counts.created), "{counts:?}");
+    assert_eq!(
+        (counts.pending, counts.ended(HintOutcome::Delivered)),
+        (0, counts.created),
+        "{counts:?}"
+    );
     assert_eq!(cluster.repair().unwrap().pairs.len(), 0);
     assert_holds(&mut cluster);
 }

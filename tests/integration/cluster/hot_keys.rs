@@ -1,4 +1,5 @@
-//! A busy key returns to plain requests after an update or a transaction, whatever became of its coordinator.
+//! A busy key returns to plain requests after an update or a transaction, whatever became of its
+//! coordinator.
 
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Level};
@@ -24,7 +25,13 @@ pub(super) struct Load {
 
 impl Load {
     pub fn reads(key: &'static [u8], every_ms: u64) -> Load {
-        Load { key, level: Level::Quorum, every: Duration::from_millis(every_ms), is_write: false, nodes: 2..=5 }
+        Load {
+            key,
+            level: Level::Quorum,
+            every: Duration::from_millis(every_ms),
+            is_write: false,
+            nodes: 2..=5,
+        }
     }
 
     /// Sends `count` requests, and returns the number of errors that have arrived meanwhile.
@@ -37,7 +44,8 @@ impl Load {
                 false => cluster.start_get(self.key, &options).unwrap(),
             };
             cluster.advance(self.every);
-            errors += cluster.clients().take_answers().values().filter(|answer| answer.is_err()).count();
+            errors +=
+                cluster.clients().take_answers().values().filter(|answer| answer.is_err()).count();
         }
         errors
     }
@@ -49,13 +57,18 @@ impl Load {
         let since = cluster.now();
         assert_eq!(self.run(cluster, count), 0);
         let messages = cluster.inspect().messages_about(self.key);
-        assert!(!messages.iter().any(|message| message.sent >= since && message.kind.name() == "prepare"));
+        assert!(
+            !messages
+                .iter()
+                .any(|message| message.sent >= since && message.kind.name() == "prepare")
+        );
         assert!(self.is_write || stored(cluster, self.key) == before, "a read has written");
         assert_sound(cluster);
     }
 }
 
-/// Returns the version and the ballot of `key` at each node. The sizes of the logs would also count the records of the clocks.
+/// Returns the version and the ballot of `key` at each node. The sizes of the logs would also count
+/// the records of the clocks.
 fn stored(cluster: &Cluster, key: &[u8]) -> Vec<(Option<Version>, Version)> {
     let (world, key) = (cluster.world_view(), Key::new(key).unwrap());
     let at_node = |&node| Some((world.version_at(node, &key), world.store(node)?.key_ballot(&key)));
@@ -69,7 +82,9 @@ pub(super) fn set_latency(cluster: &mut Cluster, ms: f64) {
 /// Returns five nodes, and a key of which node1 is no replica.
 fn cluster_with_key() -> Cluster {
     let mut clusters = (1..).map(|seed| cluster_of(5, small(seed)));
-    let mut cluster = clusters.find(|it| !it.locate(KEY).unwrap().replicas.contains(&"node1".to_owned())).unwrap();
+    let mut cluster = clusters
+        .find(|it| !it.locate(KEY).unwrap().replicas.contains(&"node1".to_owned()))
+        .unwrap();
     cluster.put(KEY, b"1", &at(Level::All)).unwrap();
     cluster
 }
@@ -134,7 +149,8 @@ fn many_slow_readers_do_not_outvote_each_other() {
             let (end, mut errors) = (cluster.now().plus(Duration::from_secs(seconds)), 0);
             while cluster.now() < end {
                 let node = 2 + rng.below(u64::from(nodes) - 1) as u32;
-                errors += Load { nodes: node..=node, ..Load::reads(KEY, rng.below(40)) }.run(cluster, 1);
+                errors +=
+                    Load { nodes: node..=node, ..Load::reads(KEY, rng.below(40)) }.run(cluster, 1);
             }
             errors
         };
@@ -160,7 +176,9 @@ fn puts_recover_from_one_increment() {
 #[test]
 fn rival_updaters_starve_no_reader() {
     let mut cluster = cluster_with_key();
-    let start = |cluster: &mut Cluster, client: usize| cluster.start(increment(&format!("node{}", 1 + client % 5)));
+    let start = |cluster: &mut Cluster, client: usize| {
+        cluster.start(increment(&format!("node{}", 1 + client % 5)))
+    };
     let mut pending = Vec::from_iter((0..10).map(|client| start(&mut cluster, client).unwrap()));
     let mut gets = Vec::new();
     for tick in 0..3_000 {
@@ -183,5 +201,7 @@ fn rival_updates_end_on_a_slow_network() {
     set_latency(&mut cluster, 150.0);
     let pending = ["node1", "node2", "node3"].map(|via| cluster.start(increment(via)).unwrap());
     cluster.advance(Duration::from_secs(10));
-    assert!(pending.iter().all(|id| cluster.clients().poll(*id).is_some_and(|answer| answer.is_ok())));
+    assert!(
+        pending.iter().all(|id| cluster.clients().poll(*id).is_some_and(|answer| answer.is_ok()))
+    );
 }

@@ -6,11 +6,14 @@ use kvsim::simulator::{OpReport, RequestOptions};
 use kvsim::{Cluster, Level};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::{CacheMode, Duration};
-use kvsim_sim::api::{Explanation, Inspection, MessageEnd, MessageKind, NodeState, PlannedMember, TracedMessage};
+use kvsim_sim::api::{
+    Explanation, Inspection, MessageEnd, MessageKind, NodeState, PlannedMember, TracedMessage,
+};
 
 use super::{at, cluster_of, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
+const PLAIN: RequestOptions =
+    RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[test]
 fn plan_predicts_change_without_side_effects() {
@@ -29,21 +32,30 @@ fn plan_predicts_change_without_side_effects() {
             (planned.tokens, planned.moved_keys, planned.copied, planned.minimum, planned.copies),
             (done.tokens, done.moved_keys, done.copied, done.minimum, done.copies)
         );
-        assert_eq!((planned.fair_share, planned.modulo_moved), (done.fair_share, done.modulo_moved));
+        assert_eq!(
+            (planned.fair_share, planned.modulo_moved),
+            (done.fair_share, done.modulo_moved)
+        );
         let pairs = |report: &kvsim::simulator::RingChangeReport| {
             let pairs = report.pairs.iter();
-            pairs.map(|pair| (pair.from.clone(), pair.to.clone(), pair.keys, pair.bytes)).collect::<Vec<_>>()
+            pairs
+                .map(|pair| (pair.from.clone(), pair.to.clone(), pair.keys, pair.bytes))
+                .collect::<Vec<_>>()
         };
         assert_eq!(pairs(planned), pairs(done));
     }
     assert!(joining.joins && !leaving.joins);
     let stats = cluster.inspect().stats();
     let after = (stats.cv, stats.max_over_mean);
-    assert!((leaving.balance_after.0 - after.0).abs() < 1e-9 && (leaving.balance_after.1 - after.1).abs() < 1e-9);
+    assert!(
+        (leaving.balance_after.0 - after.0).abs() < 1e-9
+            && (leaving.balance_after.1 - after.1).abs() < 1e-9
+    );
 }
 
-/// Without concurrent writes, the plan matches the join for each pair of nodes, in keys and bytes. With fewer nodes
-/// than replicas the joiner merges from all nodes, and the planned donor is not the first to send.
+/// Without concurrent writes, the plan matches the join for each pair of nodes, in keys and bytes.
+/// With fewer nodes than replicas the joiner merges from all nodes, and the planned donor is not
+/// the first to send.
 #[test]
 fn planned_transfers_match_actual_join() {
     for seed in 1..=12 {
@@ -57,10 +69,17 @@ fn planned_transfers_match_actual_join() {
         let added = cluster.add_node("joiner", weight).unwrap();
         let told = |report: &kvsim::simulator::RingChangeReport| format!("{:?}", report.pairs);
         assert_eq!(told(&plan.change), told(&added), "seed {seed}");
-        assert_eq!((plan.change.copied, added.copied), (added.minimum, added.minimum), "seed {seed}");
+        assert_eq!(
+            (plan.change.copied, added.copied),
+            (added.minimum, added.minimum),
+            "seed {seed}"
+        );
         assert_eq!(plan.bytes(), added.pairs.iter().map(|pair| pair.bytes).sum::<u64>());
         let receiver = plan.busiest_receiver().unwrap();
-        assert_eq!((&*receiver.id, receiver.keys, receiver.bytes), ("joiner", added.copied, plan.bytes()));
+        assert_eq!(
+            (&*receiver.id, receiver.keys, receiver.bytes),
+            ("joiner", added.copied, plan.bytes())
+        );
         let sender = plan.busiest_sender().unwrap();
         let most = added.pairs.iter().max_by_key(|pair| pair.bytes).unwrap();
         assert_eq!((&*sender.id, sender.bytes), (&*most.from, most.bytes));
@@ -83,7 +102,10 @@ fn ring_change_reports_progress() {
         }
         assert!(cluster.step());
     }
-    assert!(seen.iter().any(|(stage, percent)| *stage == Some(Stage::Copying) && *percent < 100), "{seen:?}");
+    assert!(
+        seen.iter().any(|(stage, percent)| *stage == Some(Stage::Copying) && *percent < 100),
+        "{seen:?}"
+    );
     assert!(seen.is_sorted_by_key(|(_, percent)| *percent), "{seen:?}");
 }
 
@@ -92,8 +114,12 @@ fn plan_lists_shares_before_and_after() {
     let mut cluster = cluster_of(3, small(1));
     cluster.kill("node2").unwrap();
     let plan = cluster.inspect().plan_add_node("node0", 1.0).unwrap();
-    let told: Vec<(&str, &str)> = plan.members.iter().map(|member| (&*member.id, member.status.name())).collect();
-    assert_eq!(told, [("node0", "joining"), ("node1", "valid"), ("node2", "down"), ("node3", "valid")]);
+    let told: Vec<(&str, &str)> =
+        plan.members.iter().map(|member| (&*member.id, member.status.name())).collect();
+    assert_eq!(
+        told,
+        [("node0", "joining"), ("node1", "valid"), ("node2", "down"), ("node3", "valid")]
+    );
     for share in [|member: &PlannedMember| member.ring, |member: &PlannedMember| member.pending] {
         let all: f64 = plan.members.iter().map(share).sum();
         assert!((all - 1.0).abs() < 1e-9, "{all}");
@@ -123,12 +149,19 @@ fn ownership_sums_to_replica_count() {
     let status = cluster.status_reports().unwrap();
     let owned: f64 = status.iter().map(|node| node.owns).sum();
     assert!((owned - 3.0).abs() < 1e-9, "{owned}");
-    assert!(status.iter().all(|status| status.node.state == NodeState::Up && status.node.log_bytes > 0));
+    assert!(
+        status.iter().all(|status| status.node.state == NodeState::Up && status.node.log_bytes > 0)
+    );
     let ring = cluster.ring_report();
-    let (primary, effective) =
-        ring.owners.iter().fold((0.0, 0.0), |sum, owner| (sum.0 + owner.primary, sum.1 + owner.effective));
+    let (primary, effective) = ring
+        .owners
+        .iter()
+        .fold((0.0, 0.0), |sum, owner| (sum.0 + owner.primary, sum.1 + owner.effective));
     assert!((primary - 1.0).abs() < 1e-9 && (effective - 3.0).abs() < 1e-9);
-    assert_eq!(ring.tokens.len(), ring.owners.iter().map(|owner| usize::from(owner.tokens)).sum::<usize>());
+    assert_eq!(
+        ring.tokens.len(),
+        ring.owners.iter().map(|owner| usize::from(owner.tokens)).sum::<usize>()
+    );
     assert!(ring.tokens.is_sorted_by_key(|token| token.token));
     let placement = cluster.locate(b"key1").unwrap();
     let token = ring.tokens.iter().find(|token| token.token == placement.token).unwrap();
@@ -156,22 +189,30 @@ fn metrics_count_outcomes_per_operation() {
     }
     cluster.put(b"key3", b"x", &PLAIN).unwrap_err();
     let metrics = cluster.inspect().metrics();
-    let told: Vec<_> =
-        metrics.operations.iter().map(|kind| (kind.kind.name(), kind.ok, kind.failed, kind.indeterminate)).collect();
+    let told: Vec<_> = metrics
+        .operations
+        .iter()
+        .map(|kind| (kind.kind.name(), kind.ok, kind.failed, kind.indeterminate))
+        .collect();
     assert_eq!(told, [("put", 50, 1, 0), ("get", 20, 1, 0), ("del", 1, 0, 0)]);
     let counts = cluster.inspect().stats().operations;
-    let sum: u64 = told.iter().map(|(_, ok, failed, indeterminate)| ok + failed + indeterminate).sum();
+    let sum: u64 =
+        told.iter().map(|(_, ok, failed, indeterminate)| ok + failed + indeterminate).sum();
     assert_eq!((counts.issued, counts.in_flight), (sum, 0));
     for kind in &metrics.operations {
         assert!(
-            Duration::ZERO < kind.p50 && kind.p50 <= kind.p95 && kind.p95 <= kind.p99 && kind.p99 <= kind.max,
+            Duration::ZERO < kind.p50
+                && kind.p50 <= kind.p95
+                && kind.p95 <= kind.p99
+                && kind.p99 <= kind.max,
             "{kind:?}"
         );
     }
     // Three digits of it are kept.
     let deleted = metrics.operations[2];
     assert!(
-        deleted.mean.as_micros().abs_diff(took.as_micros()) * 1_000 <= took.as_micros() && deleted.max >= took,
+        deleted.mean.as_micros().abs_diff(took.as_micros()) * 1_000 <= took.as_micros()
+            && deleted.max >= took,
         "{deleted:?} {took:?}"
     );
     let messages = metrics.messages;
@@ -190,13 +231,21 @@ fn coordinator_metrics_sum_to_totals() {
     }
     cluster.get(b"a", &PLAIN).unwrap_err();
     let metrics = cluster.inspect().metrics();
-    let nodes: Vec<_> = metrics.nodes.iter().map(|node| (node.id.as_deref(), node.operations.len())).collect();
+    let nodes: Vec<_> =
+        metrics.nodes.iter().map(|node| (node.id.as_deref(), node.operations.len())).collect();
     assert_eq!(nodes, [(None, 1), (Some("node2"), 1), (Some("node3"), 1)], "only what there was");
     let [nobody, puts, gets] = [0, 1, 2].map(|node| metrics.nodes[node].operations[0]);
-    assert_eq!((nobody.kind.name(), nobody.ok, nobody.failed), ("get", 0, 1), "no node could take it");
+    assert_eq!(
+        (nobody.kind.name(), nobody.ok, nobody.failed),
+        ("get", 0, 1),
+        "no node could take it"
+    );
     assert_eq!((puts.kind.name(), puts.ok, gets.kind.name(), gets.ok), ("put", 2, "get", 1));
     let [all_puts, all_gets, deletes] = metrics.operations[..] else { panic!("{metrics:?}") };
-    assert_eq!((all_puts.ok, all_puts.mean, all_puts.p99, all_puts.max), (2, puts.mean, puts.p99, puts.max));
+    assert_eq!(
+        (all_puts.ok, all_puts.mean, all_puts.p99, all_puts.max),
+        (2, puts.mean, puts.p99, puts.max)
+    );
     assert_eq!((all_gets.ok, all_gets.failed, all_gets.max), (1, 1, gets.max));
     assert_eq!((deletes.ok, deletes.failed), (0, 0));
     assert!(cluster.check().violations.is_empty());
@@ -216,10 +265,18 @@ fn explain_traces_every_message() {
     let story = explain(&mut cluster, "explain put apple 1");
     let Ok(OpReport::Written(report)) = &story.answer else { panic!("{:?}", story.answer) };
     assert_eq!(story.coordinator, *report.replicas[0]);
-    assert_eq!((story.took, story.placement.replicas.join(" ")), (report.took.into(), report.replicas.join(" ")));
-    let asked: Vec<&str> =
-        story.messages.iter().filter(|message| message.kind == MessageKind::Put).map(|message| &*message.to).collect();
-    let (mut asked, mut replicas) = (asked, report.replicas.iter().map(|node| &**node).collect::<Vec<_>>());
+    assert_eq!(
+        (story.took, story.placement.replicas.join(" ")),
+        (report.took.into(), report.replicas.join(" "))
+    );
+    let asked: Vec<&str> = story
+        .messages
+        .iter()
+        .filter(|message| message.kind == MessageKind::Put)
+        .map(|message| &*message.to)
+        .collect();
+    let (mut asked, mut replicas) =
+        (asked, report.replicas.iter().map(|node| &**node).collect::<Vec<_>>());
     asked.sort_unstable();
     replicas.sort_unstable();
     assert_eq!(asked, replicas, "every replica is asked, the coordinator's own too");
@@ -232,7 +289,10 @@ fn explain_traces_every_message() {
     );
     let answered = |message: &&kvsim_sim::api::TracedMessage| {
         message.kind == MessageKind::Stored
-            && matches!(message.end, MessageEnd::Arrived(at) if at <= story.started.plus(story.took))
+            && matches!(
+                message.end,
+                MessageEnd::Arrived(at) if at <= story.started.plus(story.took)
+            )
     };
     assert_eq!(story.messages.iter().filter(answered).count(), report.acks.len());
     assert!(TracedMessage::in_order(&story.messages).is_sorted_by_key(|(at, _)| *at));
@@ -246,7 +306,9 @@ fn explain_shows_undelivered_messages() {
     let dead = cluster.locate(b"apple").unwrap().replicas[1].clone();
     cluster.kill(&dead).unwrap();
     let story = explain(&mut cluster, "explain get apple");
-    assert!(matches!(&story.answer, Ok(OpReport::Read(report)) if report.value.as_deref() == Some(b"1")));
+    assert!(
+        matches!(&story.answer, Ok(OpReport::Read(report)) if report.value.as_deref() == Some(b"1"))
+    );
     assert!(
         story
             .messages
@@ -265,11 +327,17 @@ fn explain_shows_undelivered_messages() {
 fn stats_name_uncounted_down_nodes() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 10);
-    assert_eq!((cluster.inspect().stats().copies, cluster.inspect().stats().notes), (30, Vec::<String>::new()));
+    assert_eq!(
+        (cluster.inspect().stats().copies, cluster.inspect().stats().notes),
+        (30, Vec::<String>::new())
+    );
     cluster.kill("node2").unwrap();
     assert_eq!(cluster.inspect().stats().notes, ["node2 is down: its copies are not counted"]);
     assert!(cluster.inspect().stats().copies < 30);
     assert_eq!(cluster.check().notes[0], "node2 is down: data that only it holds is not checked");
     cluster.kill("node4").unwrap();
-    assert_eq!(cluster.inspect().stats().notes, ["node2, node4 are down: their copies are not counted"]);
+    assert_eq!(
+        cluster.inspect().stats().notes,
+        ["node2, node4 are down: their copies are not counted"]
+    );
 }

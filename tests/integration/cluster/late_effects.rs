@@ -1,4 +1,5 @@
-//! Follows the hints of KV-E202, after a fault at each event of a request. No effect may count twice, or come too late.
+//! Follows the hints of KV-E202, after a fault at each event of a request. No effect may count
+//! twice, or come too late.
 
 use kvsim::Cluster;
 use kvsim::command::split::statements;
@@ -43,12 +44,18 @@ fn settled_increment_counts_once_at_every_stage() {
     }
 }
 
-/// If the transfer has committed, the other client restores the old values. A read would show the transfer as missing.
+/// If the transfer has committed, the other client restores the old values. A read would show the
+/// transfer as missing.
 #[test]
 #[ignore = "slow"]
 fn other_client_causes_no_second_commit() {
     at_stages(TRANSFER, Fault::PausedCoordinator, 1, |prompt, hint| {
-        prompt.run("begin other; mget ann bob --via node2; incr ann 10; incr bob -10; commit --via node2").unwrap();
+        prompt
+            .run(
+                "begin other; mget ann bob --via node2; incr ann 10; incr bob -10; \
+                 commit --via node2",
+            )
+            .unwrap();
         let before = prompt.balances();
         prompt.repeat_commit(hint);
         assert_eq!(prompt.settled(), before);
@@ -86,12 +93,18 @@ fn prompt_keeps_the_last_indeterminate_commits() {
     let mut prompt = Prompt { cluster: cluster_of(3, small(1)), planned: None, early_answer: None };
     prompt.cluster.pause("node1").unwrap();
     for name in ["t20".to_owned()].into_iter().chain((2..=17).map(|number| format!("t{number}"))) {
-        assert!(prompt.run(&format!("begin {name}; put ann 1; commit --via node1")).unwrap_err().is_indeterminate);
+        assert!(
+            prompt
+                .run(&format!("begin {name}; put ann 1; commit --via node1"))
+                .unwrap_err()
+                .is_indeterminate
+        );
     }
     prompt.end_fault();
     // A new transaction takes a kept name only if the user asks for that.
     prompt.run("begin; abort; begin; abort; begin t3; abort").unwrap();
-    let is_kept = ["t20", "t2", "t3", "t17"].map(|name| prompt.run(&format!("commit {name} --via node2")).is_ok());
+    let is_kept = ["t20", "t2", "t3", "t17"]
+        .map(|name| prompt.run(&format!("commit {name} --via node2")).is_ok());
     assert_eq!(is_kept, [false, true, false, true]);
 }
 
@@ -104,16 +117,18 @@ enum Fault {
 }
 
 impl Fault {
-    const ALL: [Fault; 3] = [Fault::PausedCoordinator, Fault::KilledCoordinator, Fault::PausedReplicas];
+    const ALL: [Fault; 3] =
+        [Fault::PausedCoordinator, Fault::KilledCoordinator, Fault::PausedReplicas];
 }
 
-/// Runs `commands` once for every `stride`th event of their write, with the `fault` at that event. If the result is
-/// indeterminate, `follow` gets its hint.
+/// Runs `commands` once for every `stride`th event of their write, with the `fault` at that event.
+/// If the result is indeterminate, `follow` gets its hint.
 fn at_stages(commands: &str, fault: Fault, stride: usize, follow: impl Fn(&mut Prompt, &str)) {
     let mut followed = 0;
     for events in (0..).step_by(stride) {
         println!("{commands}: {fault:?} after {events} events");
-        let mut prompt = Prompt { cluster: cluster_of(3, small(1)), planned: None, early_answer: None };
+        let mut prompt =
+            Prompt { cluster: cluster_of(3, small(1)), planned: None, early_answer: None };
         prompt.run("mput ann 100 bob 100 --consistency all").unwrap();
         prompt.planned = Some((events, fault));
         let result = prompt.run(commands);
@@ -167,7 +182,10 @@ impl Prompt {
     fn repeat_commit(&mut self, hint: &str) {
         assert!(hint.contains("repeat it with commit t1"), "{hint}");
         if let Err(error) = self.run("commit t1 --via node2") {
-            assert!(error.is_indeterminate && error.message.contains("may have committed already"), "{error}");
+            assert!(
+                error.is_indeterminate && error.message.contains("may have committed already"),
+                "{error}"
+            );
             assert!(!error.says_unchanged, "{error}");
         }
     }
@@ -178,7 +196,12 @@ impl Prompt {
     }
 
     fn repeat_increment(&mut self, hint: &str) {
-        assert!(hint.contains("a get with --consistency quorum; repeat the incr only if it was not applied"), "{hint}");
+        assert!(
+            hint.contains(
+                "a get with --consistency quorum; repeat the incr only if it was not applied"
+            ),
+            "{hint}"
+        );
         let is_missing = self.number("ann") == 100;
         // The first attempt gets its chance between the read and the repeat.
         self.end_fault();
@@ -211,7 +234,9 @@ impl Prompt {
         match fault {
             Fault::PausedCoordinator => self.cluster.pause("node1").unwrap(),
             Fault::KilledCoordinator => self.cluster.kill("node1").unwrap(),
-            Fault::PausedReplicas => ["node2", "node3"].iter().for_each(|node| self.cluster.pause(node).unwrap()),
+            Fault::PausedReplicas => {
+                ["node2", "node3"].iter().for_each(|node| self.cluster.pause(node).unwrap())
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Leader failures at every stage of a ring change: kill, pause and partition. A new leader is elected, and the change
-//! completes or is rolled back (MOVE-4). Only requests that the old leader coordinated may fail.
+//! Leader failures at every stage of a ring change: kill, pause and partition. A new leader is
+//! elected, and the change completes or is rolled back (MOVE-4). Only requests that the old leader
+//! coordinated may fail.
 
 use kvsim::simulator::{Error, HealScope};
 use kvsim::{Cluster, Level, Time};
@@ -46,7 +47,8 @@ impl Scene {
         let mut cluster = cluster_of(nodes, small(seed));
         fill(&mut cluster, KEYS);
         let clients = TestClients::new(seed, 2, 8, &[Level::Quorum], none);
-        let mut scene = Scene { cluster, clients, leader: String::new(), term: 0, blown: Vec::new() };
+        let mut scene =
+            Scene { cluster, clients, leader: String::new(), term: 0, blown: Vec::new() };
         scene.look();
         assert_ne!(scene.term, 0, "there is a leader");
         scene
@@ -54,8 +56,16 @@ impl Scene {
 
     /// Takes note of an election.
     fn look(&mut self) {
-        let Some(elected) = self.cluster.inspect().last_events(1, None, Some("elect")).unwrap().pop() else { return };
-        let term = elected.detail.split(|c: char| !c.is_ascii_digit()).find_map(|word| word.parse().ok()).unwrap();
+        let Some(elected) =
+            self.cluster.inspect().last_events(1, None, Some("elect")).unwrap().pop()
+        else {
+            return;
+        };
+        let term = elected
+            .detail
+            .split(|c: char| !c.is_ascii_digit())
+            .find_map(|word| word.parse().ok())
+            .unwrap();
         if term > self.term {
             (self.leader, self.term) = (elected.node.unwrap(), term);
         }
@@ -86,7 +96,8 @@ impl Scene {
     }
 
     fn start(&mut self, work: Work) -> String {
-        let follower = self.cluster.members().into_iter().rfind(|node| *node != self.leader).unwrap();
+        let follower =
+            self.cluster.members().into_iter().rfind(|node| *node != self.leader).unwrap();
         let subject = match work {
             Work::Add => "new".to_owned(),
             Work::Remove => follower,
@@ -102,7 +113,8 @@ impl Scene {
 
     fn strike(&mut self, blow: Blow) {
         let leader = self.leader.clone();
-        let others: Vec<String> = self.cluster.members().into_iter().filter(|node| *node != leader).collect();
+        let others: Vec<String> =
+            self.cluster.members().into_iter().filter(|node| *node != leader).collect();
         let alone = vec![leader.clone()];
         match blow {
             Blow::Kill => self.cluster.kill(&leader).unwrap(),
@@ -120,7 +132,9 @@ impl Scene {
         for node in std::mem::take(&mut self.blown) {
             match self.cluster.restart(&node) {
                 Ok(_) => {}
-                Err(error) => assert!(matches!(error.code().name(), "KV-E133" | "KV-E136"), "{error}"),
+                Err(error) => {
+                    assert!(matches!(error.code().name(), "KV-E133" | "KV-E136"), "{error}")
+                }
             }
         }
     }
@@ -132,12 +146,18 @@ impl Scene {
         let elected = self.run(ELECTION_BOUND, |scene| scene.term > before);
         assert!(elected, "{case}: no leader after {leader} of term {before}");
         assert_ne!(self.leader, leader, "{case}");
-        let ended = self.run(Duration::from_secs(60), |scene| scene.cluster.inspect().ring_change().is_none());
-        assert!(ended, "{case}: the change makes no end: {:?}", self.cluster.inspect().ring_change());
+        let ended = self
+            .run(Duration::from_secs(60), |scene| scene.cluster.inspect().ring_change().is_none());
+        assert!(
+            ended,
+            "{case}: the change makes no end: {:?}",
+            self.cluster.inspect().ring_change()
+        );
         self.cluster.session().take_ring_change().unwrap().1.map(drop)
     }
 
-    /// The ring is the old one or the new one, whole; nobody failed but who had the leader for a coordinator.
+    /// The ring is the old one or the new one, whole; nobody failed but who had the leader for a
+    /// coordinator.
     #[track_caller]
     fn assert_whole(&mut self, case: &str, work: Work, subject: &str, ended: &Result<(), Error>) {
         // A joiner whose change was lost is stopped only once some log has that on its disk.
@@ -145,7 +165,10 @@ impl Scene {
         let stayed = self.cluster.members().iter().any(|node| node == subject);
         assert_eq!(stayed, (work == Work::Add) == ended.is_ok(), "{case}: {ended:?}");
         if let Err(error) = ended {
-            assert!(matches!(error, Error::ChangeAborted { .. } | Error::ChangeLost { .. }), "{case}: {error}");
+            assert!(
+                matches!(error, Error::ChangeAborted { .. } | Error::ChangeLost { .. }),
+                "{case}: {error}"
+            );
         }
         let struck = self.blown.clone();
         self.clients.finish(&mut self.cluster);
@@ -159,12 +182,16 @@ impl Scene {
         self.clients.judge();
         assert_filled(&mut self.cluster, KEYS);
         assert_sound(&mut self.cluster);
-        assert_eq!(self.cluster.check().notes, Vec::<String>::new(), "{case}: all have heard, and handed over");
+        assert_eq!(
+            self.cluster.check().notes,
+            Vec::<String>::new(),
+            "{case}: all have heard, and handed over"
+        );
     }
 }
 
-/// Strikes the leader every `stride` events of the change. Says how many changes were completed, and how many came to
-/// nothing.
+/// Strikes the leader every `stride` events of the change. Says how many changes were completed,
+/// and how many came to nothing.
 fn strike_at_every_stage(seed: u64, stride: usize, blow: Blow, work: Work) -> (u32, u32) {
     let (mut completed, mut aborted) = (0, 0);
     for events in (0..).step_by(stride) {
@@ -194,7 +221,10 @@ fn strike_over_seeds(blow: Blow) {
             let (done, undone) = strike_at_every_stage(seed, 40, blow, work);
             (completed, aborted) = (completed + done, aborted + undone);
         }
-        assert!(completed > 0, "{blow:?} during {work:?}: {completed} completed, {aborted} aborted");
+        assert!(
+            completed > 0,
+            "{blow:?} during {work:?}: {completed} completed, {aborted} aborted"
+        );
     }
 }
 
@@ -259,11 +289,24 @@ fn removing_leader_triggers_election() {
     for seed in 0..5 {
         let mut scene = Scene::new(5, seed);
         let (leader, before) = (scene.start(Work::RemoveLeader), scene.term);
-        assert!(scene.run(Duration::from_secs(60), |scene| scene.cluster.inspect().ring_change().is_none()));
+        assert!(
+            scene.run(Duration::from_secs(60), |scene| scene
+                .cluster
+                .inspect()
+                .ring_change()
+                .is_none())
+        );
         scene.cluster.session().take_ring_change().unwrap().1.unwrap();
-        assert!(scene.run(ELECTION_BOUND, |scene| scene.term > before && scene.leader != leader), "seed {seed}");
+        assert!(
+            scene.run(ELECTION_BOUND, |scene| scene.term > before && scene.leader != leader),
+            "seed {seed}"
+        );
         scene.assert_whole(&format!("seed {seed}"), Work::RemoveLeader, &leader, &Ok(()));
-        assert!(scene.clients.answers.keys().all(|answer| *answer == "ok"), "{:?}", scene.clients.answers);
+        assert!(
+            scene.clients.answers.keys().all(|answer| *answer == "ok"),
+            "{:?}",
+            scene.clients.answers
+        );
         scene.cluster.add_node("last", 1.0).unwrap();
     }
 }
@@ -274,7 +317,8 @@ fn join_survives_two_leader_failures() {
     for seed in 0..4 {
         for events in [0, 40, 120, 250] {
             let case = format!("seed {seed}, {events} events");
-            // Of seven nodes five vote: two of them may go. Few keys have both among their replicas.
+            // Of seven nodes five vote: two of them may go. Few keys have both among their
+            // replicas.
             let mut scene = Scene::new(7, seed);
             let subject = scene.start(Work::Add);
             if !scene.step(events) {
@@ -286,14 +330,21 @@ fn join_survives_two_leader_failures() {
             let is_under_way = scene.step(events / 2);
             scene.strike(Blow::Kill);
             let before = scene.term;
-            assert!(scene.run(ELECTION_BOUND, |scene| scene.term > before), "{case}: a third leader");
+            assert!(
+                scene.run(ELECTION_BOUND, |scene| scene.term > before),
+                "{case}: a third leader"
+            );
             assert!(!scene.blown.contains(&scene.leader), "{case}");
             // With two of three replicas down a change may need one of them back.
             if is_under_way {
-                scene.run(Duration::from_secs(10), |scene| scene.cluster.inspect().ring_change().is_none());
+                scene.run(Duration::from_secs(10), |scene| {
+                    scene.cluster.inspect().ring_change().is_none()
+                });
             }
             scene.mend();
-            let ended = scene.run(Duration::from_secs(60), |scene| scene.cluster.inspect().ring_change().is_none());
+            let ended = scene.run(Duration::from_secs(60), |scene| {
+                scene.cluster.inspect().ring_change().is_none()
+            });
             assert!(ended, "{case}: {:?}", scene.cluster.inspect().ring_change());
             let ended = scene.cluster.session().take_ring_change().unwrap().1.map(drop);
             // Whose replicas were two of them failed, and may.
@@ -312,9 +363,14 @@ fn forced_removal_recovers_lost_majority() {
         let mut scene = Scene::new(6, seed);
         let mut dead = vec![scene.leader.clone()];
         // The first five vote.
-        dead.extend((1..=5).map(|n| format!("node{n}")).filter(|node| *node != scene.leader).take(2));
+        dead.extend(
+            (1..=5).map(|n| format!("node{n}")).filter(|node| *node != scene.leader).take(2),
+        );
         dead.iter().for_each(|node| scene.cluster.kill(node).unwrap());
-        assert!(!scene.run(ELECTION_BOUND.times(2), |scene| !dead.contains(&scene.leader)), "a minority elects nobody");
+        assert!(
+            !scene.run(ELECTION_BOUND.times(2), |scene| !dead.contains(&scene.leader)),
+            "a minority elects nobody"
+        );
         assert_eq!(scene.cluster.add_node("new", 1.0).unwrap_err().code(), "KV-E204");
         scene.clients.surprises.clear();
         scene.cluster.remove_nodes(&dead, true).unwrap();
@@ -359,14 +415,17 @@ fn voter_count_is_odd_after_leader_leaves() {
     assert_sound(&mut cluster);
 }
 
-/// A new leader finishes its pending work first, and then runs the operator's request. Neither is dropped.
+/// A new leader finishes its pending work first, and then runs the operator's request. Neither is
+/// dropped.
 #[test]
 fn successive_leaders_can_be_removed() {
     let mut cluster = cluster_of(6, small(1));
     fill(&mut cluster, KEYS);
     for left in [5, 4, 3, 2, 1] {
         let leader = cluster.inspect().leader().leader;
-        cluster.remove_node(&leader.unwrap_or_else(|| cluster.members()[0].clone()), false).unwrap();
+        cluster
+            .remove_node(&leader.unwrap_or_else(|| cluster.members()[0].clone()), false)
+            .unwrap();
         assert_eq!(cluster.members().len(), left);
     }
     cluster.advance(ELECTION_BOUND);
@@ -375,7 +434,8 @@ fn successive_leaders_can_be_removed() {
     assert_sound(&mut cluster);
 }
 
-/// A handoff fails because its receiver is partitioned from the sender. The leader can reach both nodes the whole time.
+/// A handoff fails because its receiver is partitioned from the sender. The leader can reach both
+/// nodes the whole time.
 #[test]
 fn pending_handoff_resumes_after_heal() {
     let mut cluster = cluster_of(5, small(1));
@@ -392,7 +452,8 @@ fn pending_handoff_resumes_after_heal() {
     assert_sound(&mut cluster);
 }
 
-/// A change that has lost its leader is neither rejected nor complete. It resumes when the nodes restart.
+/// A change that has lost its leader is neither rejected nor complete. It resumes when the nodes
+/// restart.
 #[test]
 fn leaderless_change_reports_blocked() {
     let mut cluster = cluster_of(3, small(1));
@@ -414,14 +475,20 @@ fn leaderless_change_reports_blocked() {
 #[test]
 fn kill_at_fires_once_unless_healed() {
     let mut cluster = cluster_of(3, small(1));
-    assert_eq!(cluster.inject(kill_at("nobody", KillStage::Settled, false)).unwrap_err().code(), "KV-E133");
+    assert_eq!(
+        cluster.inject(kill_at("nobody", KillStage::Settled, false)).unwrap_err().code(),
+        "KV-E133"
+    );
     cluster.inject(kill_at("node2", KillStage::Settled, false)).unwrap();
     cluster.heal(HealScope::All);
     cluster.add_node("node4", 1.0).unwrap();
     assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up));
     cluster.inject(kill_at("node2", KillStage::Reading, false)).unwrap();
     cluster.add_node("node5", 1.0).unwrap();
-    assert_eq!(cluster.inject(kill_at("node2", KillStage::Reading, false)).unwrap_err().code(), "KV-E136");
+    assert_eq!(
+        cluster.inject(kill_at("node2", KillStage::Reading, false)).unwrap_err().code(),
+        "KV-E136"
+    );
     cluster.restart("node2").unwrap();
     cluster.remove_node("node5", false).unwrap();
     assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up), "once");

@@ -1,7 +1,7 @@
 //! Rare states that are legal, and that a checker once reported as violations.
 //!
-//! Each test leads a cluster into its state, asserts that it is there, and then asks the checkers. It waits for
-//! conditions and not for moments, so that it survives a change of timing.
+//! Each test leads a cluster into its state, asserts that it is there, and then asks the checkers.
+//! It waits for conditions and not for moments, so that it survives a change of timing.
 
 use kvsim::simulator::{Error, HealScope, OpReport, RequestOptions};
 use kvsim::{Cluster, Level, SyncPolicy};
@@ -23,14 +23,20 @@ fn running(nodes: usize, config: ClusterConfig) -> Cluster {
 
 fn running_with(nodes: usize, config: ClusterConfig, test_options: TestOptions) -> Cluster {
     let config = ClusterConfig { nodes, vnodes: 4, ..config };
-    let (mut cluster, _) = Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
+    let (mut cluster, _) =
+        Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
     cluster.watch(true);
     play_until(&mut cluster, |world| world.ready_leader().is_some());
     cluster
 }
 
 fn recovering(seed: u64) -> ClusterConfig {
-    ClusterConfig { seed, recover_prefix: true, sync: SyncPolicy::Always, ..ClusterConfig::default() }
+    ClusterConfig {
+        seed,
+        recover_prefix: true,
+        sync: SyncPolicy::Always,
+        ..ClusterConfig::default()
+    }
 }
 
 /// Plays events up to the first after which the condition holds.
@@ -55,12 +61,17 @@ fn stage_on(world: &WorldView, node: u32) -> Option<Stage> {
 }
 
 fn delay_first(cluster: &mut Cluster, node: &str, kind: MessageKind, delay: Duration) {
-    let trap =
-        Trap { node: node.to_owned(), event: TrapEvent::Message(kind), nth: 1, effect: TrapEffect::Delay(delay) };
+    let trap = Trap {
+        node: node.to_owned(),
+        event: TrapEvent::Message(kind),
+        nth: 1,
+        effect: TrapEffect::Delay(delay),
+    };
     cluster.rig().set_trap(trap).unwrap();
 }
 
-/// REP-2: a repair raises a floor above a value. The value expires, and one replica purges it before the other.
+/// REP-2: a repair raises a floor above a value. The value expires, and one replica purges it
+/// before the other.
 #[test]
 fn replicas_purge_in_their_own_time() {
     let mut cluster = running(2, ClusterConfig::default());
@@ -79,7 +90,8 @@ fn replicas_purge_in_their_own_time() {
     assert_eq!(cluster.check().violations, []);
 }
 
-/// KV-1 and MOVE-3: damage takes back the discard of a former owner, after the owner has purged the key.
+/// KV-1 and MOVE-3: damage takes back the discard of a former owner, after the owner has purged the
+/// key.
 #[test]
 fn former_owner_may_hold_a_purged_key() {
     let is_revived = |seed| {
@@ -99,13 +111,17 @@ fn former_owner_may_hold_a_purged_key() {
         assert_eq!(cluster.check().violations, []);
 
         play_until(&mut cluster, |world| version_on(world, 1).is_none());
-        assert_eq!((cluster.get(KEY, &at(Level::All)).unwrap().value, cluster.check().violations), (None, vec![]));
+        assert_eq!(
+            (cluster.get(KEY, &at(Level::All)).unwrap().value, cluster.check().violations),
+            (None, vec![])
+        );
         is_revived
     };
     assert!((1..20).any(is_revived));
 }
 
-/// KV-3: node2 takes the key over from node1, and then loses its disk. It has never confirmed the write.
+/// KV-3: node2 takes the key over from node1, and then loses its disk. It has never confirmed the
+/// write.
 #[test]
 fn only_replica_may_lose_inherited_write() {
     let mut cluster = running(1, recovering(1));
@@ -120,7 +136,8 @@ fn only_replica_may_lose_inherited_write() {
     assert_eq!(cluster.check().violations, []);
 }
 
-/// KV-3: the last node leaves with a tombstone from the future. A put on the next node has a lower version, and is read.
+/// KV-3: the last node leaves with a tombstone from the future. A put on the next node has a lower
+/// version, and is read.
 #[test]
 fn tombstone_leaves_with_last_node() {
     let mut cluster = running(1, ClusterConfig::default());
@@ -135,12 +152,14 @@ fn tombstone_leaves_with_last_node() {
     assert_eq!(cluster.check().violations, []);
 }
 
-/// KV-13: the last node leaves while a put waits for its retry, because a rare branch has skipped the only replica.
+/// KV-13: the last node leaves while a put waits for its retry, because a rare branch has skipped
+/// the only replica.
 #[test]
 fn last_node_may_fail_a_put_early() {
     let fails_early = |seed| {
         let test_options = TestOptions { rare_branches: true, ..TestOptions::default() };
-        let mut cluster = running_with(1, ClusterConfig { seed, ..ClusterConfig::default() }, test_options);
+        let mut cluster =
+            running_with(1, ClusterConfig { seed, ..ClusterConfig::default() }, test_options);
         cluster.start_remove_node("node1", false).unwrap();
         let put = cluster.start_put(KEY, b"value", &at(Level::Quorum)).unwrap();
         cluster.advance(cluster.config().timeout.divided_by(2));
@@ -150,8 +169,8 @@ fn last_node_may_fail_a_put_early() {
     assert!((1..200).any(fails_early));
 }
 
-/// Has node1 delete and purge a key. Then node2 joins and takes a put from before that delete, just before its first
-/// page. The clocks are set back for that. Returns the version of that put.
+/// Has node1 delete and purge a key. Then node2 joins and takes a put from before that delete, just
+/// before its first page. The clocks are set back for that. Returns the version of that put.
 fn put_below_floor_on_joiner(cluster: &mut Cluster, purged: &[u8]) -> Version {
     cluster.put(b"kept", b"value", &at(Level::All)).unwrap();
     cluster.advance(Duration::from_secs(5));
@@ -173,7 +192,8 @@ fn put_below_floor_on_joiner(cluster: &mut Cluster, purged: &[u8]) -> Version {
     version
 }
 
-/// KV-9: the first page brings the floor, so the new owner drops that put and takes the older value.
+/// KV-9: the first page brings the floor, so the new owner drops that put and takes the older
+/// value.
 #[test]
 fn new_owner_drops_put_below_floor() {
     let mut cluster = running(1, ClusterConfig::default());
@@ -184,7 +204,8 @@ fn new_owner_drops_put_below_floor() {
     assert_eq!(cluster.check().violations, []);
 }
 
-/// KV-1: the only copy is older than an acknowledged delete, whose tombstone the old owner has purged.
+/// KV-1: the only copy is older than an acknowledged delete, whose tombstone the old owner has
+/// purged.
 #[test]
 fn new_owner_may_hold_a_purged_key() {
     let mut cluster = running(1, ClusterConfig::default());
@@ -198,7 +219,8 @@ fn new_owner_may_hold_a_purged_key() {
 fn copy_on_a_joiner_counts() {
     // A power loss may spare a record that was not synced.
     let is_only_on_joiner = |seed| {
-        let mut cluster = running(2, ClusterConfig { seed, sync: SyncPolicy::Never, ..ClusterConfig::default() });
+        let mut cluster =
+            running(2, ClusterConfig { seed, sync: SyncPolicy::Never, ..ClusterConfig::default() });
         cluster.start_add_node("node3", 1.0).unwrap();
         play_until(&mut cluster, |world| stage_on(world, 3).is_some());
         // Without node2 the change stands still.
@@ -216,7 +238,8 @@ fn copy_on_a_joiner_counts() {
     assert!((1..20).any(is_only_on_joiner));
 }
 
-/// Has two of three replicas confirm a write, and kills them. Returns the third replica, and the two.
+/// Has two of three replicas confirm a write, and kills them. Returns the third replica, and the
+/// two.
 fn kill_quorum_of_a_write(cluster: &mut Cluster) -> (String, Vec<String>) {
     let world = cluster.world_view();
     let replicas = world.topology.replicas(Key::new(KEY).unwrap().token());
@@ -237,15 +260,22 @@ fn read_may_miss_write_whose_quorum_is_being_removed() {
     let mut cluster = running(5, ClusterConfig::default());
     let (survivor, labels) = kill_quorum_of_a_write(&mut cluster);
 
-    let mut removal = cluster.start_admin(AdminCommand::RemoveNodes { labels, force: true }).unwrap();
+    let mut removal =
+        cluster.start_admin(AdminCommand::RemoveNodes { labels, force: true }).unwrap();
     let deadline = cluster.now().plus(Duration::from_secs(20));
     // The reads that have missed it before the last commit of the change, and after that.
     let mut missed = [0, 0];
     while removal.poll(&mut cluster).map(Result::unwrap).is_pending() {
         assert!(cluster.now() < deadline);
         let is_committed = cluster.world_view().ring_labels().len() == 3;
-        let is_miss = |answer: &Result<_, Error>| matches!(answer, Ok(OpReport::Read(read)) if read.value.is_none());
-        missed[usize::from(is_committed)] += cluster.clients().take_answers().into_values().filter(is_miss).count();
+        let is_miss = |answer: &Result<_, Error>| {
+            matches!(
+                answer,
+                Ok(OpReport::Read(read)) if read.value.is_none()
+            )
+        };
+        missed[usize::from(is_committed)] +=
+            cluster.clients().take_answers().into_values().filter(is_miss).count();
         // It is refused while the dead are a majority of the replicas.
         drop(cluster.start_get(KEY, &via(&survivor, Level::Quorum)));
         cluster.advance(Duration::from_micros(250));
@@ -254,7 +284,8 @@ fn read_may_miss_write_whose_quorum_is_being_removed() {
     assert_eq!(cluster.check().violations, []);
 }
 
-/// KV-3: after the removal, a read misses the write and ends only when the next put has been acknowledged.
+/// KV-3: after the removal, a read misses the write and ends only when the next put has been
+/// acknowledged.
 #[test]
 fn read_beside_next_put_may_miss_removed_write() {
     let mut cluster = running(5, ClusterConfig::default());
@@ -272,10 +303,12 @@ fn read_beside_next_put_may_miss_removed_write() {
     assert_eq!(cluster.check().violations, []);
 }
 
-/// The host of a removed node stays while a client waits for it. Its log lacks the removal, so it could elect itself.
+/// The host of a removed node stays while a client waits for it. Its log lacks the removal, so it
+/// could elect itself.
 #[test]
 fn removed_node_is_not_started_again() {
-    let mut cluster = running(3, ClusterConfig { timeout: Duration::from_secs(60), ..ClusterConfig::default() });
+    let mut cluster =
+        running(3, ClusterConfig { timeout: Duration::from_secs(60), ..ClusterConfig::default() });
     cluster.start_get(KEY, &via("node3", Level::All)).unwrap();
     cluster.kill("node3").unwrap();
     cluster.advance(cluster.world_view().belief_bound());
@@ -288,8 +321,9 @@ fn removed_node_is_not_started_again() {
     assert_eq!(cluster.check().violations, []);
 }
 
-/// Damage to the last sync of a log looks like a torn tail. If it took a topology from the only voter, an epoch could
-/// get a second one. That is outside the contract, so bit rot hits another bit.
+/// Damage to the last sync of a log looks like a torn tail. If it took a topology from the only
+/// voter, an epoch could get a second one. That is outside the contract, so bit rot hits another
+/// bit.
 #[test]
 fn bit_rot_spares_last_accepted_topology() {
     let accepted = |cluster: &Cluster| {
@@ -305,6 +339,9 @@ fn bit_rot_spares_last_accepted_topology() {
 
         cluster.rig().damage_disk("node1", DiskCorruption::Rot).unwrap();
         drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
-        assert!(!cluster.world_view().has_unnoticed_loss() || accepted(&cluster) == before, "seed {seed}");
+        assert!(
+            !cluster.world_view().has_unnoticed_loss() || accepted(&cluster) == before,
+            "seed {seed}"
+        );
     }
 }

@@ -17,11 +17,18 @@ use super::{cluster_of, cluster_with};
 
 /// Three nodes with so many keys, and values of so many bytes. A page has one key.
 fn filled(keys: u32, bytes: usize) -> Cluster {
-    let mut cluster =
-        cluster_with(3, TestOptions { limits: Limits { page_keys: 1, ..Limits::DEFAULT }, ..TestOptions::default() });
+    let mut cluster = cluster_with(
+        3,
+        TestOptions {
+            limits: Limits { page_keys: 1, ..Limits::DEFAULT },
+            ..TestOptions::default()
+        },
+    );
     cluster.watch(false);
     for key in 0..keys {
-        cluster.put(key.to_string().as_bytes(), &vec![b'x'; bytes], &RequestOptions::default()).unwrap();
+        cluster
+            .put(key.to_string().as_bytes(), &vec![b'x'; bytes], &RequestOptions::default())
+            .unwrap();
     }
     cluster
 }
@@ -31,7 +38,11 @@ fn command(line: &str) -> Command {
 }
 
 /// Runs a command, and returns the percentages that it reports. `on_report` is called after each.
-fn run(cluster: &mut Cluster, command: Command, on_report: impl Fn()) -> (Result<Response, CommandError>, Vec<u64>) {
+fn run(
+    cluster: &mut Cluster,
+    command: Command,
+    on_report: impl Fn(),
+) -> (Result<Response, CommandError>, Vec<u64>) {
     let mut reports = Vec::new();
     let result = execute(cluster, command, &mut |milestone| {
         reports.push(match milestone {
@@ -53,7 +64,8 @@ fn check_reports_each_log_and_stops() {
 
     let interrupt = Arc::new(AtomicBool::new(false));
     cluster.session().set_interrupt(Arc::clone(&interrupt));
-    let (result, reports) = run(&mut cluster, command("check"), || interrupt.store(true, Ordering::Relaxed));
+    let (result, reports) =
+        run(&mut cluster, command("check"), || interrupt.store(true, Ordering::Relaxed));
     assert!(result.unwrap_err().to_string().contains("check stopped: it has no result"));
     assert_eq!(reports, [0]);
 }
@@ -62,7 +74,10 @@ fn check_reports_each_log_and_stops() {
 fn join_and_dump_report_progress() {
     let mut cluster = filled(2_500, 1);
     let (result, reports) = run(&mut cluster, command("addnode node4"), || {});
-    assert!(result.is_ok() && reports.is_sorted() && reports.first() < reports.last(), "{reports:?}");
+    assert!(
+        result.is_ok() && reports.is_sorted() && reports.first() < reports.last(),
+        "{reports:?}"
+    );
 
     let directory = tempfile::tempdir().unwrap();
     let dump = Command::Bulk(BulkCommand::Dump {
@@ -86,7 +101,9 @@ fn commands_that_list_all_keys_stop() {
     let mut cluster = filled(10, 1);
     let interrupt = Arc::new(AtomicBool::new(false));
     cluster.session().set_interrupt(Arc::clone(&interrupt));
-    for line in ["keys", "keys node1", "count", "show", "stats", "nodes", "balance", "plan addnode node4"] {
+    for line in
+        ["keys", "keys node1", "count", "show", "stats", "nodes", "balance", "plan addnode node4"]
+    {
         interrupt.store(true, Ordering::Relaxed);
         let error = run(&mut cluster, command(line), || {}).0.unwrap_err();
         assert!(matches!(error, CommandError::Stopped { .. }), "{line}: {error}");
@@ -108,7 +125,10 @@ fn stopped_restart_changes_nothing() {
     cluster.session().set_interrupt(Arc::clone(&interrupt));
     let error = run(&mut cluster, command("restart node1"), || {}).0.unwrap_err();
     assert!(error.to_string().contains("the command stopped: nothing was changed"), "{error}");
-    assert_eq!((cluster.inspect().nodes()[0].state, cluster.inspect().event_hash()), (NodeState::Down, hash));
+    assert_eq!(
+        (cluster.inspect().nodes()[0].state, cluster.inspect().event_hash()),
+        (NodeState::Down, hash)
+    );
 
     interrupt.store(false, Ordering::Relaxed);
     cluster.restart("node1").unwrap();

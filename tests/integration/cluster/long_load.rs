@@ -24,7 +24,8 @@ fn load(lines: &str, full_at: u64) -> (Cluster, Duration, Result<LoadReport, Com
     cluster.watch(false);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, lines).unwrap();
-    let mut command = parse(statements(b"load file").unwrap().next().unwrap().unwrap()).unwrap().command;
+    let mut command =
+        parse(statements(b"load file").unwrap().next().unwrap().unwrap()).unwrap().command;
     let Command::Bulk(BulkCommand::Load { path, .. }) = &mut command else { panic!("not a load") };
     *path = file.path().into();
 
@@ -35,7 +36,13 @@ fn load(lines: &str, full_at: u64) -> (Cluster, Duration, Result<LoadReport, Com
         }
     });
     let took = cluster.now().since(began);
-    (cluster, took, result.map(|response| if let Response::Loaded(loaded) = response { loaded } else { panic!() }))
+    (
+        cluster,
+        took,
+        result.map(
+            |response| if let Response::Loaded(loaded) = response { loaded } else { panic!() },
+        ),
+    )
 }
 
 fn lines(count: u64) -> String {
@@ -56,7 +63,10 @@ fn failure_names_the_last_line_sent() {
     let (cluster, _, result) = load(&lines(3_000), 500);
     let error = result.unwrap_err();
     let CommandError::Load { line, last_sent, .. } = error else { panic!("{error}") };
-    assert!(error.to_string().contains(&format!("up to line {last_sent} may be written too")), "{error}");
+    assert!(
+        error.to_string().contains(&format!("up to line {last_sent} may be written too")),
+        "{error}"
+    );
 
     let keys = cluster.inspect().keys(None).unwrap();
     let is_stored = |line: u64| keys.contains(&line.to_string().into_bytes());
@@ -64,15 +74,22 @@ fn failure_names_the_last_line_sent() {
     assert_eq!(cluster.inspect().stats().operations.in_flight, 0);
 }
 
-/// One coordinator keeps the puts of a key in order anyway, so the test looks at the virtual time that they take.
+/// One coordinator keeps the puts of a key in order anyway, so the test looks at the virtual time
+/// that they take.
 #[test]
 fn lines_of_one_key_do_not_overlap() {
     let rest: String = (1..=200).map(|number| format!("hot\t{number}\n")).collect();
     let (mut cluster, took, result) = load(&(rest + "no tab\n"), u64::MAX);
     let error = result.unwrap_err().to_string();
-    assert!(error.contains("line 201 has no tab") && error.contains("first 200 lines are acknowledged"), "{error}");
+    assert!(
+        error.contains("line 201 has no tab") && error.contains("first 200 lines are acknowledged"),
+        "{error}"
+    );
     assert!(took > Duration::from_millis(100));
-    assert_eq!(cluster.get(b"hot", &RequestOptions::default()).unwrap().value.as_deref(), Some(&b"200"[..]));
+    assert_eq!(
+        cluster.get(b"hot", &RequestOptions::default()).unwrap().value.as_deref(),
+        Some(&b"200"[..])
+    );
 }
 
 #[test]
@@ -80,5 +97,8 @@ fn puts_of_a_fill_overlap() {
     let mut cluster = cluster_on(3, small(1), Backing::Memory);
     let command = parse(statements(b"fill 100").unwrap().next().unwrap().unwrap()).unwrap().command;
     let filled = execute(&mut cluster, command, &mut |_| {}).unwrap();
-    assert!(matches!(filled, Response::Filled { took, .. } if took < Duration::from_millis(10)), "{filled:?}");
+    assert!(
+        matches!(filled, Response::Filled { took, .. } if took < Duration::from_millis(10)),
+        "{filled:?}"
+    );
 }

@@ -10,7 +10,8 @@ use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 use super::workload::{TestClients, assert_sound};
 use super::{assert_filled, at, cluster_of, cluster_with, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
+const PLAIN: RequestOptions =
+    RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[test]
 fn quorum_tolerates_only_one_failure() {
@@ -25,11 +26,18 @@ fn quorum_tolerates_only_one_failure() {
         Error::WriteTimeout { needed, acks, mut missing, .. } => {
             missing.sort_by(|one, other| one.0.cmp(&other.0));
             assert_eq!((needed, acks), (2, vec!["node2".to_owned()]));
-            assert_eq!(missing, [("node1".to_owned(), Absence::Down), ("node3".to_owned(), Absence::Down)]);
+            assert_eq!(
+                missing,
+                [("node1".to_owned(), Absence::Down), ("node3".to_owned(), Absence::Down)]
+            );
         }
         error => panic!("{error}"),
     }
-    assert_eq!(cluster.now().since(started), Duration::SECOND, "the deadline is the default timeout");
+    assert_eq!(
+        cluster.now().since(started),
+        Duration::SECOND,
+        "the deadline is the default timeout"
+    );
     assert!(matches!(cluster.get(b"new", &PLAIN), Err(Error::ReadTimeout { needed: 2, .. })));
     assert_eq!(cluster.get(b"new", &at(Level::One)).unwrap().value, Some((*b"2").into()));
     cluster.kill("node2").unwrap();
@@ -59,12 +67,20 @@ fn restarted_node_recovers_and_catches_up() {
     cluster.advance(Duration::SECOND);
     let report = cluster.restart("node2").unwrap();
     assert!(report.records >= 10 && report.notes.is_empty(), "{report:?}");
-    let via = RequestOptions { via: Some("node2".to_owned()), level: Some(Level::Quorum), ..RequestOptions::default() };
+    let via = RequestOptions {
+        via: Some("node2".to_owned()),
+        level: Some(Level::Quorum),
+        ..RequestOptions::default()
+    };
     assert_eq!(cluster.get(b"key1", &via).unwrap().value, Some((*b"newer").into()));
     cluster.advance(Duration::from_secs(3));
     cluster.kill("node1").unwrap();
     cluster.kill("node3").unwrap();
-    assert_eq!(cluster.get(b"key1", &at(Level::One)).unwrap().value, Some((*b"newer").into()), "it was repaired");
+    assert_eq!(
+        cluster.get(b"key1", &at(Level::One)).unwrap().value,
+        Some((*b"newer").into()),
+        "it was repaired"
+    );
 }
 
 #[test]
@@ -103,8 +119,13 @@ fn kill_drops_uncommitted_write() {
 fn requests_to_dead_coordinator_time_out() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 1);
-    let via = RequestOptions { via: Some("node1".to_owned()), level: Some(Level::All), ..RequestOptions::default() };
-    let (put, get) = (cluster.start_put(b"k", b"v", &via).unwrap(), cluster.start_get(b"key0", &via).unwrap());
+    let via = RequestOptions {
+        via: Some("node1".to_owned()),
+        level: Some(Level::All),
+        ..RequestOptions::default()
+    };
+    let (put, get) =
+        (cluster.start_put(b"k", b"v", &via).unwrap(), cluster.start_get(b"key0", &via).unwrap());
     let delete = cluster.start_delete(b"key0", &via).unwrap();
     cluster.step();
     cluster.kill("node1").unwrap();
@@ -209,7 +230,9 @@ fn only_node1_has_the_keys() -> Cluster {
     cluster.kill("node2").unwrap();
     cluster.kill("node3").unwrap();
     for key in 0..20 {
-        cluster.put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &at(Level::One)).unwrap();
+        cluster
+            .put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &at(Level::One))
+            .unwrap();
     }
     cluster.advance(Duration::SECOND);
     cluster.kill("node1").unwrap();
@@ -241,8 +264,8 @@ fn node_keeps_data_until_receivers_return() {
     }
 }
 
-/// node1 has the only copy of keys that it could not hand off yet. A rejected change that would return the range to
-/// node1 must not drop them. node1 hands them off when the receivers are back.
+/// node1 has the only copy of keys that it could not hand off yet. A rejected change that would
+/// return the range to node1 must not drop them. node1 hands them off when the receivers are back.
 #[test]
 fn rejected_removal_keeps_pending_handoff_data() {
     let mut cluster = only_node1_has_the_keys();
@@ -314,7 +337,9 @@ fn removal_aborts_if_leaver_dies() {
     // Acknowledged, at ONE: node1 alone has them.
     let mut keys = 0;
     for key in 0..60 {
-        keys += u64::from(cluster.put(format!("key{key}").as_bytes(), b"value", &at(Level::One)).is_ok());
+        keys += u64::from(
+            cluster.put(format!("key{key}").as_bytes(), b"value", &at(Level::One)).is_ok(),
+        );
     }
     assert!(keys > 0);
     cluster.advance(Duration::SECOND);
@@ -340,7 +365,10 @@ fn join_aborts_without_replica_quorum() {
     cluster.kill("node6").unwrap();
     // Four of the five voters go on; some ranges have lost two of their three replicas.
     let error = cluster.add_node("node7", 1.0).unwrap_err();
-    assert!(matches!(&error, Error::ChangeAborted { label } if label == "node5" || label == "node6"), "{error}");
+    assert!(
+        matches!(&error, Error::ChangeAborted { label } if label == "node5" || label == "node6"),
+        "{error}"
+    );
     assert_eq!(cluster.inspect().nodes().len(), 6);
     cluster.restart("node5").unwrap();
     assert_filled(&mut cluster, 20);
@@ -375,7 +403,8 @@ fn kills_during_ring_change_lose_nothing() {
         if let Err(error) = cluster.restart(&victim) {
             assert_eq!(error.code(), "KV-E133", "seed {seed}: {error}");
         }
-        let has_ended = clients.run(&mut cluster, 1_000_000, |cluster| cluster.inspect().ring_change().is_none());
+        let has_ended = clients
+            .run(&mut cluster, 1_000_000, |cluster| cluster.inspect().ring_change().is_none());
         assert!(has_ended, "seed {seed}");
         clients.finish(&mut cluster);
         clients.judge();
@@ -384,8 +413,8 @@ fn kills_during_ring_change_lose_nothing() {
     }
 }
 
-/// From `ReadBoth` on, a change cannot be aborted. A restart during a blocked change returns at once, and names the
-/// nodes that the change needs.
+/// From `ReadBoth` on, a change cannot be aborted. A restart during a blocked change returns at
+/// once, and names the nodes that the change needs.
 #[test]
 fn restart_reports_blocking_ring_change() {
     for stage in [Some(Stage::ReadBoth), Some(Stage::Retiring)] {
@@ -401,20 +430,34 @@ fn restart_reports_blocking_ring_change() {
         cluster.advance(Duration::from_secs(5));
         let before = cluster.now();
         let error = cluster.add_node("node5", 1.0).unwrap_err();
-        assert!(error.to_string().contains("(node1: down, node2: down, node3: down)"), "{stage:?}: {error}");
+        assert!(
+            error.to_string().contains("(node1: down, node2: down, node3: down)"),
+            "{stage:?}: {error}"
+        );
         let percent = cluster.inspect().ring_change().unwrap().1;
         let waits = format!(
-            "node3 is serving; its recovery waits for a ring change ({percent} %) that needs node1 and node2: restart \
-             node1; restart node2, or if they are permanently lost: removenode node1 node2 --force"
+            "node3 is serving; its recovery waits for a ring change ({percent} %) that needs node1 \
+             and node2: restart node1; restart node2, or if they are permanently lost: removenode \
+             node1 node2 --force"
         );
         assert_eq!(cluster.restart("node3").unwrap().notes, [waits], "{stage:?}");
-        assert!(cluster.now().since(before) < Duration::SECOND, "{stage:?}: nobody can help meanwhile");
+        assert!(
+            cluster.now().since(before) < Duration::SECOND,
+            "{stage:?}: nobody can help meanwhile"
+        );
         let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..PLAIN };
-        assert_eq!(cluster.get(b"key1", &via("node3")).unwrap_err().code(), "KV-E202", "it has yet to miss the others");
+        assert_eq!(
+            cluster.get(b"key1", &via("node3")).unwrap_err().code(),
+            "KV-E202",
+            "it has yet to miss the others"
+        );
         // Once a majority is back all goes on, and everybody serves.
         assert_eq!(cluster.restart("node1").unwrap().notes, Vec::<String>::new(), "{stage:?}");
         assert_eq!(cluster.inspect().ring_change(), None);
-        assert!(cluster.get(b"key1", &via("node3")).is_ok() && cluster.get(b"key1", &via("node1")).is_ok());
+        assert!(
+            cluster.get(b"key1", &via("node3")).is_ok()
+                && cluster.get(b"key1", &via("node1")).is_ok()
+        );
         cluster.restart("node2").unwrap();
         assert_eq!(cluster.inspect().nodes().len(), 3);
         assert_filled(&mut cluster, 40);
@@ -425,7 +468,8 @@ fn restart_reports_blocking_ring_change() {
 #[test]
 fn report_type_matches_request() {
     let mut cluster = cluster_of(1, small(1));
-    let (put, get) = (cluster.start_put(b"k", b"v", &PLAIN).unwrap(), cluster.start_get(b"k", &PLAIN).unwrap());
+    let (put, get) =
+        (cluster.start_put(b"k", b"v", &PLAIN).unwrap(), cluster.start_get(b"k", &PLAIN).unwrap());
     cluster.advance(Duration::from_secs(3));
     assert!(matches!(cluster.take_answer(put), Some(Ok(OpReport::Written(_)))));
     assert!(matches!(cluster.take_answer(get), Some(Ok(OpReport::Read(_)))));
@@ -448,7 +492,8 @@ fn phi_threshold_scales_detection_time() {
     };
     let (usual, strict) = (suspected(8.0), suspected(16.0));
     assert!(
-        strict.as_micros() > usual.as_micros() * 3 / 2 && strict.as_micros() < usual.as_micros() * 5 / 2,
+        strict.as_micros() > usual.as_micros() * 3 / 2
+            && strict.as_micros() < usual.as_micros() * 5 / 2,
         "{usual:?}, {strict:?}"
     );
 }
@@ -486,8 +531,12 @@ fn stored_at_node2_alone() -> (Cluster, Vec<u8>) {
     let is_its = |key: &Vec<u8>| cluster.locate(key).unwrap().replicas[0] == "node2";
     let key = (0..).map(|n| format!("key{n}").into_bytes()).find(is_its).unwrap();
     cut_off(&mut cluster);
-    let alone =
-        RequestOptions { level: Some(Level::One), via: Some("node2".into()), ttl: None, cache: CacheMode::Fill };
+    let alone = RequestOptions {
+        level: Some(Level::One),
+        via: Some("node2".into()),
+        ttl: None,
+        cache: CacheMode::Fill,
+    };
     cluster.put(&key, b"here", &alone).unwrap();
     (cluster, key)
 }

@@ -1,4 +1,5 @@
-//! `log`, `cache`, and what `explain` says of both, compared with what crashes, merges and reads then do.
+//! `log`, `cache`, and what `explain` says of both, compared with what crashes, merges and reads
+//! then do.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,9 @@ fn open(nodes: usize, config: ClusterConfig) -> Cluster {
 
 /// Runs commands, and returns the response of the last.
 fn run(cluster: &mut Cluster, line: &str) -> Response {
-    let commands = statements(line.as_bytes()).unwrap().map(|statement| parse(statement.unwrap()).unwrap().command);
+    let commands = statements(line.as_bytes())
+        .unwrap()
+        .map(|statement| parse(statement.unwrap()).unwrap().command);
     commands.map(|command| execute(cluster, command, &mut |_| {}).unwrap()).last().unwrap()
 }
 
@@ -52,24 +55,41 @@ fn power_loss_takes_only_unsynced_records() {
     for seed in 0..30 {
         let mut cluster = among_writes(seed);
         let before = whole_log(&cluster);
-        let unsynced_bytes = FaultInjection::cut_power(&mut cluster, "node1").unwrap().unsynced_bytes;
-        assert_eq!(unsynced_bytes == 0, before.progress.synced == before.progress.written, "seed {seed}");
+        let unsynced_bytes =
+            FaultInjection::cut_power(&mut cluster, "node1").unwrap().unsynced_bytes;
+        assert_eq!(
+            unsynced_bytes == 0,
+            before.progress.synced == before.progress.written,
+            "seed {seed}"
+        );
 
         let after = whole_log(&cluster);
         let loss = after.loss.clone().unwrap();
         assert!(
-            after.state == kvsim_sim::api::NodeState::Down && after.progress.synced == after.progress.appended,
+            after.state == kvsim_sim::api::NodeState::Down
+                && after.progress.synced == after.progress.appended,
             "seed {seed}"
         );
-        assert!(loss.after >= before.progress.synced && loss.count == loss.records.len() as u64, "seed {seed}");
-        assert_eq!([records(&after), loss.records.clone()].concat(), records(&before), "seed {seed}");
+        assert!(
+            loss.after >= before.progress.synced && loss.count == loss.records.len() as u64,
+            "seed {seed}"
+        );
+        assert_eq!(
+            [records(&after), loss.records.clone()].concat(),
+            records(&before),
+            "seed {seed}"
+        );
         took_all += u32::from(unsynced_bytes > 0 && loss.after == before.progress.synced);
         took_some += u32::from(loss.count > 0 && loss.after > before.progress.synced);
 
         assert_eq!(cluster.restart("node1").unwrap().records, after.records, "seed {seed}");
         let restarted = whole_log(&cluster);
         assert_eq!(restarted.loss, Some(loss), "seed {seed}");
-        assert_eq!(restarted.torn.map_or(0, |torn| torn.bytes), after.size.invalid_bytes, "seed {seed}");
+        assert_eq!(
+            restarted.torn.map_or(0, |torn| torn.bytes),
+            after.size.invalid_bytes,
+            "seed {seed}"
+        );
     }
     assert!(took_all > 0 && took_some > 0, "{took_all} and {took_some}");
 }
@@ -82,7 +102,11 @@ fn kill_takes_only_unwritten_records() {
         let before = whole_log(&cluster).progress;
         cluster.kill("node1").unwrap();
         let after = whole_log(&cluster);
-        assert_eq!((after.progress.appended, after.progress.synced), (before.written, before.synced), "seed {seed}");
+        assert_eq!(
+            (after.progress.appended, after.progress.synced),
+            (before.written, before.synced),
+            "seed {seed}"
+        );
         let lost = after.loss.iter().flat_map(|loss| &loss.records).map(LogRecord::sequence);
         assert!(lost.eq(before.written + 1..=before.appended), "seed {seed}");
         unwritten += before.appended - before.written;
@@ -93,7 +117,8 @@ fn kill_takes_only_unwritten_records() {
 
 #[test]
 fn merges_free_only_obsolete_records() {
-    let mut cluster = open_segmented(1_024, ClusterConfig { nodes: 1, ..small(1) }, Backing::Memory).0;
+    let mut cluster =
+        open_segmented(1_024, ClusterConfig { nodes: 1, ..small(1) }, Backing::Memory).0;
     let mut rng = Rng::from_seed(1);
     let mut freed = BTreeSet::new();
     for step in 0..150 {
@@ -105,23 +130,36 @@ fn merges_free_only_obsolete_records() {
         };
         run(&mut cluster, &command);
         let before = whole_log(&cluster);
-        assert_eq!(before.obsolete, before.tail.iter().filter(|(_, is_obsolete)| *is_obsolete).count() as u64);
+        assert_eq!(
+            before.obsolete,
+            before.tail.iter().filter(|(_, is_obsolete)| *is_obsolete).count() as u64
+        );
         for (index, (record, is_obsolete)) in before.tail.iter().enumerate() {
             let LogRecord::Write(_, "put", _, key, _) = record else { continue };
-            let has_key = |(later, _): &(LogRecord, bool)| matches!(later, LogRecord::Write(.., it, _) if it == key);
+            let has_key = |(later, _): &(LogRecord, bool)| {
+                matches!(
+                    later,
+                    LogRecord::Write(.., it, _) if it == key
+                )
+            };
             assert_eq!(*is_obsolete, before.tail[index + 1..].iter().any(has_key), "{record:?}");
         }
 
         cluster.advance(Duration::from_millis(60));
         let after = records(&whole_log(&cluster));
-        for (record, is_obsolete) in before.tail.iter().filter(|(record, _)| !after.contains(record)) {
+        for (record, is_obsolete) in
+            before.tail.iter().filter(|(record, _)| !after.contains(record))
+        {
             let (LogRecord::Write(_, kind, ..) | LogRecord::Control(_, kind, _)) = record;
             // Time and merges append clock records, which replace the last one.
             assert!(*is_obsolete || *kind == "clock", "{record:?}");
             freed.insert(*kind);
         }
     }
-    assert!(["put", "delete", "floor", "promise"].iter().all(|kind| freed.contains(kind)), "{freed:?}");
+    assert!(
+        ["put", "delete", "floor", "promise"].iter().all(|kind| freed.contains(kind)),
+        "{freed:?}"
+    );
 }
 
 #[test]
@@ -147,7 +185,9 @@ fn cache_and_explain_match_naive_lru() {
                 stored.insert(name);
             }
             _ => {
-                let Response::Explained { explanation, .. } = run(&mut cluster, &format!("explain get {name}")) else {
+                let Response::Explained { explanation, .. } =
+                    run(&mut cluster, &format!("explain get {name}"))
+                else {
                     panic!("no explanation")
                 };
                 let result = match (was_cached, stored.contains(&name)) {
@@ -166,7 +206,10 @@ fn cache_and_explain_match_naive_lru() {
 
         let report = cluster.inspect().cache_report("node1", 3).unwrap();
         assert!(report.newest.iter().map(|it| &it.key).eq(&cached), "step {step}");
-        assert_eq!((report.oldest.map(|it| it.key).as_ref(), report.stats.evictions), (cached.last(), evictions));
+        assert_eq!(
+            (report.oldest.map(|it| it.key).as_ref(), report.stats.evictions),
+            (cached.last(), evictions)
+        );
     }
     assert!(evictions > 20, "{evictions}");
 }
@@ -177,7 +220,8 @@ fn only_client_reads_change_the_cache() {
     run(&mut cluster, "mput a 1 b 2 c 3 d 4 e 5 f 6; mget a b");
     let before = cluster.inspect().cache_report("node1", 2).unwrap();
     let writes = ["del c", "put a 1", "incr d", "begin; incr e; put f 1; commit"];
-    for commands in writes.into_iter().chain(["dump -", "keys", "repair", "check", "addnode node2"]) {
+    for commands in writes.into_iter().chain(["dump -", "keys", "repair", "check", "addnode node2"])
+    {
         run(&mut cluster, commands);
         assert_eq!(cluster.inspect().cache_report("node1", 2).unwrap(), before, "{commands}");
     }
@@ -187,7 +231,9 @@ fn only_client_reads_change_the_cache() {
 fn cache_marks_expired_values() {
     let mut cluster = open(1, small(1));
     run(&mut cluster, "put token secret --ttl 1s; get token");
-    for (commands, row) in [("cache node1", "token = secret"), ("advance 1s; cache node1", "token (expired)")] {
+    for (commands, row) in
+        [("cache node1", "token = secret"), ("advance 1s; cache node1", "token (expired)")]
+    {
         let style = TextStyle { terminal: true, color: false, width: 80 };
         let text = String::from_utf8(render_text(&run(&mut cluster, commands), style)).unwrap();
         assert!(text.contains(row), "{text}");
@@ -201,7 +247,10 @@ fn resize_evicts_only_the_excess() {
     for (capacity, kept) in [(4_000, "cba"), (2, "cb"), (5_000, "cb"), (0, "")] {
         run(&mut cluster, &format!("config cache-entries {capacity}"));
         let values = cluster.inspect().cache_report("node1", 3).unwrap().newest;
-        assert!(values.iter().flat_map(|it| it.key.bytes()).eq(kept.as_bytes()), "{capacity}: {values:?}");
+        assert!(
+            values.iter().flat_map(|it| it.key.bytes()).eq(kept.as_bytes()),
+            "{capacity}: {values:?}"
+        );
     }
 }
 
@@ -211,7 +260,8 @@ fn explain_tells_why_a_value_is_not_cached() {
         [(0, "put a 1", CacheResult::Disabled), (3, "incr a", CacheResult::Uncacheable)]
     {
         let mut cluster = open(1, ClusterConfig { cache_entries, ..small(1) });
-        let Response::Explained { explanation, .. } = run(&mut cluster, &format!("{write}; get a; explain get a"))
+        let Response::Explained { explanation, .. } =
+            run(&mut cluster, &format!("{write}; get a; explain get a"))
         else {
             panic!("no explanation")
         };
@@ -224,13 +274,20 @@ fn explain_tells_why_a_value_is_not_cached() {
 fn explained_appends_are_in_the_logs() {
     for sync in [SyncPolicy::Always, SyncPolicy::Never] {
         let mut cluster = open(3, ClusterConfig { sync, ..small(1) });
-        let commands = "advance 50ms; clients 4; advance 5ms; explain put apple red --consistency all";
-        let Response::Explained { explanation, .. } = run(&mut cluster, commands) else { panic!("no explanation") };
+        let commands =
+            "advance 50ms; clients 4; advance 5ms; explain put apple red --consistency all";
+        let Response::Explained { explanation, .. } = run(&mut cluster, commands) else {
+            panic!("no explanation")
+        };
         assert_eq!(explanation.storage.appends.len(), 3);
         for append in &explanation.storage.appends {
-            let log = records(&cluster.inspect().log_report(&append.node, usize::MAX, true).unwrap());
+            let log =
+                records(&cluster.inspect().log_report(&append.node, usize::MAX, true).unwrap());
             let record = log.iter().find(|record| record.sequence() == append.sequence).unwrap();
-            assert!(matches!(record, LogRecord::Write(_, "put", value, key, _) if key == "apple" && value == "red"));
+            assert!(matches!(
+                record,
+                LogRecord::Write(_, "put", value, key, _) if key == "apple" && value == "red"
+            ));
             assert!(append.written > Some(append.appended), "{append:?}");
             assert_eq!(append.synced, append.written.filter(|_| sync == SyncPolicy::Always));
         }
@@ -246,7 +303,8 @@ fn looking_inside_changes_nothing() {
             run(&mut cluster, &format!("step 7; {looks}"));
         }
         cluster.power_loss("node2").unwrap();
-        let logs = ["node1", "node2"].map(|node| cluster.inspect().log_report(node, 100, true).unwrap());
+        let logs =
+            ["node1", "node2"].map(|node| cluster.inspect().log_report(node, 100, true).unwrap());
         (cluster.inspect().event_hash(), logs, cluster.inspect().cache_report("node1", 3).unwrap())
     };
     assert_eq!(play("log node1; log node2; cache node1"), play(""));
@@ -260,7 +318,11 @@ fn long_keys_fit_the_window() {
         cluster.put(&key, &key, &RequestOptions::default()).unwrap();
     }
     cluster.get(&key, &RequestOptions::default()).unwrap();
-    for commands in ["cache node1", "log node1", "kill node1 --power-loss; restart node1; advance 1s; log node1"] {
+    for commands in [
+        "cache node1",
+        "log node1",
+        "kill node1 --power-loss; restart node1; advance 1s; log node1",
+    ] {
         let response = run(&mut cluster, commands);
         for width in [40, 80] {
             let style = TextStyle { terminal: true, color: false, width };

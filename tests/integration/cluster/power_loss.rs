@@ -14,7 +14,8 @@ use kvsim_sim::cluster::{Backing, ClusterConfig, ReplayPoint};
 use super::workload::{TestClients, assert_sound};
 use super::{add_nodes, assert_filled, at, cluster_of, cluster_on, fill, open_segmented, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
+const PLAIN: RequestOptions =
+    RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 const NODES: [&str; 3] = ["node1", "node2", "node3"];
 const SEEDS: u64 = 40;
 
@@ -31,7 +32,8 @@ fn is_gone_note(note: &str) -> bool {
     note.contains("lost power before it synced")
 }
 
-/// node5 cannot be restored without the dead node2. The removal of node2 must not wait for node5 in turn.
+/// node5 cannot be restored without the dead node2. The removal of node2 must not wait for node5 in
+/// turn.
 #[test]
 fn removing_wiped_peer_unblocks_recovery() {
     let mut cluster = cluster_of(5, small(3));
@@ -61,7 +63,10 @@ fn corrupt_log_is_refused_or_truncated() {
         fill(&mut cluster, 60);
         cluster.advance(Duration::SECOND);
         cluster.rig().damage_disk("node3", DiskCorruption::Rot).unwrap();
-        assert_eq!(cluster.rig().damage_disk("node3", DiskCorruption::Rot).unwrap_err().code(), "KV-E136");
+        assert_eq!(
+            cluster.rig().damage_disk("node3", DiskCorruption::Rot).unwrap_err().code(),
+            "KV-E136"
+        );
         let outcome = cluster.restart("node3").map_or_else(|error| error.code().name(), |_| "ok");
         *codes.entry(outcome).or_default() += 1;
         if outcome != "ok" {
@@ -71,7 +76,8 @@ fn corrupt_log_is_refused_or_truncated() {
         assert_filled(&mut cluster, 60);
         assert_sound(&mut cluster);
     }
-    let refused: u64 = codes.iter().filter(|(code, _)| **code != "ok").map(|(_, count)| count).sum();
+    let refused: u64 =
+        codes.iter().filter(|(code, _)| **code != "ok").map(|(_, count)| count).sum();
     assert!(refused > 5 && codes["ok"] > SEEDS / 2 && codes.contains_key("KV-E101"), "{codes:?}");
 }
 
@@ -96,8 +102,13 @@ fn single_power_loss_loses_no_write() {
                 clients.run_answers(&mut cluster, 1 + random.below(40));
             }
             let report = cluster.restart(&victim).unwrap();
-            torn += report.notes.iter().filter(|note| note.contains("dropped an incomplete")).count() as u64;
-            assert!(report.notes.iter().any(|note| note.ends_with("restored from the other replicas")), "{report:?}");
+            torn +=
+                report.notes.iter().filter(|note| note.contains("dropped an incomplete")).count()
+                    as u64;
+            assert!(
+                report.notes.iter().any(|note| note.ends_with("restored from the other replicas")),
+                "{report:?}"
+            );
             assert_eq!(state(&cluster, &victim), NodeState::Up);
             let gone = cluster.check().notes.into_iter().find(|note| is_gone_note(note));
             assert_eq!(gone, None, "seed {seed}: fewer than a quorum lost it");
@@ -122,7 +133,8 @@ struct Written {
 impl Written {
     fn put(&mut self, cluster: &mut Cluster, key: String) {
         self.next += 1;
-        let id = cluster.start_put(key.as_bytes(), self.next.to_string().as_bytes(), &PLAIN).unwrap();
+        let id =
+            cluster.start_put(key.as_bytes(), self.next.to_string().as_bytes(), &PLAIN).unwrap();
         self.open.push((id, key, self.next));
     }
 
@@ -155,20 +167,28 @@ fn total_power_loss_reports_exact_losses() {
         NODES.iter().for_each(|node| cluster.power_loss(node).unwrap());
         for waiting in ["node1", "node2"] {
             let report = cluster.restart(waiting).unwrap();
-            assert!(report.notes.iter().any(|note| note.contains("accepts only writes until")), "{report:?}");
+            assert!(
+                report.notes.iter().any(|note| note.contains("accepts only writes until")),
+                "{report:?}"
+            );
             assert_eq!(state(&cluster, waiting), NodeState::Recovering);
         }
         let error = cluster.get(b"key1", &PLAIN).unwrap_err();
         assert!(error.to_string().contains("recovering"), "{error}");
         let report = cluster.restart("node3").unwrap();
-        assert!(report.notes.iter().any(|note| note.contains("too few other replicas are intact")), "{report:?}");
+        assert!(
+            report.notes.iter().any(|note| note.contains("too few other replicas are intact")),
+            "{report:?}"
+        );
         assert!(NODES.iter().all(|node| state(&cluster, node) == NodeState::Up));
         cluster.advance(Duration::from_secs(3));
         written.collect(&mut cluster);
         let mut missing = 0;
         for (key, value) in &written.acknowledged {
             match cluster.get(key.as_bytes(), &PLAIN).unwrap().value {
-                Some(read) => assert_eq!(*read, *value.to_string().as_bytes(), "seed {seed}, {key}"),
+                Some(read) => {
+                    assert_eq!(*read, *value.to_string().as_bytes(), "seed {seed}, {key}")
+                }
                 None => missing += 1,
             }
         }
@@ -201,7 +221,10 @@ fn recovering_node_serves_no_reads() {
     }
     assert_eq!(cluster.get(b"key1", &at(Level::One)).unwrap().acks, ["node2".into()]);
     let report = cluster.restart("node3").unwrap();
-    assert_eq!(report.notes, ["node1 may have lost data, so it was restored from the other replicas"]);
+    assert_eq!(
+        report.notes,
+        ["node1 may have lost data, so it was restored from the other replicas"]
+    );
     assert_eq!(cluster.get(b"key1", &at(Level::All)).unwrap().value, Some((*b"newer").into()));
     assert_sound(&mut cluster);
 }
@@ -229,7 +252,8 @@ fn sync_policy_bounds_power_loss() {
         let mut cluster = cluster_of(3, ClusterConfig { sync, ..small(3) });
         fill(&mut cluster, 10);
         cluster.advance(after);
-        let unsynced: Vec<u64> = NODES.iter().map(|node| cluster.cut_power(node).unwrap().unsynced_bytes).collect();
+        let unsynced: Vec<u64> =
+            NODES.iter().map(|node| cluster.cut_power(node).unwrap().unsynced_bytes).collect();
         NODES.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
         assert_sound(&mut cluster);
         (unsynced.iter().sum::<u64>(), 10 - cluster.inspect().count())
@@ -244,7 +268,8 @@ fn sync_policy_bounds_power_loss() {
     assert!(unsynced > 0 && gone > 0, "{unsynced} {gone}");
 }
 
-/// A sync by the host does not count as a sync by the node. The next session still knows that the node lost data.
+/// A sync by the host does not count as a sync by the node. The next session still knows that the
+/// node lost data.
 #[test]
 fn lost_data_is_restored_after_reopen() {
     let directory = tempfile::tempdir().unwrap();
@@ -280,12 +305,16 @@ fn lost_data_is_restored_after_crash() {
     let image = disk.after_kill();
     drop(cluster);
     let (mut cluster, opened) = Cluster::open(small(5), backing(&image)).unwrap();
-    assert!(opened.notes.iter().any(|note| note.starts_with("node1 may have lost data")), "{opened:?}");
+    assert!(
+        opened.notes.iter().any(|note| note.starts_with("node1 may have lost data")),
+        "{opened:?}"
+    );
     super::assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);
 }
 
-/// Only node1 has all keys after the power loss, so a node2 that counted as intact would answer that they are missing.
+/// Only node1 has all keys after the power loss, so a node2 that counted as intact would answer
+/// that they are missing.
 #[test]
 fn power_loss_is_not_forgotten_with_its_note() {
     let backing = |disk: &MemoryDisk| Backing::Disk(std::sync::Arc::new(disk.clone()));
@@ -296,7 +325,9 @@ fn power_loss_is_not_forgotten_with_its_note() {
     let (_, opened) = Cluster::open(config.clone(), backing(&disk.after_kill())).unwrap();
     assert_eq!(opened.notes, [""; 0], "a killed process has lost nothing");
     for key in 0..20 {
-        cluster.put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &PLAIN).unwrap();
+        cluster
+            .put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &PLAIN)
+            .unwrap();
     }
     cluster.power_loss("node2").unwrap();
     cluster.close().unwrap();
@@ -336,8 +367,10 @@ fn reported_loss_stays_legal_after_growth() {
     for (nodes, copies, joiners) in [(1, 3, 1), (2, 5, 3)] {
         let mut gone = 0;
         for seed in 0..10 {
-            let mut cluster =
-                cluster_of(nodes, ClusterConfig { sync: SyncPolicy::Never, replicas: copies, ..small(seed) });
+            let mut cluster = cluster_of(
+                nodes,
+                ClusterConfig { sync: SyncPolicy::Never, replicas: copies, ..small(seed) },
+            );
             cluster.advance(Duration::from_secs(5));
             cluster.put(b"apple", b"1", &PLAIN).unwrap();
             let names: Vec<String> = (1..=nodes).map(|number| format!("node{number}")).collect();
@@ -386,7 +419,10 @@ fn power_loss_during_join_loses_nothing() {
             assert!(report.is_ok(), "seed {seed}, {victim}: {report:?}");
         }
         clients.run_answers(&mut cluster, 100);
-        assert!(clients.run(&mut cluster, 1_000_000, |cluster| cluster.inspect().ring_change().is_none()));
+        assert!(
+            clients
+                .run(&mut cluster, 1_000_000, |cluster| cluster.inspect().ring_change().is_none())
+        );
         clients.finish(&mut cluster);
         cluster.advance(Duration::SECOND);
         clients.judge();
@@ -395,8 +431,8 @@ fn power_loss_during_join_loses_nothing() {
     }
 }
 
-/// The second power loss drops pages that were already restored, while the leader continues with later pages. The node
-/// must still get every key.
+/// The second power loss drops pages that were already restored, while the leader continues with
+/// later pages. The node must still get every key.
 #[test]
 #[ignore = "slow"]
 fn restore_survives_second_power_loss() {
@@ -413,7 +449,8 @@ fn restore_survives_second_power_loss() {
         }
         cluster.power_loss("node2").unwrap();
         cluster.restart("node2").unwrap();
-        while state(&cluster, "node2") == NodeState::Recovering && cluster.now() < Time(20_000_000) {
+        while state(&cluster, "node2") == NodeState::Recovering && cluster.now() < Time(20_000_000)
+        {
             cluster.step();
         }
         assert_eq!(

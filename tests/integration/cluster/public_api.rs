@@ -9,7 +9,10 @@ use kvsim::{Cluster, KeyValueStore, Level, Ring, SyncPolicy};
 fn assert_same_placement(ring: &Ring, cluster: &Cluster, store: &KeyValueStore) {
     assert_eq!(Vec::from_iter(ring.nodes()), cluster.members());
     for key in (0..200).map(|number| format!("key{number}")) {
-        assert_eq!(Vec::from_iter(ring.replicas(&key)), cluster.locate(key.as_bytes()).unwrap().replicas);
+        assert_eq!(
+            Vec::from_iter(ring.replicas(&key)),
+            cluster.locate(key.as_bytes()).unwrap().replicas
+        );
         assert_eq!(Vec::from_iter(ring.replicas(&key)), store.servers_for_key(&key).unwrap());
     }
 }
@@ -44,10 +47,18 @@ fn ring_cluster_and_store_agree_after_changes() {
 #[test]
 fn builder_refuses_settings_out_of_range() {
     let usual = Cluster::builder;
-    for builder in
-        [usual().nodes(1_025), usual().replicas(0), usual().replicas(8), usual().vnodes(0), usual().vnodes(4_097)]
-    {
-        assert_eq!(builder.clone().build().err().map(|error| error.code()), Some(ErrorCode::Usage), "{builder:?}");
+    for builder in [
+        usual().nodes(1_025),
+        usual().replicas(0),
+        usual().replicas(8),
+        usual().vnodes(0),
+        usual().vnodes(4_097),
+    ] {
+        assert_eq!(
+            builder.clone().build().err().map(|error| error.code()),
+            Some(ErrorCode::Usage),
+            "{builder:?}"
+        );
     }
 }
 
@@ -69,7 +80,8 @@ fn cluster_uses_standard_durations() {
     let usual = RequestOptions::default();
     let expiring = |ttl| RequestOptions { ttl: Some(ttl), ..RequestOptions::default() };
     let start = cluster.now();
-    let took: Duration = cluster.put(b"brief", b"1", &expiring(Duration::from_secs(1))).unwrap().took;
+    let took: Duration =
+        cluster.put(b"brief", b"1", &expiring(Duration::from_secs(1))).unwrap().took;
     assert_eq!(took, cluster.now().duration_since(start));
 
     // Without saturation, this many microseconds would wrap around to zero.

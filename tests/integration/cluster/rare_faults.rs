@@ -14,7 +14,12 @@ use super::{add_nodes, at, cluster_of, open_segmented, small};
 
 /// Returns three nodes that sync every write and cache no value. All have the key `a`.
 fn three_nodes() -> Cluster {
-    let config = ClusterConfig { sync: SyncPolicy::Always, cache_entries: 0, recover_prefix: true, ..small(1) };
+    let config = ClusterConfig {
+        sync: SyncPolicy::Always,
+        cache_entries: 0,
+        recover_prefix: true,
+        ..small(1)
+    };
     let mut cluster = cluster_of(3, config);
     cluster.put(b"a", b"1", &at(Level::All)).unwrap();
     cluster.advance(Duration::from_millis(200));
@@ -67,7 +72,8 @@ fn failed_read_fails_one_request() {
 #[test]
 fn rotten_record_stops_its_node_until_it_is_rebuilt() {
     let mut cluster = three_nodes();
-    // A later record shows that `a` was synced. The rot may hit the node's vote instead, which no get reads.
+    // A later record shows that `a` was synced. The rot may hit the node's vote instead, which no
+    // get reads.
     cluster.put(b"b", b"1", &at(Level::All)).unwrap();
     let node = first_replica(&cluster);
     let is_noticed = (0..20).any(|_| {

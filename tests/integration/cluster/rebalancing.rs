@@ -1,4 +1,5 @@
-//! Data movement in ring changes: only the minimum is copied, and nothing moves between uninvolved nodes.
+//! Data movement in ring changes: only the minimum is copied, and nothing moves between uninvolved
+//! nodes.
 
 use kvsim::simulator::{RequestOptions, RingChangeReport};
 use kvsim::{Cluster, Level};
@@ -8,7 +9,8 @@ use kvsim_sim::cluster::ClusterConfig;
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
+const PLAIN: RequestOptions =
+    RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[track_caller]
 fn assert_minimal(report: &RingChangeReport) {
@@ -22,8 +24,8 @@ fn held(cluster: &Cluster, node: &str) -> u64 {
     cluster.inspect().keys(Some(node)).unwrap().len() as u64
 }
 
-/// Either the put is acknowledged and the removal fails with KV-E302, or the node leaves and the put fails with
-/// KV-E135.
+/// Either the put is acknowledged and the removal fails with KV-E302, or the node leaves and the
+/// put fails with KV-E135.
 #[test]
 fn concurrent_put_aborts_last_node_removal() {
     let (mut stayed, mut left) = (0, 0);
@@ -83,7 +85,8 @@ fn last_node_leaves_without_live_keys() {
 #[test]
 fn weighted_ring_changes_copy_the_minimum() {
     for seed in 0..3 {
-        let mut cluster = cluster_of(2, ClusterConfig { seed, vnodes: 64, ..ClusterConfig::default() });
+        let mut cluster =
+            cluster_of(2, ClusterConfig { seed, vnodes: 64, ..ClusterConfig::default() });
         fill(&mut cluster, 300);
         for (label, weight) in [("c", 1.0), ("d", 2.0), ("e", 0.5), ("f", 3.25)] {
             let report = cluster.add_node(label, weight).unwrap();
@@ -115,7 +118,8 @@ fn fair_share_is_attainable() {
     assert!((report.fair_share - 1.0 / 3.0).abs() < 1e-9, "{report:?}");
 
     // The other three nodes divide the remaining 600 copies.
-    let fullest = ["node1", "node2", "node3"].map(|node| held(&cluster, node)).into_iter().max().unwrap();
+    let fullest =
+        ["node1", "node2", "node3"].map(|node| held(&cluster, node)).into_iter().max().unwrap();
     assert!((cluster.inspect().stats().max_over_mean - fullest as f64 / 200.0).abs() < 1e-9);
 }
 

@@ -10,7 +10,8 @@ use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 use super::workload::assert_sound;
 use super::{at, cluster_of, cluster_with, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
+const PLAIN: RequestOptions =
+    RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[test]
 fn repair_converges_in_one_pass() {
@@ -21,7 +22,8 @@ fn repair_converges_in_one_pass() {
         cluster.locate(key.as_bytes()).unwrap().replicas.contains(&"node2".to_owned())
     };
     let keys: Vec<String> = (0..200).map(|number| format!("key{number}")).collect();
-    let missed: Vec<&String> = keys.iter().filter(|key| is_on_node2(&cluster, key)).take(30).collect();
+    let missed: Vec<&String> =
+        keys.iter().filter(|key| is_on_node2(&cluster, key)).take(30).collect();
     for (turn, key) in missed.iter().enumerate() {
         if turn % 3 == 0 {
             cluster.delete(key.as_bytes(), &PLAIN).unwrap();
@@ -35,7 +37,8 @@ fn repair_converges_in_one_pass() {
     let held = cluster.inspect().keys(Some("node2")).unwrap().len();
 
     let report = cluster.repair().unwrap();
-    let into_node2: u64 = report.pairs.iter().filter(|pair| pair.to == "node2").map(|pair| pair.keys).sum();
+    let into_node2: u64 =
+        report.pairs.iter().filter(|pair| pair.to == "node2").map(|pair| pair.keys).sum();
     assert_eq!((into_node2, report.left_out.len()), (30, 0), "{report:?}");
     assert!(report.pairs.iter().all(|pair| pair.to == "node2"), "{report:?}");
     assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len(), held - 10, "ten were deleted");
@@ -67,7 +70,11 @@ fn tombstone_purge_waits_for_all_replicas() {
     }
     cluster.advance(Duration::SECOND);
     let report = cluster.repair().unwrap();
-    assert_eq!((report.compared.tombstones, report.pairs.len()), (0, 0), "a member is away: {report:?}");
+    assert_eq!(
+        (report.compared.tombstones, report.pairs.len()),
+        (0, 0),
+        "a member is away: {report:?}"
+    );
     cluster.restart("node2").unwrap();
     let report = cluster.repair().unwrap();
     let repaired: u64 = report.pairs.iter().map(|pair| pair.keys).sum();
@@ -78,7 +85,10 @@ fn tombstone_purge_waits_for_all_replicas() {
     assert_eq!(report.compared.digests, 3 * groups, "equal replicas cost a digest each");
     for number in 0..20 {
         let read = cluster.get(format!("key{number}").as_bytes(), &at(Level::All)).unwrap();
-        assert!(read.value.is_none() && read.version.is_none(), "nobody is told of it any more: {read:?}");
+        assert!(
+            read.value.is_none() && read.version.is_none(),
+            "nobody is told of it any more: {read:?}"
+        );
     }
     assert_sound(&mut cluster);
 }
@@ -96,7 +106,10 @@ fn leader_repairs_every_minute() {
     cluster.restart("node3").unwrap();
     cluster.advance(Duration::from_secs(61));
     let counts = cluster.inspect().metrics().repairs;
-    assert!(counts.passes >= 1 && counts.versions_streamed == 2 && counts.tombstones_collectable == 1, "{counts:?}");
+    assert!(
+        counts.passes >= 1 && counts.versions_streamed == 2 && counts.tombstones_collectable == 1,
+        "{counts:?}"
+    );
     assert!(cluster.repair().unwrap().pairs.is_empty());
     assert_eq!(cluster.inspect().metrics().repairs.passes, counts.passes + 1);
     // A command waits for a pass under way.
@@ -179,8 +192,8 @@ fn quorum_deletes_survive_faults() {
     }
 }
 
-/// A partitioned node has the only copy of writes at ONE, and then loses their range. No floor is raised while a member
-/// is unreachable, so the writes survive.
+/// A partitioned node has the only copy of writes at ONE, and then loses their range. No floor is
+/// raised while a member is unreachable, so the writes survive.
 #[test]
 fn floor_spares_partitioned_nodes_writes() {
     let mut cluster = cluster_of(5, small(3));
@@ -210,8 +223,8 @@ fn floor_spares_partitioned_nodes_writes() {
     assert_sound(&mut cluster);
 }
 
-/// A delete that failed for its client may still take effect, and its tombstone may be purged. The checker must not
-/// report the value as lost.
+/// A delete that failed for its client may still take effect, and its tombstone may be purged. The
+/// checker must not report the value as lost.
 #[test]
 fn indeterminate_delete_is_not_data_loss() {
     let mut cluster = cluster_of(3, small(1));
@@ -268,7 +281,8 @@ fn oversized_message_is_lost_and_reported() {
     assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 0);
     let violations = cluster.check().violations;
     assert!(
-        violations[0].invariant == Invariant::Av2 && violations[0].what.contains("the frame limit of 2500"),
+        violations[0].invariant == Invariant::Av2
+            && violations[0].what.contains("the frame limit of 2500"),
         "{violations:?}"
     );
 }
@@ -285,7 +299,8 @@ fn miss_large_values(cluster: &mut kvsim::Cluster) {
     cluster.restart("node3").unwrap();
 }
 
-/// Returns three nodes with 40 values of 10 kB that expire after ten minutes. node3 has them, and is down.
+/// Returns three nodes with 40 values of 10 kB that expire after ten minutes. node3 has them, and
+/// is down.
 fn expiring_while_one_is_down() -> kvsim::Cluster {
     let mut cluster = cluster_of(3, small(1));
     let expiring = RequestOptions { ttl: Some(Duration::from_secs(600).into()), ..at(Level::All) };
@@ -303,7 +318,8 @@ fn expired_values_free_their_bytes_during_outage() {
     cluster.advance(Duration::from_secs(700));
     let stats = cluster.inspect().stats();
     assert!(stats.nodes.iter().all(|node| node.log_bytes < 40_000), "{stats:?}");
-    let note = "tombstones wait for node3: none is purged until all nodes are up, or the dead nodes are removed";
+    let note = "tombstones wait for node3: none is purged until all nodes are up, or the dead \
+                nodes are removed";
     assert!(stats.notes.iter().any(|it| it == note), "{stats:?}");
     assert_eq!(cluster.get(&[7], &PLAIN).unwrap().value, None);
     assert_sound(&mut cluster);

@@ -1,5 +1,5 @@
-//! Ring changes on real replicas with in-memory files. Messages are lost, duplicated and reordered, and nodes stop
-//! responding.
+//! Ring changes on real replicas with in-memory files. Messages are lost, duplicated and reordered,
+//! and nodes stop responding.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on must say so")]
 
@@ -68,12 +68,24 @@ impl World {
     }
 
     fn open(&mut self, node: NodeId, topology: Arc<Topology>) {
-        let wal = WalOptions { sync: SyncPolicy::Interval, segment_bytes: 1 << 20, ..WalOptions::default() };
+        let wal = WalOptions {
+            sync: SyncPolicy::Interval,
+            segment_bytes: 1 << 20,
+            ..WalOptions::default()
+        };
         let options = StoreOptions { wal, cache: CacheLimit::Entries(100), shards: 16 };
         let label = format!("n{}", node.0);
         self.disk.create_dir(&label).unwrap();
         let cache = &mut TopologyCache::default();
-        let opened = Replica::open(Arc::clone(&self.disk), node, &label, u64::from(node.0), options, topology, cache);
+        let opened = Replica::open(
+            Arc::clone(&self.disk),
+            node,
+            &label,
+            u64::from(node.0),
+            options,
+            topology,
+            cache,
+        );
         self.replicas.insert(node, opened.unwrap().0);
     }
 
@@ -100,11 +112,17 @@ impl World {
 
     /// Has the nodes that seemed silent hand over what they lost.
     fn take_back(&mut self) {
-        let is_due =
-            |replica: &Replica| replica.has_foreign_data() || replica.topology().epoch() < self.topology.epoch();
-        let due = self.replicas.iter().filter(|(node, replica)| !self.down.contains(node) && is_due(replica));
+        let is_due = |replica: &Replica| {
+            replica.has_foreign_data() || replica.topology().epoch() < self.topology.epoch()
+        };
+        let due = self
+            .replicas
+            .iter()
+            .filter(|(node, replica)| !self.down.contains(node) && is_due(replica));
         for node in due.map(|(node, _)| *node).collect::<Vec<NodeId>>() {
-            while self.change(Change::HandOff(node)) != ChangeOutcome::Complete(TransferStats::default()) {}
+            while self.change(Change::HandOff(node))
+                != ChangeOutcome::Complete(TransferStats::default())
+            {}
             assert!(!self.replicas[&node].has_foreign_data(), "all was handed over");
         }
     }
@@ -113,8 +131,13 @@ impl World {
         self.drive(RingChange::new(Arc::clone(&self.topology), change, self.now), |_, _| {})
     }
 
-    /// Plays messages in random order until the change is over; `between` sees every stage it publishes.
-    fn drive(&mut self, mut change: RingChange, mut between: impl FnMut(&mut World, Option<Stage>)) -> ChangeOutcome {
+    /// Plays messages in random order until the change is over; `between` sees every stage it
+    /// publishes.
+    fn drive(
+        &mut self,
+        mut change: RingChange,
+        mut between: impl FnMut(&mut World, Option<Stage>),
+    ) -> ChangeOutcome {
         let mut flights: Vec<Flight> = Vec::new();
         for _ in 0..1_000_000 {
             match change.poll() {
@@ -129,8 +152,10 @@ impl World {
                     change.on_time(self.now);
                 }
                 ChangeStep::Wait => {
-                    let (to, id, request) = flights.swap_remove(self.rng.below(flights.len() as u64) as usize);
-                    if self.dies_at.is_some_and(|(node, is_fatal)| node == to && is_fatal(&request)) {
+                    let (to, id, request) =
+                        flights.swap_remove(self.rng.below(flights.len() as u64) as usize);
+                    if self.dies_at.is_some_and(|(node, is_fatal)| node == to && is_fatal(&request))
+                    {
                         self.down.insert(to);
                     }
                     let fenced = matches!(request, Request::Fence { .. });
@@ -169,8 +194,12 @@ impl World {
     fn write(&self, keys: std::ops::Range<u32>, age: u32) {
         for key in keys.map(key) {
             let Ok(plan) = self.topology.write_plan(key.token(), Level::One) else { return };
-            let sets =
-                plan.current.replicas.as_slice().iter().chain(plan.next.iter().flat_map(|n| n.replicas.as_slice()));
+            let sets = plan
+                .current
+                .replicas
+                .as_slice()
+                .iter()
+                .chain(plan.next.iter().flat_map(|n| n.replicas.as_slice()));
             for node in sets.copied().collect::<BTreeSet<_>>() {
                 self.put(node, &key, age);
             }
@@ -181,14 +210,17 @@ impl World {
         let (epoch, key) = (self.topology.epoch(), key.clone());
         let request = Request::Put { epoch, key, entry: entry(age), origin: Origin::Client };
         if let Some(Err(Refusal::Behind { .. })) = self.deliver(node, &request) {
-            self.deliver(node, &Request::Fence { topology: Arc::clone(&self.topology) }).unwrap().unwrap();
+            self.deliver(node, &Request::Fence { topology: Arc::clone(&self.topology) })
+                .unwrap()
+                .unwrap();
             self.deliver(node, &request).unwrap().ok();
         }
     }
 
     /// One replica is asked to take a version.
     fn ask(&self, node: NodeId, key: &Key, entry: Entry, origin: Origin) -> Result<Reply, Refusal> {
-        let request = Request::Put { epoch: self.topology.epoch(), key: key.clone(), entry, origin };
+        let request =
+            Request::Put { epoch: self.topology.epoch(), key: key.clone(), entry, origin };
         self.deliver(node, &request).unwrap()
     }
 
@@ -214,8 +246,11 @@ impl World {
     /// Copies that must move between two rings, key by key.
     fn minimum(&self, before: &[Member], keys: std::ops::Range<u32>) -> u64 {
         let record = self.topology.record();
-        let (old, new) = (NaiveRing::new(before, record.copies), NaiveRing::new(&record.members, record.copies));
-        keys.map(|n| key(n).token()).map(|token| new.owners(token).without(&old.owners(token)).len() as u64).sum()
+        let (old, new) =
+            (NaiveRing::new(before, record.copies), NaiveRing::new(&record.members, record.copies));
+        keys.map(|n| key(n).token())
+            .map(|token| new.owners(token).without(&old.owners(token)).len() as u64)
+            .sum()
     }
 
     fn members(&self) -> Vec<Member> {
@@ -244,14 +279,25 @@ fn ring_changes_copy_the_minimum() {
         for _ in 0..4 {
             let before = world.members();
             let (joiner, moved) = world.grow();
-            assert_eq!(copied(&moved), world.minimum(&before, 0..1_500), "{copies} copies, {joiner:?} joins");
-            assert!(moved.pairs.keys().all(|(_, to)| *to == joiner), "nothing moves between the others");
+            assert_eq!(
+                copied(&moved),
+                world.minimum(&before, 0..1_500),
+                "{copies} copies, {joiner:?} joins"
+            );
+            assert!(
+                moved.pairs.keys().all(|(_, to)| *to == joiner),
+                "nothing moves between the others"
+            );
             world.assert_placed(0..1_500, 1);
         }
         for leaver in [2, 1, 4, 3].map(NodeId) {
             let before = world.members();
             let moved = world.shrink(leaver);
-            assert_eq!(copied(&moved), world.minimum(&before, 0..1_500), "{copies} copies, {leaver:?} leaves");
+            assert_eq!(
+                copied(&moved),
+                world.minimum(&before, 0..1_500),
+                "{copies} copies, {leaver:?} leaves"
+            );
             world.assert_placed(0..1_500, 1);
         }
     }
@@ -263,7 +309,8 @@ fn changes_tolerate_unreliable_network() {
         let mut world = World::with_nodes(3, 3);
         (world.rng, world.lost, world.twice) = (Rng::from_seed(seed), 20, 20);
         world.write(0..700, 1);
-        // Five lost sends in a row make a node seem silent, which can abort a change. An operator then tries again.
+        // Five lost sends in a row make a node seem silent, which can abort a change. An operator
+        // then tries again.
         while let (joiner, ChangeOutcome::Aborted { .. }) = world.try_grow() {
             world.replicas.remove(&joiner);
         }
@@ -312,7 +359,12 @@ fn old_owner_pushes_before_discarding() {
                 let moved = moves.iter().find(|moved| moved.range.contains(key.token()));
                 match moved {
                     Some(moved) => world.put(moved.old.without(&moved.new).as_slice()[0], &key, 2),
-                    None => world.topology.replicas(key.token()).as_slice().iter().for_each(|n| world.put(*n, &key, 2)),
+                    None => world
+                        .topology
+                        .replicas(key.token())
+                        .as_slice()
+                        .iter()
+                        .for_each(|n| world.put(*n, &key, 2)),
                 }
             }
         }
@@ -344,7 +396,8 @@ fn unresponsive_receiver_aborts_removal() {
     world.assert_placed(0..300, 1);
 }
 
-/// The joiner copies from a majority of the other replicas. The dead donor hands off its data when it returns.
+/// The joiner copies from a majority of the other replicas. The dead donor hands off its data when
+/// it returns.
 #[test]
 fn join_tolerates_dead_donor() {
     let mut world = World::with_nodes(3, 4);
@@ -357,24 +410,44 @@ fn join_tolerates_dead_donor() {
 
     // Back, it still holds what it lost meanwhile, and among it a version that nobody else has.
     world.down.remove(&NodeId(1));
-    let lost = (0..400)
-        .map(key)
-        .find(|key| world.held(NodeId(1), key).is_some() && !world.topology.replicas(key.token()).contains(NodeId(1)));
+    let lost = (0..400).map(key).find(|key| {
+        world.held(NodeId(1), key).is_some()
+            && !world.topology.replicas(key.token()).contains(NodeId(1))
+    });
     let lost = lost.expect("it lost some key");
     let stale = world.replicas[&NodeId(1)].topology();
-    let request = Request::Put { epoch: stale.epoch(), key: lost.clone(), entry: entry(2), origin: Origin::Client };
+    let request = Request::Put {
+        epoch: stale.epoch(),
+        key: lost.clone(),
+        entry: entry(2),
+        origin: Origin::Client,
+    };
     world.deliver(NodeId(1), &request).unwrap().unwrap();
-    assert_eq!(world.change(Change::HandOff(NodeId(1))), ChangeOutcome::Complete(TransferStats::default()));
-    assert!(world.topology.replicas(lost.token()).as_slice().iter().all(|n| world.held(*n, &lost) == Some(entry(2))));
+    assert_eq!(
+        world.change(Change::HandOff(NodeId(1))),
+        ChangeOutcome::Complete(TransferStats::default())
+    );
+    assert!(
+        world
+            .topology
+            .replicas(lost.token())
+            .as_slice()
+            .iter()
+            .all(|n| world.held(*n, &lost) == Some(entry(2)))
+    );
     world.write(0..400, 3);
     world.assert_placed(0..400, 3);
 }
 
-/// A node misses the end of the change that takes its range, and later gains the range back. It must keep its old data.
+/// A node misses the end of the change that takes its range, and later gains the range back. It
+/// must keep its old data.
 #[test]
 fn lagging_node_keeps_regained_range() {
     let mut world = World::with_nodes(1, 2);
-    let held = (0..).map(key).find(|key| world.topology.replicas(key.token()).contains(NodeId(1))).unwrap();
+    let held = (0..)
+        .map(key)
+        .find(|key| world.topology.replicas(key.token()).contains(NodeId(1)))
+        .unwrap();
     world.put(NodeId(1), &held, 1);
     let joiner = world.topology.record().next_node;
     let member = Member { id: joiner, label: "n3".into(), vnodes: 4_000 };
@@ -406,13 +479,16 @@ fn lagging_node_keeps_regained_range() {
     // The same range, gained back: nobody tells it who has the key by now.
     let mut record = world.topology.record().clone();
     record.epoch.0 += 10;
-    let without_first = record.members.iter().filter(|member| member.id != NodeId(1)).cloned().collect();
+    let without_first =
+        record.members.iter().filter(|member| member.id != NodeId(1)).cloned().collect();
     let all = std::mem::replace(&mut record.members, without_first);
     record.change = Some((Stage::Fencing, all));
     world.down.clear();
     let fencing = Request::Fence { topology: Arc::new(Topology::new(record)) };
     world.deliver(NodeId(1), &fencing).unwrap().unwrap();
-    assert!(world.held(NodeId(1), &held).is_some() && world.replicas[&NodeId(1)].has_foreign_data());
+    assert!(
+        world.held(NodeId(1), &held).is_some() && world.replicas[&NodeId(1)].has_foreign_data()
+    );
 }
 
 #[test]
@@ -421,7 +497,8 @@ fn forced_removal_rereplicates_keys() {
     world.write(0..400, 1);
     world.down.insert(NodeId(3));
     let before = world.members();
-    let ChangeOutcome::Complete(moved) = world.change(Change::ForceRemove([NodeId(3)].into())) else {
+    let ChangeOutcome::Complete(moved) = world.change(Change::ForceRemove([NodeId(3)].into()))
+    else {
         panic!("aborted")
     };
     assert_eq!(copied(&moved), world.minimum(&before, 0..400));
@@ -431,7 +508,8 @@ fn forced_removal_rereplicates_keys() {
 
 #[test]
 fn batch_removal_tolerates_lost_majorities() {
-    for (copies, nodes, dead) in [(3, 5, [1, 2].as_slice()), (2, 4, &[2, 3]), (3, 5, &[1, 3, 5]), (3, 5, &[1, 2, 3, 5])]
+    for (copies, nodes, dead) in
+        [(3, 5, [1, 2].as_slice()), (2, 4, &[2, 3]), (3, 5, &[1, 3, 5]), (3, 5, &[1, 2, 3, 5])]
     {
         let mut world = World::with_nodes(copies, nodes);
         world.write(0..300, 1);
@@ -442,14 +520,18 @@ fn batch_removal_tolerates_lost_majorities() {
             owners.as_slice().iter().any(|node| !world.down.contains(node))
         };
         let (left, lost): (Vec<u32>, Vec<u32>) = (0..300).partition(survives);
-        let ChangeOutcome::Complete(moved) = world.change(Change::ForceRemove(world.down.clone())) else {
+        let ChangeOutcome::Complete(moved) = world.change(Change::ForceRemove(world.down.clone()))
+        else {
             panic!("{dead:?}")
         };
         let minimum: u64 = left.iter().map(|n| world.minimum(&before, *n..n + 1)).sum();
         assert_eq!(copied(&moved), minimum, "{dead:?}");
         left.iter().for_each(|n| world.assert_placed(*n..n + 1, 1));
         assert!(lost.iter().all(|n| {
-            world.replicas.iter().all(|(node, _)| world.down.contains(node) || world.held(*node, &key(*n)).is_none())
+            world
+                .replicas
+                .iter()
+                .all(|(node, _)| world.down.contains(node) || world.held(*node, &key(*n)).is_none())
         }));
     }
 }
@@ -467,7 +549,9 @@ fn forced_removal_spreads_sole_surviving_version() {
             let survivors: Vec<NodeId> =
                 owners.as_slice().iter().filter(|node| !dead.contains(node)).copied().collect();
             let Some(only) = survivors.get(n as usize % survivors.len().max(1)) else { continue };
-            dead.iter().filter(|node| owners.contains(**node)).for_each(|node| world.put(*node, &key(n), 2));
+            dead.iter()
+                .filter(|node| owners.contains(**node))
+                .for_each(|node| world.put(*node, &key(n), 2));
             world.put(*only, &key(n), 2);
             // Where nobody dies nothing is moved, and the next read brings the others up to date.
             if survivors.len() < owners.len() {
@@ -490,7 +574,10 @@ fn unlisted_dead_receiver_aborts_removal() {
     assert_eq!(ended, ChangeOutcome::Aborted { silent: NodeId(4) });
     assert_eq!(world.members().len(), 5);
     world.assert_placed(0..200, 1);
-    assert!(matches!(world.change(Change::ForceRemove([NodeId(2), NodeId(4)].into())), ChangeOutcome::Complete(_)));
+    assert!(matches!(
+        world.change(Change::ForceRemove([NodeId(2), NodeId(4)].into())),
+        ChangeOutcome::Complete(_)
+    ));
     world.assert_placed(0..200, 1);
 }
 
@@ -518,10 +605,13 @@ fn recovering_node_refuses_reads_until_restored() {
     world.replicas[&node].store().sync().unwrap();
     let topology = Arc::clone(&world.topology);
     world.open(node, Arc::clone(&topology));
-    let owned = (0..300).map(key).find(|key| topology.replicas(key.token()).contains(node)).unwrap();
+    let owned =
+        (0..300).map(key).find(|key| topology.replicas(key.token()).contains(node)).unwrap();
     let read = Request::Get { epoch: topology.epoch(), key: owned, cache: CacheMode::Fill };
     assert!(matches!(world.deliver(node, &read), Some(Err(Refusal::Recovering))));
-    let ChangeOutcome::Complete(moved) = world.change(Change::Restore(node)) else { panic!("aborted") };
+    let ChangeOutcome::Complete(moved) = world.change(Change::Restore(node)) else {
+        panic!("aborted")
+    };
     assert!(!moved.possible_loss);
     assert!(matches!(world.deliver(node, &read), Some(Ok(Reply::Value { entry: Some(_), .. }))));
     world.assert_placed(0..300, 1);
@@ -535,7 +625,8 @@ fn interrupted_change_resumes_to_completion() {
         let joiner = world.topology.record().next_node;
         let member = Member { id: joiner, label: "n4".into(), vnodes: 16 };
         world.open(joiner, Arc::clone(&world.topology));
-        let mut change = RingChange::new(Arc::clone(&world.topology), Change::Add(member), world.now);
+        let mut change =
+            RingChange::new(Arc::clone(&world.topology), Change::Add(member), world.now);
         for _ in 0..stop {
             match change.poll() {
                 ChangeStep::Publish(topology) => {
@@ -550,13 +641,19 @@ fn interrupted_change_resumes_to_completion() {
             }
         }
         // Everything stops; what survives is what the logs say.
-        let known = world.replicas.values().map(Replica::topology).max_by_key(|topology| topology.epoch()).unwrap();
+        let known = world
+            .replicas
+            .values()
+            .map(Replica::topology)
+            .max_by_key(|topology| topology.epoch())
+            .unwrap();
         world.topology = known;
         if world.topology.stage().is_some() {
             let resumed = RingChange::resume(Arc::clone(&world.topology), world.now);
             assert!(matches!(world.drive(resumed, |_, _| {}), ChangeOutcome::Complete(_)));
         }
-        let members = world.topology.nodes().into_iter().map(|member| member.id).collect::<BTreeSet<_>>();
+        let members =
+            world.topology.nodes().into_iter().map(|member| member.id).collect::<BTreeSet<_>>();
         world.replicas.retain(|node, _| members.contains(node));
         world.assert_placed(0..200, 1);
     }
@@ -565,7 +662,10 @@ fn interrupted_change_resumes_to_completion() {
 #[test]
 fn replies_wait_for_fence_sync() {
     let mut world = World::with_nodes(3, 1);
-    let record = TopologyRecord { epoch: Epoch(world.topology.epoch().0 + 1), ..world.topology.record().clone() };
+    let record = TopologyRecord {
+        epoch: Epoch(world.topology.epoch().0 + 1),
+        ..world.topology.record().clone()
+    };
     world.topology = Arc::new(Topology::new(record));
     let replica = &world.replicas[&NodeId(1)];
     let fence = Request::Fence { topology: Arc::clone(&world.topology) };
@@ -578,7 +678,8 @@ fn replies_wait_for_fence_sync() {
     assert_eq!(replica.stage(world.now, &read).unwrap().durability, Durability::None);
 }
 
-/// REP-2, and KV-7 at the replicas: every owner rejects a purged version, including owners that gained the range later.
+/// REP-2, and KV-7 at the replicas: every owner rejects a purged version, including owners that
+/// gained the range later.
 #[test]
 fn repair_converges_without_resurrecting_deletes() {
     for seed in 0..20 {
@@ -592,13 +693,26 @@ fn repair_converges_without_resurrecting_deletes() {
             }
         }
         (world.rng, world.lost, world.twice) = (Rng::from_seed(seed), 20, 20);
-        let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("seed {seed}") };
+        let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else {
+            panic!("seed {seed}")
+        };
         (world.lost, world.twice) = (0, 0);
         // Who did not answer in time has not raised its floor: the next pass has it do so.
-        let ChangeOutcome::Complete(next) = world.change(Change::Repair) else { panic!("seed {seed}") };
-        assert!(moved.compared.tombstones + next.compared.tombstones > 0, "seed {seed}: {moved:?}, {next:?}");
-        let ChangeOutcome::Complete(again) = world.change(Change::Repair) else { panic!("seed {seed}") };
-        assert_eq!((again.pairs.len(), again.compared.tombstones), (0, 0), "seed {seed}: {again:?}");
+        let ChangeOutcome::Complete(next) = world.change(Change::Repair) else {
+            panic!("seed {seed}")
+        };
+        assert!(
+            moved.compared.tombstones + next.compared.tombstones > 0,
+            "seed {seed}: {moved:?}, {next:?}"
+        );
+        let ChangeOutcome::Complete(again) = world.change(Change::Repair) else {
+            panic!("seed {seed}")
+        };
+        assert_eq!(
+            (again.pairs.len(), again.compared.tombstones),
+            (0, 0),
+            "seed {seed}: {again:?}"
+        );
         assert_eq!(again.compared.digests, 3 * again.compared.groups);
         world.grow();
         world.shrink(NodeId(1));
@@ -606,7 +720,10 @@ fn repair_converges_without_resurrecting_deletes() {
             for node in world.topology.replicas(key(n).token()).as_slice() {
                 for origin in [Origin::Client, Origin::Hint, Origin::ReadRepair] {
                     let refused = world.ask(*node, &key(n), entry(1), origin);
-                    assert!(matches!(refused, Err(Refusal::BelowFloor { .. })), "seed {seed}: {node:?} {refused:?}");
+                    assert!(
+                        matches!(refused, Err(Refusal::BelowFloor { .. })),
+                        "seed {seed}: {node:?} {refused:?}"
+                    );
                 }
                 assert_eq!(world.held(*node, &key(n)), None);
             }
@@ -620,10 +737,14 @@ fn repair_drops_deleted_keys_from_backup() {
     for seed in 0..20 {
         let mut world = World::with_nodes(3, 3);
         world.write(0..30, 1);
-        for (node, n) in [1, 2, 3].map(NodeId).into_iter().flat_map(|node| (0..10).map(move |n| (node, n))) {
+        for (node, n) in
+            [1, 2, 3].map(NodeId).into_iter().flat_map(|node| (0..10).map(move |n| (node, n)))
+        {
             world.ask(node, &key(n), Entry { value: None, ..entry(2) }, Origin::Client).unwrap();
         }
-        let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("seed {seed}") };
+        let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else {
+            panic!("seed {seed}")
+        };
         assert_eq!(moved.compared.tombstones, 10);
         // Node 2 was not there when key 20 came, and has what was deleted.
         let old = &world.replicas[&NodeId(2)];
@@ -636,26 +757,43 @@ fn repair_drops_deleted_keys_from_backup() {
         let lost = if seed == 0 { 0 } else { 20 };
         let passes = [lost, lost, 0].map(|lost| {
             (world.lost, world.twice) = (lost, lost);
-            let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("seed {seed}") };
+            let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else {
+                panic!("seed {seed}")
+            };
             assert_eq!(moved.compared.tombstones, 0);
             (copied(&moved), moved.compared.dropped)
         });
         let sums = passes.iter().fold((0, 0), |sums, pass| (sums.0 + pass.0, sums.1 + pass.1));
         // An answer that is lost is not counted again.
         let exact = lost == 0;
-        assert!(sums == (1, 10) || !exact && sums.0 <= 1 && sums.1 <= 10, "seed {seed}: {passes:?}");
+        assert!(
+            sums == (1, 10) || !exact && sums.0 <= 1 && sums.1 <= 10,
+            "seed {seed}: {passes:?}"
+        );
         world.assert_placed(10..30, 1);
         let floor = world.replicas[&NodeId(2)].store().floors(&[TokenRange::ALL]);
-        assert!(floor.iter().all(|of| of.floor > entry(2).version) && !floor.is_empty(), "seed {seed}: {floor:?}");
+        assert!(
+            floor.iter().all(|of| of.floor > entry(2).version) && !floor.is_empty(),
+            "seed {seed}: {floor:?}"
+        );
         for n in 0..10 {
             for node in [1, 2, 3].map(NodeId) {
                 assert_eq!(world.held(node, &key(n)), None, "seed {seed}");
                 let refused = world.ask(node, &key(n), entry(1), Origin::ReadRepair);
-                assert!(matches!(refused, Err(Refusal::BelowFloor { .. })), "seed {seed}: {node:?} {refused:?}");
+                assert!(
+                    matches!(refused, Err(Refusal::BelowFloor { .. })),
+                    "seed {seed}: {node:?} {refused:?}"
+                );
             }
         }
-        let ChangeOutcome::Complete(again) = world.change(Change::Repair) else { panic!("seed {seed}") };
-        assert_eq!((again.pairs.len(), again.compared.dropped, again.compared.digests), (0, 0, 3), "seed {seed}");
+        let ChangeOutcome::Complete(again) = world.change(Change::Repair) else {
+            panic!("seed {seed}")
+        };
+        assert_eq!(
+            (again.pairs.len(), again.compared.dropped, again.compared.digests),
+            (0, 0, 3),
+            "seed {seed}"
+        );
     }
 }
 
@@ -668,11 +806,19 @@ fn down_owner_blocks_floor_raise() {
         world.ask(node, &key(0), deleted.clone(), Origin::Client).unwrap();
     }
     world.down.insert(NodeId(3));
-    let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("not complete") };
+    let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else {
+        panic!("not complete")
+    };
     assert_eq!((moved.left_out.len(), moved.compared.tombstones), (1, 0));
     world.down.clear();
-    let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("not complete") };
-    assert_eq!((copied(&moved), moved.compared.tombstones), (1, 1), "one of the two brings it to node 3");
+    let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else {
+        panic!("not complete")
+    };
+    assert_eq!(
+        (copied(&moved), moved.compared.tombstones),
+        (1, 1),
+        "one of the two brings it to node 3"
+    );
     // A leader of an older epoch raises nothing.
     let (epoch, ranges) = (world.topology.epoch(), Arc::from([TokenRange::ALL]));
     world.grow();
@@ -686,18 +832,31 @@ fn owner_death_during_repair_blocks_floor_raise() {
     let mut world = World::with_nodes(3, 3);
     world.ask(NodeId(1), &key(0), Entry { value: None, ..entry(2) }, Origin::Client).unwrap();
     world.dies_at = Some((NodeId(3), |request| matches!(request, Request::Promise { .. })));
-    let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("not complete") };
+    let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else {
+        panic!("not complete")
+    };
     assert_eq!(moved.left_out, [NodeId(3)].into());
-    assert!(world.replicas[&NodeId(1)].store().floors(&[TokenRange::ALL]).iter().all(|of| of.floor == Version::ZERO));
+    assert!(
+        world.replicas[&NodeId(1)]
+            .store()
+            .floors(&[TokenRange::ALL])
+            .iter()
+            .all(|of| of.floor == Version::ZERO)
+    );
 }
 
 #[test]
 fn gc_raises_floors_without_digests() {
     let mut world = World::with_nodes(3, 3);
     let change = RingChange::collect_garbage(Arc::clone(&world.topology), Time(5), world.now);
-    let ChangeOutcome::Complete(moved) = world.drive(change, |_, _| {}) else { panic!("not complete") };
+    let ChangeOutcome::Complete(moved) = world.drive(change, |_, _| {}) else {
+        panic!("not complete")
+    };
     assert_eq!(moved.compared.digests, 0);
-    assert!(matches!(world.ask(NodeId(1), &key(0), entry(4), Origin::ReadRepair), Err(Refusal::BelowFloor { .. })));
+    assert!(matches!(
+        world.ask(NodeId(1), &key(0), entry(4), Origin::ReadRepair),
+        Err(Refusal::BelowFloor { .. })
+    ));
 }
 
 #[test]
@@ -780,8 +939,8 @@ fn final_handoff_retries_returned_node() {
     assert_eq!(world.down, [NodeId(1)].into());
 }
 
-/// The owner may have lost an unsynced tombstone from the repair. The others would purge theirs, and it would keep the
-/// deleted value.
+/// The owner may have lost an unsynced tombstone from the repair. The others would purge theirs,
+/// and it would keep the deleted value.
 #[test]
 fn owner_power_loss_blocks_floor_raise() {
     let world = World::with_nodes(3, 3);
@@ -804,6 +963,9 @@ fn damaged_node_is_not_restored_without_its_donor() {
     world.write(0..10, 1);
     world.replicas[&NodeId(2)].mark_rolled_back().unwrap();
     world.down = [NodeId(1)].into();
-    assert_eq!(world.change(Change::Restore(NodeId(2))), ChangeOutcome::Aborted { silent: NodeId(1) });
+    assert_eq!(
+        world.change(Change::Restore(NodeId(2))),
+        ChangeOutcome::Aborted { silent: NodeId(1) }
+    );
     assert!(world.replicas[&NodeId(2)].is_recovering());
 }

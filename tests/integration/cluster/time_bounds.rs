@@ -1,5 +1,5 @@
-//! Checks the control plane's time bounds on a whole cluster, with random latency, syncs and timers. Runs 200 seeds by
-//! default, and 1,000 more with `--ignored`.
+//! Checks the control plane's time bounds on a whole cluster, with random latency, syncs and
+//! timers. Runs 200 seeds by default, and 1,000 more with `--ignored`.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,8 @@ fn leader(cluster: &Cluster) -> String {
     cluster.inspect().last_events(1, None, Some("elect")).unwrap().pop().unwrap().node.unwrap()
 }
 
-/// Everybody but `gone` has told of an event of this kind about `about`, once, and nobody of another's.
+/// Everybody but `gone` has told of an event of this kind about `about`, once, and nobody of
+/// another's.
 #[track_caller]
 fn assert_all_tell(cluster: &Cluster, kind: &str, since: Time, about: &[String], case: &str) {
     let mut wanted: Vec<(String, &String)> = Vec::new();
@@ -36,7 +37,9 @@ fn assert_all_tell(cluster: &Cluster, kind: &str, since: Time, about: &[String],
         wanted.extend(about.iter().map(|peer| (node.clone(), peer)));
     }
     let told = told(cluster, kind, since);
-    let names = |detail: &str, peer: &str| detail.split(|c: char| !c.is_alphanumeric()).any(|word| word == peer);
+    let names = |detail: &str, peer: &str| {
+        detail.split(|c: char| !c.is_alphanumeric()).any(|word| word == peer)
+    };
     for (node, peer) in &wanted {
         let count = told.iter().filter(|(at, detail)| at == node && names(detail, peer)).count();
         assert_eq!(count, 1, "{case}: {node} tells '{kind}' of {peer}; {told:?}");
@@ -44,8 +47,8 @@ fn assert_all_tell(cluster: &Cluster, kind: &str, since: Time, about: &[String],
     assert_eq!(told.len(), wanted.len(), "{case}: {kind} of others: {told:?}");
 }
 
-/// A node dies and comes back: everybody sees its death within the bound, then its return, and nobody sees anything else.
-/// If it led, there is another leader within the bound.
+/// A node dies and comes back: everybody sees its death within the bound, then its return, and
+/// nobody sees anything else. If it led, there is another leader within the bound.
 fn death_and_return(seed: u64) {
     let options = MembershipOptions::default();
     let mut rng = Rng::from_seed(seed);
@@ -54,7 +57,11 @@ fn death_and_return(seed: u64) {
     cluster.advance(Duration::from_micros(1_000_000 + rng.below(1_000_000)));
     assert_eq!(told(&cluster, "suspect", Time(0)), [], "seed {seed}: no fault, no suspicion");
     let led = leader(&cluster);
-    let victim = if seed.is_multiple_of(2) { led.clone() } else { format!("node{}", 1 + rng.below(nodes as u64)) };
+    let victim = if seed.is_multiple_of(2) {
+        led.clone()
+    } else {
+        format!("node{}", 1 + rng.below(nodes as u64))
+    };
     let case = format!("seed {seed}, {nodes} nodes, {victim} dies");
 
     let died = cluster.now();
@@ -73,7 +80,8 @@ fn death_and_return(seed: u64) {
     assert_eq!(told(&cluster, "dead", returned), [], "{case}: nobody else dies");
 }
 
-/// From its start to the first word of a node: its incarnation is synced first, then its round begins.
+/// From its start to the first word of a node: its incarnation is synced first, then its round
+/// begins.
 fn speaks_within(options: &MembershipOptions) -> Duration {
     options.interval.plus(options.interval.divided_by(4))
 }

@@ -24,11 +24,16 @@ fn account(index: usize) -> Key {
 }
 
 fn request(transaction: Transaction, via: Option<&str>) -> KeyRequest {
-    KeyRequest::transaction(transaction, &RequestOptions { via: via.map(str::to_owned), ..Default::default() }).unwrap()
+    KeyRequest::transaction(
+        transaction,
+        &RequestOptions { via: via.map(str::to_owned), ..Default::default() },
+    )
+    .unwrap()
 }
 
 fn set(balances: &[(usize, i64)]) -> Transaction {
-    let write = |(index, balance): &(usize, i64)| (account(*index), KeyWrite::put(text(*balance), None));
+    let write =
+        |(index, balance): &(usize, i64)| (account(*index), KeyWrite::put(text(*balance), None));
     Transaction { writes: balances.iter().map(write).collect(), ..Transaction::default() }
 }
 
@@ -41,25 +46,34 @@ fn number(value: &[u8]) -> i64 {
 }
 
 fn read_all() -> KeyRequest {
-    request(Transaction { reads: (0..ACCOUNTS).map(account).collect(), ..Transaction::default() }, None)
+    request(
+        Transaction { reads: (0..ACCOUNTS).map(account).collect(), ..Transaction::default() },
+        None,
+    )
 }
 
 /// Gives each account 100.
 fn open_accounts(cluster: &mut Cluster) {
-    cluster.call(request(set(&Vec::from_iter((0..ACCOUNTS).map(|index| (index, 100)))), None)).unwrap();
+    cluster
+        .call(request(set(&Vec::from_iter((0..ACCOUNTS).map(|index| (index, 100)))), None))
+        .unwrap();
 }
 
 /// Reads the first two accounts by plain gets.
 fn first_two(cluster: &mut Cluster) -> [i64; 2] {
-    [0, 1].map(|index| number(&cluster.get(account(index).bytes(), &Default::default()).unwrap().value.unwrap()))
+    [0, 1].map(|index| {
+        number(&cluster.get(account(index).bytes(), &Default::default()).unwrap().value.unwrap())
+    })
 }
 
 fn has_intents(cluster: &mut Cluster) -> bool {
-    let copies = (0..ACCOUNTS).map(|index| cluster.inspection().unwrap().replica_copies(account(index).bytes()));
+    let copies = (0..ACCOUNTS)
+        .map(|index| cluster.inspection().unwrap().replica_copies(account(index).bytes()));
     copies.flat_map(Result::unwrap).any(|copy| copy.intent.is_some())
 }
 
-/// Each client reads all accounts in one transaction, and makes a transfer in the next. One node is down half of the time.
+/// Each client reads all accounts in one transaction, and makes a transfer in the next. One node is
+/// down half of the time.
 #[test]
 fn sum_is_right_in_every_read() {
     let mut cluster = cluster_of(5, small(1));
@@ -77,11 +91,13 @@ fn sum_is_right_in_every_read() {
             let Some(answer) = cluster.clients().poll(*id) else { continue };
             let next = match answer.map(|report| report.into_committed().values) {
                 Ok(values) if !values.is_empty() => {
-                    let balances = Vec::from_iter(values.iter().flatten().map(|(value, _)| number(value)));
+                    let balances =
+                        Vec::from_iter(values.iter().flatten().map(|(value, _)| number(value)));
                     assert_eq!(balances.iter().sum::<i64>(), 100 * ACCOUNTS as i64, "{balances:?}");
                     let from = rng.below(ACCOUNTS as u64) as usize;
                     let to = (from + 1) % ACCOUNTS;
-                    let conditions = [from, to].map(|index| (account(index), Condition::Value(text(balances[index]))));
+                    let conditions = [from, to]
+                        .map(|index| (account(index), Condition::Value(text(balances[index]))));
                     let transfer = set(&[(from, balances[from] - 7), (to, balances[to] + 7)]);
                     request(Transaction { conditions: conditions.into(), ..transfer }, None)
                 }
@@ -95,7 +111,8 @@ fn sum_is_right_in_every_read() {
     }
 }
 
-/// Starts a transfer through node1, and returns the cluster after so many events. `None` if it has ended by then.
+/// Starts a transfer through node1, and returns the cluster after so many events. `None` if it has
+/// ended by then.
 fn amid_transfer(events: u64, backing: Backing) -> Option<Cluster> {
     let mut cluster = cluster_on(3, small(1), backing);
     open_accounts(&mut cluster);
@@ -104,8 +121,8 @@ fn amid_transfer(events: u64, backing: Backing) -> Option<Cluster> {
     cluster.clients().poll(id).is_none().then_some(cluster)
 }
 
-/// Runs `after` on a cluster that is stopped after every third event of a transfer. Checks that the balances which it
-/// returns are first the old ones, and from some event on the new ones.
+/// Runs `after` on a cluster that is stopped after every third event of a transfer. Checks that the
+/// balances which it returns are first the old ones, and from some event on the new ones.
 fn assert_all_or_nothing(after: impl Fn(Cluster, Backing) -> [i64; 2]) {
     let stopped = (0..).step_by(3).map_while(|events| {
         let backing = Backing::Disk(Arc::new(MemoryDisk::new()));
@@ -145,7 +162,9 @@ fn dead_coordinator_blocks_no_increment() {
     assert_all_or_nothing(|mut cluster, _| {
         cluster.kill("node1").unwrap();
         let increment = KeyAction::Change(KeyChange::Increment(1));
-        cluster.call(KeyRequest::new(b"account1", increment, &RequestOptions::default()).unwrap()).unwrap();
+        cluster
+            .call(KeyRequest::new(b"account1", increment, &RequestOptions::default()).unwrap())
+            .unwrap();
         let [from, to] = first_two(&mut cluster);
         [from, to - 1]
     });
@@ -274,7 +293,9 @@ fn rival_sweeps_end_on_a_slow_network() {
 #[test]
 fn sweep_takes_few_keys_at_a_time() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start(request(set(&Vec::from_iter((0..40).map(|index| (index, 1)))), Some("node1"))).unwrap();
+    cluster
+        .start(request(set(&Vec::from_iter((0..40).map(|index| (index, 1)))), Some("node1")))
+        .unwrap();
     while !has_intents(&mut cluster) {
         cluster.step();
     }
@@ -308,6 +329,10 @@ fn oversized_transaction_sends_no_message() {
 #[ignore = "slow"]
 fn campaigns_with_transactions_are_clean() {
     for seed in 1..=10 {
-        assert_eq!(play(&SeedPlan::draw(seed, Profile::Transactions, None, 300)).violation, None, "seed {seed}");
+        assert_eq!(
+            play(&SeedPlan::draw(seed, Profile::Transactions, None, 300)).violation,
+            None,
+            "seed {seed}"
+        );
     }
 }

@@ -15,15 +15,23 @@ use super::{at, cluster_of, cluster_with, kill_at, small};
 fn trap_fires_once_on_nth_message() {
     let kill = TrapEffect::Kill { power_loss: false, down_for: Duration::from_millis(120) };
     // A put is sent again every 50 ms.
-    for (effect, tens_of_ms) in [(TrapEffect::Lose, 5), (TrapEffect::Delay(Duration::from_millis(20)), 2), (kill, 15)] {
+    for (effect, tens_of_ms) in
+        [(TrapEffect::Lose, 5), (TrapEffect::Delay(Duration::from_millis(20)), 2), (kill, 15)]
+    {
         let mut cluster = cluster_of(3, small(1));
         cluster
             .rig()
-            .set_trap(Trap { node: "node2".to_owned(), event: TrapEvent::Message(MessageKind::Put), nth: 2, effect })
+            .set_trap(Trap {
+                node: "node2".to_owned(),
+                event: TrapEvent::Message(MessageKind::Put),
+                nth: 2,
+                effect,
+            })
             .unwrap();
         let mut options = at(Level::All);
         options.via = Some("node1".to_owned());
-        let took = [b"a", b"b", b"c"].map(|key| cluster.put(key, b"1", &options).unwrap().took.as_micros() / 10_000);
+        let took = [b"a", b"b", b"c"]
+            .map(|key| cluster.put(key, b"1", &options).unwrap().took.as_micros() / 10_000);
         assert_eq!(took, [0, tens_of_ms, 0], "{effect:?}");
         assert_sound(&mut cluster);
     }
@@ -52,8 +60,8 @@ fn clock_step_does_not_delay_sync() {
     assert_eq!(cluster.cut_power("node1").unwrap().unsynced_bytes, 0);
 }
 
-/// node1 commits that it is the only voter, and then loses that commit in a power loss. So it still needs the former
-/// voters, and having no leader is not a violation.
+/// node1 commits that it is the only voter, and then loses that commit in a power loss. So it still
+/// needs the former voters, and having no leader is not a violation.
 #[test]
 fn lost_voter_commit_allows_no_election() {
     let mut cluster = cluster_of(3, small(1));
@@ -65,7 +73,10 @@ fn lost_voter_commit_allows_no_election() {
     cluster.advance(Duration::SECOND);
     drop(cluster.restart("node1"));
     cluster.advance(Duration::from_secs(20));
-    assert_eq!((cluster.inspect().leader().leader, cluster.inspect().leader().voters.len()), (None, 1));
+    assert_eq!(
+        (cluster.inspect().leader().leader, cluster.inspect().leader().voters.len()),
+        (None, 1)
+    );
     assert_sound(&mut cluster);
 }
 
@@ -77,8 +88,9 @@ fn virtual_time_never_runs_backwards() {
     assert_eq!(cluster.now(), Time::after_start(Duration::SECOND));
 }
 
-/// A put is lost, and a repair raises the floor above it. When it is sent again, only a joining node takes it, and drops
-/// it with the first page. That acknowledgement must not count when the node takes over.
+/// A put is lost, and a repair raises the floor above it. When it is sent again, only a joining
+/// node takes it, and drops it with the first page. That acknowledgement must not count when the
+/// node takes over.
 #[test]
 fn new_owner_refuses_put_below_floor() {
     for slowness in 10..50 {
@@ -88,7 +100,8 @@ fn new_owner_refuses_put_below_floor() {
         keys.clone().for_each(|key| drop(cluster.delete(&key, &via).unwrap()));
 
         cluster.partition(&[vec!["node2".to_owned()], vec!["node1".to_owned()]], true).unwrap();
-        let puts: Vec<_> = keys.map(|key| (cluster.start_put(&key, b"late", &via).unwrap(), key)).collect();
+        let puts: Vec<_> =
+            keys.map(|key| (cluster.start_put(&key, b"late", &via).unwrap(), key)).collect();
         cluster.advance(Duration::from_millis(2));
         cluster.heal(HealScope::Network);
         cluster.repair().unwrap();
@@ -98,7 +111,10 @@ fn new_owner_refuses_put_below_floor() {
 
         for (put, key) in puts {
             let is_acknowledged = cluster.take_answer(put).unwrap().is_ok();
-            assert!(!is_acknowledged || cluster.get(&key, &via).unwrap().value.is_some(), "{slowness} times slower");
+            assert!(
+                !is_acknowledged || cluster.get(&key, &via).unwrap().value.is_some(),
+                "{slowness} times slower"
+            );
         }
     }
 }

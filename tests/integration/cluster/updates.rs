@@ -18,7 +18,12 @@ use super::{cluster_of, cluster_on, small};
 const CLIENTS: usize = 16;
 
 fn request(change: KeyChange, via: Option<String>) -> KeyRequest {
-    KeyRequest::new(b"counter", KeyAction::Change(change), &RequestOptions { via, ..Default::default() }).unwrap()
+    KeyRequest::new(
+        b"counter",
+        KeyAction::Change(change),
+        &RequestOptions { via, ..Default::default() },
+    )
+    .unwrap()
 }
 
 fn counter(cluster: &mut Cluster) -> u64 {
@@ -26,10 +31,16 @@ fn counter(cluster: &mut Cluster) -> u64 {
     str::from_utf8(&value).unwrap().parse().unwrap()
 }
 
-/// Lets each client increment the counter again and again for a second. Returns the answers of each.
-fn increment(cluster: &mut Cluster, via: impl Fn(usize) -> Option<String>) -> Vec<Vec<Result<OpReport, Error>>> {
+/// Lets each client increment the counter again and again for a second. Returns the answers of
+/// each.
+fn increment(
+    cluster: &mut Cluster,
+    via: impl Fn(usize) -> Option<String>,
+) -> Vec<Vec<Result<OpReport, Error>>> {
     let end = cluster.now().plus(Duration::SECOND);
-    let start = |cluster: &mut Cluster, client| cluster.start(request(KeyChange::Increment(1), via(client))).unwrap();
+    let start = |cluster: &mut Cluster, client| {
+        cluster.start(request(KeyChange::Increment(1), via(client))).unwrap()
+    };
     let mut pending = Vec::from_iter((0..CLIENTS).map(|client| Some(start(cluster, client))));
     let mut answers = Vec::from_iter((0..CLIENTS).map(|_| Vec::new()));
     while pending.iter().any(Option::is_some) {
@@ -50,7 +61,10 @@ fn sixteen_clients_count_exactly() {
     let answers = increment(&mut cluster, |_| None);
     assert!(answers.iter().flatten().all(Result::is_ok));
     let counts = Vec::from_iter(answers.iter().map(Vec::len));
-    assert!(counts.iter().all(|count| *count >= 10 && count.abs_diff(counts[0]) <= 1), "{counts:?}");
+    assert!(
+        counts.iter().all(|count| *count >= 10 && count.abs_diff(counts[0]) <= 1),
+        "{counts:?}"
+    );
     assert_eq!(counter(&mut cluster), counts.iter().sum::<usize>() as u64);
     assert_sound(&mut cluster);
 }
@@ -62,7 +76,8 @@ fn rival_coordinators_count_no_increment_twice() {
     let count = |is_counted: fn(&Result<OpReport, Error>) -> bool| {
         answers.iter().flatten().filter(|answer| is_counted(answer)).count() as u64
     };
-    let (done, unknown) = (count(Result::is_ok), count(|answer| answer.as_ref().is_err_and(Error::is_indeterminate)));
+    let (done, unknown) =
+        (count(Result::is_ok), count(|answer| answer.as_ref().is_err_and(Error::is_indeterminate)));
     assert!(done > 100 && done > 2 * unknown, "{done} done, {unknown} indeterminate");
     assert!((done..=done + unknown).contains(&counter(&mut cluster)));
     assert_sound(&mut cluster);
@@ -72,8 +87,10 @@ fn rival_coordinators_count_no_increment_twice() {
 fn version_outlives_a_refusal_and_a_reopening() {
     let disk = Backing::Disk(Arc::new(MemoryDisk::new()));
     let mut cluster = cluster_on(3, small(1), disk.clone());
-    let version = cluster.call(request(KeyChange::Increment(5), None)).unwrap().into_written().version;
-    let write = |condition| request(KeyChange::Write { value: Some(b"9"[..].into()), condition }, None);
+    let version =
+        cluster.call(request(KeyChange::Increment(5), None)).unwrap().into_written().version;
+    let write =
+        |condition| request(KeyChange::Write { value: Some(b"9"[..].into()), condition }, None);
     assert!(matches!(cluster.call(write(Condition::Absent)), Err(Error::ConditionFailed { .. })));
     drop(cluster);
 
@@ -88,6 +105,10 @@ fn version_outlives_a_refusal_and_a_reopening() {
 #[ignore = "slow"]
 fn campaigns_with_updates_are_clean() {
     for seed in 1..=20 {
-        assert_eq!(play(&SeedPlan::draw(seed, Profile::Updates, None, 300)).violation, None, "seed {seed}");
+        assert_eq!(
+            play(&SeedPlan::draw(seed, Profile::Updates, None, 300)).violation,
+            None,
+            "seed {seed}"
+        );
     }
 }

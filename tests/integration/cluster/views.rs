@@ -31,7 +31,9 @@ fn state(report: &MembersReport, member: &str, observer: &str) -> MemberState {
 /// Two nodes on one side, three on the other.
 fn cut(cluster: &mut Cluster) {
     let side = |nodes: &[&str]| nodes.iter().map(|node| (*node).to_owned()).collect::<Vec<_>>();
-    cluster.partition(&[side(&["node1", "node2"]), side(&["node3", "node4", "node5"])], false).unwrap();
+    cluster
+        .partition(&[side(&["node1", "node2"]), side(&["node3", "node4", "node5"])], false)
+        .unwrap();
 }
 
 fn death_bound() -> Duration {
@@ -48,8 +50,14 @@ fn leader_report_follows_failover() {
     assert!(before.voters.iter().all(|voter| voter.state == NodeState::Up));
     cluster.kill(&leader).unwrap();
     let gap = cluster.inspect().leader();
-    assert_eq!((gap.leader, gap.is_ready, gap.known_to.len(), gap.others.len()), (None, false, 0, 4));
-    assert!(gap.absence.unwrap().remedy.contains("advance"), "the others are a majority: time is all it takes");
+    assert_eq!(
+        (gap.leader, gap.is_ready, gap.known_to.len(), gap.others.len()),
+        (None, false, 0, 4)
+    );
+    assert!(
+        gap.absence.unwrap().remedy.contains("advance"),
+        "the others are a majority: time is all it takes"
+    );
     cluster.advance(ELECTION_BOUND);
     let after = cluster.inspect().leader();
     assert_ne!(after.leader.as_ref().unwrap(), &leader);
@@ -90,14 +98,27 @@ fn partition_sides_mark_each_other_down() {
     cluster.advance(death_bound());
     let beliefs = cluster.members_report(None).unwrap();
     for (one, other) in [("node1", "node4"), ("node5", "node2")] {
-        assert_eq!((state(&beliefs, one, other), state(&beliefs, other, one)), (MemberState::Down, MemberState::Down));
+        assert_eq!(
+            (state(&beliefs, one, other), state(&beliefs, other, one)),
+            (MemberState::Down, MemberState::Down)
+        );
     }
     assert_eq!(
         (state(&beliefs, "node1", "node2"), state(&beliefs, "node4", "node3")),
         (MemberState::Up, MemberState::Up)
     );
-    assert!(beliefs.members.iter().filter(|row| row.state == MemberState::Down).all(|row| row.phi >= 8.0));
-    assert!(cluster.inspect().leader().known_to.len() == 3, "the majority's: {:?}", cluster.inspect().leader());
+    assert!(
+        beliefs
+            .members
+            .iter()
+            .filter(|row| row.state == MemberState::Down)
+            .all(|row| row.phi >= 8.0)
+    );
+    assert!(
+        cluster.inspect().leader().known_to.len() == 3,
+        "the majority's: {:?}",
+        cluster.inspect().leader()
+    );
     cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(MembershipOptions::default().healing_bound(5).plus(ELECTION_BOUND));
     let beliefs = cluster.members_report(None).unwrap();
@@ -119,7 +140,10 @@ fn views_come_only_from_running_nodes() {
     let all = cluster.members_report(None).unwrap();
     let observers: BTreeSet<&str> = all.members.iter().map(|row| &*row.as_seen_by).collect();
     assert_eq!(observers.into_iter().collect::<Vec<_>>(), ["node1", "node4", "node5"]);
-    assert_eq!(all.notes, ["node2 is down: its view is not shown", "node3 is paused: its view is not shown"]);
+    assert_eq!(
+        all.notes,
+        ["node2 is down: its view is not shown", "node3 is paused: its view is not shown"]
+    );
     for (node, code) in [("node2", "KV-E136"), ("node3", "KV-E136"), ("node9", "KV-E133")] {
         assert_eq!(cluster.members_report(Some(node)).unwrap_err().code(), code);
     }
@@ -155,7 +179,9 @@ fn control_plane_events_are_readable() {
     };
     assert!(said("suspect")[0].starts_with("node5 phi "), "{:?}", said("suspect"));
     assert!(said("dead").contains(&"node5 was suspected and stayed silent".to_owned()));
-    assert!(said("return").iter().any(|detail| detail.starts_with("node5 is up again, incarnation ")));
+    assert!(
+        said("return").iter().any(|detail| detail.starts_with("node5 is up again, incarnation "))
+    );
     assert!(said("raise").iter().all(|detail| detail.starts_with("its own incarnation to ")));
     assert!(said("elect").contains(&"term 1: becomes leader".to_owned()), "{:?}", said("elect"));
     let kinds: BTreeSet<&str> = EventKind::ALL.map(EventKind::name).into();
@@ -163,7 +189,10 @@ fn control_plane_events_are_readable() {
     let all = cluster.inspect().last_events(usize::MAX, None, None).unwrap();
     assert!(all.iter().all(|event| kinds.contains(event.kind)), "every kind is explained");
     let chatter = |detail: &str| detail.starts_with("gossip") || detail.starts_with("heartbeat");
-    assert!(!all.iter().any(|event| chatter(&event.detail)), "what says only that all is well is not kept");
+    assert!(
+        !all.iter().any(|event| chatter(&event.detail)),
+        "what says only that all is well is not kept"
+    );
 }
 
 /// The leader steps down when it loses its majority. Its follower forgets it too.
@@ -171,7 +200,8 @@ fn control_plane_events_are_readable() {
 fn minority_side_reports_no_leader() {
     let mut cluster = settled(1);
     let leader = cluster.inspect().leader().leader.unwrap();
-    let others: Vec<String> = cluster.members().into_iter().filter(|node| *node != leader).collect();
+    let others: Vec<String> =
+        cluster.members().into_iter().filter(|node| *node != leader).collect();
     let with = vec![leader.clone(), others[0].clone()];
     cluster.partition(&[with.clone(), others[1..].to_vec()], false).unwrap();
     cluster.advance(death_bound());
@@ -184,8 +214,8 @@ fn minority_side_reports_no_leader() {
     assert_ne!(cluster.inspect().leader().term, 0, "there were leaders");
 }
 
-/// MEM-4: a node restarts after the removal, so it has no record of the removed node. It then gets gossip from a node
-/// that missed the removal.
+/// MEM-4: a node restarts after the removal, so it has no record of the removed node. It then gets
+/// gossip from a node that missed the removal.
 #[test]
 fn stale_gossip_does_not_revive_removed_node() {
     let mut cluster = cluster_of(5, small(1));
@@ -194,7 +224,9 @@ fn stale_gossip_does_not_revive_removed_node() {
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
-    cluster.partition(&[names(&["node3"]), names(&["node1", "node2", "node4", "node5"])], false).unwrap();
+    cluster
+        .partition(&[names(&["node3"]), names(&["node1", "node2", "node4", "node5"])], false)
+        .unwrap();
     cluster.advance(Duration::from_secs(5));
     assert!(!cluster.members().contains(&"node5".to_owned()));
     cluster.kill("node2").unwrap();

@@ -1,4 +1,5 @@
-//! Closed-loop test clients that record a history. Every written value is unique, so the history can be checked.
+//! Closed-loop test clients that record a history. Every written value is unique, so the history
+//! can be checked.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,13 @@ struct Asked {
 
 impl TestClients {
     /// `clients` clients on `keys` keys of each level.
-    pub(crate) fn new(seed: u64, clients: usize, keys: u64, levels: &[Level], allowed: Allowed) -> TestClients {
+    pub(crate) fn new(
+        seed: u64,
+        clients: usize,
+        keys: u64,
+        levels: &[Level],
+        allowed: Allowed,
+    ) -> TestClients {
         TestClients {
             rng: Rng::from_seed(seed),
             keys,
@@ -60,8 +67,14 @@ impl TestClients {
         }
     }
 
-    /// Plays events until `done`, tending the clients after each. False if `most` events were not enough.
-    pub(crate) fn run(&mut self, cluster: &mut Cluster, most: u64, mut done: impl FnMut(&mut Cluster) -> bool) -> bool {
+    /// Plays events until `done`, tending the clients after each. False if `most` events were not
+    /// enough.
+    pub(crate) fn run(
+        &mut self,
+        cluster: &mut Cluster,
+        most: u64,
+        mut done: impl FnMut(&mut Cluster) -> bool,
+    ) -> bool {
         for _ in 0..most {
             self.tend(cluster);
             if done(cluster) {
@@ -129,14 +142,18 @@ impl TestClients {
             self.next_value
         });
         let started = match written {
-            Some(value) => cluster.start_put(key.as_bytes(), value.to_string().as_bytes(), &options),
+            Some(value) => {
+                cluster.start_put(key.as_bytes(), value.to_string().as_bytes(), &options)
+            }
             None => cluster.start_get(key.as_bytes(), &options),
         };
         match started {
             Ok(id) => {
-                let action =
-                    written.map_or(KeyAction::Get, |value| KeyAction::Put(value.to_string().as_bytes().into()));
-                let begin = || self.history.begin(&Key::new(key).unwrap(), &action, None, cluster.now());
+                let action = written.map_or(KeyAction::Get, |value| {
+                    KeyAction::Put(value.to_string().as_bytes().into())
+                });
+                let begin =
+                    || self.history.begin(&Key::new(key).unwrap(), &action, None, cluster.now());
                 Some(Asked { id, level, ticket: (level == Level::Quorum).then(begin).flatten() })
             }
             Err(error) => {

@@ -20,7 +20,10 @@ fn etcd_conforms() {
     assert_knows_versions(&mut cluster);
     assert_dump_keeps_ttl(&mut cluster);
     assert_json_names(&mut cluster, &["nodes", "stats", "show", "where apple", "leader"]);
-    assert_offers(&mut cluster, &["consistency", "overview", "leader", "faults", "waiting", "changes"]);
+    assert_offers(
+        &mut cluster,
+        &["consistency", "overview", "leader", "faults", "waiting", "changes"],
+    );
 }
 
 #[test]
@@ -39,7 +42,16 @@ fn valkey_conforms() {
 fn kvsim_is_administered_as_the_simulator() {
     for (simulated, real) in assert_administration_names("kvsim") {
         // The ring is the same, so the same name must have the same value.
-        for name in ["tokens", "moved_keys", "minimum", "copied", "copies", "fair_share", "between_others", "lost"] {
+        for name in [
+            "tokens",
+            "moved_keys",
+            "minimum",
+            "copied",
+            "copies",
+            "fair_share",
+            "between_others",
+            "lost",
+        ] {
             assert_eq!(real[name], simulated[name], "{name}: {real}");
         }
     }
@@ -57,16 +69,19 @@ fn valkey_is_administered_as_the_simulator() {
     assert_administration_names("valkey");
 }
 
-/// Checks that changes and faults have the simulated cluster's JSON names, and no others for the same facts. Returns each
-/// answer of the simulated cluster with the engine's.
+/// Checks that changes and faults have the simulated cluster's JSON names, and no others for the
+/// same facts. Returns each answer of the simulated cluster with the engine's.
 fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
-    let commands =
-        "fill 20; addnode n9; removenode n9; pause node3; resume node3; advance 1ms; kill node3; restart node3";
+    let commands = "fill 20; addnode n9; removenode n9; pause node3; resume node3; advance 1ms; \
+                    kill node3; restart node3";
     let answers = |engine| {
         let flags = ["--engine", engine, "--timeout", "20s", "--format", "json", "-c", commands];
         let output = kvsim(&std::env::temp_dir()).args(flags).output().unwrap();
         let answers = objects(&output.stdout);
-        assert!(output.status.success() && answers.len() == commands.split(';').count(), "{output:?}");
+        assert!(
+            output.status.success() && answers.len() == commands.split(';').count(),
+            "{output:?}"
+        );
         answers
     };
     let pairs = Vec::from_iter(answers("sim").into_iter().zip(answers(engine)));
@@ -80,7 +95,9 @@ fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
         // Each has its own clock, and `answer` is the first line of the text.
         let names = |answer: &Value| {
             let names = answer.as_object().unwrap().keys().cloned();
-            BTreeSet::from_iter(names.filter(|name| !["virtual_us", "took_us", "answer"].contains(&&**name)))
+            BTreeSet::from_iter(
+                names.filter(|name| !["virtual_us", "took_us", "answer"].contains(&&**name)),
+            )
         };
         let mut expected = names(simulated);
         expected.extend(own_facts.iter().map(|name| name.to_string()));
@@ -92,7 +109,10 @@ fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
 
 /// Starts another store than kvsim. Its own nodes would be processes of this test's program.
 fn start(kind: EngineKind) -> impl Backend {
-    let settings = EngineSettings { timeout: kvsim_core::types::Duration::from_secs(20), ..EngineSettings::default() };
+    let settings = EngineSettings {
+        timeout: kvsim_core::types::Duration::from_secs(20),
+        ..EngineSettings::default()
+    };
     let mut cluster = EngineCluster::start(kind, &settings).unwrap();
     assert_eq!(run(&mut cluster, "begin").unwrap_err().code(), Some(ErrorCode::Unsupported));
     cluster

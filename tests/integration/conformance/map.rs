@@ -18,9 +18,11 @@ impl Backend for MapBackend {
         }
         let key = request.key.bytes().to_vec();
         Ok(match request.action {
-            KeyAction::Get => {
-                OpReport::Read(ReadReport { value: self.0.get(&key).cloned(), key, ..Default::default() })
-            }
+            KeyAction::Get => OpReport::Read(ReadReport {
+                value: self.0.get(&key).cloned(),
+                key,
+                ..Default::default()
+            }),
             KeyAction::Put(value) => written(&request.key, self.0.insert(key, value).is_some()),
             KeyAction::Delete => written(&request.key, self.0.remove(&key).is_some()),
             KeyAction::Change(_) | KeyAction::Transaction(_) => {

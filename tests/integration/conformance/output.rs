@@ -1,10 +1,15 @@
-//! Runs one script on a simulated cluster and on a live cluster of four nodes, and compares the results.
+//! Runs one script on a simulated cluster and on a live cluster of four nodes, and compares the
+//! results.
 //!
-//! What is different by nature is not compared: versions and times, who answered first, what a log or a cache holds,
-//! host IDs, and the epochs that joins have taken.
+//! What is different by nature is not compared: versions and times, who answered first, what a log
+//! or a cache holds, host IDs, and the epochs that joins have taken.
 
 #![cfg(unix)]
-#![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+#![expect(
+    clippy::expect_used,
+    clippy::unwrap_used,
+    reason = "a test that cannot run the program must say so"
+)]
 
 use std::process::{Command, Output};
 
@@ -12,7 +17,8 @@ use serde_json::Value as Json;
 
 use crate::processes::world::World;
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/conformance/script.kv");
+const SCRIPT: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/conformance/script.kv");
 
 /// Fields that are not compared, wherever they stand.
 const APART: [&str; 18] = [
@@ -44,7 +50,17 @@ fn live_json_output_matches_simulation() {
     let nodes = world.cluster_of(&["node1", "node2", "node3", "node4"]);
     let peers = nodes.iter().map(|node| node.address()).collect::<Vec<_>>().join(",");
     let script = std::fs::read_to_string(SCRIPT).expect("the script");
-    let live = kvsim(&["client", "--peers", &peers, "--timeout", "10s", "--format", "json", "-c", &script]);
+    let live = kvsim(&[
+        "client",
+        "--peers",
+        &peers,
+        "--timeout",
+        "10s",
+        "--format",
+        "json",
+        "-c",
+        &script,
+    ]);
     assert_eq!(live.status.code(), simulated.status.code());
     let (expected, answered) = (answers(&simulated.stdout), answers(&live.stdout));
     assert!(expected.len() > 40, "{}", expected.len());
@@ -59,8 +75,8 @@ fn live_json_output_matches_simulation() {
 
 #[test]
 fn live_text_output_matches_simulation() {
-    let commands =
-        "put a 1; get a; get b; exists a; mput b 2 c 3; mget a d; del a; del a; keys; count; where a; keys --node x";
+    let commands = "put a 1; get a; get b; exists a; mput b 2 c 3; mget a d; del a; del a; keys; \
+                    count; where a; keys --node x";
     let mut world = World::new();
     let peer = world.cluster_of(&["node1"])[0].address();
     let words = |output: Output| {
@@ -71,7 +87,10 @@ fn live_text_output_matches_simulation() {
     };
     let simulated = words(kvsim(&["--nodes", "1", "-c", commands]));
     assert!(simulated.len() > 20, "{simulated:?}");
-    assert_eq!(words(kvsim(&["client", "--peers", &peer, "--timeout", "10s", "-c", commands])), simulated);
+    assert_eq!(
+        words(kvsim(&["client", "--peers", &peer, "--timeout", "10s", "-c", commands])),
+        simulated
+    );
 }
 
 fn kvsim(arguments: &[&str]) -> Output {
@@ -83,7 +102,10 @@ fn kvsim(arguments: &[&str]) -> Output {
 /// The objects among the lines, without what is not compared.
 fn answers(output: &[u8]) -> Vec<Json> {
     let text = String::from_utf8(output.to_vec()).unwrap();
-    let objects = text.lines().filter(|line| line.starts_with('{')).map(|line| serde_json::from_str(line).unwrap());
+    let objects = text
+        .lines()
+        .filter(|line| line.starts_with('{'))
+        .map(|line| serde_json::from_str(line).unwrap());
     objects.map(comparable).collect()
 }
 
@@ -92,10 +114,15 @@ fn comparable(value: Json) -> Json {
         Json::Object(fields) => {
             // What a repair has moved is told in another way: what follows shows it.
             let is_repair = fields.get("command").is_some_and(|command| command == "repair");
-            let is_kept =
-                |name: &str| !APART.contains(&name) && (!is_repair || ["command", "ok", "code"].contains(&name));
+            let is_kept = |name: &str| {
+                !APART.contains(&name) && (!is_repair || ["command", "ok", "code"].contains(&name))
+            };
             Json::Object(
-                fields.into_iter().filter(|(name, _)| is_kept(name)).map(|(n, v)| (n, comparable(v))).collect(),
+                fields
+                    .into_iter()
+                    .filter(|(name, _)| is_kept(name))
+                    .map(|(n, v)| (n, comparable(v)))
+                    .collect(),
             )
         }
         Json::Array(items) => Json::Array(items.into_iter().map(comparable).collect()),

@@ -94,7 +94,10 @@ fn values_expire() {
     assert_eq!(store.get("short").unwrap(), None);
     assert!(!store.remove("short").unwrap(), "what has expired is not there");
     assert!(store.exists("long").unwrap() && store.exists("for ever").unwrap());
-    assert_eq!((store.len(), store.stats().keys, store.keys_for_server("node1").unwrap().len()), (2, 2, 2));
+    assert_eq!(
+        (store.len(), store.stats().keys, store.keys_for_server("node1").unwrap().len()),
+        (2, 2, 2)
+    );
     store.set("long", "y").unwrap();
     store.set_with_ttl("long", "z", Duration::ZERO).unwrap();
     assert!(!store.exists("long").unwrap(), "an expired version hides the older one");
@@ -103,14 +106,20 @@ fn values_expire() {
 #[test]
 fn batches_match_single_calls() {
     let store = store_with(4);
-    let pairs: Vec<(String, String)> = (0..1_000).map(|i| (format!("key{i}"), format!("value{i}"))).collect();
+    let pairs: Vec<(String, String)> =
+        (0..1_000).map(|i| (format!("key{i}"), format!("value{i}"))).collect();
     store.set_many(pairs.iter().map(|(key, value)| (key, value))).unwrap();
     assert_eq!(store.len(), 1_000);
     let keys = pairs.iter().map(|(key, _)| key.as_str()).chain(["missing"]);
     let values = store.get_many(keys).unwrap();
     assert_eq!(values.len(), 1_001);
     assert_eq!(values.last(), Some(&None));
-    assert!(values.iter().zip(&pairs).all(|(found, (_, value))| found.as_deref() == Some(value.as_bytes())));
+    assert!(
+        values
+            .iter()
+            .zip(&pairs)
+            .all(|(found, (_, value))| found.as_deref() == Some(value.as_bytes()))
+    );
     store.set_many([("twice", "first"), ("twice", "second")]).unwrap();
     assert_eq!(store.get("twice").unwrap().as_deref(), Some(&b"second"[..]));
     assert_eq!(store.remove_many(["key7", "missing", "key7"]).unwrap(), 1);
@@ -124,7 +133,9 @@ fn batches_match_single_calls() {
 #[test]
 fn batch_ttl_applies_to_all_pairs() {
     let store = store_with(3);
-    store.set_many_with_ttl([("apple", "red"), ("pear", "green")], Duration::from_secs(3_600)).unwrap();
+    store
+        .set_many_with_ttl([("apple", "red"), ("pear", "green")], Duration::from_secs(3_600))
+        .unwrap();
     for key in ["apple", "pear"] {
         let left = store.ttl(key).unwrap().flatten().unwrap();
         assert!(left > Duration::ZERO && left <= Duration::from_secs(3_600), "{key}: {left:?}");
@@ -243,7 +254,8 @@ fn data_survives_ring_changes() {
 
 #[test]
 fn consistency_level_needs_enough_servers() {
-    let store = KeyValueStore::builder().write_level(Level::Three).read_level(Level::Two).build().unwrap();
+    let store =
+        KeyValueStore::builder().write_level(Level::Three).read_level(Level::Two).build().unwrap();
     store.add_server("node1").unwrap();
     assert_eq!(code(store.set("apple", "red")), "KV-E201");
     assert_eq!(code(store.get("apple")), "KV-E201");
@@ -259,7 +271,8 @@ fn consistency_level_needs_enough_servers() {
 
 #[test]
 fn removed_key_stays_removed_at_consistency_one() {
-    let store = KeyValueStore::builder().read_level(Level::One).write_level(Level::One).build().unwrap();
+    let store =
+        KeyValueStore::builder().read_level(Level::One).write_level(Level::One).build().unwrap();
     for label in ["node1", "node2", "node3"] {
         store.add_server(label).unwrap();
     }
@@ -290,7 +303,10 @@ fn key_placement_matches_ring() {
     }
     let error = store.keys_for_server("node9").unwrap_err();
     assert_eq!(error.code(), "KV-E133");
-    assert!(error.to_string().contains("the servers are node1, node2, node3, node4, node5"), "{error}");
+    assert!(
+        error.to_string().contains("the servers are node1, node2, node3, node4, node5"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -317,7 +333,11 @@ fn join_moves_keys_only_to_new_server() {
 fn invalid_weight_is_refused() {
     let store = KeyValueStore::new();
     for weight in [f64::NAN, 0.0, -1.0, f64::NEG_INFINITY] {
-        assert_eq!(store.add_weighted_server("node1", weight).unwrap_err().code(), "KV-E401", "{weight}");
+        assert_eq!(
+            store.add_weighted_server("node1", weight).unwrap_err().code(),
+            "KV-E401",
+            "{weight}"
+        );
     }
     assert_eq!(store.server_count(), 0);
 }
@@ -346,13 +366,22 @@ fn stats_add_up() {
     store.set_many((0..200).map(|i| (format!("key{i}"), "x"))).unwrap();
     store.remove("key0").unwrap();
     let reads = |store: &KeyValueStore| {
-        store.stats().servers.iter().map(|server| server.cache_hits + server.cache_misses).sum::<u64>()
+        store
+            .stats()
+            .servers
+            .iter()
+            .map(|server| server.cache_hits + server.cache_misses)
+            .sum::<u64>()
     };
     let before = reads(&store);
     for i in 1..200 {
         store.get(format!("key{i}")).unwrap();
     }
-    assert_eq!(reads(&store) - before, 199, "a quorum read asks one server for the value, the other for its stamp");
+    assert_eq!(
+        reads(&store) - before,
+        199,
+        "a quorum read asks one server for the value, the other for its stamp"
+    );
     let stats = store.stats();
     assert_eq!((stats.keys, stats.copies), (199, 597));
     assert_eq!(stats.servers.iter().map(|server| server.keys).sum::<u64>(), 597);

@@ -1,5 +1,6 @@
-//! The rules for the closures of `transaction` and `update`: a failed step cannot be ignored, the store refuses their
-//! calls, and they cannot make it hang. `src/core/embedded/tests/bank.rs` mixes these at random.
+//! The rules for the closures of `transaction` and `update`: a failed step cannot be ignored, the
+//! store refuses their calls, and they cannot make it hang. `src/core/embedded/tests/bank.rs` mixes
+//! these at random.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
@@ -56,7 +57,10 @@ fn ignored_step_aborts_the_transaction() {
             Ok::<_, Error>(())
         });
         let error = result.unwrap_err();
-        assert_eq!((error.code(), error.kind(), error.is_indeterminate()), ("KV-E141", cause.unwrap().kind(), false));
+        assert_eq!(
+            (error.code(), error.kind(), error.is_indeterminate()),
+            ("KV-E141", cause.unwrap().kind(), false)
+        );
         assert!(error.to_string().contains(named), "{error}");
         assert_unchanged(&store);
     }
@@ -74,9 +78,9 @@ fn later_steps_name_the_first_failure() {
     for error in later.into_iter().chain([result.err()]) {
         assert_eq!(
             error.unwrap().to_string(),
-            "KV-E141 the transaction is aborted: its step 'increment text' failed (KV-E137): nothing was changed; the \
-             cause: the value of 'text' is not a 64-bit integer: nothing was changed; set it to an integer, or choose \
-             another key"
+            "KV-E141 the transaction is aborted: its step 'increment text' failed (KV-E137): \
+             nothing was changed; the cause: the value of 'text' is not a 64-bit integer: nothing \
+             was changed; set it to an integer, or choose another key"
         );
     }
 }
@@ -159,23 +163,29 @@ fn without_error<T>(_answer: T) -> Option<Error> {
 #[test]
 fn every_method_is_refused_or_allowed() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/core/embedded");
-    let files = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
+    let files = std::fs::read_dir(directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.is_file());
     let mut methods = Vec::new();
     for file in files.chain([format!("{directory}.rs").into()]) {
         let source = std::fs::read_to_string(file).unwrap();
         for rest in source.split("\nimpl KeyValueStore {").skip(1) {
             let signatures = rest.split("\n}").next().unwrap().split(" pub fn ").skip(1);
-            methods.extend(signatures.map(|signature| signature.split(['(', '<']).next().unwrap().to_owned()));
+            methods.extend(
+                signatures.map(|signature| signature.split(['(', '<']).next().unwrap().to_owned()),
+            );
         }
     }
-    let mut listed: Vec<&str> = [REFUSED, REFUSED_LATER, ALLOWED].concat().iter().map(|(name, _)| *name).collect();
+    let mut listed: Vec<&str> =
+        [REFUSED, REFUSED_LATER, ALLOWED].concat().iter().map(|(name, _)| *name).collect();
     methods.sort();
     listed.sort_unstable();
     assert_eq!(methods, listed);
 }
 
-/// Makes a call on a clone of the store in a transaction, and then in an update. Both closures remove `text`, and ignore
-/// the error of the call. Returns that error and the result, for each.
+/// Makes a call on a clone of the store in a transaction, and then in an update. Both closures
+/// remove `text`, and ignore the error of the call. Returns that error and the result, for each.
 fn call_in_closures(store: &KeyValueStore, call: Call) -> [(Option<Error>, Result<(), Error>); 2] {
     let clone = store.clone();
     let (mut in_transaction, mut in_update) = (None, None);
@@ -194,7 +204,9 @@ fn call_in_closures(store: &KeyValueStore, call: Call) -> [(Option<Error>, Resul
 #[test]
 fn call_on_the_store_is_a_failed_step() {
     let store = store();
-    for (calls, refusal) in [(REFUSED, Some(("KV-E401", ErrorKind::InClosure))), (REFUSED_LATER, None)] {
+    for (calls, refusal) in
+        [(REFUSED, Some(("KV-E401", ErrorKind::InClosure))), (REFUSED_LATER, None)]
+    {
         for (name, call) in calls {
             for (refused, result) in call_in_closures(&store, *call) {
                 assert_eq!(refused.map(|error| (error.code(), error.kind())), refusal, "{name}");
@@ -225,7 +237,10 @@ fn earlier_iterator_is_refused_and_loses_no_key() {
     iter.next().unwrap().unwrap();
     for expected in [vec![ErrorKind::InClosure], vec![]] {
         let result = store.transaction(|_| {
-            assert_eq!(Vec::from_iter(iter.by_ref().map(|item| item.unwrap_err().kind())), expected);
+            assert_eq!(
+                Vec::from_iter(iter.by_ref().map(|item| item.unwrap_err().kind())),
+                expected
+            );
             Ok::<_, Error>(())
         });
         assert_eq!(result.unwrap_err().code(), "KV-E141");
@@ -259,7 +274,9 @@ fn store_survives_a_panicking_closure() {
     let store = store();
     let in_transaction = || store.transaction(|txn| txn.remove("text").map(|()| panic!("its own")));
     assert!(catch_unwind(AssertUnwindSafe(in_transaction)).is_err());
-    assert!(catch_unwind(AssertUnwindSafe(|| store.update("text", |_| panic!("its own")))).is_err());
+    assert!(
+        catch_unwind(AssertUnwindSafe(|| store.update("text", |_| panic!("its own")))).is_err()
+    );
     store.set("text", "abc").unwrap();
     assert_unchanged(&store);
 }
@@ -301,7 +318,8 @@ fn error_is_converted_without_a_lock() {
     assert!(STORE.transaction(|txn| Ok::<_, Logged>(txn.set("log", "done")?)).is_err());
 }
 
-/// Every run asks another thread to write its key, and waits a while for that. Only a reservation holds that write back.
+/// Every run asks another thread to write its key, and waits a while for that. Only a reservation
+/// holds that write back.
 #[test]
 fn slow_closure_gets_past_a_quick_writer() {
     type Write = fn(&KeyValueStore, u8) -> Option<Error>;
@@ -340,7 +358,8 @@ fn slow_closure_gets_past_a_quick_writer() {
     }
 }
 
-/// Every run waits for a thread that writes its key under a mutex of the program, so no run can commit.
+/// Every run waits for a thread that writes its key under a mutex of the program, so no run can
+/// commit.
 #[test]
 fn closure_that_waits_for_a_writer_gives_up() {
     let (store, writes) = (store(), Mutex::new(0));
@@ -355,7 +374,10 @@ fn closure_that_waits_for_a_writer_gives_up() {
         txn.remove("text")
     });
     let error = result.unwrap_err();
-    assert_eq!((error.code(), error.kind(), error.is_indeterminate()), ("KV-E203", ErrorKind::Conflict, false));
+    assert_eq!(
+        (error.code(), error.kind(), error.is_indeterminate()),
+        ("KV-E203", ErrorKind::Conflict, false)
+    );
     write();
     assert!(store.exists("text").unwrap());
 }
@@ -365,7 +387,9 @@ fn threads_on_one_counter_all_succeed() {
     const EACH: i64 = 25;
     let store = store();
     // Yielding between the read and the commit makes most runs conflict.
-    let add_one = || store.transaction(|txn| txn.increment("count", 1).inspect(|_| thread::yield_now())).unwrap();
+    let add_one = || {
+        store.transaction(|txn| txn.increment("count", 1).inspect(|_| thread::yield_now())).unwrap()
+    };
     thread::scope(|scope| {
         for _ in 0..8 {
             scope.spawn(|| (0..EACH).for_each(|_| _ = add_one()));

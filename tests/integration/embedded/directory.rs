@@ -18,8 +18,10 @@ fn code<T>(result: Result<T, Error>) -> &'static str {
 }
 
 fn names(path: &Path) -> Vec<String> {
-    let mut names: Vec<String> =
-        fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    let mut names: Vec<String> = fs::read_dir(path)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect();
     names.sort();
     names
 }
@@ -28,7 +30,8 @@ fn names(path: &Path) -> Vec<String> {
 fn latest_writes_survive_reopen() {
     for policy in [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never] {
         let directory = tempfile::tempdir().unwrap();
-        let reopen = || KeyValueStore::builder().directory(directory.path()).sync(policy).build().unwrap();
+        let reopen =
+            || KeyValueStore::builder().directory(directory.path()).sync(policy).build().unwrap();
         let store = reopen();
         for label in ["node1", "node2", "node3"] {
             store.add_server(label).unwrap();
@@ -160,7 +163,8 @@ fn damaged_log_is_refused_and_unchanged() {
     let segment = fs::read_dir(&node).unwrap().next().unwrap().unwrap().path();
     let whole = fs::read(&segment).unwrap();
     let last = whole.windows(8).rposition(|bytes| bytes == b"the last").unwrap();
-    // Dropping the store left word that all before was synced, so the last write cannot be taken for a torn tail.
+    // Dropping the store left word that all before was synced, so the last write cannot be taken
+    // for a torn tail.
     for damage in [whole.len() / 2, last] {
         let mut bytes = whole.clone();
         bytes[damage] ^= 1;
@@ -228,7 +232,9 @@ fn recover_prefix_restores_from_replicas() {
     let builder = || KeyValueStore::builder().directory(directory.path());
     assert_eq!(code(builder().recover_prefix(false).build()), "KV-E101");
     let store = builder().recover_prefix(true).build().unwrap();
-    let [aside, merged] = &store.recovery_notes()[..] else { panic!("{:?}", store.recovery_notes()) };
+    let [aside, merged] = &store.recovery_notes()[..] else {
+        panic!("{:?}", store.recovery_notes())
+    };
     assert!(aside.contains("node2: moved the damaged file"), "{aside}");
     assert_eq!(merged, "note: node2: restored the lost writes from the other replicas.");
     assert_eq!(store.keys_for_server("node2").unwrap().len(), 100);
@@ -250,9 +256,13 @@ fn damaged_log_of_only_server_is_kept() {
     fs::write(&segment, &bytes).unwrap();
     let aside = directory.path().join("node1/00000000000000000001.wal.damaged-1");
     for _ in 0..2 {
-        let opened = KeyValueStore::builder().directory(directory.path()).recover_prefix(true).build();
+        let opened =
+            KeyValueStore::builder().directory(directory.path()).recover_prefix(true).build();
         let error = opened.unwrap_err().to_string();
-        assert!(error.starts_with("KV-E102") && error.contains("no other server is left"), "{error}");
+        assert!(
+            error.starts_with("KV-E102") && error.contains("no other server is left"),
+            "{error}"
+        );
         assert_eq!(fs::read(&aside).unwrap(), bytes);
     }
 }
@@ -261,7 +271,9 @@ fn damaged_log_of_only_server_is_kept() {
 #[test]
 fn any_server_recovers_from_damage_at_its_start() {
     // The header has 64 bytes, so the first range is in the first record.
-    for (damaged, zeroed) in [("node1", 64..80), ("node2", 64..80), ("node1", 0..512), ("node2", 0..512)] {
+    for (damaged, zeroed) in
+        [("node1", 64..80), ("node2", 64..80), ("node1", 0..512), ("node2", 0..512)]
+    {
         let directory = tempfile::tempdir().unwrap();
         let store = open(directory.path());
         for server in ["node1", "node2", "node3"] {
@@ -297,7 +309,11 @@ fn open_moves_leftover_directory_aside() {
     std::fs::write(path.join("b").join(log), &backup).unwrap();
     let store = open();
     assert_eq!(store.servers(), ["a"]);
-    assert!(store.recovery_notes().iter().any(|note| note.contains("_ASIDE.b.1")), "{:?}", store.recovery_notes());
+    assert!(
+        store.recovery_notes().iter().any(|note| note.contains("_ASIDE.b.1")),
+        "{:?}",
+        store.recovery_notes()
+    );
     assert!(std::fs::read(path.join("_ASIDE.b.1").join(log)).unwrap().starts_with(&backup));
 }
 
@@ -308,7 +324,11 @@ fn new_server_moves_old_directory_aside() {
     fs::create_dir(directory.path().join("a")).unwrap();
     fs::write(directory.path().join("a/mine"), "text").unwrap();
     store.add_server("a").unwrap();
-    assert!(store.recovery_notes().iter().any(|note| note.contains("_ASIDE.a.1")), "{:?}", store.recovery_notes());
+    assert!(
+        store.recovery_notes().iter().any(|note| note.contains("_ASIDE.a.1")),
+        "{:?}",
+        store.recovery_notes()
+    );
     assert_eq!(fs::read(directory.path().join("_ASIDE.a.1/mine")).unwrap(), b"text");
 }
 
@@ -336,7 +356,9 @@ fn server_from_diverged_copy_is_refused() {
     ["a", "b", "c"].into_iter().for_each(|server| _ = store.add_server(server).unwrap());
     store.set("apple", "red").unwrap();
     drop(store);
-    assert!(std::process::Command::new("cp").arg("-r").args([&mine, &copy]).status().unwrap().success());
+    assert!(
+        std::process::Command::new("cp").arg("-r").args([&mine, &copy]).status().unwrap().success()
+    );
     let store = open(&copy);
     store.add_server("d").unwrap();
     store.set("apple", "green").unwrap();

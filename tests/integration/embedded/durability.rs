@@ -1,8 +1,9 @@
-//! Tests that the embedded store acknowledges a write only after its bytes have reached the operating system. When the
-//! call returns, the write is in as many logs as the write consistency level requires, even without a sync.
+//! Tests that the embedded store acknowledges a write only after its bytes have reached the
+//! operating system. When the call returns, the write is in as many logs as the write consistency
+//! level requires, even without a sync.
 //!
-//! The logs are read through files of the test's own. Bytes that wait in the process are not there; only what was
-//! written to the operating system is.
+//! The logs are read through files of the test's own. Bytes that wait in the process are not there;
+//! only what was written to the operating system is.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
@@ -29,7 +30,11 @@ impl Logs {
     /// How many logs have each of `values` among the bytes that are new since the last look.
     fn holders(&mut self, directory: &Path, values: &[String]) -> Vec<usize> {
         let mut holders = vec![0; values.len()];
-        for node in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()) {
+        for node in fs::read_dir(directory)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+            .filter(|path| path.is_dir())
+        {
             let mut fresh = Vec::new();
             for path in fs::read_dir(node).unwrap().map(|entry| entry.unwrap().path()) {
                 let end = self.ends.entry(path.clone()).or_default();
@@ -38,7 +43,9 @@ impl Logs {
                 *end += file.read_to_end(&mut fresh).unwrap() as u64;
             }
             for (value, count) in values.iter().zip(&mut holders) {
-                *count += usize::from(fresh.windows(value.len()).any(|window| window == value.as_bytes()));
+                *count += usize::from(
+                    fresh.windows(value.len()).any(|window| window == value.as_bytes()),
+                );
             }
         }
         holders
@@ -46,8 +53,10 @@ impl Logs {
 }
 
 fn store(directory: &Path, level: Level) -> KeyValueStore {
-    let builder = KeyValueStore::builder().directory(directory).replicas(COPIES as u8).write_level(level);
-    // The operating system decides what is flushed: nothing but the commit before the answer writes.
+    let builder =
+        KeyValueStore::builder().directory(directory).replicas(COPIES as u8).write_level(level);
+    // The operating system decides what is flushed: nothing but the commit before the answer
+    // writes.
     let store = builder.sync(SyncPolicy::Never).build().unwrap();
     for node in 1..=NODES {
         store.add_server(&format!("node{node}")).unwrap();
@@ -69,7 +78,12 @@ fn put_is_logged_before_ack() {
         for write in 0..WRITES {
             store.set(format!("key{}", write % 100), value(0, write)).unwrap();
             let holders = logs.holders(directory.path(), &[value(0, write)]);
-            assert!(holders[0] >= needed, "write {write} at {}: in {} logs", level.name(), holders[0]);
+            assert!(
+                holders[0] >= needed,
+                "write {write} at {}: in {} logs",
+                level.name(),
+                holders[0]
+            );
         }
     }
 }
@@ -84,10 +98,17 @@ fn concurrent_puts_are_logged_before_ack() {
             scope.spawn(move || {
                 let mut logs = Logs::default();
                 for write in 0..WRITES {
-                    // Keys of its own: a value that a newer one of another thread has overtaken is written nowhere.
-                    store.set(format!("key{} of {thread}", write % 20), value(thread, write)).unwrap();
+                    // Keys of its own: a value that a newer one of another thread has overtaken is
+                    // written nowhere.
+                    store
+                        .set(format!("key{} of {thread}", write % 20), value(thread, write))
+                        .unwrap();
                     let holders = logs.holders(directory, &[value(thread, write)]);
-                    assert!(holders[0] >= 2, "write {write} of thread {thread}: in {} logs", holders[0]);
+                    assert!(
+                        holders[0] >= 2,
+                        "write {write} of thread {thread}: in {} logs",
+                        holders[0]
+                    );
                 }
             });
         }

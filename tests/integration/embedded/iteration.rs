@@ -13,7 +13,8 @@ fn scan_yields_stable_keys_exactly_once() {
     const WALKS: u64 = 40;
     let store = KeyValueStore::builder().replicas(1).vnodes(8).build().unwrap();
     store.add_server("node0").unwrap();
-    let staying: BTreeMap<Vec<u8>, Vec<u8>> = (0..2_500_u32).map(|key| (name("stays", key), name("", key))).collect();
+    let staying: BTreeMap<Vec<u8>, Vec<u8>> =
+        (0..2_500_u32).map(|key| (name("stays", key), name("", key))).collect();
     store.set_many(&staying).unwrap();
     let (done, changes) = (AtomicBool::new(false), AtomicU64::new(0));
     thread::scope(|scope| {
@@ -96,7 +97,8 @@ fn iterator_yields_current_values() {
     let mut walk = store.iter();
     let first = walk.next().unwrap().unwrap();
     assert_eq!(first.1, b"old");
-    // Whatever a page holds already, a value is as it is when it is given, and a key that has gone is not.
+    // Whatever a page holds already, a value is as it is when it is given, and a key that has gone
+    // is not.
     store.set_many((0..1_500).map(|key| (name("key", key), "new"))).unwrap();
     (1_500..3_000).for_each(|key| assert!(store.remove(name("key", key)).unwrap()));
     let rest: Vec<_> = walk.map(Result::unwrap).collect();

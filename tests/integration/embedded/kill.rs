@@ -1,5 +1,5 @@
-//! Kills a writing process with `kill -9` at twenty moments. Every acknowledged write must be present when the
-//! directory is reopened.
+//! Kills a writing process with `kill -9` at twenty moments. Every acknowledged write must be
+//! present when the directory is reopened.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
@@ -45,7 +45,10 @@ fn acknowledged_writes_survive_kill() {
             let (written, of) = found.split_once('|').unwrap();
             let of: u64 = of.parse().unwrap();
             assert_eq!(written, value);
-            assert!(least.unwrap_or(1) <= of && of <= round, "{key} is of load {of}, not {least:?} to {round}");
+            assert!(
+                least.unwrap_or(1) <= of && of <= round,
+                "{key} is of load {of}, not {least:?} to {round}"
+            );
         }
     }
     assert!(acknowledged.len() > cities.len() / 2, "the loads came far enough to prove something");
@@ -68,7 +71,8 @@ fn loader() {
     }
 }
 
-/// Runs the child until it has told of `moment` writes, and kills it. Returns of how many it told in the end.
+/// Runs the child until it has told of `moment` writes, and kills it. Returns of how many it told
+/// in the end.
 fn load_and_kill(directory: &Path, round: u64, moment: usize) -> usize {
     let mut child = Command::new(env::current_exe().unwrap())
         .args(["--exact", "embedded::kill::loader", "--ignored", "--nocapture"])

@@ -28,7 +28,8 @@ fn assert_gives_back(store: &KeyValueStore) -> Result<(), Error> {
     Ok(())
 }
 
-/// Tenths of a second: after a pass the store rests twenty times as long as the pass took, so a busy machine needs minutes.
+/// Tenths of a second: after a pass the store rests twenty times as long as the pass took, so a
+/// busy machine needs minutes.
 const PATIENCE: usize = 6_000;
 const LASTING: usize = 1_000;
 const SESSIONS: usize = 100_000;
@@ -42,7 +43,10 @@ mod long {
     #[ignore = "long: .ci/run-long has it"]
     fn expired_keys_are_reclaimed() -> Result<(), Error> {
         let store = store()?;
-        store.set_many_with_ttl((0..SESSIONS).map(|i| (format!("session{i}"), "alive")), Duration::from_millis(1))?;
+        store.set_many_with_ttl(
+            (0..SESSIONS).map(|i| (format!("session{i}"), "alive")),
+            Duration::from_millis(1),
+        )?;
         assert_gives_back(&store)
     }
 

@@ -1,5 +1,6 @@
-//! Sixteen threads read and write on real files while servers are added and removed. No call may fail, and the history
-//! of each key must be linearizable. Acknowledged writes must survive a reopen.
+//! Sixteen threads read and write on real files while servers are added and removed. No call may
+//! fail, and the history of each key must be linearizable. Acknowledged writes must survive a
+//! reopen.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
@@ -65,7 +66,11 @@ fn concurrent_ring_changes_are_serialized() {
         });
         changed.into_inner()
     };
-    assert_eq!(count(&|_| store.add_server("new").unwrap()), 1, "one has added it, the others found it");
+    assert_eq!(
+        count(&|_| store.add_server("new").unwrap()),
+        1,
+        "one has added it, the others found it"
+    );
     assert_eq!(count(&|thread| store.add_server(&format!("new{thread}")).unwrap()), 8);
     assert_eq!(count(&|thread| store.remove_server(&format!("new{thread}")).unwrap()), 8);
     assert_eq!(count(&|_| store.remove_server("new").unwrap()), 1);
@@ -96,8 +101,8 @@ fn try_calls_fail_during_ring_change() {
     assert_eq!(store.len(), 5_000);
 }
 
-/// A write races with the removal. Either the server is removed, or the removal is refused and the acknowledged write
-/// is kept.
+/// A write races with the removal. Either the server is removed, or the removal is refused and the
+/// acknowledged write is kept.
 #[test]
 fn removing_last_server_never_loses_writes() {
     let (mut removed, mut kept) = (0, 0);
@@ -191,7 +196,8 @@ fn writes_succeed_during_clear_data() {
 struct Scenario {
     /// Calls in all, at least.
     operations: u64,
-    /// Of them, begun and ended while a ring change was between its first and its last stage, at least.
+    /// Of them, begun and ended while a ring change was between its first and its last stage, at
+    /// least.
     during_changes: u64,
     /// Keys that are only there to be copied.
     filler: u64,
@@ -221,8 +227,9 @@ impl Scenario {
         let mut history = History::default();
         thread::scope(|scope| {
             let run = &run;
-            let workers: Vec<_> =
-                (0..THREADS).map(|me| scope.spawn(move || Worker::new(run, me).work(self.operations))).collect();
+            let workers: Vec<_> = (0..THREADS)
+                .map(|me| scope.spawn(move || Worker::new(run, me).work(self.operations)))
+                .collect();
             self.change_servers(run);
             run.changed.store(true, Ordering::Relaxed);
             for worker in workers {
@@ -238,7 +245,8 @@ impl Scenario {
         history
     }
 
-    /// What is there now is what was acknowledged last, on all the servers where it belongs and on no other.
+    /// What is there now is what was acknowledged last, on all the servers where it belongs and on
+    /// no other.
     fn judge(&self, store: &KeyValueStore, ticks: &AtomicU64, history: &mut History) {
         for key in 0..CONTENDED {
             let read = || Action::Read(store.get(contended(key)).unwrap().map(Into::into));
@@ -251,11 +259,19 @@ impl Scenario {
             assert_eq!(store.get(name).unwrap(), Some(number(*value)), "{name}");
         }
         for key in 0..self.filler {
-            assert_eq!(store.get(format!("filler{key}")).unwrap(), Some(number(key)), "filler{key}");
+            assert_eq!(
+                store.get(format!("filler{key}")).unwrap(),
+                Some(number(key)),
+                "filler{key}"
+            );
         }
         let of_server = |server: &String| store.keys_for_server(server).unwrap().len();
         assert_eq!(store.servers().iter().map(of_server).sum::<usize>(), 3 * store.len());
-        assert_eq!(store.len(), history.own.len() + (self.filler + CONTENDED) as usize, "no more and no less");
+        assert_eq!(
+            store.len(),
+            history.own.len() + (self.filler + CONTENDED) as usize,
+            "no more and no less"
+        );
     }
 
     /// Adds a server and removes another, until enough calls ran meanwhile.
@@ -293,7 +309,13 @@ struct History {
 fn observe(ticks: &AtomicU64, key: u64, call: impl FnOnce() -> Action) -> RecordedOp {
     let start = ticks.fetch_add(1, Ordering::SeqCst);
     let action = call();
-    RecordedOp::between(start, ticks.fetch_add(1, Ordering::SeqCst), contended(key).as_ref(), action, OpStatus::Ok)
+    RecordedOp::between(
+        start,
+        ticks.fetch_add(1, Ordering::SeqCst),
+        contended(key).as_ref(),
+        action,
+        OpStatus::Ok,
+    )
 }
 
 struct Worker<'a> {
@@ -308,12 +330,21 @@ struct Worker<'a> {
 
 impl<'a> Worker<'a> {
     fn new(run: &'a Run<'a>, me: u64) -> Worker<'a> {
-        Worker { run, me, rng: Rng::from_seed(me), written: 0, own: BTreeMap::new(), seen: Vec::new() }
+        Worker {
+            run,
+            me,
+            rng: Rng::from_seed(me),
+            written: 0,
+            own: BTreeMap::new(),
+            seen: Vec::new(),
+        }
     }
 
     /// Calls until the threads together have made `operations` calls and the ring has changed.
     fn work(mut self, operations: u64) -> Worker<'a> {
-        while self.run.calls.load(Ordering::Relaxed) < operations || !self.run.changed.load(Ordering::Relaxed) {
+        while self.run.calls.load(Ordering::Relaxed) < operations
+            || !self.run.changed.load(Ordering::Relaxed)
+        {
             let before = self.run.store.ring_change();
             self.call();
             self.run.calls.fetch_add(1, Ordering::Relaxed);

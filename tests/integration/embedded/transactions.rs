@@ -1,4 +1,5 @@
-//! Transactions of the library, among threads and across `kill -9`. `embedded/open/tests.rs` crashes them at every step.
+//! Transactions of the library, among threads and across `kill -9`. `embedded/open/tests.rs`
+//! crashes them at every step.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
@@ -32,7 +33,10 @@ fn number(txn: &mut Txn, key: &str) -> Result<i64, Error> {
 
 /// Moves money between two accounts, and counts the transfer. Returns that count.
 fn transfer(store: &KeyValueStore, turn: u64) -> i64 {
-    let changes = [(format!("account{}", turn % ACCOUNTS), -3), (format!("account{}", (turn + 2) % ACCOUNTS), 3)];
+    let changes = [
+        (format!("account{}", turn % ACCOUNTS), -3),
+        (format!("account{}", (turn + 2) % ACCOUNTS), 3),
+    ];
     let body = |txn: &mut Txn| {
         for (key, amount) in changes.iter().chain([&("transfers".to_owned(), 1)]) {
             let sum = number(txn, key)? + amount;
@@ -46,7 +50,9 @@ fn transfer(store: &KeyValueStore, turn: u64) -> i64 {
 /// Returns the sum of the accounts, and the number of transfers.
 fn audit(store: &KeyValueStore) -> (i64, i64) {
     let body = |txn: &mut Txn| {
-        let sum = (0..ACCOUNTS).map(|index| number(txn, &format!("account{index}"))).sum::<Result<_, _>>()?;
+        let sum = (0..ACCOUNTS)
+            .map(|index| number(txn, &format!("account{index}")))
+            .sum::<Result<_, _>>()?;
         Ok::<_, Error>((sum, number(txn, "transfers")?))
     };
     store.transaction(body).unwrap()
@@ -59,7 +65,9 @@ fn sum_is_right_among_threads_and_ring_changes() {
     thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                assert!(store.add_server("visitor").unwrap() && store.remove_server("visitor").unwrap());
+                assert!(
+                    store.add_server("visitor").unwrap() && store.remove_server("visitor").unwrap()
+                );
             }
         });
         let work = |thread: u64| {
@@ -69,7 +77,9 @@ fn sum_is_right_among_threads_and_ring_changes() {
                 store.increment("transfers", 1).unwrap();
             }
         };
-        let results = [0, 1, 2, 3].map(|thread| scope.spawn(move || work(thread))).map(|worker| worker.join());
+        let results = [0, 1, 2, 3]
+            .map(|thread| scope.spawn(move || work(thread)))
+            .map(|worker| worker.join());
         is_over.store(true, Ordering::Relaxed);
         assert!(results.iter().all(Result::is_ok));
     });
@@ -80,12 +90,16 @@ fn sum_is_right_among_threads_and_ring_changes() {
 #[test]
 fn plain_gets_see_no_half_commit() {
     let store = with_servers(KeyValueStore::new());
-    let get = |key: &str| store.get(key).unwrap().map_or(0, |value| u32::from_be_bytes(value.try_into().unwrap()));
+    let get = |key: &str| {
+        store.get(key).unwrap().map_or(0, |value| u32::from_be_bytes(value.try_into().unwrap()))
+    };
     thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for turn in 1..=1_000_u32 {
                 store
-                    .transaction(|txn| ["x", "y"].iter().try_for_each(|key| txn.set(key, turn.to_be_bytes())))
+                    .transaction(|txn| {
+                        ["x", "y"].iter().try_for_each(|key| txn.set(key, turn.to_be_bytes()))
+                    })
                     .unwrap();
             }
         });
@@ -122,15 +136,23 @@ fn oversized_transaction_writes_nothing() {
     let store = with_servers(KeyValueStore::new());
     let log_bytes = || store.stats().servers.iter().map(|server| server.log_bytes).sum::<u64>();
     let before = log_bytes();
-    let result = store.transaction(|txn| (0..100_001).try_for_each(|key| txn.set(key.to_string(), "")));
+    let result =
+        store.transaction(|txn| (0..100_001).try_for_each(|key| txn.set(key.to_string(), "")));
     assert_eq!((result.unwrap_err().code(), log_bytes()), ("KV-E131", before));
 }
 
 #[test]
 fn committed_value_keeps_its_ttl() {
     let store = with_servers(KeyValueStore::new());
-    store.transaction(|txn| txn.set_with_ttl("x", "1", Duration::from_secs(3_600)).and(txn.set("y", "1"))).unwrap();
-    assert_eq!([store.ttl("x"), store.ttl("y")].map(|ttl| ttl.unwrap().unwrap().is_some()), [true, false]);
+    store
+        .transaction(|txn| {
+            txn.set_with_ttl("x", "1", Duration::from_secs(3_600)).and(txn.set("y", "1"))
+        })
+        .unwrap();
+    assert_eq!(
+        [store.ttl("x"), store.ttl("y")].map(|ttl| ttl.unwrap().unwrap().is_some()),
+        [true, false]
+    );
 }
 
 #[test]
@@ -151,7 +173,9 @@ fn steps_read_and_keep_a_ttl() {
         Ok::<_, Error>(())
     };
     store.transaction(body).unwrap();
-    for (key, has_ttl) in [("counted", true), ("kept", true), ("replaced", false), ("absent", false), ("new", true)] {
+    for (key, has_ttl) in
+        [("counted", true), ("kept", true), ("replaced", false), ("absent", false), ("new", true)]
+    {
         assert_eq!(store.get(key).unwrap(), Some(b"2".to_vec()), "{key}");
         assert_eq!(store.ttl(key).unwrap().flatten().is_some(), has_ttl, "{key}");
     }
@@ -162,7 +186,10 @@ fn exists_and_increment_see_earlier_steps() {
     let store = with_servers(KeyValueStore::new());
     store.set("x", "7").unwrap();
     let body = |txn: &mut Txn| {
-        assert_eq!((txn.exists("x")?, txn.increment("x", 1)?, txn.increment("x", -10)?), (true, 8, -2));
+        assert_eq!(
+            (txn.exists("x")?, txn.increment("x", 1)?, txn.increment("x", -10)?),
+            (true, 8, -2)
+        );
         txn.remove("x")?;
         assert_eq!((txn.exists("x")?, txn.increment("x", 3)?, txn.exists("x")?), (false, 3, true));
         Ok::<_, Error>(())
@@ -179,7 +206,9 @@ fn clear_keeps_all_of_a_commit_or_nothing() {
         let log_bytes = || store.stats().servers.iter().map(|server| server.log_bytes).sum::<u64>();
         let before = log_bytes();
         thread::scope(|scope| {
-            let write = || store.transaction(|txn| (0..KEYS).try_for_each(|key| txn.set(key.to_string(), "x")));
+            let write = || {
+                store.transaction(|txn| (0..KEYS).try_for_each(|key| txn.set(key.to_string(), "x")))
+            };
             let writer = scope.spawn(move || write().unwrap());
             // Each round clears at a later stage of the commit.
             while log_bytes() < before + round * 1_000 && !writer.is_finished() {
@@ -204,13 +233,18 @@ fn transfers_are_atomic_across_kill() {
             .unwrap();
         // The pipe stays open until the kill, so that the child does not end by itself.
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let mut counts = lines.by_ref().filter_map(|line| line.unwrap().split_once("transfer ")?.1.parse::<i64>().ok());
+        let mut counts = lines
+            .by_ref()
+            .filter_map(|line| line.unwrap().split_once("transfer ")?.1.parse::<i64>().ok());
         let acknowledged = counts.nth(7 * round).unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
 
         let (sum, transfers) = audit(&open(directory.path()));
-        assert!(sum == 0 && transfers >= acknowledged, "sum {sum}, {transfers} of {acknowledged} transfers");
+        assert!(
+            sum == 0 && transfers >= acknowledged,
+            "sum {sum}, {transfers} of {acknowledged} transfers"
+        );
     }
 }
 

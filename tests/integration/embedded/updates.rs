@@ -48,7 +48,8 @@ fn add_one(store: &KeyValueStore, way: u64) {
         1 => drop(store.update("count", |old| Some(after(old))).unwrap()),
         _ => loop {
             let old = store.get("count").unwrap();
-            if store.compare_and_set("count", old.as_deref(), Some(&after(old.as_deref()))).unwrap() {
+            if store.compare_and_set("count", old.as_deref(), Some(&after(old.as_deref()))).unwrap()
+            {
                 return;
             }
         },
@@ -66,7 +67,10 @@ fn concurrent_set_if_absent_has_one_winner() {
                 for key in 0..200 {
                     if store.set_if_absent(format!("key{key}"), thread.to_string()).unwrap() {
                         set.fetch_add(1, Ordering::Relaxed);
-                        assert_eq!(store.get(format!("key{key}")).unwrap(), Some(thread.to_string().into_bytes()));
+                        assert_eq!(
+                            store.get(format!("key{key}")).unwrap(),
+                            Some(thread.to_string().into_bytes())
+                        );
                     }
                 }
             });
@@ -97,7 +101,10 @@ fn oversized_update_changes_nothing() {
     store.add_server("node1").unwrap();
     store.set("key", "999").unwrap();
     assert_eq!(store.update("key", |_| Some(vec![0; 4])).unwrap_err().code(), "KV-E131");
-    assert_eq!(store.compare_and_set("key", Some(b"999"), Some(b"abcd")).unwrap_err().code(), "KV-E131");
+    assert_eq!(
+        store.compare_and_set("key", Some(b"999"), Some(b"abcd")).unwrap_err().code(),
+        "KV-E131"
+    );
     assert_eq!(store.set_if_absent("other", "abcd").unwrap_err().code(), "KV-E131");
     assert_eq!(store.increment("key", 1).unwrap_err().code(), "KV-E131");
     assert_eq!(store.get("key").unwrap().as_deref(), Some(&b"999"[..]));
@@ -118,10 +125,12 @@ fn update_runs_again_after_a_conflict() {
     assert!(store.ttl("key").unwrap().flatten().is_some());
 }
 
-/// The read may miss a value that another replica holds. A tombstone is therefore written even if the key seems absent.
+/// The read may miss a value that another replica holds. A tombstone is therefore written even if
+/// the key seems absent.
 #[test]
 fn removes_write_tombstone_at_consistency_one() {
-    let store = KeyValueStore::builder().read_level(Level::One).write_level(Level::One).build().unwrap();
+    let store =
+        KeyValueStore::builder().read_level(Level::One).write_level(Level::One).build().unwrap();
     for label in ["node1", "node2", "node3"] {
         store.add_server(label).unwrap();
     }

@@ -24,7 +24,10 @@ fn redis_user_needs_no_info() {
     let run = run_with_room("app:sesame", &format!("put a 1 --ttl 1h; {levels}; fill 3; stats"));
     assert_eq!((run.codes(), &*server.cli("EXISTS b")), (vec!["KV-E122"; 2], "0"));
     let node = &run.last("stats")["nodes"][0];
-    assert_eq!([&node["role"], &node["keys"], &node["bytes"]], [&json!("primary"), &json!(5), &Value::Null]);
+    assert_eq!(
+        [&node["role"], &node["keys"], &node["bytes"]],
+        [&json!("primary"), &json!(5), &Value::Null]
+    );
 
     server.cli("ACL SETUSER plain on nopass ~* +@read +@write");
     let run = server.run_as("plain", "dump a.tsv");
@@ -33,7 +36,10 @@ fn redis_user_needs_no_info() {
     // This user could not remove the keys of `fill`.
     server.cli("ACL SETUSER least on nopass ~* +get +set");
     let run = run_with_room("least", "get a; fill 3; stats");
-    assert_eq!((run.codes(), &run.last("stats")["nodes"][0]["keys"]), (vec!["KV-E122"], &Value::Null));
+    assert_eq!(
+        (run.codes(), &run.last("stats")["nodes"][0]["keys"]),
+        (vec!["KV-E122"], &Value::Null)
+    );
     assert_eq!(server.cli("DBSIZE"), "2");
 }
 
@@ -71,15 +77,26 @@ fn etcd_user_needs_only_its_prefix() {
     let run = server.run_as("app:sesame", "put app/a 1; load a.tsv; get app/b; stats");
     assert_eq!((run.codes(), &run.last("get")["value"]), (vec!["KV-E122"], &json!("2")));
     assert_eq!(run.last("stats")["nodes"][0]["keys"], Value::Null);
-    assert_eq!([server.run("nodes").codes(), server.run_as("app:wrong", "nodes").codes()], [["KV-E122"]; 2]);
+    assert_eq!(
+        [server.run("nodes").codes(), server.run_as("app:wrong", "nodes").codes()],
+        [["KV-E122"]; 2]
+    );
 }
 
 #[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn url_selects_the_database() {
     let server = Server::redis();
-    let put = |database| Run::with(&["--connect", &format!("{}/{database}", server.url)], &format!("put a {database}"));
-    assert_eq!([put(0).codes(), put(3).codes(), put(99).codes()], [vec![], vec![], vec!["KV-E401"]]);
+    let put = |database| {
+        Run::with(
+            &["--connect", &format!("{}/{database}", server.url)],
+            &format!("put a {database}"),
+        )
+    };
+    assert_eq!(
+        [put(0).codes(), put(3).codes(), put(99).codes()],
+        [vec![], vec![], vec!["KV-E401"]]
+    );
     assert_eq!([server.cli("GET a"), server.cli("-n 3 GET a")], ["0", "3"]);
 }
 
@@ -94,11 +111,14 @@ fn key_cleaner_gets_the_password_unseen() {
     command.args(["--connect", &url, "--timeout", PATIENT, "-c", "fill 5; advance 1h"]);
     let mut session = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let was_filled = eventually(|| server.cli("-n 2 DBSIZE") == "5");
-    let processes = text(&Command::new("ps").args(["-A", "-ww", "-o", "args="]).output().unwrap().stdout);
+    let processes =
+        text(&Command::new("ps").args(["-A", "-ww", "-o", "args="]).output().unwrap().stdout);
     session.kill().unwrap();
     session.wait().unwrap();
 
-    let cleaner = processes.lines().find(|line| line.contains(server.address()) && line.contains("--remove-prefix"));
+    let cleaner = processes
+        .lines()
+        .find(|line| line.contains(server.address()) && line.contains("--remove-prefix"));
     assert!(was_filled && !cleaner.unwrap().contains("sesame"), "{cleaner:?}");
     assert!(eventually(|| server.cli("-n 2 DBSIZE") == "0"));
 }
@@ -108,6 +128,9 @@ fn key_cleaner_gets_the_password_unseen() {
 fn user_who_cannot_delete_leaves_no_keys() {
     let server = Server::redis();
     server.cli("ACL SETUSER app on nopass ~* +@all -del");
-    assert_eq!(server.run_as("app", "fill 5; clients 1 --mix 100/0 --for 100ms").codes(), ["KV-E122"]);
+    assert_eq!(
+        server.run_as("app", "fill 5; clients 1 --mix 100/0 --for 100ms").codes(),
+        ["KV-E122"]
+    );
     assert_eq!(server.cli("DBSIZE").trim(), "0");
 }

@@ -17,7 +17,11 @@ fn bank_keeps_its_sum_under_partitions_and_kills() {
         script.extend((0..4).flat_map(|_| bank::transfer(rng)));
 
         // The fault comes between the reads of a transfer and its commit.
-        script.push(format!("begin {name}; incr account{} -7; incr account{} 7", round % 5, (round + 2) % 5));
+        script.push(format!(
+            "begin {name}; incr account{} -7; incr account{} 7",
+            round % 5,
+            (round + 2) % 5
+        ));
         let (fault, cure) = match round % 3 {
             // The coordinator reaches only its own replica.
             0 => (format!("partition {node}"), "heal".to_owned()),
@@ -34,22 +38,32 @@ fn bank_keeps_its_sum_under_partitions_and_kills() {
         script.push(format!("{cure}; wait failover; commit {name}"));
     }
     // A commit with an unknown outcome may still take effect, so the audit is a transaction too.
-    script.extend((0..AUDITS).map(|number| format!("begin audit{number}; {AUDIT}; commit; advance 200ms")));
+    script.extend(
+        (0..AUDITS).map(|number| format!("begin audit{number}; {AUDIT}; commit; advance 200ms")),
+    );
 
     let run = Run::with(&["--engine", "kvsim", "--timeout", "500ms"], &script.join("\n"));
     let is_commit = |answer: &Value| answer["command"] == "commit";
-    let audits = run.answers.windows(2).filter(|pair| pair[0]["command"] == "mget" && is_commit(&pair[1]));
+    let audits =
+        run.answers.windows(2).filter(|pair| pair[0]["command"] == "mget" && is_commit(&pair[1]));
     let sums = Vec::from_iter(audits.map(|pair| bank::sum(&pair[0])));
     assert!(!sums.is_empty() && sums.iter().all(|sum| *sum == TOTAL), "{sums:?}: {:?}", run.errors);
 
-    let transfers = run.answers.iter().filter(|answer| is_commit(answer) && answer["writes"] == 2).count();
+    let transfers =
+        run.answers.iter().filter(|answer| is_commit(answer) && answer["writes"] == 2).count();
     let is_struck = |error: &&Value| {
         let message = error["message"].as_str().unwrap();
-        is_commit(error) && message.contains("struck") && ["KV-E201", "KV-E202"].iter().any(|it| error["code"] == *it)
+        is_commit(error)
+            && message.contains("struck")
+            && ["KV-E201", "KV-E202"].iter().any(|it| error["code"] == *it)
     };
     let struck = run.errors.iter().filter(is_struck).count();
     println!("{transfers} transfers, {struck} commits met a fault, {} audits", sums.len());
-    assert!(transfers >= ROUNDS && struck >= ROUNDS / 2, "{transfers} transfers, {struck} struck: {:?}", run.errors);
+    assert!(
+        transfers >= ROUNDS && struck >= ROUNDS / 2,
+        "{transfers} transfers, {struck} struck: {:?}",
+        run.errors
+    );
 }
 
 const ROUNDS: usize = 6;

@@ -1,4 +1,5 @@
-//! `--connect`: the prompt on a server that the test runs. kvsim must leave that server's keys alone.
+//! `--connect`: the prompt on a server that the test runs. kvsim must leave that server's keys
+//! alone.
 
 use std::fs;
 use std::io::Write;
@@ -31,8 +32,10 @@ fn keeps_its_keys(server: &Server) {
     assert_eq!((run.codes(), &run.last("check")["linearizable"]), (vec![], &json!(true)));
     assert!(run.last("check")["keys"].as_u64().unwrap() > 5);
 
-    let refused =
-        server.run("kill @primary:a; partition @primary:a; addnode n; removenode @primary:a; clear --data --yes");
+    let refused = server.run(
+        "kill @primary:a; partition @primary:a; addnode n; removenode @primary:a; \
+         clear --data --yes",
+    );
     assert_eq!(refused.codes(), ["KV-E147"; 5]);
     server.run("fill 2; dump after.tsv");
     let dump = |name| fs::read_to_string(server.folder.path().join(name)).unwrap();
@@ -41,14 +44,20 @@ fn keeps_its_keys(server: &Server) {
 
     fs::write(server.folder.path().join("keys.tsv"), "new\t1\nkey1\ttheirs\n").unwrap();
     let loaded = server.run("load keys.tsv; get new; get key1");
-    assert_eq!((loaded.codes(), loaded.field("get", "value")), (vec!["KV-E138"], vec![json!("1"), json!("mine")]));
+    assert_eq!(
+        (loaded.codes(), loaded.field("get", "value")),
+        (vec!["KV-E138"], vec![json!("1"), json!("mine")])
+    );
 }
 
 #[test]
 #[ignore = "needs etcd: .ci/test-engines runs it"]
 fn etcd_expires_keys_by_leases() {
     let server = Server::etcd("etcd", "http", "");
-    let run = server.run("put a 1 --ttl 1s; put b 1 --ttl 1s --if-absent; put kept 1; put kept 2 --ttl 1h --if-absent");
+    let run = server.run(
+        "put a 1 --ttl 1s; put b 1 --ttl 1s --if-absent; put kept 1; \
+         put kept 2 --ttl 1h --if-absent",
+    );
     assert_eq!(run.codes(), ["KV-E139"]);
     assert!(eventually(|| server.count() == 1));
 
@@ -89,18 +98,29 @@ fn only_a_prefix_of_kvsim_is_removed() {
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn help_and_page_know_the_engine() {
     let server = Server::redis();
-    let arguments = ["--connect", &server.url, "--timeout", PATIENT, "-c", "help; put a 1; save a.html"];
+    let arguments =
+        ["--connect", &server.url, "--timeout", PATIENT, "-c", "help; put a 1; save a.html"];
     let help = text(&kvsim(server.folder.path()).args(arguments).output().unwrap().stdout);
     assert!(help.contains("wait failover") && !help.contains("demo"), "{help}");
-    assert!(fs::read_to_string(server.folder.path().join("a.html")).unwrap().contains("check  # on redis "));
+    assert!(
+        fs::read_to_string(server.folder.path().join("a.html"))
+            .unwrap()
+            .contains("check  # on redis ")
+    );
 }
 
 #[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn empty_history_is_not_called_linearizable() {
     let server = Server::redis();
-    let output = kvsim(server.folder.path()).args(["--connect", &server.url, "-c", "check"]).output().unwrap();
-    assert!(text(&output.stdout).starts_with("undecided") && output.status.code() == Some(3), "{output:?}");
+    let output = kvsim(server.folder.path())
+        .args(["--connect", &server.url, "-c", "check"])
+        .output()
+        .unwrap();
+    assert!(
+        text(&output.stdout).starts_with("undecided") && output.status.code() == Some(3),
+        "{output:?}"
+    );
 }
 
 #[test]
@@ -151,7 +171,10 @@ fn dump_pairs_each_value_with_its_own_ttl() {
     let dumps = Vec::from_iter((0..100).map(|number| format!("dump {number}.tsv")));
     std::thread::scope(|scope| {
         let dumping = scope.spawn(|| server.run(&dumps.join("; ")));
-        for write in ["SET a timed EX 1000\r\n", "SET a kept\r\n"].iter().cycle().take_while(|_| !dumping.is_finished())
+        for write in ["SET a timed EX 1000\r\n", "SET a kept\r\n"]
+            .iter()
+            .cycle()
+            .take_while(|_| !dumping.is_finished())
         {
             writer.write_all(write.as_bytes()).unwrap();
         }
@@ -168,7 +191,10 @@ fn last_line_wins_only_on_new_keys() {
     let server = Server::redis();
     fs::write(server.folder.path().join("a.tsv"), "new\t1\nnew\t2\nold\t1\nold\t2\n").unwrap();
     let run = server.run("put old 1; load a.tsv; get new; get old");
-    assert_eq!((run.codes(), run.field("get", "value")), (vec!["KV-E138"], vec![json!("2"), json!("1")]));
+    assert_eq!(
+        (run.codes(), run.field("get", "value")),
+        (vec!["KV-E138"], vec![json!("2"), json!("1")])
+    );
 }
 
 #[test]
@@ -177,10 +203,16 @@ fn password_comes_from_the_environment() {
     let server = Server::start("redis", "redis-server --port PORT --requirepass sesame");
     for (password, is_right) in [("", false), ("not-sesame", false), ("sesame", true)] {
         let mut command = kvsim(server.folder.path());
-        command.args(["--connect", &server.url, "-c", "put a 1; nodes; save h.edn"]).env("KVSIM_PASSWORD", password);
+        command
+            .args(["--connect", &server.url, "-c", "put a 1; nodes; save h.edn"])
+            .env("KVSIM_PASSWORD", password);
         let output = command.output().unwrap();
         let printed = text(&[output.stdout, output.stderr].concat());
-        assert_eq!([output.status.success(), !printed.contains("KV-E122")], [is_right; 2], "{printed}");
+        assert_eq!(
+            [output.status.success(), !printed.contains("KV-E122")],
+            [is_right; 2],
+            "{printed}"
+        );
         assert!(!printed.contains("sesame"), "{printed}");
     }
     assert!(!fs::read_to_string(server.folder.path().join("h.edn")).unwrap().contains("sesame"));
@@ -191,7 +223,10 @@ fn password_comes_from_the_environment() {
 #[ignore = "needs etcd and Redis: .ci/test-engines runs it"]
 fn tls_needs_a_trusted_certificate() {
     let files = "--tls-cert-file server.crt --tls-key-file server.key --tls-auth-clients no";
-    let redis = Server::start("rediss", &format!("{CERTIFICATES} redis-server --port 0 --tls-port PORT {files}"));
+    let redis = Server::start(
+        "rediss",
+        &format!("{CERTIFICATES} redis-server --port 0 --tls-port PORT {files}"),
+    );
     let etcd = Server::etcd("etcds", "https", "--cert-file server.crt --key-file server.key");
     for server in [redis, etcd] {
         let run = |authority| {
@@ -205,11 +240,13 @@ fn tls_needs_a_trusted_certificate() {
 }
 
 /// Shell commands that make two authorities, and a server's certificate from the first.
-const CERTIFICATES: &str = r#"
-    new() { name=$1; shift; openssl req -x509 -newkey rsa:2048 -nodes -subj "/CN=$name" -keyout $name.key -out $name.crt "$@"; }
+const CERTIFICATES: &str = "
+    new() { name=$1; shift; openssl req -x509 -newkey rsa:2048 -nodes -subj \"/CN=$name\" \
+        -keyout $name.key -out $name.crt \"$@\"; }
     new ca; new other
-    new server -CA ca.crt -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE
-"#;
+    new server -CA ca.crt -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 \
+        -addext basicConstraints=CA:FALSE
+";
 
 /// A server in a temporary directory.
 pub(super) struct Server {
@@ -225,9 +262,14 @@ impl Server {
 
     pub fn etcd(scheme: &str, protocol: &str, flags: &str) -> Server {
         let url = format!("{protocol}://127.0.0.1:PORT");
-        let urls =
-            format!("--listen-client-urls {url} --advertise-client-urls {url} --listen-peer-urls http://127.0.0.1:0");
-        Server::start(scheme, &format!("{} etcd {urls} {flags}", if protocol == "https" { CERTIFICATES } else { "" }))
+        let urls = format!(
+            "--listen-client-urls {url} --advertise-client-urls {url} --listen-peer-urls \
+             http://127.0.0.1:0"
+        );
+        Server::start(
+            scheme,
+            &format!("{} etcd {urls} {flags}", if protocol == "https" { CERTIFICATES } else { "" }),
+        )
     }
 
     /// Runs a shell script whose last line starts a server on `PORT`.
@@ -242,14 +284,19 @@ impl Server {
         let folder = tempfile::tempdir().unwrap();
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("{setup}\nexec {server}")]).current_dir(&folder);
-        let process = shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let process =
+            shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         let server = Server { url: format!("{scheme}://{address}"), process, folder };
         assert!(eventually(|| TcpStream::connect(address).is_ok()), "{script}");
         server
     }
 
     pub fn run(&self, commands: &str) -> Run {
-        Run::in_folder(self.folder.path(), &["--connect", &self.url, "--timeout", PATIENT], commands)
+        Run::in_folder(
+            self.folder.path(),
+            &["--connect", &self.url, "--timeout", PATIENT],
+            commands,
+        )
     }
 
     pub fn address(&self) -> &str {
@@ -262,13 +309,19 @@ impl Server {
 
     /// Returns the reply of Redis to a command of its owner.
     pub fn cli(&self, command: &str) -> String {
-        let output = Command::new("redis-cli").args(["-p", self.port()]).args(command.split(' ')).output().unwrap();
+        let output = Command::new("redis-cli")
+            .args(["-p", self.port()])
+            .args(command.split(' '))
+            .output()
+            .unwrap();
         text(&output.stdout).trim().to_owned()
     }
 
     /// Returns the reply of etcd to a request of its owner.
     pub fn post(&self, path: &str, body: &Value) -> Value {
-        let response = ureq::post(format!("http://{}/v3/{path}", self.address())).send(body.to_string()).unwrap();
+        let response = ureq::post(format!("http://{}/v3/{path}", self.address()))
+            .send(body.to_string())
+            .unwrap();
         serde_json::from_str(&response.into_body().read_to_string().unwrap()).unwrap()
     }
 

@@ -18,7 +18,10 @@ fn hints_for_a_guest_name_what_works() {
     for (replicas, pause) in [(1, 0), (0, 600_000)] {
         server.cli(&format!("CONFIG SET min-replicas-to-write {replicas}"));
         server.cli(&format!("CLIENT PAUSE {pause} WRITE"));
-        let failing = Run::with(&["--connect", &server.url, "--timeout", "2s"], "put a 1; put a 1 --consistency 2");
+        let failing = Run::with(
+            &["--connect", &server.url, "--timeout", "2s"],
+            "put a 1; put a 1 --consistency 2",
+        );
         assert_eq!(failing.errors.len(), 2);
         run.errors.extend(failing.errors);
     }
@@ -30,13 +33,18 @@ fn hints_for_a_guest_name_what_works() {
 fn hints_on_a_started_engine_name_what_works() {
     let folder = tempfile::tempdir().unwrap();
     let flags = ["--engine", "redis", "--nodes", "1", "--replicas", "1", "--timeout", PATIENT];
-    let commands = format!("removenode node1; kill node1; put a 1; restart node1; {}", every_command());
+    let commands =
+        format!("removenode node1; kill node1; put a 1; restart node1; {}", every_command());
     assert_hints_work(&Run::in_folder(folder.path(), &flags, &commands), "addnode");
 }
 
 #[test]
 fn own_engine_refuses_only_the_form() {
-    assert_refused_as("kvsim", "show a; addnode n --weight 2", &["show KEY", "addnode with --weight or --via"]);
+    assert_refused_as(
+        "kvsim",
+        "show a; addnode n --weight 2",
+        &["show KEY", "addnode with --weight or --via"],
+    );
 }
 
 #[test]
@@ -50,38 +58,56 @@ fn assert_refused_as(engine: &str, commands: &str, forms: &[&str]) {
     let run = Run::new(engine, commands);
     assert_eq!(run.errors.len(), forms.len(), "{:?}", run.errors);
     for (error, form) in run.errors.iter().zip(forms) {
-        assert!(error["message"].as_str().unwrap().contains(&format!("{form} is not available")), "{error}");
+        assert!(
+            error["message"].as_str().unwrap().contains(&format!("{form} is not available")),
+            "{error}"
+        );
     }
 }
 
-/// Returns the name and the example of each command that ends soon, and mistakes that have hints of their own.
+/// Returns the name and the example of each command that ends soon, and mistakes that have hints of
+/// their own.
 fn every_command() -> String {
-    let is_quick = |name| !["exit", "benchmark", "advance", "wait", "clients", "fill", "pause", "kill"].contains(&name);
+    let is_quick = |name| {
+        !["exit", "benchmark", "advance", "wait", "clients", "fill", "pause", "kill"]
+            .contains(&name)
+    };
     let specs = SPECS.iter().filter(|spec| is_quick(spec.name));
     // An example may leave a transaction open.
     let commands = specs.map(|spec| format!("{}; {}; abort", spec.name, spec.example));
-    let mistakes = "get a --via @last; kill n; pause n; addnode n --weight 2; removenode m n; begin; put a 1; commit";
+    let mistakes = "get a --via @last; kill n; pause n; addnode n --weight 2; removenode m n; \
+                    begin; put a 1; commit";
     format!("{mistakes}; {}", Vec::from_iter(commands).join("; "))
 }
 
-/// A command counts as refused if it has got KV-E147, and has never succeeded. `example` must be among those.
+/// A command counts as refused if it has got KV-E147, and has never succeeded. `example` must be
+/// among those.
 fn assert_hints_work(run: &Run, example: &str) {
     let command = |object: &Value| object["command"].as_str().unwrap_or_default().to_owned();
-    let mut refused = BTreeSet::from_iter(run.errors.iter().filter(|error| error["code"] == "KV-E147").map(command));
+    let mut refused = BTreeSet::from_iter(
+        run.errors.iter().filter(|error| error["code"] == "KV-E147").map(command),
+    );
     // Two of the commands are everyday words: "bring nodes back", "kvsim's ring".
-    refused
-        .retain(|name| run.answers.iter().all(|answer| command(answer) != *name) && name != "back" && name != "ring");
+    refused.retain(|name| {
+        run.answers.iter().all(|answer| command(answer) != *name)
+            && name != "back"
+            && name != "ring"
+    });
     assert!(refused.contains(example) && refused.contains("begin"), "{refused:?}");
 
     for answer in &run.answers {
         let denial = format!("{} is not available", command(answer));
-        assert!(run.errors.iter().all(|error| !error.to_string().contains(&denial)), "{denial}, but it has worked");
+        assert!(
+            run.errors.iter().all(|error| !error.to_string().contains(&denial)),
+            "{denial}, but it has worked"
+        );
     }
 
     let names_refused = |error: &&Value| {
         let (_, hint) = error["message"].as_str().unwrap().split_once("; ").unwrap_or_default();
         // A line of usage explains the syntax of the command that was typed.
-        !hint.starts_with("usage: ") && hint.split([' ', ',', ':', ';', '(', ')']).any(|word| refused.contains(word))
+        !hint.starts_with("usage: ")
+            && hint.split([' ', ',', ':', ';', '(', ')']).any(|word| refused.contains(word))
     };
     let wrong = Vec::from_iter(run.errors.iter().filter(names_refused));
     assert!(wrong.is_empty(), "{wrong:#?}");

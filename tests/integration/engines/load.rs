@@ -12,7 +12,13 @@ use super::connect::Server;
 fn etcd_loads_in_transactions() {
     let server = Server::etcd("etcd", "http", "");
     stops_at_a_foreign_value(&server);
-    let revision = || server.post("kv/txn", &json!({}))["header"]["revision"].as_str().unwrap().parse::<u64>().unwrap();
+    let revision = || {
+        server.post("kv/txn", &json!({}))["header"]["revision"]
+            .as_str()
+            .unwrap()
+            .parse::<u64>()
+            .unwrap()
+    };
     let before = revision();
     server.run("load keys.tsv --overwrite");
     assert_eq!(revision() - before, 3);
@@ -37,7 +43,10 @@ fn stops_at_a_foreign_value(server: &Server) {
     run.assert_advises("(the first 269 lines are acknowledged)");
     assert_eq!(run.field("get", "value"), [json!("theirs"), json!(null)]);
     let run = server.run("load keys.tsv --overwrite; check");
-    assert_eq!([&run.last("check")["linearizable"], &run.last("check")["done"]], [&json!(true), &json!(600)]);
+    assert_eq!(
+        [&run.last("check")["linearizable"], &run.last("check")["done"]],
+        [&json!(true), &json!(600)]
+    );
 }
 
 #[test]
@@ -45,11 +54,18 @@ fn stops_at_a_foreign_value(server: &Server) {
 fn refused_line_names_the_later_ones() {
     let server = Server::redis();
     server.cli("ACL SETUSER app on nopass ~app:* +@all");
-    fs::write(server.folder.path().join("a.tsv"), "app:1\t1\nother\t2\napp:3\t3\nother:4\t4\n").unwrap();
+    fs::write(server.folder.path().join("a.tsv"), "app:1\t1\nother\t2\napp:3\t3\nother:4\t4\n")
+        .unwrap();
     let run = server.run_as("app", "load a.tsv --overwrite; save h.jsonl");
-    run.assert_advises("(the first line is acknowledged; later ones up to line 3 may be written too)");
+    run.assert_advises(
+        "(the first line is acknowledged; later ones up to line 3 may be written too)",
+    );
     let history = fs::read_to_string(server.folder.path().join("h.jsonl")).unwrap();
-    assert_eq!([history.matches("\"ok\"").count(), history.matches("\"fail\"").count()], [2, 2], "{history}");
+    assert_eq!(
+        [history.matches("\"ok\"").count(), history.matches("\"fail\"").count()],
+        [2, 2],
+        "{history}"
+    );
     assert!(history.lines().all(|event| event.contains("\"node\":\"127.0.0.1:")), "{history}");
 }
 

@@ -16,10 +16,12 @@ fn full_cache_keeps_its_keys() {
     let settings = "--maxmemory 3mb --maxmemory-policy allkeys-lru --enable-debug-command yes";
     let server = Server::start("redis", &format!("redis-server --port PORT {settings}"));
     server.cli("DEBUG POPULATE 1000 owner 1000");
-    let lines = String::from_iter((0..2_000).map(|number| format!("new{number}\t{}\n", "x".repeat(1_000))));
+    let lines =
+        String::from_iter((0..2_000).map(|number| format!("new{number}\t{}\n", "x".repeat(1_000))));
     fs::write(server.folder.path().join("large.tsv"), lines).unwrap();
 
-    let loads = "fill 50000; load large.tsv; clients 50 --workload ycsb-c; clients 1 --workload ycsb-load --keys 5000";
+    let loads = "fill 50000; load large.tsv; clients 50 --workload ycsb-c; \
+                 clients 1 --workload ycsb-load --keys 5000";
     assert_eq!(server.run(&format!("{loads}; benchmark")).codes(), ["KV-E124"; 5]);
     assert_eq!(with_room(&server, "1GB", loads).codes(), ["KV-E124"; 4]);
 
@@ -33,10 +35,14 @@ fn full_cache_keeps_its_keys() {
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn piped_load_stops_at_its_share() {
     let server = Server::start("redis", "redis-server --port PORT --maxmemory 10mb");
-    let lines = String::from_iter((0..100).map(|number| format!("{number}\t{}\n", "x".repeat(50_000))));
+    let lines =
+        String::from_iter((0..100).map(|number| format!("{number}\t{}\n", "x".repeat(50_000))));
     let mut command = crate::cli::kvsim(server.folder.path());
-    let run =
-        Run::of(command.args(["--connect", &server.url, "--timeout", PATIENT, "-c", "load -"]).write_stdin(lines));
+    let run = Run::of(
+        command
+            .args(["--connect", &server.url, "--timeout", PATIENT, "-c", "load -"])
+            .write_stdin(lines),
+    );
     assert_eq!(run.codes(), ["KV-E124"]);
     assert!((1..20).contains(&server.count()));
 }
@@ -48,7 +54,11 @@ fn sessions_do_not_fill_the_quota_of_etcd() {
     let clients = "clients 2 --keys 1 --mix 0/100 --value-size 20KB --for 1h";
     let first = server.run(clients);
     let report = first.last("clients");
-    assert_eq!([&report["ok"], &report["stopped_by"]["code"]], [&json!(false), &json!("KV-E124")], "{report}");
+    assert_eq!(
+        [&report["ok"], &report["stopped_by"]["code"]],
+        [&json!(false), &json!("KV-E124")],
+        "{report}"
+    );
 
     assert!((0..50).any(|_| server.run(clients).codes() == ["KV-E124"]), "no session was refused");
     let run = server.run("put owner 1; stats; clients 1 --workload ycsb-c --for 10ms");
@@ -64,12 +74,16 @@ fn clients_stop_when_the_owner_fills_the_store() {
     command.args(["--connect", &server.url, "--timeout", PATIENT, "--format", "json"]);
     command.args(["-c", "clients --rate 20 --for 60s"]);
     let mut session = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-    let mut answers = BufReader::new(session.stdout.take().unwrap()).lines().map(|line| parsed(&line.unwrap()));
+    let mut answers =
+        BufReader::new(session.stdout.take().unwrap()).lines().map(|line| parsed(&line.unwrap()));
     assert_eq!(answers.next().unwrap()["done"], false);
 
     server.cli("SETRANGE large 30000000 x");
     let report = answers.next().unwrap();
-    assert!(report["stopped_by"]["message"].as_str().unwrap().contains("more than 50 % full"), "{report}");
+    assert!(
+        report["stopped_by"]["message"].as_str().unwrap().contains("more than 50 % full"),
+        "{report}"
+    );
     assert_eq!(session.wait().unwrap().code(), Some(1));
 }
 
@@ -80,7 +94,8 @@ fn e124_flag_allows_the_load() {
     server.cli("SETRANGE large 5000000 x");
     let refused = server.run("fill 100");
     assert_eq!(refused.codes(), ["KV-E124"]);
-    let (_, advised) = refused.errors[0]["message"].as_str().unwrap().rsplit_once("--room ").unwrap();
+    let (_, advised) =
+        refused.errors[0]["message"].as_str().unwrap().rsplit_once("--room ").unwrap();
     assert_eq!(with_room(&server, advised, "fill 100").last("fill")["ok"], true);
 }
 
@@ -102,5 +117,9 @@ fn full_store_is_called_full() {
 }
 
 fn with_room(server: &Server, size: &str, commands: &str) -> Run {
-    Run::in_folder(server.folder.path(), &["--connect", &server.url, "--timeout", PATIENT, "--room", size], commands)
+    Run::in_folder(
+        server.folder.path(),
+        &["--connect", &server.url, "--timeout", PATIENT, "--room", size],
+        commands,
+    )
 }

@@ -31,8 +31,8 @@ fn redis_history_names_faults_and_nodes() {
 fn names_faults_and_nodes(engine: &str) {
     let folder = tempfile::tempdir().unwrap();
     // The ring change is refused, so it is no fault.
-    let commands = "addnode node1; put a 1; kill node2; get a --via node2; restart node2; pause node3; \
-                    save h.jsonl; save session.html";
+    let commands = "addnode node1; put a 1; kill node2; get a --via node2; restart node2; \
+                    pause node3; save h.jsonl; save session.html";
     Run::in_folder(folder.path(), &["--engine", engine, "--timeout", PATIENT], commands);
 
     let events = saved_events(folder.path());
@@ -50,7 +50,11 @@ fn names_faults_and_nodes(engine: &str) {
     // On the simulator, `save` draws the whole session instead.
     if engine != "sim" {
         let page = fs::read_to_string(folder.path().join("session.html")).unwrap();
-        assert!([">node2 down", ">pause node3", "done, 1 failed, 0 indeterminate"].iter().all(|it| page.contains(it)));
+        assert!(
+            [">node2 down", ">pause node3", "done, 1 failed, 0 indeterminate"]
+                .iter()
+                .all(|it| page.contains(it))
+        );
     }
 }
 
@@ -60,7 +64,10 @@ fn indeterminate_request_keeps_its_node() {
         let folder = tempfile::tempdir().unwrap();
         let commands = "pause node2; put a 1 --via node2; save h.jsonl";
         Run::in_folder(folder.path(), &["--engine", engine, "--timeout", "500ms"], commands);
-        assert_eq!(saved_events(folder.path()), ["start-fault pause node2", "invoke write node2", "info write node2"]);
+        assert_eq!(
+            saved_events(folder.path()),
+            ["start-fault pause node2", "invoke write node2", "info write node2"]
+        );
     }
 }
 
@@ -69,7 +76,10 @@ fn back_takes_fault_out_of_history() {
     let folder = tempfile::tempdir().unwrap();
     let commands = "pause node2; kill node3; back; put a 1 --via node1; save h.jsonl";
     Run::in_folder(folder.path(), &[], commands);
-    assert_eq!(saved_events(folder.path()), ["start-fault pause node2", "invoke write node1", "ok write node1"]);
+    assert_eq!(
+        saved_events(folder.path()),
+        ["start-fault pause node2", "invoke write node1", "ok write node1"]
+    );
 }
 
 #[test]
@@ -92,8 +102,13 @@ fn replay_page_places_the_proof() {
 /// Returns each event of `h.jsonl` in a few words.
 fn saved_events(folder: &Path) -> Vec<String> {
     let words = |event: serde_json::Value| {
-        let fields = if event["process"] == "nemesis" { &["f", "value"][..] } else { &["type", "f", "node"] };
-        Vec::from_iter(fields.iter().map(|field| event[*field].as_str().unwrap_or("none"))).join(" ")
+        let fields = if event["process"] == "nemesis" {
+            &["f", "value"][..]
+        } else {
+            &["type", "f", "node"]
+        };
+        Vec::from_iter(fields.iter().map(|field| event[*field].as_str().unwrap_or("none")))
+            .join(" ")
     };
     cli::objects(&fs::read(folder.join("h.jsonl")).unwrap()).into_iter().map(words).collect()
 }

@@ -7,7 +7,9 @@ use kvsim::simulator::OperationId;
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId, TaskId};
 use kvsim_core::protocol::message::{Origin, Refusal, Reply, Request};
-use kvsim_core::protocol::wire::{Frame, FrameError, Frames, PeerAddr, PeerList, VERSION as WIRE_VERSION};
+use kvsim_core::protocol::wire::{
+    Frame, FrameError, Frames, PeerAddr, PeerList, VERSION as WIRE_VERSION,
+};
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::types::{Entry, Epoch, Key, NodeId, RunId, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64;
@@ -15,7 +17,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::messages::record;
 use super::supply::{Supply, damaged};
 
-/// Any bytes, any content under a right checksum, or frames that were made: damaged, or sealed again after it.
+/// Any bytes, any content under a right checksum, or frames that were made: damaged, or sealed
+/// again after it.
 pub(super) fn judge(supply: &mut Supply<'_>) {
     match supply.below(4) {
         0 => drop(read(supply.0)),
@@ -42,7 +45,9 @@ fn read(bytes: &[u8]) -> Vec<Vec<u8>> {
         let mut frame = Vec::new();
         match frames.next() {
             None => return again,
-            Some(Ok(Frame::Envelope(envelope))) => envelope.encode(&mut frame).expect("it was read"),
+            Some(Ok(Frame::Envelope(envelope))) => {
+                envelope.encode(&mut frame).expect("it was read")
+            }
             Some(Ok(Frame::Peers(book))) => book.encode(&mut frame).expect("it was read"),
             Some(Err(flaw)) => {
                 assert!(frames.next().is_none() && frames.rest() == before);
@@ -70,7 +75,9 @@ fn frame(supply: &mut Supply<'_>) -> Vec<u8> {
             address: "[::1]:7001".to_owned(),
             since: Time(5),
         };
-        PeerList((0..supply.byte().into()).map(listing).collect()).encode(&mut bytes).expect("a sound book");
+        PeerList((0..supply.byte().into()).map(listing).collect())
+            .encode(&mut bytes)
+            .expect("a sound book");
         return bytes;
     }
     let about = match supply.below(3) {
@@ -81,7 +88,11 @@ fn frame(supply: &mut Supply<'_>) -> Vec<u8> {
             attempt: 0,
             sent: Time(0),
         },
-        1 => RequestId::Hint { run: RunId(supply.number()), id: supply.number(), sent: Time(supply.number()) },
+        1 => RequestId::Hint {
+            run: RunId(supply.number()),
+            id: supply.number(),
+            sent: Time(supply.number()),
+        },
         _ => RequestId::Agent,
     };
     let envelope = Envelope {
@@ -101,8 +112,18 @@ fn body(supply: &mut Supply<'_>) -> Body {
     let epoch = Epoch(supply.number());
     let range = TokenRange { first: Token(supply.number() / 2), last: Token(u64::MAX) };
     match supply.below(7) {
-        0 => Body::Request(Request::Put { epoch, key: key(supply), entry: entry(supply), origin: Origin::Hint }),
-        1 => Body::Request(Request::Page { epoch, ranges: [range].into(), after: Some(key(supply)), values: true }),
+        0 => Body::Request(Request::Put {
+            epoch,
+            key: key(supply),
+            entry: entry(supply),
+            origin: Origin::Hint,
+        }),
+        1 => Body::Request(Request::Page {
+            epoch,
+            ranges: [range].into(),
+            after: Some(key(supply)),
+            values: true,
+        }),
         2 => Body::Request(Request::Digest { epoch, groups: vec![[range].into(), [].into()] }),
         3 => Body::Answer(Ok(Reply::Page {
             entries: (0..supply.below(4)).map(|_| (key(supply), entry(supply))).collect(),

@@ -13,8 +13,8 @@ use kvsim_core::types::escape::{escaped, is_unsafe, word as escaped_word};
 use kvsim_core::types::rng::Rng;
 use kvsim_sim::api::latency::{Latency, MAX_LATENCY};
 
-/// A line is refused with E401 or read; reading it again gives the same. So it is with each figure, which is within
-/// its limits.
+/// A line is refused with E401 or read; reading it again gives the same. So it is with each figure,
+/// which is within its limits.
 pub fn judge(bytes: &[u8]) {
     line(bytes);
     if let Ok(text) = str::from_utf8(bytes) {
@@ -59,7 +59,8 @@ fn is_usage(error: &UsageError) {
     assert!(!told.chars().any(|c| is_unsafe(c) && !c.is_whitespace()), "{told:?}");
 }
 
-/// The statement as `back` shows it; nothing where an unquoted word has to be shown in another way than it was typed.
+/// The statement as `back` shows it; nothing where an unquoted word has to be shown in another way
+/// than it was typed.
 fn typed(statement: &Statement) -> Option<String> {
     let word = |word: &Word| match word.quoted {
         true => Some(escaped_word(&word.bytes)),
@@ -78,7 +79,9 @@ fn figures(text: &str) {
     assert_eq!(parse_size(text), parse_size(text));
     if let Some((sides, is_one_way)) = parse_sides(text) {
         assert!(!sides.is_empty() && (sides.len() == 2 || !is_one_way));
-        assert!(sides.iter().all(|side| !side.is_empty() && side.iter().all(|name| !name.is_empty())));
+        assert!(
+            sides.iter().all(|side| !side.is_empty() && side.iter().all(|name| !name.is_empty()))
+        );
     }
 }
 
@@ -89,7 +92,11 @@ fn described(text: &str) {
     let read = match Latency::parse(text) {
         Ok(read) => read,
         Err(wrong) => {
-            assert!((1..=text.chars().count() + 1).contains(&wrong.at), "place {} of {text:?}", wrong.at);
+            assert!(
+                (1..=text.chars().count() + 1).contains(&wrong.at),
+                "place {} of {text:?}",
+                wrong.at
+            );
             // A file is for the file system to judge.
             if !text.starts_with("file:") {
                 let told = parse_latency(text).expect_err("the same description").to_string();
@@ -99,10 +106,18 @@ fn described(text: &str) {
         }
     };
     is_time(&read);
-    assert_eq!(Latency::parse(&read.to_string()).as_ref(), Ok(&read), "{text:?} is shown as {read}");
+    assert_eq!(
+        Latency::parse(&read.to_string()).as_ref(),
+        Ok(&read),
+        "{text:?} is shown as {read}"
+    );
 }
 
 fn is_time(latency: &Latency) {
     let mut rng = Rng::from_seed(7);
-    assert!((0..4).all(|_| (1..=MAX_LATENCY.as_micros()).contains(&latency.sample(&mut rng).as_micros())), "{latency}");
+    assert!(
+        (0..4)
+            .all(|_| (1..=MAX_LATENCY.as_micros()).contains(&latency.sample(&mut rng).as_micros())),
+        "{latency}"
+    );
 }

@@ -7,8 +7,8 @@ use kvsim::{SyncPolicy, Time};
 use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::MemoryDisk;
 use kvsim_core::storage::record::{
-    FRAME_BYTES, HEADER_BYTES, LostData, Record, RecordBody, SegmentHeader, decode as decode_record,
-    encode as encode_record, seed as record_seed,
+    FRAME_BYTES, HEADER_BYTES, LostData, Record, RecordBody, SegmentHeader,
+    decode as decode_record, encode as encode_record, seed as record_seed,
 };
 use kvsim_core::storage::store::{PutResult, Store, StoreOptions};
 use kvsim_core::storage::wal::{Wal, WalIdentity, WalOptions, WalRecovery};
@@ -21,8 +21,8 @@ const UID: u64 = 7;
 const NODE: &str = "node1";
 const FIRST: &str = "node1/00000000000000000001.wal";
 
-/// The first byte says how the log comes about: bytes alone, bytes behind a good header, records with right checksums
-/// and any content, or a store's log with damage.
+/// The first byte says how the log comes about: bytes alone, bytes behind a good header, records
+/// with right checksums and any content, or a store's log with damage.
 pub fn judge(bytes: &[u8]) {
     let mut supply = Supply(bytes);
     match supply.below(4) {
@@ -37,8 +37,8 @@ pub fn judge(bytes: &[u8]) {
     }
 }
 
-/// One record and one header with damage: what is read is what was written, or under a right checksum what its bytes
-/// are the one encoding of.
+/// One record and one header with damage: what is read is what was written, or under a right
+/// checksum what its bytes are the one encoding of.
 pub fn judge_one(bytes: &[u8]) {
     let mut supply = Supply(bytes);
     let written = header(&mut supply).encode();
@@ -61,8 +61,8 @@ fn planted(bytes: &[u8]) -> MemoryDisk {
     disk
 }
 
-/// Whatever the log is: it is refused and left as it was, or opened, and opened again as the same. What
-/// `--recover prefix` has made of it is opened without.
+/// Whatever the log is: it is refused and left as it was, or opened, and opened again as the same.
+/// What `--recover prefix` has made of it is opened without.
 fn settles(disk: &MemoryDisk, is_forged: bool) {
     let before = disk.dump();
     match open(disk, false) {
@@ -93,8 +93,9 @@ fn settles(disk: &MemoryDisk, is_forged: bool) {
 fn is_stable(disk: &MemoryDisk, records: &[Record]) {
     let settled = disk.dump();
     assert!(records.windows(2).all(|pair| pair[0].sequence < pair[1].sequence));
-    let segments =
-        |disk: &MemoryDisk| disk.dump().into_iter().filter(|(name, _)| name.ends_with(".wal")).collect::<Vec<_>>();
+    let segments = |disk: &MemoryDisk| {
+        disk.dump().into_iter().filter(|(name, _)| name.ends_with(".wal")).collect::<Vec<_>>()
+    };
     assert_eq!(segments(&disk.after_power_loss()), segments(disk), "what is replayed is durable");
     for again in 0..2 {
         let (recovered, replayed) = open(disk, false).expect("a log that was opened");
@@ -108,8 +109,9 @@ fn is_stable(disk: &MemoryDisk, records: &[Record]) {
 fn is_one_store(disk: &MemoryDisk) {
     let contents = || {
         let store = store(disk);
-        let (entries, more) =
-            store.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).expect("readable records");
+        let (entries, more) = store
+            .entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX)
+            .expect("readable records");
         assert!(!more);
         let values = entries.iter().filter(|(_, entry)| entry.value.is_some());
         assert_eq!(store.stats().keys, values.count() as u64);
@@ -118,16 +120,18 @@ fn is_one_store(disk: &MemoryDisk) {
     assert_eq!(contents(), contents());
 }
 
-/// A store's log with damage in one file is refused, or keeps a beginning of what was written; of a closed segment
-/// nothing is lost.
+/// A store's log with damage in one file is refused, or keeps a beginning of what was written; of a
+/// closed segment nothing is lost.
 fn damage(supply: &mut Supply<'_>) {
     let disk = MemoryDisk::new();
     write(&store(&disk), supply);
     let written = open(&disk.after_kill(), false).expect("its own log").1;
-    let files: Vec<(String, Vec<u8>)> = disk.dump().into_iter().filter(|(name, _)| name.ends_with(".wal")).collect();
+    let files: Vec<(String, Vec<u8>)> =
+        disk.dump().into_iter().filter(|(name, _)| name.ends_with(".wal")).collect();
     let (name, bytes) = &files[supply.below(files.len())];
     disk.plant(name, &damaged(bytes, supply));
-    let last = files.last().and_then(|(_, bytes)| SegmentHeader::decode(bytes).ok()).expect("a segment");
+    let last =
+        files.last().and_then(|(_, bytes)| SegmentHeader::decode(bytes).ok()).expect("a segment");
     if let Ok((_, kept)) = open(&disk.after_kill(), false) {
         assert_eq!(kept, written[..kept.len()], "not what was written");
         assert!(kept.len() as u64 >= last.previous_last, "a closed segment has lost records");
@@ -143,8 +147,14 @@ fn write(store: &Store, supply: &mut Supply<'_>) {
         let epoch = store.epoch();
         let position = match supply.below(12) {
             0 => store.discard(epoch, &[range(supply)]),
-            1 => store.raise_floor(epoch, &[range(supply)], Version { time: Time(time / 2), ..version }),
-            2 => store.promise(epoch, &[range(supply)], Version { time: Time(time / 2), ..version }),
+            1 => store.raise_floor(
+                epoch,
+                &[range(supply)],
+                Version { time: Time(time / 2), ..version },
+            ),
+            2 => {
+                store.promise(epoch, &[range(supply)], Version { time: Time(time / 2), ..version })
+            }
             3 => store.raise_epoch(Epoch(epoch.0 + 1), supply.chunk(), &[], Version::ZERO),
             4 => store.log_ballot(supply.chunk()),
             5 => store.log_incarnation(time),
@@ -210,13 +220,22 @@ fn identity() -> WalIdentity {
 
 /// Segments of a few records.
 fn options(recover_prefix: bool) -> WalOptions {
-    WalOptions { sync: SyncPolicy::Never, segment_bytes: 600, recover_prefix, ..WalOptions::default() }
+    WalOptions {
+        sync: SyncPolicy::Never,
+        segment_bytes: 600,
+        recover_prefix,
+        ..WalOptions::default()
+    }
 }
 
-fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(WalRecovery, Vec<Record>), StorageError> {
+fn open(
+    disk: &MemoryDisk,
+    recover_prefix: bool,
+) -> Result<(WalRecovery, Vec<Record>), StorageError> {
     let mut records = Vec::new();
     let replay = &mut |_, record| records.push(record);
-    let (_, recovered) = Wal::open(Arc::new(disk.clone()), identity(), options(recover_prefix), replay)?;
+    let (_, recovered) =
+        Wal::open(Arc::new(disk.clone()), identity(), options(recover_prefix), replay)?;
     Ok((recovered, records))
 }
 

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use kvsim::{Level, Time};
 use kvsim_core::protocol::election::{AcceptedTopology, HardState};
-use kvsim_core::protocol::membership::{MAX_MESSAGE_BYTES, Membership, MembershipOptions, MembershipOutbox};
+use kvsim_core::protocol::membership::{
+    MAX_MESSAGE_BYTES, Membership, MembershipOptions, MembershipOutbox,
+};
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{MAX_VOTERS, Need, Stage, Topology, TopologyRecord};
 use kvsim_core::types::rng::Rng;
@@ -37,10 +39,18 @@ pub fn judge_one(bytes: &[u8]) {
             let made = postcard::to_stdvec(&record(&mut supply)).expect("numbers, text and lists");
             let changed = damaged(&made, &mut supply);
             let read = TopologyRecord::decode(&changed);
-            assert!(read.is_none_or(|read| postcard::to_stdvec(&read).is_ok_and(|again| again == changed)));
+            assert!(
+                read.is_none_or(
+                    |read| postcard::to_stdvec(&read).is_ok_and(|again| again == changed)
+                )
+            );
         }
         2 => {
-            let ballot = HardState { term: supply.number(), vote: Some(NodeId(supply.byte().into())), accepted: None };
+            let ballot = HardState {
+                term: supply.number(),
+                vote: Some(NodeId(supply.byte().into())),
+                accepted: None,
+            };
             let changed = damaged(&ballot.encode(), &mut supply);
             assert!(HardState::decode(&changed).is_none_or(|read| read.encode() == changed));
         }
@@ -48,15 +58,16 @@ pub fn judge_one(bytes: &[u8]) {
     }
 }
 
-/// A member that hears `bytes` from another drops them and is as it was, or goes on as a sound member.
+/// A member that hears `bytes` from another drops them and is as it was, or goes on as a sound
+/// member.
 fn gossip(bytes: &[u8]) {
     let mut one = Node::new(1);
     one.hears(2, bytes);
     one.goes_on();
 }
 
-/// A member that hears what another said, changed on the way. Where the checksum is that of the change, it is another
-/// message; else it is dropped.
+/// A member that hears what another said, changed on the way. Where the checksum is that of the
+/// change, it is another message; else it is dropped.
 fn changed_gossip(supply: &mut Supply<'_>) {
     let (mut listener, mut speaker) = (Node::new(1), Node::new(2));
     let Some(mut said) = speaker.speaks().pop() else { return };
@@ -117,7 +128,10 @@ impl Node {
         let mut out = MembershipOutbox::default();
         self.membership.on_gossip(self.now, NodeId(from), bytes, &mut out);
         if self.membership.dropped() > dropped {
-            assert!(out.messages.is_empty() && out.events.is_empty(), "dropped, and believed: {out:?}");
+            assert!(
+                out.messages.is_empty() && out.events.is_empty(),
+                "dropped, and believed: {out:?}"
+            );
             assert_eq!(self.membership.view(self.now), view, "dropped, and believed");
         }
         self.takes_note(&out);
@@ -146,7 +160,8 @@ impl Node {
     /// By a member that has everything to learn.
     fn is_read(&self, bytes: &[u8]) {
         assert!(bytes.len() <= MAX_MESSAGE_BYTES);
-        let mut reader = Membership::new(NodeId(9), label(9), 1, [], MembershipOptions::default(), self.now);
+        let mut reader =
+            Membership::new(NodeId(9), label(9), 1, [], MembershipOptions::default(), self.now);
         reader.on_gossip(self.now, NodeId(self.number), bytes, &mut MembershipOutbox::default());
         assert_eq!(reader.dropped(), 0, "what a member says cannot be read");
     }
@@ -175,8 +190,9 @@ fn topology(bytes: &[u8]) {
 /// How many tokens the rings have that the bytes ask for.
 fn claims(bytes: &[u8]) -> usize {
     let record = TopologyRecord::decode(bytes);
-    let members =
-        record.iter().flat_map(|record| record.members.iter().chain(record.change.iter().flat_map(|(_, next)| next)));
+    let members = record.iter().flat_map(|record| {
+        record.members.iter().chain(record.change.iter().flat_map(|(_, next)| next))
+    });
     members.map(|member| usize::from(member.vnodes)).sum()
 }
 
@@ -186,7 +202,11 @@ fn is_planned(topology: &Topology, token: Token) {
     let is_met = |need: &Need| {
         let replicas = need.replicas.as_slice();
         assert!((1..=replicas.len()).contains(&usize::from(need.need)) && replicas.len() <= copies);
-        assert!(replicas.iter().all(|replica| nodes.contains(replica) && topology.is_replica(*replica, token)));
+        assert!(
+            replicas
+                .iter()
+                .all(|replica| nodes.contains(replica) && topology.is_replica(*replica, token))
+        );
     };
     for level in Level::ALL {
         if let Ok(plan) = topology.write_plan(token, level) {
@@ -231,18 +251,28 @@ fn nodes(supply: &mut Supply<'_>) -> Vec<NodeId> {
 
 fn members(supply: &mut Supply<'_>) -> Vec<Member> {
     let each = nodes(supply).into_iter();
-    each.map(|id| Member { id, label: label(id.0), vnodes: supply.one_of(&[3, 1, 8, 200, 0]) }).collect()
+    each.map(|id| Member { id, label: label(id.0), vnodes: supply.one_of(&[3, 1, 8, 200, 0]) })
+        .collect()
 }
 
 /// A ballot is read as it was written; what damage makes of it is none, or exactly one.
 fn made_ballot(supply: &mut Supply<'_>) {
     let made = postcard::to_stdvec(&record(supply)).expect("numbers, text and lists");
     let topology = Topology::decode(&made).map(Arc::new);
-    let accepted = topology.map(|topology| AcceptedTopology { term: supply.number(), topology, former: nodes(supply) });
-    let ballot =
-        HardState { term: supply.number(), vote: supply.flag().then(|| NodeId(supply.byte().into())), accepted };
+    let accepted = topology.map(|topology| AcceptedTopology {
+        term: supply.number(),
+        topology,
+        former: nodes(supply),
+    });
+    let ballot = HardState {
+        term: supply.number(),
+        vote: supply.flag().then(|| NodeId(supply.byte().into())),
+        accepted,
+    };
     let bytes = ballot.encode();
-    let can_be = |accepted: &AcceptedTopology| accepted.term <= ballot.term && accepted.former.len() <= MAX_VOTERS;
+    let can_be = |accepted: &AcceptedTopology| {
+        accepted.term <= ballot.term && accepted.former.len() <= MAX_VOTERS
+    };
     let read = HardState::decode(&bytes);
     assert_eq!(read.is_some(), ballot.accepted.as_ref().is_none_or(can_be));
     assert!(read.is_none_or(|read| read.encode() == bytes));

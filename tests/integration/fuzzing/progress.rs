@@ -11,21 +11,30 @@ use super::scripts::{command, config};
 use super::sessions::{MARK, parts};
 use super::supply::Supply;
 
-/// The bytes choose sessions without faults. After each command and each reopening, every key has all its copies.
+/// The bytes choose sessions without faults. After each command and each reopening, every key has
+/// all its copies.
 pub fn judge_copies(bytes: &[u8]) {
     #[rustfmt::skip]
     const FORMS: &[&str] = &[
-        "put GOOD_KEY 1", "put GOOD_KEY 2 --consistency one", "put GOOD_KEY 3 --via NODE", "put GOOD_KEY 4 --ttl 5ms",
-        "put GOOD_KEY 5 --if 1", "incr GOOD_KEY", "del GOOD_KEY", "get GOOD_KEY", "explain put GOOD_KEY 6", "fill 9",
-        "mput GOOD_KEY 7 GOOD_KEY 8", "begin; incr GOOD_KEY; del GOOD_KEY; commit", "addnode NODE", "addnode NEW",
-        "removenode NODE", "clear --data --yes", "repair", "advance 100ms", "config capacity 500", "back", "exit", "exit",
+        "put GOOD_KEY 1", "put GOOD_KEY 2 --consistency one", "put GOOD_KEY 3 --via NODE",
+        "put GOOD_KEY 4 --ttl 5ms", "put GOOD_KEY 5 --if 1", "incr GOOD_KEY", "del GOOD_KEY",
+        "get GOOD_KEY", "explain put GOOD_KEY 6", "fill 9", "mput GOOD_KEY 7 GOOD_KEY 8",
+        "begin; incr GOOD_KEY; del GOOD_KEY; commit", "addnode NODE", "addnode NEW",
+        "removenode NODE", "clear --data --yes", "repair", "advance 100ms", "config capacity 500",
+        "back", "exit", "exit",
     ];
     let mut supply = Supply(bytes);
     let folder = tempfile::tempdir().unwrap();
     let config = config(&mut supply);
     let directory = supply.flag().then(|| folder.path().to_owned());
     let nodes = Some(supply.one_of(&[3, 5, 1, 8]));
-    let mut options = SessionOptions { config, nodes, directory, format: OutputFormat::Json, ..Default::default() };
+    let mut options = SessionOptions {
+        config,
+        nodes,
+        directory,
+        format: OutputFormat::Json,
+        ..Default::default()
+    };
 
     let mut script = String::new();
     while !supply.is_empty() {
@@ -37,33 +46,42 @@ pub fn judge_copies(bytes: &[u8]) {
         let shows = Vec::from_iter(objects.iter().filter(|object| object["command"] == "show"));
         assert_eq!(shows.len(), session.matches("show").count(), "{story}");
         for show in shows {
-            let replicas = show["nodes"].as_array().unwrap().len().min(options.config.replicas.into());
-            assert_eq!(show["copies"], show["keys"].as_u64().unwrap() * replicas as u64, "{show}\n{story}");
+            let replicas =
+                show["nodes"].as_array().unwrap().len().min(options.config.replicas.into());
+            assert_eq!(
+                show["copies"],
+                show["keys"].as_u64().unwrap() * replicas as u64,
+                "{show}\n{story}"
+            );
         }
         options.nodes = None;
     }
 }
 
-/// The bytes choose writes, and faults within the contract. Then a user types only the commands that the hints name, as
-/// `read` understands them. Every acknowledged write can be read, and new requests succeed.
+/// The bytes choose writes, and faults within the contract. Then a user types only the commands
+/// that the hints name, as `read` understands them. Every acknowledged write can be read, and new
+/// requests succeed.
 pub fn judge_hints(bytes: &[u8], read: fn(&str) -> String) {
     #[rustfmt::skip]
     const FORMS: &[&str] = &[
-        "kill NODE", "kill NODE", "kill NODE --at STAGE", "pause NODE", "partition SIDES", "partition NODE",
-        "disk NODE full", "disk NODE failing", "disk NODE slow", "slow NODE FACTOR", "skew NODE OFFSET", "drop PERCENT",
-        "duplicate 50%", "latency const:700", "config timeout 1ms", "config capacity 1", "restart NODE", "resume NODE",
-        "heal SCOPE", "advance 100ms", "advance 5s", "advance 5s", "addnode node6", "removenode NODE",
-        "begin; incr k1; incr k2; commit", "kill NODE --power-loss",
+        "kill NODE", "kill NODE", "kill NODE --at STAGE", "pause NODE", "partition SIDES",
+        "partition NODE", "disk NODE full", "disk NODE failing", "disk NODE slow",
+        "slow NODE FACTOR", "skew NODE OFFSET", "drop PERCENT", "duplicate 50%",
+        "latency const:700", "config timeout 1ms", "config capacity 1", "restart NODE",
+        "resume NODE", "heal SCOPE", "advance 100ms", "advance 5s", "advance 5s", "addnode node6",
+        "removenode NODE", "begin; incr k1; incr k2; commit", "kill NODE --power-loss",
     ];
     let mut supply = Supply(bytes);
     let config = config(&mut supply);
     let config = ClusterConfig { replicas: supply.one_of(&[3, 3, 2, 5]), ..config };
     let nodes = Some(supply.one_of(&[3, 5]));
-    let options = SessionOptions { config, nodes, format: OutputFormat::Json, ..Default::default() };
+    let options =
+        SessionOptions { config, nodes, format: OutputFormat::Json, ..Default::default() };
 
     let mut script = String::new();
     while !supply.is_empty() {
-        // Without an fsync for each write, the contract allows one power loss, while other replicas exist.
+        // Without an fsync for each write, the contract allows one power loss, while other replicas
+        // exist.
         let may_lose_power = options.config.sync == SyncPolicy::Always
             || !(script.contains("--power-loss") || script.contains("removenode"));
         let forms = if may_lose_power { FORMS } else { &FORMS[..FORMS.len() - 1] };
@@ -72,13 +90,17 @@ pub fn judge_hints(bytes: &[u8], read: fn(&str) -> String) {
     }
     let objects = parts(&script, &options).concat();
     let puts = objects.iter().filter(|object| object["command"] == "put" && object["ok"] == true);
-    let acknowledged = BTreeMap::from_iter(puts.map(|put| (put["key"].as_str().unwrap(), &put["value"])));
+    let acknowledged =
+        BTreeMap::from_iter(puts.map(|put| (put["key"].as_str().unwrap(), &put["value"])));
 
     let gets: String = acknowledged.keys().map(|key| format!("; get {key}")).collect();
     let requests = format!("put k1 1; get k1; put k2 2; get k2{gets}");
     let answers = follow_hints(script, &requests, &options, read);
     for (key, value) in acknowledged {
-        assert!(answers.iter().any(|get| get["key"] == key && get["value"] == *value), "{key} is lost: {answers:?}");
+        assert!(
+            answers.iter().any(|get| get["key"] == key && get["value"] == *value),
+            "{key} is lost: {answers:?}"
+        );
     }
 }
 
@@ -90,17 +112,20 @@ fn hints_restart_a_stopped_donor() {
     assert!(answers.iter().any(|get| get["value"] == "2"), "{answers:?}");
 }
 
-/// A request from before `config capacity off` is still in service, but the short timeout is the cause now.
+/// A request from before `config capacity off` is still in service, but the short timeout is the
+/// cause now.
 #[test]
 fn hints_go_past_an_old_overload() {
-    let script = "config capacity 1; slow node1 10x; put a 1; heal; latency const:5; config timeout 1ms\n";
+    let script =
+        "config capacity 1; slow node1 10x; put a 1; heal; latency const:5; config timeout 1ms\n";
     let options = SessionOptions { format: OutputFormat::Json, ..Default::default() };
     follow_hints(script.to_owned(), "put a 2", &options, str::to_owned);
 }
 
 #[test]
 fn hints_unblock_a_restore_on_busy_nodes() {
-    let script = "put a 1; config capacity 1; config timeout 5s; kill node1 --power-loss; restart node1\n";
+    let script =
+        "put a 1; config capacity 1; config timeout 5s; kill node1 --power-loss; restart node1\n";
     let options = SessionOptions { format: OutputFormat::Json, ..Default::default() };
     follow_hints(script.to_owned(), "get a --consistency all", &options, str::to_owned);
 }
@@ -114,14 +139,21 @@ fn hints_outwait_a_slow_commit() {
 }
 
 /// Repeats `requests` after `script` until all succeed, and returns their answers.
-fn follow_hints(mut script: String, requests: &str, options: &SessionOptions, read: fn(&str) -> String) -> Vec<Value> {
+fn follow_hints(
+    mut script: String,
+    requests: &str,
+    options: &SessionOptions,
+    read: fn(&str) -> String,
+) -> Vec<Value> {
     let mut hinted = String::new();
     for _ in 0..=MAX_HINTS {
         script += &format!("{MARK}; {hinted}\n{MARK}; {requests}\n");
         let mut parts = parts(&script, options);
         let answers = parts.pop().unwrap();
         // A ring change may report its end at any time.
-        let is_error = |it: &&Value| it["ok"] == false && it["command"] != "addnode" && it["command"] != "removenode";
+        let is_error = |it: &&Value| {
+            it["ok"] == false && it["command"] != "addnode" && it["command"] != "removenode"
+        };
         let of_hinted = parts.pop().unwrap();
         let Some(error) = of_hinted.iter().chain(&answers).find(is_error) else { return answers };
 

@@ -1,5 +1,5 @@
-//! The promises of a session, for random scripts: looking changes nothing, `back` undoes exactly one change, `redo`
-//! returns, and a transaction stays whole.
+//! The promises of a session, for random scripts: looking changes nothing, `back` undoes exactly
+//! one change, `redo` returns, and a transaction stays whole.
 //!
 //! Each runs scripts that differ in a few commands, and compares what they print.
 
@@ -11,7 +11,8 @@ use serde_json::Value;
 use super::scripts::{FORMS, LOOKS, Written, command, config};
 use super::supply::Supply;
 
-/// The bytes choose a script, and a command that only looks for each of its lines. These change no other output.
+/// The bytes choose a script, and a command that only looks for each of its lines. These change no
+/// other output.
 pub fn judge_looks(bytes: &[u8]) {
     let mut supply = Supply(bytes);
     let options = options(&mut supply);
@@ -43,14 +44,16 @@ pub fn judge_looks(bytes: &[u8]) {
     assert_eq!(expected.len(), found.len(), "{options:?}\n{looking}");
 }
 
-/// The bytes choose a script and a last command. If that changes the cluster or a transaction, `back` undoes it and no
-/// more. Otherwise `back` undoes the change before it.
+/// The bytes choose a script and a last command. If that changes the cluster or a transaction,
+/// `back` undoes it and no more. Otherwise `back` undoes the change before it.
 pub fn judge_back(bytes: &[u8]) {
     let mut supply = Supply(bytes);
     let options = options(&mut supply);
     let form = supply.one_of(FORMS).rsplit("; ").next().unwrap();
     let last = command(form, &mut supply);
-    if last.contains(';') || ["back", "goto", "redo", "reset"].iter().any(|name| last.starts_with(name)) {
+    if last.contains(';')
+        || ["back", "goto", "redo", "reset"].iter().any(|name| last.starts_with(name))
+    {
         return;
     }
     let mut script = String::new();
@@ -61,7 +64,8 @@ pub fn judge_back(bytes: &[u8]) {
 
     // Every run has as many lines, since errors name theirs.
     let run = |change: &str, last: &str, back: &str| {
-        let script = format!("{script}{change}\n{MARK}\n{last}\n{MARK}\n{back}\n{MARK}\n{EVERYTHING}");
+        let script =
+            format!("{script}{change}\n{MARK}\n{last}\n{MARK}\n{back}\n{MARK}\n{EVERYTHING}");
         let [_, last, back, state] = parts(&script, &options).try_into().unwrap();
         assert!(back.iter().all(|object| object["ok"] != false), "{back:?}\n{options:?}\n{script}");
         // Only a session that has gone back has notes on what it discards.
@@ -73,14 +77,18 @@ pub fn judge_back(bytes: &[u8]) {
     let (answers, after_last) = run(change, &last, "");
     let (_, undone) = run(change, &last, "back");
 
-    let first = |state: &[Value], name: &str| state.iter().find(|object| object["command"] == name).cloned().unwrap();
+    let first = |state: &[Value], name: &str| {
+        state.iter().find(|object| object["command"] == name).cloned().unwrap()
+    };
     let is_in_transaction = first(&before_last, "commit")["code"] != "KV-E401";
     let has_played = first(&after_last, "clock") != first(&before_last, "clock");
-    let is_read =
-        ["get ", "mget ", "exists ", "explain get ", "check --history"].iter().any(|name| last.starts_with(name));
+    let is_read = ["get ", "mget ", "exists ", "explain get ", "check --history"]
+        .iter()
+        .any(|name| last.starts_with(name));
     // A commit that fails has ended its transaction, and a switch that fails has spoiled one.
     let is_change = last.contains("commit") || last.starts_with("switch");
-    let is_refused = !has_played && answers.iter().any(|object| object["ok"] == false) && !is_change;
+    let is_refused =
+        !has_played && answers.iter().any(|object| object["ok"] == false) && !is_change;
 
     let story = format!("{options:?}\n{script}{change}\n{last}\nback");
     if after_last == before_last {
@@ -93,8 +101,8 @@ pub fn judge_back(bytes: &[u8]) {
     }
 }
 
-/// The bytes choose a script, in memory or in a reopened directory. Going back and returning in its middle changes no
-/// later output, and nothing that the next session finds.
+/// The bytes choose a script, in memory or in a reopened directory. Going back and returning in its
+/// middle changes no later output, and nothing that the next session finds.
 pub fn judge_redo(bytes: &[u8]) {
     let mut supply = Supply(bytes);
     let options = options(&mut supply);
@@ -120,41 +128,56 @@ pub fn judge_redo(bytes: &[u8]) {
         drop(std::fs::remove_file(file.with_extension("dump")));
         let directory = files.path().join("data");
         drop(std::fs::remove_dir_all(&directory));
-        let options = SessionOptions { directory: has_directory.then_some(directory), ..options.clone() };
+        let options =
+            SessionOptions { directory: has_directory.then_some(directory), ..options.clone() };
         parts("put k1 5", &options);
         // After the `advance` nothing is left undone, so the trip starts in the present.
-        let script = format!("{earlier}\nadvance 1s\n{MARK}\n{trip}\n{MARK}\n{later}\n{EVERYTHING}");
+        let script =
+            format!("{earlier}\nadvance 1s\n{MARK}\n{trip}\n{MARK}\n{later}\n{EVERYTHING}");
         let [_, trip, rest] = parts(&script, &options).try_into().unwrap();
-        let is_failed_replay = |object: &Value| object["code"] == "KV-E142" && !object.to_string().contains("earliest");
+        let is_failed_replay = |object: &Value| {
+            object["code"] == "KV-E142" && !object.to_string().contains("earliest")
+        };
         assert!(!trip.iter().any(is_failed_replay), "{trip:?}\n{options:?}\n{script}");
         [rest, parts(EVERYTHING, &SessionOptions { nodes: None, ..options }).concat()].concat()
     };
     let expected = run("");
-    for trip in
-        [format!("back {count}; redo {count}"), format!("goto {time}; redo"), "back; get k1; puf; back; redo".into()]
-    {
+    for trip in [
+        format!("back {count}; redo {count}"),
+        format!("goto {time}; redo"),
+        "back; get k1; puf; back; redo".into(),
+    ] {
         assert!(run(&trip) == expected, "{options:?} {has_directory}\n{earlier}\n{trip}\n{later}");
     }
 }
 
-/// The bytes choose transfers between two accounts, and what happens around them and between their steps.
+/// The bytes choose transfers between two accounts, and what happens around them and between their
+/// steps.
 pub fn judge_bank(bytes: &[u8]) {
     #[rustfmt::skip]
     const AROUND: &[&str] = &[
-        "back", "back 2", "back 3", "back 7", "redo", "redo 1", "redo 2", "goto 12ms", "goto 20ms", "goto 31ms", "goto 1s",
-        "config vnodes 3", "config vnodes 5", "config vnodes 8", "config sync always", "config timeout 5ms", "abort",
-        "kill NODE", "kill node4; kill node5", "restart NODE", "advance 1s", "exit", "exit",
+        "back", "back 2", "back 3", "back 7", "redo", "redo 1", "redo 2", "goto 12ms", "goto 20ms",
+        "goto 31ms", "goto 1s", "config vnodes 3", "config vnodes 5", "config vnodes 8",
+        "config sync always", "config timeout 5ms", "abort", "kill NODE", "kill node4; kill node5",
+        "restart NODE", "advance 1s", "exit", "exit",
     ];
     #[rustfmt::skip]
     const BETWEEN: &[&str] = &[
-        "", "", "", "", "", "back; redo;", "back 3; get a; redo;", "config vnodes 2;", "kill NODE;", "count;", "icnr b;",
+        "", "", "", "", "", "back; redo;", "back 3; get a; redo;", "config vnodes 2;", "kill NODE;",
+        "count;", "icnr b;",
     ];
     let mut supply = Supply(bytes);
     let folder = tempfile::tempdir().unwrap();
-    let config = ClusterConfig { vnodes: 8, seed: supply.byte().into(), ..ClusterConfig::default() };
+    let config =
+        ClusterConfig { vnodes: 8, seed: supply.byte().into(), ..ClusterConfig::default() };
     let directory = supply.flag().then(|| folder.path().to_owned());
-    let options =
-        SessionOptions { config, nodes: Some(5), directory, format: OutputFormat::Json, ..Default::default() };
+    let options = SessionOptions {
+        config,
+        nodes: Some(5),
+        directory,
+        format: OutputFormat::Json,
+        ..Default::default()
+    };
 
     let mut script = String::new();
     while !supply.is_empty() {
@@ -179,7 +202,8 @@ pub fn judge_bank(bytes: &[u8]) {
             assert_eq!(read["ok"], true, "{read}\n{options:?}\n{script}");
             read["value"].as_str().map_or(0, |value| value.parse::<i64>().unwrap())
         };
-        let balances = Vec::from_iter(reads.iter().filter(|read| read["command"] == "get").map(balance));
+        let balances =
+            Vec::from_iter(reads.iter().filter(|read| read["command"] == "get").map(balance));
         assert_eq!(balances[0], -balances[1], "{options:?}\n{script}");
     }
 }
@@ -195,8 +219,13 @@ fn options(supply: &mut Supply<'_>) -> SessionOptions {
 /// Runs a script, and returns its answers, errors and notes, cut at each [`MARK`].
 pub(super) fn parts(script: &str, options: &SessionOptions) -> Vec<Vec<Value>> {
     let written = Written::default();
-    let output = Printer::to(OutputFormat::Json, Box::new(written.clone()), Box::new(written.clone()));
-    run_into(&SessionOptions { input: LineSource::Text(script.to_owned()), ..options.clone() }, output).unwrap();
+    let output =
+        Printer::to(OutputFormat::Json, Box::new(written.clone()), Box::new(written.clone()));
+    run_into(
+        &SessionOptions { input: LineSource::Text(script.to_owned()), ..options.clone() },
+        output,
+    )
+    .unwrap();
 
     let object = |line: &str| serde_json::from_str(line).unwrap_or_else(|_| Value::from(line));
     let objects: Vec<Value> = written.text().lines().map(object).collect();
@@ -207,6 +236,6 @@ pub(super) fn parts(script: &str, options: &SessionOptions) -> Vec<Vec<Value>> {
 pub(super) const MARK: &str = "timing off";
 
 /// Shows the cluster and the transactions. The kills reveal which records were written.
-const EVERYTHING: &str = "clock; stats; metrics; consistency; nodes; commit; commit; commit; switch; \
-    kill node1; kill node2; kill node3; restart node1; restart node2; restart node3; mget k1 k2 k3 k4; clock; \
-    check --history\n";
+const EVERYTHING: &str = "clock; stats; metrics; consistency; nodes; commit; commit; commit; \
+                          switch; kill node1; kill node2; kill node3; restart node1; \
+                          restart node2; restart node3; mget k1 k2 k3 k4; clock; check --history\n";

@@ -1,6 +1,7 @@
 //! Checks the properties of this module on inputs that proptest generates.
 //!
-//! Bytes alone seldom make a command or a record. So most of what is judged here is made of parts that are right.
+//! Bytes alone seldom make a command or a record. So most of what is judged here is made of parts
+//! that are right.
 
 use kvsim::command::grammar::SPECS;
 use proptest::collection::vec;
@@ -13,7 +14,8 @@ use super::supply::{Supply, damaged};
 use super::{grammar, log_records, messages, progress, scripts, sessions};
 
 fn cases(cases: u32) -> ProptestConfig {
-    // The same cases each time: what other seeds find is for whoever fuzzes, not for who changes something else.
+    // The same cases each time: what other seeds find is for whoever fuzzes, not for who changes
+    // something else.
     let (failure_persistence, rng_seed) = (None, RngSeed::Fixed(1));
     ProptestConfig { failure_persistence, rng_seed, ..ProptestConfig::with_cases(cases) }
 }
@@ -43,8 +45,9 @@ fn word() -> impl Strategy<Value = String> {
 
 fn line() -> impl Strategy<Value = String> {
     let gap = prop_oneof![8 => Just(" "), 1 => Just("")];
-    vec((word(), gap), 0..8)
-        .prop_map(|words| words.into_iter().flat_map(|(word, gap)| [word, gap.to_owned()]).collect())
+    vec((word(), gap), 0..8).prop_map(|words| {
+        words.into_iter().flat_map(|(word, gap)| [word, gap.to_owned()]).collect()
+    })
 }
 
 /// Generates a command's name or example, followed by arbitrary words and its own flags.
@@ -79,11 +82,14 @@ fn invalid_partition_sides_are_escaped() {
     grammar::judge("partition a\u{202e}b | c".as_bytes());
 }
 
-/// Found by fuzzing: all data is cleared while clients write, and some writes are acknowledged after the clear.
+/// Found by fuzzing: all data is cleared while clients write, and some writes are acknowledged
+/// after the clear.
 #[test]
 #[ignore = "slow"]
 fn clear_during_writes_passes_check() {
-    scripts::judge_text("clients 20 --for 300ms; advance 100ms; clear --data --yes; advance 300ms\n");
+    scripts::judge_text(
+        "clients 20 --for 300ms; advance 100ms; clear --data --yes; advance 300ms\n",
+    );
 }
 
 #[test]
@@ -170,7 +176,9 @@ proptest! {
     #[should_panic = "the hints do not lead out"]
     fn broken_hint_is_noticed(seed in any::<u8>()) {
         // These bytes kill node1 and node2.
-        progress::judge_hints(&[0, 0, seed, 0, 0, 0, 0, 0, 1], |hint| hint.replace("restart", "log"));
+        progress::judge_hints(&[0, 0, seed, 0, 0, 0, 0, 0, 1], |hint| {
+            hint.replace("restart", "log")
+        });
     }
 }
 

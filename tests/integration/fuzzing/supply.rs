@@ -1,4 +1,5 @@
-//! Choices taken from bytes, one after the other. When the bytes are used up each choice is the first.
+//! Choices taken from bytes, one after the other. When the bytes are used up each choice is the
+//! first.
 
 /// The bytes that are left.
 pub(super) struct Supply<'a>(pub(super) &'a [u8]);
@@ -53,7 +54,8 @@ impl<'a> Supply<'a> {
     }
 }
 
-/// `bytes`, damaged in up to four places: flipped, cut, zeroed, taken out, copied elsewhere, put in.
+/// `bytes`, damaged in up to four places: flipped, cut, zeroed, taken out, copied elsewhere, put
+/// in.
 pub(super) fn damaged(bytes: &[u8], supply: &mut Supply<'_>) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for _ in 0..=supply.below(4) {

@@ -1,4 +1,5 @@
-//! Reads a history in Jepsen's format: one that kvsim saved, or one of Knossos. Panics on anything else.
+//! Reads a history in Jepsen's format: one that kvsim saved, or one of Knossos. Panics on anything
+//! else.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +33,8 @@ fn to_json(form: &Edn) -> Json {
     }
 }
 
-/// Pairs each `invoke` with the next event of its process. An operation without one is indeterminate.
+/// Pairs each `invoke` with the next event of its process. An operation without one is
+/// indeterminate.
 pub(crate) fn operations(events: &[Json]) -> Vec<RecordedOp> {
     let mut operations = Vec::new();
     // The index of each client's outstanding operation.

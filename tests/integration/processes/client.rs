@@ -1,6 +1,10 @@
 //! `kvsim client` against real node processes: routing, unreachable nodes, and JSON output.
 
-#![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+#![expect(
+    clippy::expect_used,
+    clippy::unwrap_used,
+    reason = "a test that cannot run the program must say so"
+)]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -43,7 +47,10 @@ fn json(nodes: &[Node], commands: &str, flags: &[&str]) -> Vec<Json> {
 
 /// The key's primary.
 fn primary(nodes: &[Node], key: &str, flags: &[&str]) -> String {
-    json(nodes, &format!("where {key}"), flags)[0]["replicas"][0].as_str().expect("a node").to_owned()
+    json(nodes, &format!("where {key}"), flags)[0]["replicas"][0]
+        .as_str()
+        .expect("a node")
+        .to_owned()
 }
 
 /// A client that goes on: a line in, an object out.
@@ -57,7 +64,12 @@ pub(super) struct Talk {
 impl Talk {
     pub(super) fn start(nodes: &[Node], flags: &[&str]) -> Talk {
         let mut command = client(nodes, &[flags, &["--format", "json"]].concat());
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
         let mut asides = child.stderr.take().unwrap();
         let asides = thread::spawn(move || {
             let mut text = String::new();
@@ -102,9 +114,14 @@ fn dump_and_writes_leave_live_caches() {
 fn failed_step_spoils_live_transaction() {
     let mut world = World::new();
     let nodes = world.cluster(1);
-    for (step, code) in [("incr word", "KV-E137"), ("icnr b", "KV-E401"), ("count", "KV-E401"), ("keys", "KV-E401")] {
-        let output =
-            run(&nodes, &format!("put word x; begin; put a 1; {step}; commit; exists a"), &["--format", "json"]);
+    for (step, code) in
+        [("incr word", "KV-E137"), ("icnr b", "KV-E401"), ("count", "KV-E401"), ("keys", "KV-E401")]
+    {
+        let output = run(
+            &nodes,
+            &format!("put word x; begin; put a 1; {step}; commit; exists a"),
+            &["--format", "json"],
+        );
         let errors = cli::objects(&output.stderr);
         assert!(bank::is_spoiled_commit(errors.last().unwrap(), code), "{errors:?}");
         assert_eq!(world::get(nodes[0], "a"), None);
@@ -145,10 +162,14 @@ fn careless_bank_keeps_its_sum_on_live_nodes() {
         (0..2).flat_map(|_| bank::transfer(rng)).for_each(|line| clerks[1].send(&line));
         let struck = [nodes[round % 3], nodes[(round + 1) % 3]];
         let is_killed = round % 2 == 0;
-        struck.iter().for_each(|node| if is_killed { world.kill(*node) } else { world.signal(*node, "STOP") });
+        struck.iter().for_each(|node| {
+            if is_killed { world.kill(*node) } else { world.signal(*node, "STOP") }
+        });
         clerks[0].send("incr account1 5");
         wait_for(&mut clerks[0]);
-        struck.iter().for_each(|node| if is_killed { world.restart(*node) } else { world.signal(*node, "CONT") });
+        struck.iter().for_each(|node| {
+            if is_killed { world.restart(*node) } else { world.signal(*node, "CONT") }
+        });
         clerks[0].send("commit");
         clerks.iter_mut().for_each(&mut wait_for);
     }
@@ -160,8 +181,9 @@ fn careless_bank_keeps_its_sum_on_live_nodes() {
         (answers.len() == 3).then(|| answers[1].clone())
     });
     assert_eq!(bank::sum(&audit), bank::TOTAL);
-    let is_spoiled_by_fault =
-        |error| ["KV-E145", "KV-E201", "KV-E202"].iter().any(|it| bank::is_spoiled_commit(error, it));
+    let is_spoiled_by_fault = |error| {
+        ["KV-E145", "KV-E201", "KV-E202"].iter().any(|it| bank::is_spoiled_commit(error, it))
+    };
     assert!(commits > 0 && errors.iter().any(is_spoiled_by_fault), "{commits} commits: {errors:?}");
 }
 
@@ -170,25 +192,39 @@ fn requests_are_routed_to_primary() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let node = primary(&nodes, "username", &[]);
-    let mut piped =
-        client(&nodes, &[]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut piped = client(&nodes, &[])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     let lines =
-        b"SET username Alice\nGET username; GET k\nget username -q\n# nothing\nDEL username\nEXIT\nput never 1\n";
+        b"SET username Alice\nGET username; GET k\nget username -q\n# nothing\nDEL username\nEXIT\n\
+          put never 1\n";
     piped.stdin.take().unwrap().write_all(lines).unwrap();
     let output = piped.wait_with_output().unwrap();
     let said = cli::text(&output.stdout);
     let lines: Vec<&str> = said.lines().collect();
     assert_eq!(lines[0], format!("[{node}] PUT username = Alice"));
-    assert!(lines[1].starts_with(&format!("stored on {node} ")) && lines[1].contains("; quorum 2; "), "{said}");
+    assert!(
+        lines[1].starts_with(&format!("stored on {node} ")) && lines[1].contains("; quorum 2; "),
+        "{said}"
+    );
     assert!(!said.contains("virtual"), "{said}");
     assert_eq!(lines[2], "Alice");
-    assert!(lines[3].starts_with(&format!("read from {node} ")) && lines[3].contains("; quorum 2; "), "{said}");
+    assert!(
+        lines[3].starts_with(&format!("read from {node} ")) && lines[3].contains("; quorum 2; "),
+        "{said}"
+    );
     assert_eq!((lines[4], lines[6]), ("(nil)", "Alice"));
     assert_eq!((lines[7], lines.len()), (&*format!("[{node}] DEL username"), 9));
     let opening = cli::text(&output.stderr);
     let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
     assert!(
-        opening.starts_with(&format!("3 nodes ({}), 3 replicas, wall clock; leader ", labels.join(", "))),
+        opening.starts_with(&format!(
+            "3 nodes ({}), 3 replicas, wall clock; leader ",
+            labels.join(", ")
+        )),
         "{opening}"
     );
     assert!(opening.trim_end().lines().count() == 1, "{opening}");
@@ -203,11 +239,13 @@ fn json_matches_prompt_fields() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let node = primary(&nodes, "apple", &[]);
-    let commands = "put apple \"\\xff\"; get apple; get pear; exists apple; mput a 1 b 2; mget a nothing; count; keys";
+    let commands = "put apple \"\\xff\"; get apple; get pear; exists apple; mput a 1 b 2; \
+                    mget a nothing; count; keys";
     let answers = json(&nodes, commands, &[]);
     for answer in &answers[..3] {
         let fields = cli::fields(answer);
-        for field in ["key", "node", "primary", "replicas", "acks", "needed", "version", "took_us"] {
+        for field in ["key", "node", "primary", "replicas", "acks", "needed", "version", "took_us"]
+        {
             assert!(fields.contains(&field), "{field}: {answer}");
         }
         assert!(!fields.contains(&"virtual_us"), "{answer}");
@@ -216,21 +254,37 @@ fn json_matches_prompt_fields() {
         (&answers[0]["node"], &answers[0]["primary"], &answers[0]["needed"]),
         (&node.as_str().into(), &node.as_str().into(), &2.into())
     );
-    assert_eq!((&answers[1]["value_base64"], &answers[1]["version"]), (&"/w==".into(), &answers[0]["version"]));
+    assert_eq!(
+        (&answers[1]["value_base64"], &answers[1]["version"]),
+        (&"/w==".into(), &answers[0]["version"])
+    );
     assert!(answers[1]["acks"].as_array().unwrap().len() >= 2, "{}", answers[1]);
     assert_eq!((&answers[2]["ok"], &answers[2]["value"]), (&true.into(), &Json::Null));
     assert_eq!(answers[3]["exists"], true);
-    assert_eq!((&answers[4]["results"][1]["value"], &answers[5]["results"][1]["value"]), (&"2".into(), &Json::Null));
-    assert_eq!((&answers[6]["count"], &answers[7]["keys"]), (&3.into(), &serde_json::json!(["a", "apple", "b"])));
+    assert_eq!(
+        (&answers[4]["results"][1]["value"], &answers[5]["results"][1]["value"]),
+        (&"2".into(), &Json::Null)
+    );
+    assert_eq!(
+        (&answers[6]["count"], &answers[7]["keys"]),
+        (&3.into(), &serde_json::json!(["a", "apple", "b"]))
+    );
 }
 
 #[test]
 fn simulator_only_commands_suggest_alternatives() {
     let mut world = World::new();
     let nodes = world.cluster(1);
-    let output = run(&nodes, "addnode x; kill 1; explain get a; clear --data; help kill; help; put a 1", &[]);
+    let output = run(
+        &nodes,
+        "addnode x; kill 1; explain get a; clear --data; help kill; help; put a 1",
+        &[],
+    );
     let said = cli::text(&output.stderr);
-    assert!(said.contains("KV-E147") && said.contains("kvsim node PORT --join HOST:PORT"), "{said}");
+    assert!(
+        said.contains("KV-E147") && said.contains("kvsim node PORT --join HOST:PORT"),
+        "{said}"
+    );
     assert!(said.contains("kill -9") && said.contains("KV-E401"), "{said}");
     let answers = cli::text(&output.stdout);
     assert!(answers.contains("Simulated only: kill the node's process: kill -9 PID"), "{answers}");
@@ -250,13 +304,21 @@ fn url_connects_as_the_client_does() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("in.tsv"), "key1\tnew\n").unwrap();
     let url = format!("kvsim://{}", peers(&nodes));
-    let connect = |flags: &[&str]| cli::kvsim(folder.path()).args(["--connect", &url]).args(flags).output().unwrap();
+    let connect = |flags: &[&str]| {
+        cli::kvsim(folder.path()).args(["--connect", &url]).args(flags).output().unwrap()
+    };
 
     let commands = "fill 2; load in.tsv; get key1; keys; clear --data --yes";
     let output = connect(&["--timeout", "10s", "--format", "json", "-c", commands]);
-    assert!(output.status.success() && cli::text(&output.stderr).starts_with("2 nodes ("), "{output:?}");
+    assert!(
+        output.status.success() && cli::text(&output.stderr).starts_with("2 nodes ("),
+        "{output:?}"
+    );
     let answers = cli::objects(&output.stdout);
-    assert_eq!((&answers[2]["value"], &answers[3]["keys"]), (&"new".into(), &serde_json::json!(["key1", "key2"])));
+    assert_eq!(
+        (&answers[2]["value"], &answers[3]["keys"]),
+        (&"new".into(), &serde_json::json!(["key1", "key2"]))
+    );
     assert_eq!(answers[4]["cleared"], 2);
     for flags in [&["--room", "1MB"][..], &["--save", "h.edn"], &["benchmark"]] {
         assert_eq!(connect(flags).status.code(), Some(2), "{flags:?}");
@@ -273,7 +335,8 @@ fn wrong_arguments_are_refused() {
         &["--format", "csv"],
     ];
     for flags in refused {
-        let output = Command::new(env!("CARGO_BIN_EXE_kvsim")).arg("client").args(*flags).output().unwrap();
+        let output =
+            Command::new(env!("CARGO_BIN_EXE_kvsim")).arg("client").args(*flags).output().unwrap();
         assert_eq!(output.status.code(), Some(2), "{flags:?}: {}", cli::text(&output.stderr));
     }
 }
@@ -283,7 +346,10 @@ fn error_lists_unreachable_peers() {
     let nobody = [Node::new(), Node::new()];
     let output = run(&nobody, "get a", &[]);
     let said = cli::text(&output.stderr);
-    assert!(said.starts_with("KV-E145 ") && nobody.iter().all(|node| said.contains(&node.address())), "{said}");
+    assert!(
+        said.starts_with("KV-E145 ") && nobody.iter().all(|node| said.contains(&node.address())),
+        "{said}"
+    );
     assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
     let output = run(&nobody, "get a", &["--static", "--format", "json"]);
     assert_eq!(cli::objects(&output.stderr)[0]["code"], "KV-E145");
@@ -304,7 +370,8 @@ fn client_fails_over_from_killed_primary() {
         assert_eq!(talk.ask("get username")["value"], value);
     }
     let listed = talk.ask("nodes");
-    let down: Vec<&Json> = listed["nodes"].as_array().unwrap().iter().filter(|node| node["state"] == "down").collect();
+    let down: Vec<&Json> =
+        listed["nodes"].as_array().unwrap().iter().filter(|node| node["state"] == "down").collect();
     assert!(down.len() == 1 && down[0]["id"] == *node, "{listed}");
     assert_eq!(talk.ask("count")["count"], 1);
     world.restart(victim);
@@ -323,7 +390,8 @@ fn client_discovers_new_node() {
     let third = world.join(nodes[0]);
     world.await_members(nodes[0], 3);
     let keys = (0..).map(|number| format!("key{number}"));
-    let owned = keys.take(100).find(|key| primary(&nodes, key, &[]) == third.port.to_string()).unwrap();
+    let owned =
+        keys.take(100).find(|key| primary(&nodes, key, &[]) == third.port.to_string()).unwrap();
     world.until("the newcomer is asked", || {
         (talk.ask(&format!("put {owned} 1"))["node"] == *third.port.to_string()).then_some(())
     });
@@ -340,28 +408,48 @@ fn static_mode_shards_over_standalone_nodes() {
         .iter()
         .map(|node| {
             let keys = (0..).map(|number| format!("key{number}"));
-            keys.take(100).find(|key| primary(&nodes, key, &flags) == node.port.to_string()).unwrap()
+            keys.take(100)
+                .find(|key| primary(&nodes, key, &flags) == node.port.to_string())
+                .unwrap()
         })
         .collect();
     for (node, key) in nodes.iter().zip(&keys) {
         let put = &json(&nodes, &format!("put {key} v"), &flags)[0];
-        assert_eq!((&put["node"], &put["needed"]), (&node.port.to_string().into(), &1.into()), "{put}");
+        assert_eq!(
+            (&put["node"], &put["needed"]),
+            (&node.port.to_string().into(), &1.into()),
+            "{put}"
+        );
         assert_eq!(put["replicas"].as_array().unwrap().len(), 1, "{put}");
-        assert_eq!(json(&reversed, &format!("get {key}"), &flags)[0]["node"], *node.port.to_string());
+        assert_eq!(
+            json(&reversed, &format!("get {key}"), &flags)[0]["node"],
+            *node.port.to_string()
+        );
     }
     assert_eq!(json(&nodes, "count", &flags)[0]["count"], 3);
     let refused = run(&nodes, "leader; members; repair; removenode x", &flags);
     assert_eq!(cli::text(&refused.stderr).matches("KV-E147").count(), 4, "{refused:?}");
     world.kill(nodes[1]);
-    let output = run(&nodes, &format!("put {} w; get {1}; put {0} x; get {2}", keys[0], keys[1], keys[2]), &flags);
+    let output = run(
+        &nodes,
+        &format!("put {} w; get {1}; put {0} x; get {2}", keys[0], keys[1], keys[2]),
+        &flags,
+    );
     let (answers, said) = (cli::text(&output.stdout), cli::text(&output.stderr));
     assert_eq!(answers.matches("; quorum 1;").count(), 3, "{answers}");
     assert!(
-        said.contains(&format!("KV-E145 line 1: node {} ({}) does not answer", nodes[1].port, nodes[1].address())),
+        said.contains(&format!(
+            "KV-E145 line 1: node {} ({}) does not answer",
+            nodes[1].port,
+            nodes[1].address()
+        )),
         "{said}"
     );
     assert!(
-        said.contains(&format!("2 of 3 nodes ({}, {}), 1 replica, wall clock", nodes[0].port, nodes[2].port)),
+        said.contains(&format!(
+            "2 of 3 nodes ({}, {}), 1 replica, wall clock",
+            nodes[0].port, nodes[2].port
+        )),
         "{said}"
     );
     assert_eq!(output.status.code(), Some(1));
@@ -383,12 +471,25 @@ fn admin_commands_work_on_live_cluster() {
     std::fs::write(folder.path().join("in.tsv"), "a\t1\nb\t2\nc\t3\n").unwrap();
     let commands = format!("load {}; dump {}", file("in.tsv"), file("out.tsv"));
     let answers = json(&nodes, &commands, &[]);
-    assert!(answers[0]["keys"] == 3 && answers[0]["took_us"].is_u64() && answers[1]["keys"] == 3, "{answers:?}");
-    assert_eq!(std::fs::read_to_string(folder.path().join("out.tsv")).unwrap(), "a\t1\nb\t2\nc\t3\n");
-    let looks = format!("stats; nodes; ring --tokens; metrics; members --as {0}; leader; repair", labels[0]);
+    assert!(
+        answers[0]["keys"] == 3 && answers[0]["took_us"].is_u64() && answers[1]["keys"] == 3,
+        "{answers:?}"
+    );
+    assert_eq!(
+        std::fs::read_to_string(folder.path().join("out.tsv")).unwrap(),
+        "a\t1\nb\t2\nc\t3\n"
+    );
+    let looks = format!(
+        "stats; nodes; ring --tokens; metrics; members --as {0}; leader; repair",
+        labels[0]
+    );
     let answers = json(&nodes, &looks, &[]);
     assert_eq!(answers.len(), 7, "{answers:?}");
-    assert!(answers[0]["keys"] == 3 && answers[0]["nodes"][2]["id"] == *labels[2], "{}", answers[0]);
+    assert!(
+        answers[0]["keys"] == 3 && answers[0]["nodes"][2]["id"] == *labels[2],
+        "{}",
+        answers[0]
+    );
     let listed = &answers[1]["nodes"];
     assert!(listed[0]["state"] == "up" && listed[0]["owns"].as_f64().unwrap() > 0.999, "{listed}");
     assert_ne!(listed[0]["host_id"], listed[1]["host_id"]);
@@ -399,11 +500,17 @@ fn admin_commands_work_on_live_cluster() {
     assert!(answers[6]["repaired"] == 0 && answers[6]["digests"].is_u64(), "{}", answers[6]);
     let removed = &json(&nodes, &format!("removenode {}", labels[2]), &[])[0];
     assert!(removed["ok"] == true && removed["nodes"][0] == *labels[2], "{removed}");
-    assert!(removed["tokens"] == 128 && removed["took_us"].is_u64() && removed["lost_keys"] == 0, "{removed}");
+    assert!(
+        removed["tokens"] == 128 && removed["took_us"].is_u64() && removed["lost_keys"] == 0,
+        "{removed}"
+    );
     world.await_exit(nodes[2]);
     world.await_members(nodes[0], 2);
     let answers = json(&nodes[..2], "count; clear --data --yes; count; removenode nobody", &[]);
-    assert_eq!((&answers[0]["count"], &answers[1]["cleared"], &answers[2]["count"]), (&3.into(), &3.into(), &0.into()));
+    assert_eq!(
+        (&answers[0]["count"], &answers[1]["cleared"], &answers[2]["count"]),
+        (&3.into(), &3.into(), &0.into())
+    );
     assert_eq!(answers.len(), 3);
 }
 
@@ -412,17 +519,26 @@ fn admin_commands_work_on_live_cluster() {
 fn live_removal_output_matches_simulator() {
     let mut world = World::new();
     let nodes = world.cluster(4);
-    let puts: String = (0..120).map(|number| format!("put k{number} v --consistency all; ")).collect();
+    let puts: String =
+        (0..120).map(|number| format!("put k{number} v --consistency all; ")).collect();
     let commands = format!("{puts}removenode {}", nodes[3].port);
     let removal = |output: Output| -> Vec<String> {
         let text = cli::text(&output.stdout);
-        text.lines().skip_while(|line| !line.starts_with("Node removed")).map(str::to_owned).collect()
+        text.lines()
+            .skip_while(|line| !line.starts_with("Node removed"))
+            .map(str::to_owned)
+            .collect()
     };
     let live = removal(run(&nodes, &commands, &[]));
     assert_eq!(live[0], format!("Node removed: {} (128 virtual nodes)", nodes[3].port));
-    assert!(live[1].contains(" of 360 copies (") && live[1].ends_with("fair share 25.0 %)"), "{live:?}");
+    assert!(
+        live[1].contains(" of 360 copies (") && live[1].ends_with("fair share 25.0 %)"),
+        "{live:?}"
+    );
     let joins: String = nodes.iter().map(|node| format!("addnode {}; ", node.port)).collect();
-    let simulated = cli::kvsim(&std::env::temp_dir()).args(["--nodes", "0", "-c", &(joins + &commands)]).output();
+    let simulated = cli::kvsim(&std::env::temp_dir())
+        .args(["--nodes", "0", "-c", &(joins + &commands)])
+        .output();
     assert_eq!(live, removal(simulated.unwrap()));
 }
 
@@ -447,13 +563,18 @@ fn hung_node_does_not_block_client() {
     talk.send("get username");
     interrupt_once_it_waits(&talk.child);
     let (said, code) = talk.end();
-    assert!(said.contains("get stopped") && !said.contains("changed") && code == Some(130), "{code:?} {said}");
+    assert!(
+        said.contains("get stopped") && !said.contains("changed") && code == Some(130),
+        "{code:?} {said}"
+    );
 }
 
 /// Sends SIGINT to a client that waits for a node by now.
 fn interrupt_once_it_waits(client: &Child) {
     world::pause(2_000);
-    assert!(Command::new("kill").args(["-INT", &client.id().to_string()]).status().unwrap().success());
+    assert!(
+        Command::new("kill").args(["-INT", &client.id().to_string()]).status().unwrap().success()
+    );
 }
 
 #[test]
@@ -463,13 +584,19 @@ fn interactive_prompt_works_on_live_nodes() {
     let node = primary(&nodes, "username", &[]);
     let folder = tempfile::tempdir().unwrap();
     let mut command = client(&nodes, &[]);
-    command.env("XDG_STATE_HOME", folder.path()).env("TERM", "xterm").env("NO_COLOR", "1").current_dir(Path::new("/"));
+    command
+        .env("XDG_STATE_HOME", folder.path())
+        .env("TERM", "xterm")
+        .env("NO_COLOR", "1")
+        .current_dir(Path::new("/"));
     let mut terminal = Session::spawn(command).expect("a terminal");
     terminal.set_expect_timeout(Some(Duration::from_secs(30)));
     let mut talk = |keys: &str, seen: &[&str]| {
         terminal.send(keys).expect("keys");
         for text in seen {
-            terminal.expect(*text).unwrap_or_else(|error| panic!("{text:?} does not come: {error}"));
+            terminal
+                .expect(*text)
+                .unwrap_or_else(|error| panic!("{text:?} does not come: {error}"));
         }
     };
     talk("", &["3 nodes (", "Try put apple red, get apple", "kvsim> "]);
@@ -488,7 +615,9 @@ fn rejected_multi_node_commands_change_nothing() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
-    for (leavers, code) in [([&*labels[1], &*labels[2]], "KV-E136"), ([&*labels[1], "nobody"], "KV-E133")] {
+    for (leavers, code) in
+        [([&*labels[1], &*labels[2]], "KV-E136"), ([&*labels[1], "nobody"], "KV-E133")]
+    {
         let refused = run(&nodes, &format!("removenode {} --force", leavers.join(" ")), &[]);
         assert!(String::from_utf8_lossy(&refused.stderr).contains(code), "{refused:?}");
         world.await_members(nodes[0], 3);
@@ -517,7 +646,8 @@ fn partial_repair_is_reported() {
     world.kill(nodes[2]);
     let without = format!("skipped {} (not answering, or unable to write)", nodes[2].port);
     let repair = || world::Client::new().ask(nodes[1], "POST", "/repair", b"");
-    let (status, body) = world.until("it has run", || repair().filter(|(_, body)| body.contains("left_out")));
+    let (status, body) =
+        world.until("it has run", || repair().filter(|(_, body)| body.contains("left_out")));
     assert!(status == 503 && body.contains(&without), "{status} {body}");
     world.until("the prompt shows the report", || {
         cli::text(&run(&nodes[..1], "repair", &[]).stdout).contains(&without).then_some(())
@@ -536,7 +666,8 @@ fn forced_removal_replaces_lost_majority() {
         members["members"].as_array()?.iter().all(|member| member["voter"] == true).then_some(())
     });
     nodes[..2].iter().for_each(|node| world.kill(*node));
-    let (survivor, both) = (&nodes[2..], format!("removenode {} {} --force", nodes[0].port, nodes[1].port));
+    let (survivor, both) =
+        (&nodes[2..], format!("removenode {} {} --force", nodes[0].port, nodes[1].port));
     let errors = |commands: &str| String::from_utf8(run(survivor, commands, &[]).stderr).unwrap();
     world.until("the hint names both", || errors("repair").contains(&both).then_some(()));
 
@@ -544,10 +675,14 @@ fn forced_removal_replaces_lost_majority() {
     assert!(refused.contains("KV-E136") && refused.contains(&both), "{refused}");
     let removed = run(survivor, &both, &[]);
     assert!(removed.status.success(), "{removed:?}");
-    assert!(String::from_utf8_lossy(&removed.stdout).contains("never start a removed node again"), "{removed:?}");
+    assert!(
+        String::from_utf8_lossy(&removed.stdout).contains("never start a removed node again"),
+        "{removed:?}"
+    );
     assert_eq!(world::get(nodes[2], "apple").as_deref(), Some("red"));
 
-    // The removed nodes run as a second cluster, but only until the survivor is back. Their write must not reach it.
+    // The removed nodes run as a second cluster, but only until the survivor is back. Their write
+    // must not reach it.
     world.kill(nodes[2]);
     nodes[..2].iter().for_each(|node| world.restart(*node));
     world.until("the second cluster has taken a write", || {
@@ -562,7 +697,8 @@ fn forced_removal_replaces_lost_majority() {
     assert_eq!(world::get(joiner, "apple").as_deref(), Some("red"));
 }
 
-/// The survivor that is asked does not become a voter. It passes the command on to the one that does.
+/// The survivor that is asked does not become a voter. It passes the command on to the one that
+/// does.
 #[test]
 #[ignore = "slow"]
 fn forced_removal_reaches_every_survivor() {

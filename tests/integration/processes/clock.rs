@@ -1,4 +1,5 @@
-//! The machine's clock is set back by an hour under live nodes. libfaketime does that for these processes alone.
+//! The machine's clock is set back by an hour under live nodes. libfaketime does that for these
+//! processes alone.
 
 #![cfg(target_os = "linux")]
 
@@ -12,7 +13,9 @@ use super::world::{World, get, put};
 /// Returns the path of libfaketime, where Debian puts it.
 fn libfaketime() -> Option<PathBuf> {
     let architectures = fs::read_dir("/usr/lib").ok()?.flatten();
-    architectures.map(|entry| entry.path().join("faketime/libfaketimeMT.so.1")).find(|path| path.exists())
+    architectures
+        .map(|entry| entry.path().join("faketime/libfaketimeMT.so.1"))
+        .find(|path| path.exists())
 }
 
 #[test]
@@ -21,7 +24,8 @@ fn writes_and_expiry_survive_backward_clock_step() {
     let (place, mut world) = (TempDir::new().unwrap(), World::new());
     let (offset, next) = (place.path().join("offset"), place.path().join("next"));
     // A node must never read half a file.
-    let set_clock = |to: &str| fs::write(&next, to).and_then(|()| fs::rename(&next, &offset)).unwrap();
+    let set_clock =
+        |to: &str| fs::write(&next, to).and_then(|()| fs::rename(&next, &offset)).unwrap();
     set_clock("+0\n");
     world.environment = vec![
         ("LD_PRELOAD", libfaketime().unwrap_or_else(|| panic!("install the package libfaketime"))),

@@ -1,11 +1,15 @@
-//! Injects random faults into real processes under client load, and checks that the history is linearizable.
+//! Injects random faults into real processes under client load, and checks that the history is
+//! linearizable.
 //!
-//! Nodes are killed and started again, also at other ports, stand still and go on, join and leave; links between them are cut, and
-//! disks run full. The seed draws the faults and the requests; how they meet is the machine's, so a seed need not find again what it
-//! found. Some values are large, and at the start a node misses more of them than fit into a frame. In the end all nodes run, and
-//! have to agree. Some more clients mix [transactions](super::transactions) with other requests on a few hot keys.
+//! Nodes are killed and started again, also at other ports, stand still and go on, join and leave;
+//! links between them are cut, and disks run full. The seed draws the faults and the requests; how
+//! they meet is the machine's, so a seed need not find again what it found. Some values are large,
+//! and at the start a node misses more of them than fit into a frame. In the end all nodes run, and
+//! have to agree. Some more clients mix [transactions](super::transactions) with other requests on
+//! a few hot keys.
 //!
-//! Caveat: only root can cut links and fill disks, and only on Linux with `nft`. Elsewhere the test says that it does not.
+//! Caveat: only root can cut links and fill disks, and only on Linux with `nft`. Elsewhere the test
+//! says that it does not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -50,7 +54,8 @@ fn history_is_linearizable_under_random_faults() {
         for rng in (0..HOT_CLIENTS).map(|client| streams.stream(&format!("hot client {client}"))) {
             let any_node = |rng: &mut Rng| pick(&clients.nodes.lock().unwrap(), rng);
             let (hot_keys, is_over) = (&hot_keys, &clients.is_over);
-            scope.spawn(move || hot_keys.work(&Client::of(CLIENT_PATIENCE), rng, is_over, any_node));
+            scope
+                .spawn(move || hot_keys.work(&Client::of(CLIENT_PATIENCE), rng, is_over, any_node));
         }
         let at_work: Vec<_> = (0..CLIENTS)
             .map(|client| streams.stream(&format!("client {client}")))
@@ -75,7 +80,8 @@ fn history_is_linearizable_under_random_faults() {
     hot_keys.judge(nodes[0]);
 }
 
-/// The last node misses large values, and their hints die with the coordinator. Only a repair can bring them.
+/// The last node misses large values, and their hints die with the coordinator. Only a repair can
+/// bring them.
 fn miss_large_values(world: &mut World, nodes: &[Node]) {
     let (coordinator, absent) = (nodes[0], nodes[2]);
     world.kill(absent);
@@ -91,10 +97,12 @@ fn miss_large_values(world: &mut World, nodes: &[Node]) {
     });
 }
 
-/// Returns the value of the write with this number. A few are padded to a large size; only early ones, to spare the disks.
+/// Returns the value of the write with this number. A few are padded to a large size; only early
+/// ones, to spare the disks.
 fn value_of(number: u64) -> String {
     let is_large = number.is_multiple_of(LARGE_EVERY) && number / LARGE_EVERY < LARGE_CALLS;
-    let (digits, size) = (number.to_string(), if is_large { LARGE_BYTES >> (number / LARGE_EVERY % 4) } else { 0 });
+    let (digits, size) =
+        (number.to_string(), if is_large { LARGE_BYTES >> (number / LARGE_EVERY % 4) } else { 0 });
     " ".repeat(size.saturating_sub(digits.len())) + &digits
 }
 
@@ -157,11 +165,15 @@ impl Clients {
     }
 
     fn write(&self, client: &Client, through: Node, key: u64, value: u64) -> RecordedOp {
-        self.call(client, through, key, "PUT", &value_of(value), |_| Action::Write(Some(short(value))))
+        self.call(client, through, key, "PUT", &value_of(value), |_| {
+            Action::Write(Some(short(value)))
+        })
     }
 
     fn read(&self, client: &Client, through: Node, key: u64) -> RecordedOp {
-        self.call(client, through, key, "GET", "", |value| Action::Read(value.map(number_of).map(short)))
+        self.call(client, through, key, "GET", "", |value| {
+            Action::Read(value.map(number_of).map(short))
+        })
     }
 
     fn call(
@@ -179,10 +191,13 @@ impl Clients {
         let (action, outcome) = match &answer {
             Some((200, value)) => (action(Some(value)), OpStatus::Ok),
             Some((404, _)) => (action(None), OpStatus::Ok),
-            Some((_, error)) if crate::cli::parsed(error)["indeterminate"] == false => (action(None), OpStatus::Failed),
+            Some((_, error)) if crate::cli::parsed(error)["indeterminate"] == false => {
+                (action(None), OpStatus::Failed)
+            }
             _ => (action(None), OpStatus::Indeterminate),
         };
-        let operation = RecordedOp::between(start, now(), key.to_string().as_bytes(), action, outcome);
+        let operation =
+            RecordedOp::between(start, now(), key.to_string().as_bytes(), action, outcome);
         RecordedOp { node: Some(through.port.to_string().into()), ..operation }
     }
 
@@ -195,7 +210,9 @@ impl Clients {
                 Some(self.read(&client, node, key)).filter(|call| call.outcome == OpStatus::Ok)
             })
         };
-        keys.flat_map(|key| nodes.iter().map(move |node| (key, *node))).map(|(key, node)| read(key, node)).collect()
+        keys.flat_map(|key| nodes.iter().map(move |node| (key, *node)))
+            .map(|(key, node)| read(key, node))
+            .collect()
     }
 }
 
@@ -222,13 +239,29 @@ enum State {
 }
 
 impl<'a> Faults<'a> {
-    fn new(world: &'a mut World, links: Option<Links>, nodes: &[Node], clients: &'a Clients, rng: Rng) -> Faults<'a> {
+    fn new(
+        world: &'a mut World,
+        links: Option<Links>,
+        nodes: &[Node],
+        clients: &'a Clients,
+        rng: Rng,
+    ) -> Faults<'a> {
         let victims = nodes[..2].to_vec();
         let nodes = nodes.iter().map(|node| (*node, State::Runs)).collect();
-        Faults { world, nodes, victims, clients, rng, links, full: BTreeSet::new(), counts: BTreeMap::new() }
+        Faults {
+            world,
+            nodes,
+            victims,
+            clients,
+            rng,
+            links,
+            full: BTreeSet::new(),
+            counts: BTreeMap::new(),
+        }
     }
 
-    /// Does something to a victim when the clients have begun some more operations: on a slow machine nodes start slowly too.
+    /// Does something to a victim when the clients have begun some more operations: on a slow
+    /// machine nodes start slowly too.
     fn next(&mut self) {
         let goal = self.clients.begun.load(Relaxed) + self.rng.below(CALLS_BETWEEN_FAULTS);
         while self.clients.begun.load(Relaxed) < goal {
@@ -238,7 +271,8 @@ impl<'a> Faults<'a> {
         if self.rng.below(30) == 0 {
             self.mend();
             let nodes: Vec<Node> = self.nodes.keys().copied().collect();
-            self.victims = self.victims.iter().filter_map(|_| pick(&nodes, &mut self.rng)).collect();
+            self.victims =
+                self.victims.iter().filter_map(|_| pick(&nodes, &mut self.rng)).collect();
         }
         let victim = pick(&self.victims, &mut self.rng);
         match victim.and_then(|victim| Some((victim, *self.nodes.get(&victim)?))) {
@@ -257,7 +291,12 @@ impl<'a> Faults<'a> {
             1 if self.nodes.len() > MIN_NODES => {
                 self.tell(node, "is to leave");
                 // Whatever it says: who has left ends.
-                let _ = Client::of(CLIENT_PATIENCE).ask(node, "POST", &format!("/members/{}/remove", node.first), b"");
+                let _ = Client::of(CLIENT_PATIENCE).ask(
+                    node,
+                    "POST",
+                    &format!("/members/{}/remove", node.first),
+                    b"",
+                );
             }
             2 => self.answer_late(node),
             3..8 => self.cut_links(node),
@@ -313,8 +352,8 @@ impl<'a> Faults<'a> {
         }
     }
 
-    /// The others stand still while a node is killed twice. What they then answer is for its earlier processes, whose operations had
-    /// the numbers that are open now.
+    /// The others stand still while a node is killed twice. What they then answer is for its
+    /// earlier processes, whose operations had the numbers that are open now.
     fn answer_late(&mut self, node: Node) {
         // Who has yet to join needs the others for that.
         if !world::is_ready(node) {
@@ -347,7 +386,8 @@ impl<'a> Faults<'a> {
         // One that has not joined yet would begin a cluster of its own.
         let others: Vec<Node> = self.nodes.keys().copied().filter(|other| *other != node).collect();
         let contact = pick(&others, &mut self.rng).unwrap();
-        // If all moved at once, they could all lose each other's addresses. So the oldest stays where it is.
+        // If all moved at once, they could all lose each other's addresses. So the oldest stays
+        // where it is.
         let may_move = self.nodes.keys().any(|other| other.first < node.first);
         let node = if self.rng.below(4) == 0 && may_move { self.move_away(node) } else { node };
         self.world.start(node, &["--join", &contact.address()]);
@@ -362,7 +402,10 @@ impl<'a> Faults<'a> {
         if self.full.remove(&node) {
             self.full.insert(moved);
         }
-        self.victims.iter_mut().filter(|victim| **victim == node).for_each(|victim| *victim = moved);
+        self.victims
+            .iter_mut()
+            .filter(|victim| **victim == node)
+            .for_each(|victim| *victim = moved);
         moved
     }
 
@@ -379,7 +422,11 @@ impl<'a> Faults<'a> {
     /// Notes who has ended: it has left, or found nobody to join.
     fn bury(&mut self) {
         for (node, status, said) in self.world.take_ended() {
-            assert!(status.success() || said.contains("KV-E"), "{} ended: {status}, {said}", node.port);
+            assert!(
+                status.success() || said.contains("KV-E"),
+                "{} ended: {status}, {said}",
+                node.port
+            );
             self.now_more(node, State::IsDown, "has ended: ", &format!("{status} {}", said.trim()));
             if status.success() || said.contains("KV-E146") {
                 self.nodes.remove(&node);
@@ -411,7 +458,12 @@ impl<'a> Faults<'a> {
     fn now_more(&mut self, node: Node, state: State, what: &'static str, more: &str) {
         self.tell_more(node, what, more);
         self.nodes.insert(node, state);
-        let up = self.nodes.iter().filter(|(_, state)| **state != State::IsDown).map(|(node, _)| *node).collect();
+        let up = self
+            .nodes
+            .iter()
+            .filter(|(_, state)| **state != State::IsDown)
+            .map(|(node, _)| *node)
+            .collect();
         *self.clients.nodes.lock().unwrap() = up;
     }
 
@@ -421,7 +473,11 @@ impl<'a> Faults<'a> {
 
     fn tell_more(&mut self, node: Node, what: &'static str, more: &str) {
         *self.counts.entry(what).or_default() += 1;
-        println!("{:.6} s: {} {what}{more}", self.clients.started.elapsed().as_secs_f64(), node.port);
+        println!(
+            "{:.6} s: {} {what}{more}",
+            self.clients.started.elapsed().as_secs_f64(),
+            node.port
+        );
     }
 }
 
@@ -429,13 +485,16 @@ fn pick(nodes: &[Node], rng: &mut Rng) -> Option<Node> {
     nodes.get(rng.below(nodes.len() as u64) as usize).copied()
 }
 
-/// Whether these nodes are the ring, in the view of each, and every key has its copies in one version.
+/// Whether these nodes are the ring, in the view of each, and every key has its copies in one
+/// version.
 fn agree(nodes: &[Node]) -> Result<(), String> {
     let mut held: BTreeMap<String, BTreeMap<Node, String>> = BTreeMap::new();
     for node in nodes {
-        let ring = world::page(*node, "ring").ok_or_else(|| format!("{} shows no ring", node.port))?;
+        let ring =
+            world::page(*node, "ring").ok_or_else(|| format!("{} shows no ring", node.port))?;
         let members = ring["members"].as_array().unwrap().iter();
-        let ports: BTreeSet<u16> = members.map(|member| member["node"].as_str().unwrap().parse().unwrap()).collect();
+        let ports: BTreeSet<u16> =
+            members.map(|member| member["node"].as_str().unwrap().parse().unwrap()).collect();
         if !ring["ring_change"].is_null() || !nodes.iter().map(|node| node.first).eq(ports) {
             return Err(format!("the ring of {} is {ring}", node.port));
         }
@@ -444,7 +503,9 @@ fn agree(nodes: &[Node]) -> Result<(), String> {
             let page = world::page(*node, &format!("keys?limit=10000{key}"));
             let page = page.ok_or_else(|| format!("{} lists no keys", node.port))?;
             for listed in page["keys"].as_array().unwrap() {
-                held.entry(listed["key"].to_string()).or_default().insert(*node, listed["version"].to_string());
+                held.entry(listed["key"].to_string())
+                    .or_default()
+                    .insert(*node, listed["version"].to_string());
             }
             after = page["next"].as_str().map(|last| format!("&after={last}"));
         }
@@ -462,7 +523,8 @@ const DISK_MEBIBYTES: usize = 192;
 const LARGE_BYTES: usize = 1 << 20;
 /// Together they are larger than a frame.
 const MISSED_VALUES: usize = 20;
-/// One operation in so many has a large value if it writes, up to `LARGE_CALLS` of them: about 30 MiB are written.
+/// One operation in so many has a large value if it writes, up to `LARGE_CALLS` of them: about
+/// 30 MiB are written.
 const LARGE_EVERY: u64 = 200;
 const LARGE_CALLS: u64 = 256;
 /// Clients at once.
@@ -472,7 +534,8 @@ const HOT_CLIENTS: u64 = 4;
 const CLIENT_PATIENCE: Duration = Duration::from_secs(1);
 /// Keys that are written at one time.
 const KEYS: u64 = 5;
-/// After so many operations another key takes the place of the oldest: so each has a history that can be read.
+/// After so many operations another key takes the place of the oldest: so each has a history that
+/// can be read.
 const CALLS_OF_A_KEY: u64 = 200;
 /// Fewer than this.
 const CALLS_BETWEEN_FAULTS: u64 = 150;

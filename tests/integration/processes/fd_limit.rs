@@ -24,7 +24,11 @@ impl Drop for Limited {
 fn assert_descriptors_remain(arguments: &str) {
     let directory = tempfile::tempdir().unwrap();
     let mut command = Command::new("sh");
-    command.args(["-c", &format!("ulimit -n {LIMIT}; exec \"$0\" {arguments}"), env!("CARGO_BIN_EXE_kvsim")]);
+    command.args([
+        "-c",
+        &format!("ulimit -n {LIMIT}; exec \"$0\" {arguments}"),
+        env!("CARGO_BIN_EXE_kvsim"),
+    ]);
     command.current_dir(directory.path()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut server = Limited(command.spawn().unwrap());
     let mut lines = BufReader::new(server.0.stdout.take().unwrap()).lines().map(Result::unwrap);

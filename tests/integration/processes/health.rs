@@ -12,7 +12,8 @@ fn crashed_cluster(world: &mut World) -> Vec<Node> {
     for node in &nodes {
         world.kill(*node);
         // Only root can change the boot id. This marker records the same loss.
-        fs::write(world.directory(node.port).join(format!("{}/RECOVERING", node.port)), "").unwrap();
+        fs::write(world.directory(node.port).join(format!("{}/RECOVERING", node.port)), "")
+            .unwrap();
     }
     nodes
 }
@@ -38,16 +39,25 @@ fn recovering_nodes_name_the_missing_node() {
 
     let hint = format!("start node {}, which the restore waits for", nodes[2].port);
     for node in &nodes[..2] {
-        assert!(world.says(*node, &hint).contains("not serving: KV-E203 the node may have lost writes"));
-        world.until("its health names it", || Some(ask(*node, "/healthz")).filter(|(_, why)| why.contains(&hint)));
+        assert!(
+            world.says(*node, &hint).contains("not serving: KV-E203 the node may have lost writes")
+        );
+        world.until("its health names it", || {
+            Some(ask(*node, "/healthz")).filter(|(_, why)| why.contains(&hint))
+        });
         assert_eq!(ask(*node, "/healthz").0, 503);
         assert_eq!(world.page(*node, "status")["state"], "recovering");
     }
     for commands in ["get apple", "incr visits", "nodes"] {
-        world.until("the client names it", || client(nodes[0], commands).contains(&hint).then_some(()));
+        world.until("the client names it", || {
+            client(nodes[0], commands).contains(&hint).then_some(())
+        });
     }
     let members = client(nodes[0], "members");
-    assert!(members.contains(&format!("{} is running, but recovering", nodes[1].port)), "{members}");
+    assert!(
+        members.contains(&format!("{} is running, but recovering", nodes[1].port)),
+        "{members}"
+    );
 
     world.start_again(nodes[2]);
     for node in &nodes {
@@ -80,12 +90,15 @@ fn forced_removal_ends_recovery() {
 
 #[test]
 fn restore_without_intact_replica_reports_possible_loss() {
-    for (count, loss) in [(1, "no other node has a copy of its keys"), (2, "writes that none of them kept are gone")] {
+    for (count, loss) in
+        [(1, "no other node has a copy of its keys"), (2, "writes that none of them kept are gone")]
+    {
         let mut world = World::new();
         let nodes = world.cluster(count);
         nodes.iter().for_each(|node| world.kill(*node));
         for node in &nodes {
-            fs::write(world.directory(node.port).join(format!("{}/RECOVERING", node.port)), "").unwrap();
+            fs::write(world.directory(node.port).join(format!("{}/RECOVERING", node.port)), "")
+                .unwrap();
         }
         nodes.iter().for_each(|node| world.start_again(*node));
         // The leader says it, whichever node that is.
@@ -102,7 +115,9 @@ fn stopping_node_is_unhealthy() {
     let [stopping, paused] = [nodes[0], nodes[1]];
     world.signal(paused, "STOP");
     std::thread::spawn(move || put(stopping, "apple?timeout=60s", "red"));
-    world.until("the write has begun", || (world::page(stopping, "status")?["keys"] == 1).then_some(()));
+    world.until("the write has begun", || {
+        (world::page(stopping, "status")?["keys"] == 1).then_some(())
+    });
 
     world.terminate(stopping);
     world.says(stopping, "not serving: KV-E203 the node is shutting down");

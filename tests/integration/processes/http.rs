@@ -1,4 +1,5 @@
-//! Tests the HTTP interface as curl uses it. The tests in `src/server/http` have only a fake behind the routes.
+//! Tests the HTTP interface as curl uses it. The tests in `src/server/http` have only a fake behind
+//! the routes.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,8 +36,11 @@ fn etag_follows_the_value() {
 fn response_headers_list_replicas_and_acks() {
     let mut world = World::new();
     let http = Http::to(world.cluster(3)[0]);
-    for answer in [http.put("k", "v"), http.get("k"), http.get("absent"), http.ask("DELETE", "/kv/k", "")] {
-        let [replicas, acks] = ["kvsim-replicas", "kvsim-acks"].map(|name| answer.header(name).split(','));
+    for answer in
+        [http.put("k", "v"), http.get("k"), http.get("absent"), http.ask("DELETE", "/kv/k", "")]
+    {
+        let [replicas, acks] =
+            ["kvsim-replicas", "kvsim-acks"].map(|name| answer.header(name).split(','));
         let replicas = BTreeSet::from_iter(replicas);
         let acks = BTreeSet::from_iter(acks);
         assert_eq!((replicas.len(), answer.header("kvsim-needed")), (3, "2"), "{answer:?}");
@@ -95,7 +99,11 @@ fn reads_see_acknowledged_increments() {
         for http in [node; 3].map(Http::to) {
             scope.spawn(move || {
                 for _ in 0..20 {
-                    let sum = http.put("counter?increment=1", "").json()["value"].as_str().unwrap().parse().unwrap();
+                    let sum = http.put("counter?increment=1", "").json()["value"]
+                        .as_str()
+                        .unwrap()
+                        .parse()
+                        .unwrap();
                     let least = acknowledged.fetch_max(sum, Ordering::SeqCst).max(sum);
                     let read: u64 = http.get("counter").body.parse().unwrap();
                     assert!(read >= least, "{read} after {least}");
@@ -112,9 +120,15 @@ fn transaction_checks_reads_and_writes() {
     let http = Http::to(world.cluster(1)[0]);
     http.put("ann", "100");
     let transfer = r#"{"if": [{"key": "ann", "value": "100"}, {"key": "bob", "exists": false}],
-        "get": [{"key": "ann"}], "put": [{"key": "bob", "value": "100"}], "del": [{"key": "ann"}]}"#;
+        "get": [{"key": "ann"}],
+        "put": [{"key": "bob", "value": "100"}],
+        "del": [{"key": "ann"}]}"#;
     let answer = http.ask("POST", "/txn", transfer);
-    assert_eq!((answer.status, &answer.json()["values"][0]["value"]), (200, &json!("100")), "{answer:?}");
+    assert_eq!(
+        (answer.status, &answer.json()["values"][0]["value"]),
+        (200, &json!("100")),
+        "{answer:?}"
+    );
     assert_eq!([transfer, "{"].map(|body| http.ask("POST", "/txn", body).status), [412, 400]);
     assert_eq!(http.put("bob?increment=-1", "").json()["value"], "99");
     assert_eq!((http.get("ann").status, &*http.get("bob").body), (404, "99"));
@@ -129,7 +143,13 @@ fn pages_list_each_key_once() {
     let mut after = String::new();
     loop {
         let page = world.page(node, &format!("keys?limit=10{after}"));
-        listed.extend(page["keys"].as_array().unwrap().iter().map(|entry| entry["key"].as_str().unwrap().to_owned()));
+        listed.extend(
+            page["keys"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|entry| entry["key"].as_str().unwrap().to_owned()),
+        );
         let Some(next) = page["next"].as_str() else { break };
         after = format!("&after={next}");
     }
@@ -145,7 +165,8 @@ fn metrics_count_keys_and_requests() {
     http.put("a", "1");
     http.put("b", "2");
     let metrics = http.ask("GET", "/metrics", "").body;
-    for line in ["kvsim_keys 2", "kvsim_http_requests_total{route=\"/kv/{*key}\",status=\"200\"} 2"] {
+    for line in ["kvsim_keys 2", "kvsim_http_requests_total{route=\"/kv/{*key}\",status=\"200\"} 2"]
+    {
         assert!(metrics.lines().any(|found| found == line), "{line} in {metrics}");
     }
 }
@@ -170,7 +191,8 @@ struct Http {
 
 impl Http {
     fn to(node: Node) -> Http {
-        let config = ureq::Agent::config_builder().proxy(None).timeout_recv_response(Some(PATIENCE));
+        let config =
+            ureq::Agent::config_builder().proxy(None).timeout_recv_response(Some(PATIENCE));
         Http { agent: config.http_status_as_error(false).build().into(), node }
     }
 

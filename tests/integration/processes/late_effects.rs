@@ -10,7 +10,9 @@ use super::world::{self, Client, Node, World};
 /// Waits until `node` has answered a request on `route`, whether or not its client was still there.
 fn await_response(node: Node, route: &str) {
     let metrics = || Client::new().ask(node, "GET", "/metrics", b"");
-    world::patiently("the node has answered", || metrics().filter(|(_, text)| text.contains(&format!("\"{route}\""))));
+    world::patiently("the node has answered", || {
+        metrics().filter(|(_, text)| text.contains(&format!("\"{route}\"")))
+    });
 }
 
 #[test]
@@ -31,7 +33,11 @@ fn node_begins_no_abandoned_write() {
     let connections = requests.map(|(line, body)| {
         let mut connection = TcpStream::connect(node.address()).unwrap();
         let length = body.len();
-        write!(connection, "{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}").unwrap();
+        write!(
+            connection,
+            "{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
+        )
+        .unwrap();
         // For the node this is the same as a close, and the test still gets the response.
         connection.shutdown(Shutdown::Write).unwrap();
         connection
@@ -41,7 +47,11 @@ fn node_begins_no_abandoned_write() {
     for (mut connection, (line, _)) in connections.into_iter().zip(requests) {
         let mut response = String::new();
         connection.read_to_string(&mut response).unwrap();
-        let expected = if line.starts_with("GET") { "\r\n\r\n100" } else { "closed its side of the connection" };
+        let expected = if line.starts_with("GET") {
+            "\r\n\r\n100"
+        } else {
+            "closed its side of the connection"
+        };
         assert!(response.contains(expected), "{line}: {response}");
     }
     assert_eq!(world::get(node, "ann").as_deref(), Some("100"));
@@ -57,7 +67,8 @@ fn change_does_not_wait_for_stopped_leader() {
         nodes.iter().partition(|node| world.page(**node, "status")["node"] == leader);
 
     world.signal(leaders[0], "STOP");
-    let (_, body) = Client::of(Duration::from_secs(60)).ask(others[0], "POST", "/clear", b"").unwrap();
+    let (_, body) =
+        Client::of(Duration::from_secs(60)).ask(others[0], "POST", "/clear", b"").unwrap();
     // On a slow machine the others may have a new leader already, which refuses.
     assert!(body.contains("stopped responding") || body.contains("KV-E201"), "{body}");
 }
@@ -71,7 +82,10 @@ fn hints_after_stopped_coordinator_apply_once() {
     let (stopped, other) = (nodes[2], nodes[0]);
     let mut talk = Talk::start(&nodes, &["--timeout", "2s"]);
     for line in ["mput ann 100 bob 100 visits 0", "begin", "incr ann -10", "incr bob 10"] {
-        talk.ask(&format!("{line}{}", if line == "begin" { String::new() } else { format!(" --via {}", other.port) }));
+        talk.ask(&format!(
+            "{line}{}",
+            if line == "begin" { String::new() } else { format!(" --via {}", other.port) }
+        ));
     }
 
     world.signal(stopped, "STOP");
@@ -94,7 +108,8 @@ fn hints_after_stopped_coordinator_apply_once() {
     let values = ["ann", "bob", "visits"].map(|key| world::get(other, key).unwrap());
     assert_eq!(values, ["90", "110", "1"]);
     let (errors, _) = talk.end();
-    for hint in ["repeat it with commit t1", "wait as long as --timeout, then resolve it by a get"] {
+    for hint in ["repeat it with commit t1", "wait as long as --timeout, then resolve it by a get"]
+    {
         assert!(errors.contains(hint), "{errors}");
     }
 }

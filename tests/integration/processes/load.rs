@@ -16,8 +16,9 @@ fn join_and_leave_under_load_fail_nothing() {
     let (is_over, done) = (AtomicBool::new(false), AtomicU64::new(0));
     thread::scope(|scope| {
         let (is_over, done, staying) = (&is_over, &done, &nodes[..2]);
-        let clients: Vec<_> =
-            (0..CLIENTS).map(|client| scope.spawn(move || write_and_read(client, staying, is_over, done))).collect();
+        let clients: Vec<_> = (0..CLIENTS)
+            .map(|client| scope.spawn(move || write_and_read(client, staying, is_over, done)))
+            .collect();
         // Also where something fails: the clients are waited for.
         let over = Over(is_over);
         await_more(&world, done, 100);
@@ -30,19 +31,36 @@ fn join_and_leave_under_load_fail_nothing() {
         let left = done.load(Relaxed);
         world.await_exit(nodes[2]);
         drop(over);
-        let failed: Vec<String> = clients.into_iter().flat_map(|client| client.join().unwrap()).collect();
+        let failed: Vec<String> =
+            clients.into_iter().flat_map(|client| client.join().unwrap()).collect();
         assert!(failed.is_empty(), "{failed:?}");
-        println!("operations while the fourth joined: {}; while one left: {}", joined - before, left - joined);
-        assert!(joined > before && left > joined, "the clients stood still: {before}, {joined}, {left}");
+        println!(
+            "operations while the fourth joined: {}; while one left: {}",
+            joined - before,
+            left - joined
+        );
+        assert!(
+            joined > before && left > joined,
+            "the clients stood still: {before}, {joined}, {left}"
+        );
     });
     let client = Client::new();
     for number in 0..3_000 {
-        assert_eq!(client.get(nodes[number % 2], &format!("old{number}")).as_deref(), Some("v"), "old{number}");
+        assert_eq!(
+            client.get(nodes[number % 2], &format!("old{number}")).as_deref(),
+            Some("v"),
+            "old{number}"
+        );
     }
 }
 
 /// Puts and gets until it is over. Gives what was not as it should be.
-fn write_and_read(client: usize, nodes: &[Node], is_over: &AtomicBool, done: &AtomicU64) -> Vec<String> {
+fn write_and_read(
+    client: usize,
+    nodes: &[Node],
+    is_over: &AtomicBool,
+    done: &AtomicU64,
+) -> Vec<String> {
     let (http, mut failed) = (Client::new(), Vec::new());
     for number in 0.. {
         if is_over.load(Relaxed) {
@@ -65,18 +83,21 @@ fn killed_node_catches_up_under_load() {
     killed_amid(3_000);
 }
 
-/// At least `count` keys are put through three nodes. One is killed when a third of them are in, and started again after two
-/// thirds. Nothing that was acknowledged is lost, the two others refuse nothing, and the one that was killed has all in the end.
+/// At least `count` keys are put through three nodes. One is killed when a third of them are in,
+/// and started again after two thirds. Nothing that was acknowledged is lost, the two others refuse
+/// nothing, and the one that was killed has all in the end.
 fn killed_amid(count: u64) {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let victim = nodes[1];
-    let (is_over, is_out, done) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
+    let (is_over, is_out, done) =
+        (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
     let written = thread::scope(|scope| {
         let (is_over, nodes, done) = (&is_over, &nodes[..], &done);
         let is_excused = |node: Node| node == victim && is_out.load(Relaxed);
-        let clients: Vec<_> =
-            (0..CLIENTS).map(|client| scope.spawn(move || write(client, nodes, &is_excused, is_over, done))).collect();
+        let clients: Vec<_> = (0..CLIENTS)
+            .map(|client| scope.spawn(move || write(client, nodes, &is_excused, is_over, done)))
+            .collect();
         let over = Over(is_over);
         await_more(&world, done, count / 3);
         is_out.store(true, Relaxed);
@@ -112,8 +133,8 @@ struct Written {
     failed: Vec<String>,
 }
 
-/// Puts keys of its own, each with its name as value, until it is over. What a node that `is_excused` does not take is
-/// put again through the next.
+/// Puts keys of its own, each with its name as value, until it is over. What a node that
+/// `is_excused` does not take is put again through the next.
 fn write(
     client: usize,
     nodes: &[Node],
@@ -142,7 +163,8 @@ fn write(
     written
 }
 
-/// Reads all keys at quorum and at ALL, each through another node than the one before. Gives those whose value is not their name.
+/// Reads all keys at quorum and at ALL, each through another node than the one before. Gives those
+/// whose value is not their name.
 fn read_all<'a>(nodes: &[Node], keys: &[&'a String]) -> Vec<&'a String> {
     let lost = |keys: &[&'a String]| {
         let client = Client::new();
@@ -152,7 +174,11 @@ fn read_all<'a>(nodes: &[Node], keys: &[&'a String]) -> Vec<&'a String> {
             let read_of_all = client.get(node, &format!("{key}?consistency=all"));
             read.as_ref() == Some(key) && read_of_all.as_ref() == Some(key)
         };
-        keys.iter().zip(nodes).filter(|(key, node)| !is_there(**node, key)).map(|(key, _)| *key).collect::<Vec<_>>()
+        keys.iter()
+            .zip(nodes)
+            .filter(|(key, node)| !is_there(**node, key))
+            .map(|(key, _)| *key)
+            .collect::<Vec<_>>()
     };
     thread::scope(|scope| {
         let parts = keys.chunks(keys.len().div_ceil(CLIENTS));
@@ -166,7 +192,8 @@ fn await_more(world: &World, done: &AtomicU64, count: u64) {
     let mut seen = done.load(Relaxed);
     let goal = seen + count;
     while seen < goal {
-        seen = world.until("the clients go on", || Some(done.load(Relaxed)).filter(|now| *now > seen));
+        seen =
+            world.until("the clients go on", || Some(done.load(Relaxed)).filter(|now| *now > seen));
     }
 }
 
@@ -183,7 +210,8 @@ impl Drop for Over<'_> {
 const CLIENTS: usize = 4;
 
 mod long {
-    /// The killed node misses more writes than the other two keep hints for, so anti-entropy has to copy the rest.
+    /// The killed node misses more writes than the other two keep hints for, so anti-entropy has to
+    /// copy the rest.
     #[test]
     #[ignore = "slow"]
     fn killed_node_catches_up_after_hint_overflow() {

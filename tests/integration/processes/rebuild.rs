@@ -16,7 +16,8 @@ fn await_rebuilt(world: &World, node: Node, key: &str) {
     assert!(world.page(node, "keys").to_string().contains(key));
 }
 
-/// Each node loses its files in another way. All three in turn can only be rebuilt if each gets its vote back.
+/// Each node loses its files in another way. All three in turn can only be rebuilt if each gets its
+/// vote back.
 #[test]
 #[ignore = "slow"]
 fn all_nodes_are_rebuilt_in_turn() {
@@ -50,7 +51,8 @@ fn node_with_zeroed_header_is_rebuilt() {
     let nodes = world.cluster(2);
     assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
     stop(&mut world, nodes[1]);
-    let segment = world.directory(nodes[1].port).join(format!("{}/00000000000000000001.wal", nodes[1].port));
+    let segment =
+        world.directory(nodes[1].port).join(format!("{}/00000000000000000001.wal", nodes[1].port));
     let mut bytes = fs::read(&segment).unwrap();
     bytes[..512].fill(0);
     fs::write(&segment, &bytes).unwrap();
@@ -62,7 +64,8 @@ fn node_with_zeroed_header_is_rebuilt() {
     assert_eq!(fs::read(segment.with_extension("wal.damaged-1")).unwrap(), bytes);
 }
 
-/// All nodes stop before the backup is put back, so the others know of the newer log only from their files.
+/// All nodes stop before the backup is put back, so the others know of the newer log only from
+/// their files.
 #[test]
 fn restored_backup_is_detected_and_rebuilt() {
     let mut world = World::new();
@@ -71,7 +74,9 @@ fn restored_backup_is_detected_and_rebuilt() {
     stop(&mut world, nodes[2]);
     assert!(Command::new("cp").arg("-r").args([&directory, &backup]).status().unwrap().success());
     world.restart(nodes[2]);
-    world.until("all store it", || (put(nodes[0], "apple?consistency=all", "red") == 200).then_some(()));
+    world.until("all store it", || {
+        (put(nodes[0], "apple?consistency=all", "red") == 200).then_some(())
+    });
     nodes.iter().for_each(|node| stop(&mut world, *node));
     fs::remove_dir_all(&directory).unwrap();
     fs::rename(&backup, &directory).unwrap();
@@ -94,7 +99,8 @@ fn directory_marked_as_removed_is_moved_aside() {
     assert!(directory.join(format!("_ASIDE.{label}.1/00000000000000000001.wal")).exists());
 }
 
-/// A store would make up logs for the other members, and the node would then call their true logs rolled back.
+/// A store would make up logs for the other members, and the node would then call their true logs
+/// rolled back.
 #[test]
 fn node_and_store_directories_are_distinguished() {
     let mut world = World::new();

@@ -1,8 +1,8 @@
 //! Transactions, conditional writes and plain requests on a few hot keys of real processes.
 //!
-//! *Registers* get values that no other request writes, and their history must have no cycle of dependencies. The sum of
-//! the *accounts* must be 0 in every transaction that reads them all. The *counter* must lie between the acknowledged and
-//! the attempted increments.
+//! *Registers* get values that no other request writes, and their history must have no cycle of
+//! dependencies. The sum of the *accounts* must be 0 in every transaction that reads them all. The
+//! *counter* must lie between the acknowledged and the attempted increments.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -25,12 +25,16 @@ fn transactions_survive_killed_coordinators() {
     let (keys, is_over) = (HotKeys::default(), AtomicBool::new(false));
     let await_transfers = || {
         let goal = keys.transfers.load(SeqCst) + 5;
-        world::patiently("transfers commit", || (keys.transfers.load(SeqCst) >= goal).then_some(()));
+        world::patiently("transfers commit", || {
+            (keys.transfers.load(SeqCst) >= goal).then_some(())
+        });
     };
     thread::scope(|scope| {
         for (seed, node) in (0..).zip(&nodes) {
             let (keys, is_over) = (&keys, &is_over);
-            scope.spawn(move || keys.work(&Client::new(), Rng::from_seed(seed), is_over, |_| Some(*node)));
+            scope.spawn(move || {
+                keys.work(&Client::new(), Rng::from_seed(seed), is_over, |_| Some(*node))
+            });
         }
         let _over = Over(&is_over);
         for node in nodes.iter().chain(&nodes) {
@@ -43,7 +47,8 @@ fn transactions_survive_killed_coordinators() {
     keys.judge(nodes[0]);
 }
 
-/// Two of three disks are full. Each error names the disks, and says truly whether its write may have taken effect.
+/// Two of three disks are full. Each error names the disks, and says truly whether its write may
+/// have taken effect.
 #[test]
 fn full_disks_are_blamed_for_failed_writes() {
     let mut world = World::new();
@@ -57,7 +62,10 @@ fn full_disks_are_blamed_for_failed_writes() {
     nodes[1..].iter().for_each(|node| world.disks[&node.first].fill());
     let is_indeterminate = |method, path, body: &str| {
         let (status, error) = client.ask(nodes[0], method, path, body.as_bytes()).unwrap();
-        assert!(status == 507 && error.contains("free some space"), "{method} {path}: {status} {error}");
+        assert!(
+            status == 507 && error.contains("free some space"),
+            "{method} {path}: {status} {error}"
+        );
         error.contains(r#""indeterminate":true"#)
     };
 
@@ -65,7 +73,8 @@ fn full_disks_are_blamed_for_failed_writes() {
     let large = "x".repeat(50_000);
     assert!(is_indeterminate("PUT", "/kv/large?timeout=60s", &large));
     assert!(!is_indeterminate("POST", "/kv/counter?increment=1&timeout=60s", ""));
-    let transaction = json!({ "put": [{ "key": "a", "value": "1" }, { "key": "b", "value": "1" }] });
+    let transaction =
+        json!({ "put": [{ "key": "a", "value": "1" }, { "key": "b", "value": "1" }] });
     assert!(!is_indeterminate("POST", "/txn?timeout=60s", &transaction.to_string()));
     // The first node has the ballot of the increment, and no majority can write a higher one.
     assert!(!is_indeterminate("GET", "/kv/counter?consistency=all&timeout=60s", ""));
@@ -86,7 +95,8 @@ fn full_disks_are_blamed_for_failed_writes() {
 /// What the clients of the hot keys have seen.
 #[derive(Default)]
 pub(super) struct HotKeys {
-    /// Counts the starts and ends of requests. A request for registers writes the number of its start.
+    /// Counts the starts and ends of requests. A request for registers writes the number of its
+    /// start.
     clock: AtomicU64,
     history: Mutex<Vec<ObservedTransaction>>,
     /// The error of each request for registers that has failed, by its number.
@@ -136,12 +146,15 @@ impl HotKeys {
         }
     }
 
-    /// Reads and writes registers. A single read or write is a plain request; both on one key are a conditional write.
+    /// Reads and writes registers. A single read or write is a plain request; both on one key are a
+    /// conditional write.
     fn use_registers(&self, session: &Session, reads: &[u64], writes: &[u64]) -> bool {
         let name = |key: &u64| format!("register{key}");
         let start = self.clock.fetch_add(1, SeqCst);
         let get = Vec::from_iter(reads.iter().map(|key| json!({ "key": name(key) })));
-        let put = Vec::from_iter(writes.iter().map(|key| json!({ "key": name(key), "value": start.to_string() })));
+        let put = Vec::from_iter(
+            writes.iter().map(|key| json!({ "key": name(key), "value": start.to_string() })),
+        );
         let ending = match (reads, writes) {
             ([key], []) => session.ask("GET", &format!("/kv/{}?", name(key)), ""),
             ([], [key]) => session.ask("PUT", &format!("/kv/{}?", name(key)), &start.to_string()),
@@ -162,8 +175,11 @@ impl HotKeys {
                     (1, 0) => vec![body.clone()],
                     _ => values(body.as_deref().unwrap()),
                 };
-                observed.reads =
-                    reads.iter().zip(found).map(|(key, it)| (*key, it.map(|it| number(&it) as u64))).collect();
+                observed.reads = reads
+                    .iter()
+                    .zip(found)
+                    .map(|(key, it)| (*key, it.map(|it| number(&it) as u64)))
+                    .collect();
                 observed.end = Some(self.clock.fetch_add(1, SeqCst));
             }
         }
@@ -183,7 +199,10 @@ impl HotKeys {
     /// Reads all accounts, and notes their sum.
     fn audit(&self, session: &Session) -> bool {
         let Some(balances) = session.read_accounts(&Vec::from_iter(0..KEYS)) else { return false };
-        self.sums.lock().unwrap().push(balances.iter().flatten().map(|balance| number(balance)).sum());
+        self.sums
+            .lock()
+            .unwrap()
+            .push(balances.iter().flatten().map(|balance| number(balance)).sum());
         true
     }
 
@@ -192,13 +211,17 @@ impl HotKeys {
         let (mut conditions, mut puts) = (Vec::new(), Vec::new());
         for ((account, amount), balance) in [(from, -1), (to, 1)].into_iter().zip(balances) {
             let key = format!("account{account}");
-            puts.push(json!({ "key": key, "value": (balance.as_deref().map_or(0, number) + amount).to_string() }));
+            puts.push(json!({
+                "key": key,
+                "value": (balance.as_deref().map_or(0, number) + amount).to_string(),
+            }));
             conditions.push(match balance {
                 Some(balance) => json!({ "key": key, "value": balance }),
                 None => json!({ "key": key, "exists": false }),
             });
         }
-        let is_done = matches!(session.commit(&json!({ "if": conditions, "put": puts })), Ending::Done(_));
+        let is_done =
+            matches!(session.commit(&json!({ "if": conditions, "put": puts })), Ending::Done(_));
         self.transfers.fetch_add(u64::from(is_done), SeqCst);
         is_done
     }
@@ -208,23 +231,41 @@ impl HotKeys {
         let session = Session { client: &Client::new(), node };
         world::patiently("the accounts are read", || self.audit(&session).then_some(()));
         let all = Vec::from_iter(0..KEYS);
-        world::patiently("the registers are read", || self.use_registers(&session, &all, &[]).then_some(()));
-        let counter = world::patiently("the counter is read", || match session.ask("GET", "/kv/counter?", "") {
-            Ending::Done(value) => Some(value.as_deref().map_or(0, number) as u64),
-            _ => None,
+        world::patiently("the registers are read", || {
+            self.use_registers(&session, &all, &[]).then_some(())
+        });
+        let counter = world::patiently("the counter is read", || {
+            match session.ask("GET", "/kv/counter?", "") {
+                Ending::Done(value) => Some(value.as_deref().map_or(0, number) as u64),
+                _ => None,
+            }
         });
 
         let (history, sums) = (self.history.lock().unwrap(), self.sums.lock().unwrap());
-        let (least, unknown) = (self.increments.load(SeqCst), self.indeterminate_increments.load(SeqCst));
-        println!("{:?} transfers, {} sums, {} requests for registers", self.transfers, sums.len(), history.len());
+        let (least, unknown) =
+            (self.increments.load(SeqCst), self.indeterminate_increments.load(SeqCst));
+        println!(
+            "{:?} transfers, {} sums, {} requests for registers",
+            self.transfers,
+            sums.len(),
+            history.len()
+        );
         assert!(self.transfers.load(SeqCst) > 0, "nothing was checked");
         assert_eq!(sums.iter().find(|sum| **sum != 0), None, "a wrong sum");
-        assert!((least..=least + unknown).contains(&counter), "{counter} after {least} and {unknown} indeterminate");
+        assert!(
+            (least..=least + unknown).contains(&counter),
+            "{counter} after {least} and {unknown} indeterminate"
+        );
         if let Some(anomaly) = find_isolation_anomaly(&history) {
-            let involved = Vec::from_iter(anomaly.transactions().into_iter().map(|index| &history[index]));
+            let involved =
+                Vec::from_iter(anomaly.transactions().into_iter().map(|index| &history[index]));
             let mut errors = self.errors.lock().unwrap();
-            errors.retain(|number, _| involved.iter().any(|it| it.reads.values().any(|read| *read == Some(*number))));
-            panic!("{anomaly}: {involved:#?}\nfailed requests whose values they have read: {errors:#?}");
+            errors.retain(|number, _| {
+                involved.iter().any(|it| it.reads.values().any(|read| *read == Some(*number)))
+            });
+            panic!(
+                "{anomaly}: {involved:#?}\nfailed requests whose values they have read: {errors:#?}"
+            );
         }
     }
 }
@@ -250,15 +291,26 @@ impl Session<'_> {
     }
 
     fn read_accounts(&self, accounts: &[u64]) -> Option<Vec<Option<String>>> {
-        let get = Vec::from_iter(accounts.iter().map(|account| json!({ "key": format!("account{account}") })));
-        if let Ending::Done(Some(body)) = self.commit(&json!({ "get": get })) { Some(values(&body)) } else { None }
+        let get = Vec::from_iter(
+            accounts.iter().map(|account| json!({ "key": format!("account{account}") })),
+        );
+        if let Ending::Done(Some(body)) = self.commit(&json!({ "get": get })) {
+            Some(values(&body))
+        } else {
+            None
+        }
     }
 }
 
 /// Returns the values in the response to a transaction.
 fn values(body: &str) -> Vec<Option<String>> {
     let response: Json = serde_json::from_str(body).unwrap();
-    response["values"].as_array().unwrap().iter().map(|found| found["value"].as_str().map(str::to_owned)).collect()
+    response["values"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|found| found["value"].as_str().map(str::to_owned))
+        .collect()
 }
 
 fn number(text: &str) -> i64 {

@@ -51,7 +51,10 @@ impl SmallDisk {
     pub(crate) fn mount(mebibytes: usize) -> Option<SmallDisk> {
         let disk = SmallDisk(TempDir::new().unwrap());
         let size = format!("size={mebibytes}m");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(disk.0.path()).output();
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
+            .arg(disk.0.path())
+            .output();
         mounted.is_ok_and(|mounted| mounted.status.success()).then_some(disk)
     }
 
@@ -77,8 +80,8 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Links between nodes that both run. A node's processes have a group of their own, and what they send to the port of another is
-/// dropped. Only root may have that done, on Linux, by `nft`.
+/// Links between nodes that both run. A node's processes have a group of their own, and what they
+/// send to the port of another is dropped. Only root may have that done, on Linux, by `nft`.
 pub(crate) struct Links {
     table: String,
     cut: BTreeSet<(Node, Node)>,
@@ -106,10 +109,14 @@ impl Links {
     fn apply(&self) -> bool {
         let table = &self.table;
         let mut rules = format!(
-            "add table inet {table}; delete table inet {table}; add table inet {table}; add chain inet {table} out {{ type filter hook output priority 0; }}"
+            "add table inet {table}; delete table inet {table}; add table inet {table}; \
+             add chain inet {table} out {{ type filter hook output priority 0; }}"
         );
         for (from, to) in &self.cut {
-            rules += &format!("; add rule inet {table} out meta skgid {} tcp dport {} drop", from.first, to.port);
+            rules += &format!(
+                "; add rule inet {table} out meta skgid {} tcp dport {} drop",
+                from.first, to.port
+            );
         }
         Command::new("nft").arg(rules).output().is_ok_and(|done| done.status.success())
     }
@@ -218,20 +225,26 @@ impl World {
             std::os::unix::process::CommandExt::gid(&mut command, node.first.into());
         }
         if node.first != node.port || self.disks.contains_key(&node.first) {
-            command.args(["--id", &node.first.to_string(), "--data-dir"]).arg(self.directory(node.first));
+            command
+                .args(["--id", &node.first.to_string(), "--data-dir"])
+                .arg(self.directory(node.first));
         }
         let mut child = command.spawn().unwrap();
         // A full pipe would stop it.
         let output = BufReader::new(child.stdout.take().unwrap());
         let said: Arc<Mutex<String>> = Arc::default();
         self.said.insert(node, Arc::clone(&said));
-        thread::spawn(move || output.lines().map_while(Result::ok).for_each(|line| *said.lock().unwrap() += &line));
+        thread::spawn(move || {
+            output.lines().map_while(Result::ok).for_each(|line| *said.lock().unwrap() += &line)
+        });
         self.running.insert(node, child);
     }
 
     /// What it has printed since it was started, once `what` is there.
     pub(crate) fn says(&self, node: Node, what: &str) -> String {
-        self.until("it says so", || Some(self.said[&node].lock().unwrap().clone()).filter(|said| said.contains(what)))
+        self.until("it says so", || {
+            Some(self.said[&node].lock().unwrap().clone()).filter(|said| said.contains(what))
+        })
     }
 
     /// Turns over a bit of its log, where these bytes stand first.
@@ -281,12 +294,18 @@ impl World {
 
     pub(crate) fn signal(&self, node: Node, signal: &str) {
         let id = self.running[&node].id().to_string();
-        assert!(Command::new("kill").args([&format!("-{signal}"), &id]).status().unwrap().success());
+        assert!(
+            Command::new("kill").args([&format!("-{signal}"), &id]).status().unwrap().success()
+        );
         if signal == "STOP" {
-            // Its other threads go on serving until one of them has been scheduled to take the signal.
-            let state = || Command::new("ps").args(["-o", "stat=", "-p", &id]).output().unwrap().stdout;
+            // Its other threads go on serving until one of them has been scheduled to take the
+            // signal.
+            let state =
+                || Command::new("ps").args(["-o", "stat=", "-p", &id]).output().unwrap().stdout;
             // A process that has ended by itself is a zombie until it is waited for.
-            patiently("it has stopped", || matches!(state().trim_ascii_start(), [b'T' | b'Z', ..]).then_some(()));
+            patiently("it has stopped", || {
+                matches!(state().trim_ascii_start(), [b'T' | b'Z', ..]).then_some(())
+            });
         }
     }
 
@@ -299,7 +318,8 @@ impl World {
         assert!(status.success(), "{status}: {said}");
     }
 
-    /// Those that have ended by themselves since this was last asked: how, and what they said of it.
+    /// Those that have ended by themselves since this was last asked: how, and what they said of
+    /// it.
     pub(crate) fn take_ended(&mut self) -> Vec<(Node, ExitStatus, String)> {
         let mut ended = Vec::new();
         self.running.retain(|node, child| {
@@ -312,8 +332,8 @@ impl World {
         ended
     }
 
-    /// Until it serves, or at least takes writes. Outside Linux a killed node comes back recovering, and may wait for
-    /// nodes that the test starts only afterwards.
+    /// Until it serves, or at least takes writes. Outside Linux a killed node comes back
+    /// recovering, and may wait for nodes that the test starts only afterwards.
     pub(crate) fn await_ready(&self, node: Node) {
         self.until("it serves", || {
             let (status, reason) = ask(node, "GET", "/healthz", b"")?;
@@ -325,7 +345,8 @@ impl World {
     pub(crate) fn await_members(&self, node: Node, members: usize) {
         self.until("the ring is whole", || {
             let ring = page(node, "ring")?;
-            (ring["members"].as_array()?.len() == members && ring["ring_change"].is_null()).then_some(())
+            (ring["members"].as_array()?.len() == members && ring["ring_change"].is_null())
+                .then_some(())
         });
     }
 
@@ -338,7 +359,9 @@ impl World {
 
     /// Until no change of the ring is under way, as this node knows.
     pub(crate) fn await_rest(&self, node: Node) {
-        self.until("the ring is at rest", || page(node, "ring")?["ring_change"].is_null().then_some(()));
+        self.until("the ring is at rest", || {
+            page(node, "ring")?["ring_change"].is_null().then_some(())
+        });
     }
 
     pub(crate) fn page(&self, node: Node, name: &str) -> Json {
@@ -348,7 +371,8 @@ impl World {
     /// Puts so many keys in turn through these nodes, and gives those that were acknowledged.
     pub(crate) fn put_all(&self, nodes: &[Node], prefix: &str, count: usize) -> Vec<String> {
         let client = Client::new();
-        let keys = (0..count).map(|number| (nodes[number % nodes.len()], format!("{prefix}{number}")));
+        let keys =
+            (0..count).map(|number| (nodes[number % nodes.len()], format!("{prefix}{number}")));
         keys.filter(|(node, key)| client.put(*node, key, "v") == 200).map(|(_, key)| key).collect()
     }
 
@@ -386,12 +410,15 @@ pub(crate) fn pause(milliseconds: u64) {
 /// Names a proxy that does not answer, so that every test shows that kvsim uses none.
 pub(crate) fn with_dead_proxy(command: &mut Command) {
     command.env_remove("no_proxy").env_remove("NO_PROXY");
-    command.envs(["http_proxy", "HTTP_PROXY", "ALL_PROXY"].map(|name| (name, "http://127.0.0.1:1")));
+    command
+        .envs(["http_proxy", "HTTP_PROXY", "ALL_PROXY"].map(|name| (name, "http://127.0.0.1:1")));
 }
 
-/// Reserves a TCP port until this thread ends. `--engine` takes ports from 10,000 on, and the system from 32,768 on.
+/// Reserves a TCP port until this thread ends. `--engine` takes ports from 10,000 on, and the
+/// system from 32,768 on.
 ///
-/// A server holds its port only while it runs, so the UDP port of the same number keeps other test programs away.
+/// A server holds its port only while it runs, so the UDP port of the same number keeps other test
+/// programs away.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     thread_local!(static RESERVATIONS: RefCell<Vec<UdpSocket>> = RefCell::default());
@@ -430,15 +457,26 @@ impl Client {
     }
 
     /// Status and body; `None` where nobody answers.
-    pub(crate) fn ask(&self, node: Node, method: &str, path: &str, body: &[u8]) -> Option<(u16, String)> {
-        let request = ureq::http::Request::builder().method(method).uri(node.url(path)).body(body.to_vec()).ok()?;
+    pub(crate) fn ask(
+        &self,
+        node: Node,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Option<(u16, String)> {
+        let request = ureq::http::Request::builder()
+            .method(method)
+            .uri(node.url(path))
+            .body(body.to_vec())
+            .ok()?;
         let mut answer = self.agent.run(request).ok()?;
         Some((answer.status().as_u16(), answer.body_mut().read_to_string().ok()?))
     }
 
     /// The status, or 0.
     pub(crate) fn put(&self, node: Node, key: &str, value: &str) -> u16 {
-        self.ask(node, "PUT", &format!("/kv/{key}"), value.as_bytes()).map_or(0, |(status, _)| status)
+        self.ask(node, "PUT", &format!("/kv/{key}"), value.as_bytes())
+            .map_or(0, |(status, _)| status)
     }
 
     pub(crate) fn get(&self, node: Node, key: &str) -> Option<String> {
@@ -467,15 +505,19 @@ pub(crate) fn delete(node: Node, path: &str) -> (u16, String) {
     ask(node, "DELETE", path, b"").unwrap_or_default()
 }
 
-/// Posts an admin command and returns its result, or `None` if it is worth trying again: the leader is busy or was
-/// deposed, as by a stall of half a second, or a repair or a clear has not heard from every node.
+/// Posts an admin command and returns its result, or `None` if it is worth trying again: the leader
+/// is busy or was deposed, as by a stall of half a second, or a repair or a clear has not heard
+/// from every node.
 pub(crate) fn done(node: Node, path: &str) -> Option<Json> {
     let (_, body) = ask(node, "POST", path, b"")?;
     let answer: Json = serde_json::from_str(&body).unwrap();
     let message = answer["message"].as_str().unwrap_or_default();
-    let is_deposed = message.contains("the leader has stepped down") || message.contains("the leader changed");
-    let is_unheard = message.contains("a clear needs every node") || message.contains("has not confirmed the clear");
-    let may_retry = is_deposed || is_unheard || answer["code"] == "KV-E301" || answer["left_out"].is_array();
+    let is_deposed =
+        message.contains("the leader has stepped down") || message.contains("the leader changed");
+    let is_unheard = message.contains("a clear needs every node")
+        || message.contains("has not confirmed the clear");
+    let may_retry =
+        is_deposed || is_unheard || answer["code"] == "KV-E301" || answer["left_out"].is_array();
     assert!(answer["code"].is_null() || may_retry, "{answer}");
     Some(answer).filter(|answer| answer["code"].is_null())
 }

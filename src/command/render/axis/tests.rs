@@ -16,16 +16,33 @@ fn ticks_are_round() {
 
 #[test]
 fn extreme_values_get_distinct_ticks() {
-    let values = [0.0, 1.0, 1.0 + 1e-15, 1.000_001, -7.0, 5e-324, 1e-280, 1e280, f64::MAX, f64::INFINITY, f64::NAN];
+    let values = [
+        0.0,
+        1.0,
+        1.0 + 1e-15,
+        1.000_001,
+        -7.0,
+        5e-324,
+        1e-280,
+        1e280,
+        f64::MAX,
+        f64::INFINITY,
+        f64::NAN,
+    ];
     for scale in [Scale::Linear, Scale::Log] {
-        for (a, b, steps) in values.iter().flat_map(|a| values.iter().flat_map(|b| [(*a, *b, 0), (*a, *b, 9)])) {
+        for (a, b, steps) in
+            values.iter().flat_map(|a| values.iter().flat_map(|b| [(*a, *b, 0), (*a, *b, 9)]))
+        {
             let curves = [(String::new(), vec![(a, a), (b, b)])];
             let layout = PlotLayout::new(scale, &curves, &[], steps);
             for ticks in [&layout.x_ticks, &layout.y_ticks] {
                 assert!((2..=10).contains(&ticks.len()), "{a} {b} {layout:?}");
                 assert!(ticks.is_sorted_by(|a, b| a.0 < b.0 && a.1 != b.1), "{a} {b} {layout:?}");
             }
-            assert!(layout.curves[0].1.iter().flatten().all(|(x, y)| (x + y).is_finite()), "{a} {b} {layout:?}");
+            assert!(
+                layout.curves[0].1.iter().flatten().all(|(x, y)| (x + y).is_finite()),
+                "{a} {b} {layout:?}"
+            );
         }
     }
 }
@@ -33,7 +50,10 @@ fn extreme_values_get_distinct_ticks() {
 /// A line across an outage would show latencies where no request has succeeded.
 #[test]
 fn missing_values_leave_a_gap() {
-    let curves = [(String::new(), vec![(0.0, 1.0), (1.0, 1.0), (2.0, f64::NAN), (3.0, 1.0), (4.0, f64::NAN)])];
+    let curves = [(
+        String::new(),
+        vec![(0.0, 1.0), (1.0, 1.0), (2.0, f64::NAN), (3.0, 1.0), (4.0, f64::NAN)],
+    )];
     let layout = PlotLayout::new(Scale::Linear, &curves, &[], 4);
     assert_eq!(layout.curves[0].1, [vec![(0.0, 1.0), (0.25, 1.0)], vec![(0.75, 1.0)]]);
 }

@@ -23,7 +23,10 @@ fn table() -> FigureTable {
             Figure::words("why", "why", why),
         ]
     };
-    let rows = [(1, "reads are stale too often, and writes take longer than the limit of 20 ms"), (20, "fits\x1b")];
+    let rows = [
+        (1, "reads are stale too often, and writes take longer than the limit of 20 ms"),
+        (20, "fits\x1b"),
+    ];
     FigureTable { field: "rows", rows: rows.map(row).into() }
 }
 
@@ -61,7 +64,8 @@ fn json_includes_columns_without_heading() {
 
 #[test]
 fn curves_are_drawn() {
-    let (slow, fast) = ([(0.0, 0.5), (20.0, 0.01), (45.0, 0.001)], [(0.0, 0.1), (30.0, 1e-5), (45.0, 0.0)]);
+    let (slow, fast) =
+        ([(0.0, 0.5), (20.0, 0.01), (45.0, 0.001)], [(0.0, 0.1), (30.0, 1e-5), (45.0, 0.0)]);
     let curves = [("slow", &slow[..]), ("fast", &fast), ("as fast", &fast)];
     let step = [(0.0, 0.0), (1.0, 0.2), (1.0, 1.0), (3.0, 1.0)];
     let plots = [(lines(Scale::Log, &curves), 80), (lines(Scale::Linear, &[("lost", &step)]), 40)];
@@ -89,8 +93,8 @@ fn degenerate_plots_fit_and_are_escaped() {
 #[test]
 fn color_does_not_change_text() {
     let plot = lines(Scale::Linear, &[("up", &[(0.0, 0.0), (1.0, 1.0)]), ("point", &[(0.5, 0.1)])]);
-    let [plain, colored] =
-        [false, true].map(|color| shown(Some(table()), Some(plot.clone()), TextStyle { color, ..terminal(80) }));
+    let [plain, colored] = [false, true]
+        .map(|color| shown(Some(table()), Some(plot.clone()), TextStyle { color, ..terminal(80) }));
     assert!(colored.contains("\x1b[33mb"), "{colored}");
     assert_eq!(anstream::adapter::strip_str(&colored).to_string(), plain);
 }

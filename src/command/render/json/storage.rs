@@ -2,7 +2,8 @@
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::{
-    CacheReport, CachedValue, LogLoss, LogRecord, LogReport, NodeState, TracedAppend, TracedLookup, TracedStorage,
+    CacheReport, CachedValue, LogLoss, LogRecord, LogReport, NodeState, TracedAppend, TracedLookup,
+    TracedStorage,
 };
 use serde_json::{Value, json};
 
@@ -12,9 +13,13 @@ use crate::command::render::storage::{durability, record_words};
 pub(super) fn log(report: &LogReport) -> Value {
     let LogReport { size, progress, .. } = report;
     let row = |(it, is_obsolete): &(LogRecord, bool)| {
-        merge([record(it), json!({ "obsolete": is_obsolete, "state": durability(progress, it.sequence()) })])
+        merge([
+            record(it),
+            json!({ "obsolete": is_obsolete, "state": durability(progress, it.sequence()) }),
+        ])
     };
-    let lost = |loss: &LogLoss| merge([derived(loss), json!({ "records": list(&loss.records, record) })]);
+    let lost =
+        |loss: &LogLoss| merge([derived(loss), json!({ "records": list(&loss.records, record) })]);
     json!({
         "node": report.node, "down": report.state == NodeState::Down, "sync": report.sync.name(),
         "total": report.records, "segments": size.segments, "log_bytes": size.bytes,
@@ -28,12 +33,19 @@ pub(super) fn log(report: &LogReport) -> Value {
 fn record(record: &LogRecord) -> Value {
     let (kind, content) = record_words(record);
     let version = if let LogRecord::Write(.., version) = record { Some(version) } else { None };
-    merge([json!({ "sequence": record.sequence(), "kind": kind, "content": content }), optional("version", version)])
+    merge([
+        json!({ "sequence": record.sequence(), "kind": kind, "content": content }),
+        optional("version", version),
+    ])
 }
 
 pub(super) fn cache(CacheReport { node, stats, newest, oldest }: &CacheReport) -> Value {
     let cached = |CachedValue { key, value, is_expired }: &CachedValue| {
-        merge([bytes("key", key.bytes()), bytes("value", value), optional("expired", is_expired.then_some(true))])
+        merge([
+            bytes("key", key.bytes()),
+            bytes("value", value),
+            optional("expired", is_expired.then_some(true)),
+        ])
     };
     let contents = json!({
         "capacity": stats.limit.capacity(), "entries": stats.entries, "evictions": stats.evictions,
@@ -48,8 +60,18 @@ pub(super) fn traced(storage: &TracedStorage, started: Time) -> Value {
         merge([json!({ "node": node, "result": result.name() }), evicted])
     };
     let append = |TracedAppend { node, sequence, appended, written, synced }: &TracedAppend| {
-        let [appended, written, synced] = [Some(*appended), *written, *synced].map(|at| Some(at?.since(started)));
-        json!({ "node": node, "sequence": sequence, "appended_us": appended, "written_us": written, "synced_us": synced })
+        let [appended, written, synced] =
+            [Some(*appended), *written, *synced].map(|at| Some(at?.since(started)));
+        json!({
+            "node": node,
+            "sequence": sequence,
+            "appended_us": appended,
+            "written_us": written,
+            "synced_us": synced,
+        })
     };
-    merge([optional("cache", list(&storage.lookups, lookup)), optional("log", list(&storage.appends, append))])
+    merge([
+        optional("cache", list(&storage.lookups, lookup)),
+        optional("log", list(&storage.appends, append)),
+    ])
 }

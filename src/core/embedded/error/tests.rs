@@ -1,5 +1,5 @@
-//! Every error that the library can return. Most come from real situations. Those that need a newer version or another
-//! system are built directly.
+//! Every error that the library can return. Most come from real situations. Those that need a newer
+//! version or another system are built directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -62,7 +62,12 @@ fn calls() -> Vec<Error> {
     drop(changing);
     store.remove_server("bob").unwrap();
     let last = error(store.remove_server("ann"));
-    without_servers.into_iter().chain(refused).chain(in_progress).chain([unknown, too_few, last]).collect()
+    without_servers
+        .into_iter()
+        .chain(refused)
+        .chain(in_progress)
+        .chain([unknown, too_few, last])
+        .collect()
 }
 
 fn settings() -> Vec<Error> {
@@ -106,8 +111,12 @@ fn directories() -> Vec<Error> {
         after(&|path| fs::remove_file(path.join("FORMAT")).unwrap()),
         after(&|path| fs::write(path.join("holiday.jpg"), "?").unwrap()),
         after(&|path| fs::remove_dir_all(path.join("ann")).unwrap()),
-        after(&|path| ["ann", "bob"].iter().for_each(|server| fs::remove_dir_all(path.join(server)).unwrap())),
-        after(&|path| assert!(fs::copy(segment(&path.join("ann")), segment(&path.join("bob"))).is_ok())),
+        after(&|path| {
+            ["ann", "bob"].iter().for_each(|server| fs::remove_dir_all(path.join(server)).unwrap())
+        }),
+        after(&|path| {
+            assert!(fs::copy(segment(&path.join("ann")), segment(&path.join("bob"))).is_ok())
+        }),
         error(open(simulated.path())),
         error(open(&directory.path().join("FORMAT"))),
     ];
@@ -131,7 +140,11 @@ fn disks() -> Vec<Error> {
             sync: SyncPolicy::Always,
             ..StoreSettings::default()
         };
-        let store = KeyValueStore::start(StoreInner::new(options, Arc::clone(&disk) as Arc<dyn Disk>, None));
+        let store = KeyValueStore::start(StoreInner::new(
+            options,
+            Arc::clone(&disk) as Arc<dyn Disk>,
+            None,
+        ));
         for server in ["ann", "bob"] {
             store.add_server(server).unwrap();
         }

@@ -1,4 +1,5 @@
-//! Runs ring changes, and the [fence](crate::protocol#terms) that makes every node adopt a topology.
+//! Runs ring changes, and the [fence](crate::protocol#terms) that makes every node adopt a
+//! topology.
 
 use std::iter;
 use std::num::NonZero;
@@ -13,8 +14,8 @@ use crate::ring::topology::Topology;
 use crate::types::NodeId;
 use crate::types::sync::{Arc, Mutex, PoisonError, thread, try_spawn};
 
-/// The number of consecutive waits without a reply after which a change is stuck: over ten times its node timeout.
-/// In-process replicas reply immediately, so only a failed WAL can cause this.
+/// The number of consecutive waits without a reply after which a change is stuck: over ten times
+/// its node timeout. In-process replicas reply immediately, so only a failed WAL can cause this.
 const MAX_FRUITLESS_WAITS: u32 = 100;
 
 impl InlineDriver {
@@ -23,8 +24,8 @@ impl InlineDriver {
     /// `on_progress` sees the change after each published stage and each round of replies.
     ///
     /// # Errors
-    /// Returns a node whose WAL has failed, if the change can neither finish nor abort without it. The change then
-    /// remains in progress, and must be resumed before the next one.
+    /// Returns a node whose WAL has failed, if the change can neither finish nor abort without it.
+    /// The change then remains in progress, and must be resumed before the next one.
     pub(crate) fn change(
         &self,
         mut change: RingChange,
@@ -62,7 +63,8 @@ impl InlineDriver {
                 ChangeStep::Send { .. } => {}
                 // The new replies may end the wait, so the change is polled again first.
                 ChangeStep::Wait if is_answered => {}
-                // No reply is waiting for a commit, so none will arrive. Skip to the change's next timer.
+                // No reply is waiting for a commit, so none will arrive. Skip to the change's next
+                // timer.
                 ChangeStep::Wait if round.is_empty() => {
                     fruitless += 1;
                     change.on_time(change.wake_at());
@@ -90,7 +92,8 @@ impl InlineDriver {
         }
     }
 
-    /// Delivers requests in parallel, on one thread per CPU, because a change spends most of its time copying data.
+    /// Delivers requests in parallel, on one thread per CPU, because a change spends most of its
+    /// time copying data.
     fn deliver_all(
         &self,
         requests: Vec<(NodeId, u64, Request)>,
@@ -114,7 +117,9 @@ impl InlineDriver {
         let work = || iter::from_fn(next).map(deliver).collect::<Vec<_>>();
         thread::scope(|scope| {
             let others: Vec<_> = (1..threads).filter_map(|_| try_spawn(scope, work)).collect();
-            let theirs = others.into_iter().flat_map(|other| other.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            let theirs = others
+                .into_iter()
+                .flat_map(|other| other.join().unwrap_or_else(|panic| resume_unwind(panic)));
             // `theirs` is lazy, so this thread does its share before it waits for the others.
             work().into_iter().chain(theirs).collect()
         })

@@ -1,4 +1,5 @@
-//! Group commit: delivers requests to replicas, and holds their replies back until each touched WAL is committed once.
+//! Group commit: delivers requests to replicas, and holds their replies back until each touched WAL
+//! is committed once.
 
 use std::{iter, mem};
 
@@ -8,7 +9,8 @@ use crate::protocol::message::{Refusal, Reply, Request};
 use crate::types::sync::{Arc, Guard};
 use crate::types::{NodeId, Time};
 
-/// The requests staged since the last commit. A tag `T` identifies each reply. Allocates only if a reply is held back.
+/// The requests staged since the last commit. A tag `T` identifies each reply. Allocates only if a
+/// reply is held back.
 pub struct CommitRound<'a, T> {
     driver: &'a InlineDriver,
     /// The reachable replicas, which this guard keeps alive.
@@ -17,13 +19,20 @@ pub struct CommitRound<'a, T> {
     earlier: Vec<Guard<Arc<NodeTable>>>,
     /// The replies that are held back, with their tags and senders.
     held: Vec<(T, NodeId, Result<Reply, Refusal>)>,
-    /// Each touched WAL, and how far it must be committed. There are few, so a linear search suffices.
+    /// Each touched WAL, and how far it must be committed. There are few, so a linear search
+    /// suffices.
     wals: Vec<(NodeId, Durability)>,
 }
 
 impl<'a, T> CommitRound<'a, T> {
     pub fn new(driver: &'a InlineDriver) -> Self {
-        CommitRound { driver, nodes: driver.nodes(), earlier: Vec::new(), held: Vec::new(), wals: Vec::new() }
+        CommitRound {
+            driver,
+            nodes: driver.nodes(),
+            earlier: Vec::new(),
+            held: Vec::new(),
+            wals: Vec::new(),
+        }
     }
 
     /// Switches to the driver's current table of nodes.
@@ -48,15 +57,20 @@ impl<'a, T> CommitRound<'a, T> {
     #[inline]
     pub fn stage(&self, to: NodeId, now: Time, request: &Request) -> Result<Staged, Refusal> {
         let Some(replica) = self.nodes.get(to) else {
-            // A node is withdrawn after a topology without it is published, so the sender plans with an older one.
+            // A node is withdrawn after a topology without it is published, so the sender plans
+            // with an older one.
             let topology = self.driver.topology.load_full();
-            return Err(if topology.label(to).is_some() { Refusal::Stopped } else { Refusal::Stale { topology } });
+            return Err(if topology.label(to).is_some() {
+                Refusal::Stopped
+            } else {
+                Refusal::Stale { topology }
+            });
         };
         replica.stage(now, request)
     }
 
-    /// Returns the reply of `from` if it depends on no WAL, and otherwise holds it back. A refusal is held back too, so
-    /// that it does not overtake the acknowledgements that are already held.
+    /// Returns the reply of `from` if it depends on no WAL, and otherwise holds it back. A refusal
+    /// is held back too, so that it does not overtake the acknowledgements that are already held.
     #[inline]
     pub fn take(&mut self, tag: T, from: NodeId, staged: Result<Staged, Refusal>) -> Option<Reply> {
         let answer = match staged {
@@ -83,21 +97,28 @@ impl<'a, T> CommitRound<'a, T> {
         self.held.is_empty()
     }
 
-    /// Commits every touched WAL, then passes on every reply. A reply from a WAL that failed becomes a refusal.
+    /// Commits every touched WAL, then passes on every reply. A reply from a WAL that failed
+    /// becomes a refusal.
     pub fn commit(&mut self, mut on_answer: impl FnMut(T, NodeId, Result<Reply, Refusal>)) {
         let mut failed: Vec<(NodeId, Refusal)> = Vec::new();
-        let replica = |node| iter::once(&self.nodes).chain(&self.earlier).find_map(|nodes| nodes.get(node));
+        let replica =
+            |node| iter::once(&self.nodes).chain(&self.earlier).find_map(|nodes| nodes.get(node));
 
-        // WALs that another thread is writing come last: by then it has often written this round's records too.
+        // WALs that another thread is writing come last: by then it has often written this round's
+        // records too.
         self.wals.retain(|&(node, durability)| {
-            let Some(committed) = replica(node).and_then(|replica| replica.try_commit(durability)) else { return true };
+            let Some(committed) = replica(node).and_then(|replica| replica.try_commit(durability))
+            else {
+                return true;
+            };
             if let Err(refusal) = committed {
                 failed.push((node, refusal));
             }
             false
         });
         for (node, durability) in self.wals.drain(..) {
-            let committed = replica(node).map_or(Err(Refusal::Stopped), |replica| replica.commit(durability));
+            let committed =
+                replica(node).map_or(Err(Refusal::Stopped), |replica| replica.commit(durability));
             if let Err(refusal) = committed {
                 failed.push((node, refusal));
             }

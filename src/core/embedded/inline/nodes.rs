@@ -4,7 +4,8 @@ use crate::node::Replica;
 use crate::types::NodeId;
 use crate::types::sync::Arc;
 
-/// The replicas, indexed by node id. Ids are never reused, so the slots of nodes that left stay empty.
+/// The replicas, indexed by node id. Ids are never reused, so the slots of nodes that left stay
+/// empty.
 #[derive(Debug, Default)]
 pub(crate) struct NodeTable {
     replicas: Vec<Option<Arc<Replica>>>,

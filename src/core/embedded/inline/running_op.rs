@@ -3,7 +3,9 @@
 use super::InlineDriver;
 use super::commit_round::CommitRound;
 use crate::protocol::message::{Refusal, Reply, Request};
-use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
+use crate::protocol::operation::{
+    MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable,
+};
 use crate::ring::topology::{Need, NoPlan, Topology};
 use crate::types::sync::atomic::Ordering;
 use crate::types::{CacheMode, Duration, Entry, Key, Level, NodeId, Time, Version};
@@ -11,7 +13,8 @@ use crate::types::{CacheMode, Duration, Entry, Key, Level, NodeId, Time, Version
 /// The operation timeout, as in a cluster. In-process replicas reply immediately or not at all.
 const TIMEOUT: Duration = Duration::SECOND;
 
-/// A put or get from [`InlineDriver::start_put`] or [`InlineDriver::start_get`], to pass to [`InlineDriver::run`].
+/// A put or get from [`InlineDriver::start_put`] or [`InlineDriver::start_get`], to pass to
+/// [`InlineDriver::run`].
 #[derive(Debug)]
 pub struct RunningOp {
     operation: Operation,
@@ -36,7 +39,14 @@ impl InlineOpState {
     #[inline]
     fn new(need: &Need, level: Level, version: Option<Version>) -> InlineOpState {
         let coordinator = need.replicas.as_slice().first().copied().unwrap_or(NodeId(0));
-        InlineOpState { level, version, coordinator, held_replies: 0, outcome: None, is_over: false }
+        InlineOpState {
+            level,
+            version,
+            coordinator,
+            held_replies: 0,
+            outcome: None,
+            is_over: false,
+        }
     }
 
     /// Delivers the reply to a request, or records that it is held back.
@@ -67,7 +77,13 @@ impl RunningOp {
 
     /// Takes the outcome. An operation that was not run has changed nothing, and counts as failed.
     pub fn take_outcome(&mut self) -> Result<Outcome, Unavailable> {
-        let not_run = || Ok(Outcome::Failed(MissingReplicas { needed: 0, acks: NodeList::NONE, missing: Vec::new() }));
+        let not_run = || {
+            Ok(Outcome::Failed(MissingReplicas {
+                needed: 0,
+                acks: NodeList::NONE,
+                missing: Vec::new(),
+            }))
+        };
         self.state.outcome.take().unwrap_or_else(not_run)
     }
 
@@ -79,7 +95,8 @@ impl RunningOp {
 }
 
 impl InlineDriver {
-    /// Plans a put. Its version must come from this driver's clock; it gets a new one if the data is cleared meanwhile.
+    /// Plans a put. Its version must come from this driver's clock; it gets a new one if the data
+    /// is cleared meanwhile.
     #[inline]
     pub fn start_put(&self, key: Key, mut put: Entry, level: Level) -> Result<RunningOp, NoPlan> {
         let topology = self.topology.load();
@@ -91,17 +108,34 @@ impl InlineDriver {
         let state = InlineOpState::new(&plan.current, level, Some(put.version));
         // The version was just taken from the clock, so reuse its time.
         let now = put.version.time;
-        Ok(RunningOp { operation: Operation::put(plan, key, put, NodeList::NONE, now, now.plus(TIMEOUT)), state })
+        Ok(RunningOp {
+            operation: Operation::put(plan, key, put, NodeList::NONE, now, now.plus(TIMEOUT)),
+            state,
+        })
     }
 
     /// Plans a get.
     #[inline]
-    pub(crate) fn start_get(&self, key: Key, level: Level, cache: CacheMode) -> Result<RunningOp, NoPlan> {
+    pub(crate) fn start_get(
+        &self,
+        key: Key,
+        level: Level,
+        cache: CacheMode,
+    ) -> Result<RunningOp, NoPlan> {
         let (plan, repair) = self.topology.load().read_and_repair_plans(key.token(), level)?;
         let state = InlineOpState::new(&plan.current, level, None);
-        // A get need not read the clock: replicas ignore the time for reads, and timers fire only if nobody replies.
+        // A get need not read the clock: replicas ignore the time for reads, and timers fire only
+        // if nobody replies.
         Ok(RunningOp {
-            operation: Operation::get(plan, repair, key, cache, NodeList::NONE, Time(0), Time::after_start(TIMEOUT)),
+            operation: Operation::get(
+                plan,
+                repair,
+                key,
+                cache,
+                NodeList::NONE,
+                Time(0),
+                Time::after_start(TIMEOUT),
+            ),
             state,
         })
     }
@@ -131,24 +165,28 @@ impl InlineDriver {
                     state.version = Some(version);
                     operation.set_version(version);
                 }
-                // The embedded store keeps no hints. It counts the miss, and the next repair updates the replica.
+                // The embedded store keeps no hints. It counts the miss, and the next repair
+                // updates the replica.
                 Step::Hint { .. } => {
                     self.missed.fetch_add(1, Ordering::Relaxed);
                 }
                 Step::Outvoted(_) | Step::NewBallot { .. } | Step::Propose(_) => {
-                    unreachable!("the store heeds no ballots: its locks keep the writes of a key apart")
+                    unreachable!(
+                        "the store heeds no ballots: its locks keep the writes of a key apart"
+                    )
                 }
                 Step::Answer(outcome) => state.outcome = Some(Ok(outcome)),
                 Step::Wait if state.held_replies > 0 => return,
-                // Replicas answer at once, so with nothing held back the operation waits only for time to pass.
+                // Replicas answer at once, so with nothing held back the operation waits only for
+                // time to pass.
                 Step::Wait => operation.on_time(operation.wake_at()),
                 Step::Drained => state.is_over = true,
             }
         }
     }
 
-    /// Continues under the newest topology, or ends the operation if no member is left. A shrinking ring does not fail
-    /// it: if its level has become too high, all replicas must answer.
+    /// Continues under the newest topology, or ends the operation if no member is left. A shrinking
+    /// ring does not fail it: if its level has become too high, all replicas must answer.
     fn replan(&self, operation: &mut Operation, state: &mut InlineOpState) {
         let topology = self.topology.load();
         let level = state.level;
@@ -179,8 +217,8 @@ impl InlineDriver {
         };
 
         let plan = topology.write_plan(token, level)?;
-        // Some replicas may have taken a cleared version and dropped it, and the others will refuse it. The put
-        // begins again, unless replies about the old version are still held back.
+        // Some replicas may have taken a cleared version and dropped it, and the others will refuse
+        // it. The put begins again, unless replies about the old version are still held back.
         if state.held_replies == 0
             && let Some(newer) = self.version_after_clear(version, topology)
         {

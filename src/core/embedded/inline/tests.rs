@@ -22,7 +22,10 @@ struct Cluster {
 
 impl Cluster {
     fn of(nodes: usize) -> Cluster {
-        let mut cluster = Cluster { driver: InlineDriver::new(Arc::new(Topology::empty(3, 16))), disks: Vec::new() };
+        let mut cluster = Cluster {
+            driver: InlineDriver::new(Arc::new(Topology::empty(3, 16))),
+            disks: Vec::new(),
+        };
         for _ in 0..nodes {
             assert!(matches!(cluster.add(), ChangeOutcome::Complete(_)));
         }
@@ -43,8 +46,16 @@ impl Cluster {
         let options = StoreOptions { wal, cache: CacheLimit::Entries(100), shards: 4 };
         let label = format!("node{}", id.0);
         let home = Arc::clone(&disk) as Arc<dyn crate::storage::disk::Disk>;
-        let (replica, _) =
-            Replica::open(home, id, &label, 1, options, Arc::clone(&topology), &mut TopologyCache::default()).unwrap();
+        let (replica, _) = Replica::open(
+            home,
+            id,
+            &label,
+            1,
+            options,
+            Arc::clone(&topology),
+            &mut TopologyCache::default(),
+        )
+        .unwrap();
         self.disks.push(disk);
         self.driver.insert(Arc::new(replica));
         Member { id, label: label.into(), vnodes: 16 }
@@ -95,7 +106,8 @@ fn key(name: &str) -> Key {
 fn batch_commits_each_log_once() {
     let cluster = Cluster::of(3);
     let before = cluster.steps();
-    let puts = (0..100).map(|i| cluster.driver.start_put(key(&format!("key{i}")), cluster.entry(), Level::Quorum));
+    let puts = (0..100)
+        .map(|i| cluster.driver.start_put(key(&format!("key{i}")), cluster.entry(), Level::Quorum));
     let mut ops: Vec<RunningOp> = puts.map(Result::unwrap).collect();
     assert_eq!(cluster.steps(), before, "nothing is written before it is run");
     cluster.driver.run(&mut ops);
@@ -116,7 +128,10 @@ fn ack_waits_for_commit() {
         panic!("acknowledged without a place on any disk");
     };
     assert!(shortfall.acks.is_empty());
-    assert!(shortfall.missing.iter().all(|(_, why)| *why == FailureReason::ReadOnly), "{shortfall:?}");
+    assert!(
+        shortfall.missing.iter().all(|(_, why)| *why == FailureReason::ReadOnly),
+        "{shortfall:?}"
+    );
 }
 
 #[test]
@@ -136,8 +151,12 @@ fn failed_log_costs_one_ack() {
 fn gc_of_equal_replicas_skips_comparison() {
     let cluster = Cluster::of(5);
     let tombstone = Entry { value: None, ..cluster.entry() };
-    assert!(matches!(cluster.run_put(key("key"), tombstone, Level::All), Ok(Outcome::Stored { .. })));
-    let gc_candidates = || cluster.driver.nodes().iter().map(|replica| replica.store().gc_counts().1).sum::<u64>();
+    assert!(matches!(
+        cluster.run_put(key("key"), tombstone, Level::All),
+        Ok(Outcome::Stored { .. })
+    ));
+    let gc_candidates =
+        || cluster.driver.nodes().iter().map(|replica| replica.store().gc_counts().1).sum::<u64>();
     assert_eq!(gc_candidates(), 3);
     let now = cluster.driver.clock().now();
     let mut change = RingChange::collect_garbage(cluster.driver.topology().clone(), now, Time(1));
@@ -156,7 +175,9 @@ fn gc_of_equal_replicas_skips_comparison() {
                 change.on_reply(to, id, staged.map(|staged| staged.reply));
             }
             ChangeStep::Done(outcome) => break outcome,
-            ChangeStep::Publish(_) | ChangeStep::Wait => panic!("every request is answered, and the ring stays"),
+            ChangeStep::Publish(_) | ChangeStep::Wait => {
+                panic!("every request is answered, and the ring stays")
+            }
         }
     };
     assert!(matches!(ended, ChangeOutcome::Complete(_)), "{ended:?}");
@@ -185,8 +206,8 @@ fn stale_plan_retries_on_new_owners() {
     assert!(matches!(get.take_outcome(), Ok(Outcome::Found { entry: Some(_), .. })));
 }
 
-/// A running operation whose consistency level exceeds the new ring needs all remaining replicas. A new operation is
-/// refused.
+/// A running operation whose consistency level exceeds the new ring needs all remaining replicas. A
+/// new operation is refused.
 #[test]
 fn shrunken_ring_caps_running_operations() {
     let cluster = Cluster::of(3);
@@ -195,18 +216,27 @@ fn shrunken_ring_caps_running_operations() {
     cluster.change(Change::Remove(NodeId(1))).unwrap();
     cluster.driver.run(std::slice::from_mut(&mut put));
     let outcome = put.take_outcome();
-    assert!(matches!(&outcome, Ok(Outcome::Stored { acks, .. }) if acks.as_slice().len() == 2), "{outcome:?}");
+    assert!(
+        matches!(&outcome, Ok(Outcome::Stored { acks, .. }) if acks.as_slice().len() == 2),
+        "{outcome:?}"
+    );
     cluster.driver.run(std::slice::from_mut(&mut get));
     let outcome = get.take_outcome();
-    assert!(matches!(&outcome, Ok(Outcome::Found { acks, .. }) if acks.as_slice().len() == 2), "{outcome:?}");
     assert!(
-        matches!(cluster.put("key", Level::Three), Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need: 3, .. }))),
+        matches!(&outcome, Ok(Outcome::Found { acks, .. }) if acks.as_slice().len() == 2),
+        "{outcome:?}"
+    );
+    assert!(
+        matches!(
+            cluster.put("key", Level::Three),
+            Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need: 3, .. }))
+        ),
         "begun since"
     );
 }
 
-/// A get has no timestamp of its own. Read repair must not be rejected as a write from the future, however new the
-/// version is.
+/// A get has no timestamp of its own. Read repair must not be rejected as a write from the future,
+/// however new the version is.
 #[test]
 fn get_writes_back_newest_version() {
     let cluster = Cluster::of(3);
@@ -217,7 +247,10 @@ fn get_writes_back_newest_version() {
     cluster.driver.nodes().get(NodeId(1)).unwrap().stage(newest, &request).unwrap();
     let outcome = cluster.get("key", Level::All).unwrap();
     assert!(
-        matches!(&outcome, Outcome::Found { entry: Some(_), repaired, .. } if repaired.as_slice().len() >= 2),
+        matches!(
+            &outcome,
+            Outcome::Found { entry: Some(_), repaired, .. } if repaired.as_slice().len() >= 2
+        ),
         "{outcome:?}"
     );
 }
@@ -269,7 +302,8 @@ fn clear_elsewhere(cluster: &Cluster) {
     let cleared_before = cluster.driver.clock().version();
     let next = Arc::new(Topology::new(TopologyRecord { epoch, cleared_before, ..record }));
     for replica in cluster.driver.nodes().iter().skip(1) {
-        let staged = replica.stage(cluster.driver.clock().now(), &Request::Fence { topology: Arc::clone(&next) });
+        let staged = replica
+            .stage(cluster.driver.clock().now(), &Request::Fence { topology: Arc::clone(&next) });
         replica.commit(staged.unwrap().durability).unwrap();
     }
 }
@@ -286,7 +320,8 @@ fn put_overtaken_by_clear_retries() {
     assert!(cluster.reads("key", Level::All));
 }
 
-/// A clear overtakes a put that is two seconds old. Replicas must check the retry against the time of its new version.
+/// A clear overtakes a put that is two seconds old. Replicas must check the retry against the time
+/// of its new version.
 #[test]
 fn delayed_put_retries_with_fresh_timestamp() {
     let cluster = Cluster::of(3);
@@ -299,6 +334,9 @@ fn delayed_put_retries_with_fresh_timestamp() {
     let [mut op] = ops;
     assert!(matches!(op.take_outcome(), Ok(Outcome::Stored { .. })));
     // A put that is planned after the clear is retried too.
-    assert!(matches!(cluster.run_put(key("other"), entry, Level::Quorum), Ok(Outcome::Stored { .. })));
+    assert!(matches!(
+        cluster.run_put(key("other"), entry, Level::Quorum),
+        Ok(Outcome::Stored { .. })
+    ));
     assert!(cluster.reads("key", Level::All) && cluster.reads("other", Level::All));
 }

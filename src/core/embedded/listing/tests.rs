@@ -9,7 +9,8 @@ fn len_caches_completeness_per_epoch() {
     }
     store.set_many((0..100).map(|key| (format!("key{key}"), "value"))).unwrap();
     let inner = store.inner();
-    let is_added_up = || inner.complete_at.load(Ordering::Relaxed) == inner.driver.topology().epoch().0;
+    let is_added_up =
+        || inner.complete_at.load(Ordering::Relaxed) == inner.driver.topology().epoch().0;
     assert!(!is_added_up());
     assert_eq!(store.len(), 100);
     assert!(is_added_up());

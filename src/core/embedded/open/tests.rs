@@ -1,5 +1,5 @@
-//! Crashes at every step of writes and ring changes. The reopened store has every acknowledged write, on the old ring
-//! or the new one.
+//! Crashes at every step of writes and ring changes. The reopened store has every acknowledged
+//! write, on the old ring or the new one.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use crate::storage::disk::{CrashEffect, Disk, FaultyDisk};
 use crate::types::rng::Rng;
 use crate::types::testing::wait_until;
 
-/// The versions that each key may have, the acknowledged one first. An unacknowledged write may or may not survive.
+/// The versions that each key may have, the acknowledged one first. An unacknowledged write may or
+/// may not survive.
 #[derive(Default)]
 struct Expected {
     keys: BTreeMap<String, Vec<Option<String>>>,
@@ -49,12 +50,19 @@ impl Expected {
 
     fn check(&self, store: &KeyValueStore, when: &str) {
         let servers = store.servers();
-        assert!(self.servers.contains(&servers), "{when}: {servers:?} is neither of {:?}", self.servers);
+        assert!(
+            self.servers.contains(&servers),
+            "{when}: {servers:?} is neither of {:?}",
+            self.servers
+        );
         assert_eq!(store.ring_change(), None, "{when}");
         for (key, versions) in &self.keys {
             let found = if servers.is_empty() { None } else { store.get(key).unwrap() };
             let found = found.map(|bytes| String::from_utf8(bytes).unwrap());
-            assert!(versions.contains(&found), "{when}: {key} is {found:?}, not one of {versions:?}");
+            assert!(
+                versions.contains(&found),
+                "{when}: {key} is {found:?}, not one of {versions:?}"
+            );
         }
     }
 }
@@ -93,7 +101,8 @@ fn reopen(disk: Arc<dyn Disk>, sync: SyncPolicy) -> Result<KeyValueStore, Error>
 }
 
 fn reopen_with(disk: Arc<dyn Disk>, options: StoreSettings) -> Result<KeyValueStore, Error> {
-    let labels: Vec<String> = disk.list("").unwrap().iter().map(|name| name.trim_end_matches('/').to_owned()).collect();
+    let labels: Vec<String> =
+        disk.list("").unwrap().iter().map(|name| name.trim_end_matches('/').to_owned()).collect();
     recover(StoreInner::new(options, disk, None), &labels).map(KeyValueStore::start)
 }
 
@@ -103,7 +112,12 @@ fn crash_everywhere(sync: SyncPolicy, stride: usize, image: impl Fn(&MemoryDisk)
 }
 
 /// Like [`crash_everywhere`], but reopens with the boot id `boot`.
-fn crash_everywhere_and_boot(sync: SyncPolicy, stride: usize, boot: u128, image: impl Fn(&MemoryDisk) -> MemoryDisk) {
+fn crash_everywhere_and_boot(
+    sync: SyncPolicy,
+    stride: usize,
+    boot: u128,
+    image: impl Fn(&MemoryDisk) -> MemoryDisk,
+) {
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let store = store_on(Arc::clone(&whole) as Arc<dyn Disk>, sync);
     let expected = live(&store);
@@ -122,11 +136,16 @@ fn crash_everywhere_and_boot(sync: SyncPolicy, stride: usize, boot: u128, image:
         let left = image(&memory);
         for again in ["opened", "opened again"] {
             let options = StoreSettings { boot: Some(boot), ..options(sync) };
-            let store = reopen_with(Arc::new(left.clone()), options).unwrap_or_else(|error| panic!("{when}: {error}"));
+            let store = reopen_with(Arc::new(left.clone()), options)
+                .unwrap_or_else(|error| panic!("{when}: {error}"));
             expected.check(&store, &format!("{when}, {again}"));
             let mut directories = left.list("").unwrap();
             directories.iter_mut().for_each(|name| name.truncate(name.len() - 1));
-            assert_eq!(directories, store.servers(), "{when}, {again}: directories of nodes that are gone");
+            assert_eq!(
+                directories,
+                store.servers(),
+                "{when}, {again}: directories of nodes that are gone"
+            );
         }
     }
 }
@@ -182,18 +201,30 @@ fn server_removal_is_crash_atomic() {
             }
             let crashed = faulty.crashed();
             drop(store);
-            let mut images =
-                vec![memory.after_kill(), memory.after_power_loss(), memory.after_power_loss_keeping_names()];
+            let mut images = vec![
+                memory.after_kill(),
+                memory.after_power_loss(),
+                memory.after_power_loss_keeping_names(),
+            ];
             images.extend((0..20).map(|_| memory.after_power_loss_choosing(&mut coin)));
             for image in images {
                 let when = format!("{servers:?}, crash at step {step}");
                 let disk = Arc::new(image.clone());
-                let reopened = reopen_with(disk, small(SyncPolicy::Always)).unwrap_or_else(|e| panic!("{when}: {e}"));
+                let reopened = reopen_with(disk, small(SyncPolicy::Always))
+                    .unwrap_or_else(|e| panic!("{when}: {e}"));
                 match &reopened.servers()[..] {
-                    [] => assert!(image.list("").unwrap().is_empty(), "{when}: {:?}", image.dump().keys()),
+                    [] => assert!(
+                        image.list("").unwrap().is_empty(),
+                        "{when}: {:?}",
+                        image.dump().keys()
+                    ),
                     all => {
                         assert_eq!(all, servers, "{when}");
-                        assert_eq!(reopened.len(), if servers.len() == 1 { 0 } else { 8 }, "{when}");
+                        assert_eq!(
+                            reopened.len(),
+                            if servers.len() == 1 { 0 } else { 8 },
+                            "{when}"
+                        );
                     }
                 }
             }
@@ -223,15 +254,21 @@ fn reopen_resolves_join_stuck_on_full_disk() {
             && store.ring_change().is_none()
         {
             kept += 1;
-            for again in [store.add_server("c").map(drop), store.remove_server("a").map(drop), store.clear()] {
-                assert!(again.is_err(), "room for {room}: the ring is changed although no log can take it down");
+            for again in
+                [store.add_server("c").map(drop), store.remove_server("a").map(drop), store.clear()]
+            {
+                assert!(
+                    again.is_err(),
+                    "room for {room}: the ring is changed although no log can take it down"
+                );
             }
         }
         faulty.set_room(None);
         drop(store);
         let left = memory.after_kill();
         let when = format!("room for {room} bytes");
-        let store = reopen(Arc::new(left.clone()), SyncPolicy::Never).unwrap_or_else(|e| panic!("{when}: {e}"));
+        let store = reopen(Arc::new(left.clone()), SyncPolicy::Never)
+            .unwrap_or_else(|e| panic!("{when}: {e}"));
         assert!(store.servers() == ["a", "b"] || store.servers() == ["a", "b", "c"], "{when}");
         assert_eq!(left.list("").unwrap().len(), store.server_count(), "{when}");
         assert!((0..20).all(|key| store.exists(format!("key{key}")).unwrap()), "{when}");
@@ -248,7 +285,11 @@ fn interrupted_join_opens_in_any_name_order() {
     for step in 0.. {
         let memory = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
-        let mut inner = StoreInner::new(options(SyncPolicy::Always), Arc::clone(&faulty) as Arc<dyn Disk>, None);
+        let mut inner = StoreInner::new(
+            options(SyncPolicy::Always),
+            Arc::clone(&faulty) as Arc<dyn Disk>,
+            None,
+        );
         // With more threads, either WAL may be written first.
         inner.driver.max_threads = 1;
         let store = KeyValueStore::start(inner);
@@ -258,17 +299,20 @@ fn interrupted_join_opens_in_any_name_order() {
         let has_joined = expected.change(&store, "a", true);
 
         let when = format!("crash at step {step}");
-        expected.check(&reopen(Arc::new(memory.after_kill()), SyncPolicy::Always).expect(&when), &when);
+        expected
+            .check(&reopen(Arc::new(memory.after_kill()), SyncPolicy::Always).expect(&when), &when);
         if has_joined {
             break;
         }
     }
 }
 
-/// A WAL records the clear, then its topology. With one record per segment, a crash can come between them.
+/// A WAL records the clear, then its topology. With one record per segment, a crash can come
+/// between them.
 #[test]
 fn clear_data_is_crash_atomic() {
-    let settings = || StoreSettings { copies: 1, segment_bytes: 100, ..options(SyncPolicy::Always) };
+    let settings =
+        || StoreSettings { copies: 1, segment_bytes: 100, ..options(SyncPolicy::Always) };
     for step in 0.. {
         let memory = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
@@ -299,13 +343,16 @@ fn store_for_transaction() -> (KeyValueStore, Arc<FaultyDisk>, MemoryDisk) {
 
 fn rename_all(store: &KeyValueStore) -> Result<(), embedded::Error> {
     store.transaction(|txn| {
-        (0..4).try_for_each(|key| txn.remove(format!("old{key}")).and(txn.set(format!("new{key}"), "x")))
+        (0..4).try_for_each(|key| {
+            txn.remove(format!("old{key}")).and(txn.set(format!("new{key}"), "x"))
+        })
     })
 }
 
 /// Checks that all keys are renamed or none, and that this fits the transaction's `result`.
 fn assert_all_or_nothing(store: &KeyValueStore, result: &Result<(), embedded::Error>, when: &str) {
-    let count = |prefix: &str| (0..4).filter(|key| store.exists(format!("{prefix}{key}")).unwrap()).count();
+    let count =
+        |prefix: &str| (0..4).filter(|key| store.exists(format!("{prefix}{key}")).unwrap()).count();
     let fits = match ((count("old"), count("new")), result) {
         ((0, 4), Ok(())) | ((4, 0), Err(_)) => true,
         ((0, 4), Err(error)) => error.is_indeterminate(),
@@ -330,7 +377,14 @@ fn transaction_is_crash_atomic() {
             let store = reopen(Arc::new(image), SyncPolicy::Always).unwrap();
             assert_all_or_nothing(&store, &result, &format!("crash at step {step}"));
             assert_eq!(store.len(), 4);
-            assert!(store.inner().driver.nodes().iter().all(|replica| !replica.store().has_unfinished()));
+            assert!(
+                store
+                    .inner()
+                    .driver
+                    .nodes()
+                    .iter()
+                    .all(|replica| !replica.store().has_unfinished())
+            );
         }
     }
 }
@@ -341,9 +395,11 @@ fn transaction_is_atomic_on_a_full_disk() {
         let (store, faulty, memory) = store_for_transaction();
         faulty.set_room(Some(room));
         let result = rename_all(&store);
-        let is_finished = store.inner().driver.nodes().iter().all(|replica| replica.store().failure().is_none());
+        let is_finished =
+            store.inner().driver.nodes().iter().all(|replica| replica.store().failure().is_none());
         // As after a failed put, a read may need a read repair, which fails on a full disk.
-        let is_readable = (0..4).all(|key| store.get_many([format!("old{key}"), format!("new{key}")]).is_ok());
+        let is_readable =
+            (0..4).all(|key| store.get_many([format!("old{key}"), format!("new{key}")]).is_ok());
         if is_readable {
             assert_all_or_nothing(&store, &result, &format!("room for {room} bytes"));
         }
@@ -366,23 +422,32 @@ fn reopen_hands_off_foreign_keys() {
     (0..20).for_each(|key| store.set(format!("key{key}"), "old").unwrap());
     let inner = store.inner();
     let topology = inner.driver.topology().clone();
-    // Mimic a WAL failure before the handover: the server has keys and versions that the owners lack.
+    // Mimic a WAL failure before the handover: the server has keys and versions that the owners
+    // lack.
     for number in 0..40 {
         let key = crate::types::Key::new(format!("key{number}").into_bytes()).unwrap();
         let owners = topology.replicas(key.token()).as_slice();
-        let stranger = inner.driver.nodes().iter().find(|replica| !owners.contains(&replica.id())).cloned().unwrap();
+        let stranger = inner
+            .driver
+            .nodes()
+            .iter()
+            .find(|replica| !owners.contains(&replica.id()))
+            .cloned()
+            .unwrap();
         let entry = inner.entry(Some(Arc::from(&b"new"[..])), None);
         stranger.store().put(stranger.store().epoch(), &key, &entry).unwrap();
     }
     drop(store);
     let store = reopen_with(Arc::new(memory.after_kill()), two_copies()).unwrap();
-    assert!(store.inner().driver.nodes().iter().all(|replica| !replica.has_foreign_data()), "all was handed over");
+    assert!(
+        store.inner().driver.nodes().iter().all(|replica| !replica.has_foreign_data()),
+        "all was handed over"
+    );
     for key in (0..40).map(|number| format!("key{number}")) {
         assert_eq!(store.get(&key).unwrap().as_deref(), Some(&b"new"[..]), "{key}");
-        let holders = store
-            .servers()
-            .into_iter()
-            .filter(|label| store.keys_for_server(label).unwrap().contains(&key.clone().into_bytes()));
+        let holders = store.servers().into_iter().filter(|label| {
+            store.keys_for_server(label).unwrap().contains(&key.clone().into_bytes())
+        });
         let mut owners = store.servers_for_key(&key).unwrap();
         owners.sort();
         assert_eq!(holders.collect::<Vec<_>>(), owners, "{key}");
@@ -410,7 +475,8 @@ fn in_boot(boot: u128) -> StoreSettings {
 }
 
 fn holders(store: &KeyValueStore, key: &str) -> Vec<String> {
-    let holds = |label: &String| store.keys_for_server(label).unwrap().contains(&key.as_bytes().to_vec());
+    let holds =
+        |label: &String| store.keys_for_server(label).unwrap().contains(&key.as_bytes().to_vec());
     store.servers().into_iter().filter(holds).collect()
 }
 
@@ -452,7 +518,8 @@ fn interrupted_merge_is_repeated() {
     }
 }
 
-/// A write left on one server would be counted, but reads would see it only if they asked that server.
+/// A write left on one server would be counted, but reads would see it only if they asked that
+/// server.
 #[test]
 fn reopen_completes_interrupted_write() {
     let memory = MemoryDisk::new();
@@ -485,8 +552,14 @@ fn merge_only_after_possible_data_loss() {
         let killed = memory.after_kill();
         drop(store);
         let left = if is_clean { memory.after_kill() } else { killed };
-        let store = reopen_with(Arc::new(left), StoreSettings { boot: Some(boot), ..options(sync) }).unwrap();
-        assert_eq!(!store.recovery_notes().is_empty(), is_compacted, "{sync:?}, boot {boot}, clean {is_clean}");
+        let store =
+            reopen_with(Arc::new(left), StoreSettings { boot: Some(boot), ..options(sync) })
+                .unwrap();
+        assert_eq!(
+            !store.recovery_notes().is_empty(),
+            is_compacted,
+            "{sync:?}, boot {boot}, clean {is_clean}"
+        );
         assert_eq!(store.get("key").unwrap().as_deref(), Some(&b"x"[..]));
     }
 }
@@ -504,7 +577,9 @@ fn recovery_survives_second_crash() {
         drop(store);
         (memory.after_kill(), expected)
     };
-    let joining = (0..).find(|crash| scene(*crash).1.servers == [vec!["a", "b"], vec!["a", "b", "c"]]).unwrap();
+    let joining = (0..)
+        .find(|crash| scene(*crash).1.servers == [vec!["a", "b"], vec!["a", "b", "c"]])
+        .unwrap();
     for crash in [joining + 2, joining + 8, joining + 14] {
         for step in 0.. {
             let (memory, expected) = scene(crash);
@@ -569,8 +644,13 @@ fn idle_store_syncs_in_background() {
     let store = store_on(Arc::new(memory.clone()), SyncPolicy::Interval);
     store.add_server("a").unwrap();
     store.set("key", "a value").unwrap();
-    let is_durable =
-        || memory.after_power_loss().dump().values().any(|bytes| bytes.windows(7).any(|seven| seven == b"a value"));
+    let is_durable = || {
+        memory
+            .after_power_loss()
+            .dump()
+            .values()
+            .any(|bytes| bytes.windows(7).any(|seven| seven == b"a value"))
+    };
     wait_until("the value is synced", is_durable);
 }
 
@@ -585,7 +665,9 @@ fn open_rejects_missing_or_damaged_log() {
     let gone = memory.after_kill();
     gone.remove_dir_all("b").unwrap();
     assert_eq!(reopen(Arc::new(gone.clone()), SyncPolicy::Always).unwrap_err().code(), "KV-E102");
-    assert!(gone.dump().into_keys().eq(files.iter().filter(|name| !name.starts_with("b/")).cloned()));
+    assert!(
+        gone.dump().into_keys().eq(files.iter().filter(|name| !name.starts_with("b/")).cloned())
+    );
 
     for only in [false, true] {
         let damaged = memory.after_kill();
@@ -596,7 +678,10 @@ fn open_rejects_missing_or_damaged_log() {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
         damaged.plant(&name, &bytes);
-        assert_eq!(reopen(Arc::new(damaged.clone()), SyncPolicy::Always).unwrap_err().code(), "KV-E101");
+        assert_eq!(
+            reopen(Arc::new(damaged.clone()), SyncPolicy::Always).unwrap_err().code(),
+            "KV-E101"
+        );
         assert_eq!(damaged.dump().get(&name), Some(&bytes), "nothing was changed");
     }
 }
@@ -608,8 +693,11 @@ fn open_directory(disk: Arc<dyn Disk>) -> Result<KeyValueStore, Error> {
     if directory.is_new {
         directory.finish_creation()?;
     }
-    recover(StoreInner::new(options(SyncPolicy::Never), Arc::clone(&directory.disk), Some(directory)), &labels)
-        .map(KeyValueStore::start)
+    recover(
+        StoreInner::new(options(SyncPolicy::Never), Arc::clone(&directory.disk), Some(directory)),
+        &labels,
+    )
+    .map(KeyValueStore::start)
 }
 
 /// Adds servers and empties the store again, once by removals and once by `clear`.
@@ -637,9 +725,14 @@ fn format_matches_servers_after_any_crash() {
             let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
             faulty.crash_at(step, effect);
             let _ = come_and_go(faulty);
-            for left in [below.after_kill(), below.after_power_loss(), below.after_power_loss_keeping_names()] {
+            for left in [
+                below.after_kill(),
+                below.after_power_loss(),
+                below.after_power_loss_keeping_names(),
+            ] {
                 let when = format!("step {step}, {effect:?}");
-                let store = open_directory(Arc::new(left)).unwrap_or_else(|error| panic!("{when}: {error}"));
+                let store = open_directory(Arc::new(left))
+                    .unwrap_or_else(|error| panic!("{when}: {error}"));
                 let noted = store.inner().directory.as_ref().unwrap().expect_no_nodes().is_err();
                 assert_eq!(noted, store.server_count() > 0, "{when}");
             }
@@ -664,7 +757,8 @@ fn damaged_log_beside_empty_ring_is_refused() {
     store.add_server("a").unwrap();
     // The last server leaves, but its files stay, as on a full disk.
     let inner = store.inner();
-    let empty = Topology::new(TopologyRecord { members: Vec::new(), ..inner.topology().next_record() });
+    let empty =
+        Topology::new(TopologyRecord { members: Vec::new(), ..inner.topology().next_record() });
     let last = inner.member("a").unwrap().id;
     inner.driver.fence(&Arc::new(empty)).unwrap();
     drop(inner.driver.withdraw(last));
@@ -684,7 +778,8 @@ fn damaged_log_beside_empty_ring_is_refused() {
     assert_eq!(disk.dump().get(name), Some(&bytes));
 }
 
-/// No server is left from which `recover_prefix` could restore another, so the hint must not name it.
+/// No server is left from which `recover_prefix` could restore another, so the hint must not name
+/// it.
 #[test]
 fn emptied_directories_count_as_missing_logs() {
     let disk = MemoryDisk::new();
@@ -717,7 +812,8 @@ fn joiner_needs_no_topology_in_its_log() {
     let mut record = store.inner().topology().next_record();
     let joiner = Member { id: record.next_node, label: "b".into(), vnodes: 8 };
     record.next_node = NodeId(joiner.id.0 + 1);
-    record.change = Some((Stage::Fencing, record.members.iter().chain([&joiner]).cloned().collect()));
+    record.change =
+        Some((Stage::Fencing, record.members.iter().chain([&joiner]).cloned().collect()));
     store.inner().driver.fence(&Arc::new(Topology::new(record))).unwrap();
     drop(store);
     let without_ring = StoreInner::new(options(SyncPolicy::Always), Arc::new(disk.clone()), None);

@@ -20,7 +20,11 @@ fn gc_repairs_missed_write_first() {
     let inner = store.inner();
     let equal = inner.collect_garbage(&inner.ring_lock.wait(), None).unwrap();
     assert!(equal.is_some());
-    assert_eq!(inner.collect_garbage(&inner.ring_lock.wait(), equal).unwrap(), equal, "nothing was missed");
+    assert_eq!(
+        inner.collect_garbage(&inner.ring_lock.wait(), equal).unwrap(),
+        equal,
+        "nothing was missed"
+    );
 
     let node3 = inner.driver.withdraw(inner.member("node3").unwrap().id).unwrap();
     store.set("pear", "green").unwrap();

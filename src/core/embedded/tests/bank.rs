@@ -1,6 +1,8 @@
-//! Bank transfers that ignore every error preserve the total balance, despite ring changes and disk faults.
+//! Bank transfers that ignore every error preserve the total balance, despite ring changes and disk
+//! faults.
 //!
-//! The seed chooses the transfers and the faults. The schedule of the threads differs from run to run.
+//! The seed chooses the transfers and the faults. The schedule of the threads differs from run to
+//! run.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::thread;
@@ -28,7 +30,8 @@ fn careless_bank_keeps_its_sum_for_many_seeds() {
     (2..40).for_each(|seed| run_bank(seed, 150));
 }
 
-/// Follows the advice of [`Error::is_indeterminate`], with the disk full at each stage of the commit.
+/// Follows the advice of [`Error::is_indeterminate`], with the disk full at each stage of the
+/// commit.
 #[test]
 fn marked_transaction_is_safe_to_repeat() {
     let pay_once = |store: &KeyValueStore| {
@@ -61,7 +64,8 @@ fn marked_transaction_is_safe_to_repeat() {
 fn open_bank() -> (Machine, KeyValueStore) {
     // Without a cache, every read goes to disk.
     let (cache, sync) = (CacheLimit::Entries(0), SyncPolicy::Always);
-    let settings = StoreSettings { tokens: VNODES, cache, sync, max_value: 32, ..StoreSettings::default() };
+    let settings =
+        StoreSettings { tokens: VNODES, cache, sync, max_value: 32, ..StoreSettings::default() };
     let machine = Machine::new(settings, MemoryDisk::new());
     let store = machine.open().unwrap().store;
     for label in ["a", "b", "c", "d"] {
@@ -107,9 +111,13 @@ fn run_bank(seed: u64, transfers_per_thread: u64) {
     let sum: i64 = (0..ACCOUNTS).map(|index| number(&format!("account{index}"))).sum();
     assert_eq!(sum, 0, "seed {seed}: the sum has changed");
 
-    let [done, indeterminate, failed] = [tally.done, tally.indeterminate, tally.failed].map(AtomicI64::into_inner);
+    let [done, indeterminate, failed] =
+        [tally.done, tally.indeterminate, tally.failed].map(AtomicI64::into_inner);
     let applied = number("transfers");
-    assert!((done..=done + indeterminate).contains(&applied), "seed {seed}: {applied} applied, {done} acknowledged");
+    assert!(
+        (done..=done + indeterminate).contains(&applied),
+        "seed {seed}: {applied} applied, {done} acknowledged"
+    );
     assert!(done > 0 && failed > 0, "seed {seed}: a quiet run proves nothing");
 }
 
@@ -145,7 +153,8 @@ fn transfer(store: &KeyValueStore, txn: &mut Txn, mut rng: Rng) -> Result<(), Er
     Ok(())
 }
 
-/// Injects or clears a fault. A write error is permanent for a WAL, so writes fail only when the run `is_ending`.
+/// Injects or clears a fault. A write error is permanent for a WAL, so writes fail only when the
+/// run `is_ending`.
 fn make_fault(machine: &Machine, store: &KeyValueStore, rng: &mut Rng, is_ending: bool) {
     machine.disk.fail_reads(ReadFault::None);
     match rng.below(10) {

@@ -11,7 +11,8 @@ pub struct Model {
     /// The number of virtual nodes of each server.
     pub servers: BTreeMap<String, u16>,
     pub items: BTreeMap<String, Item>,
-    /// The items that writes have replaced since the last sync. A crash may bring each of them back.
+    /// The items that writes have replaced since the last sync. A crash may bring each of them
+    /// back.
     replaced: Vec<(String, Option<Item>)>,
 }
 
@@ -45,10 +46,14 @@ impl Model {
 
             Call::Set(key, value, ttl) => self.set_many(&[(key.clone(), value.clone())], *ttl),
             Call::SetMany(pairs, ttl) => self.set_many(pairs, *ttl),
-            Call::Remove(key) => Ok(Answer::Bool(self.remove_many(std::slice::from_ref(key))? == 1)),
+            Call::Remove(key) => {
+                Ok(Answer::Bool(self.remove_many(std::slice::from_ref(key))? == 1))
+            }
             Call::RemoveMany(keys) => self.remove_many(keys).map(Answer::Count),
             Call::SetIfAbsent(key, value) => self.compare_and_set(key, None, Some(value)),
-            Call::CompareAndSet { key, expected, new } => self.compare_and_set(key, expected.as_ref(), new.as_ref()),
+            Call::CompareAndSet { key, expected, new } => {
+                self.compare_and_set(key, expected.as_ref(), new.as_ref())
+            }
             Call::Update { key, suffix } => self.update(key, suffix.as_ref()),
             Call::Increment(key, by) => self.increment(key, *by),
             Call::SetTtl(key, ttl) => {
@@ -57,7 +62,9 @@ impl Model {
                 Ok(Answer::Bool(true))
             }
 
-            Call::AddServer(label) | Call::TryAddServer(label) => Ok(self.add_server(label, VNODES)),
+            Call::AddServer(label) | Call::TryAddServer(label) => {
+                Ok(self.add_server(label, VNODES))
+            }
             Call::AddDoubleServer(label) => Ok(self.add_server(label, 2 * VNODES)),
             Call::RemoveServer(label) | Call::TryRemoveServer(label) => self.remove_server(label),
             // A clear is a change of the topology, which is synced under every policy.
@@ -74,7 +81,9 @@ impl Model {
                 self.sync();
                 Ok(Answer::Done)
             }
-            Call::Repair | Call::CollectGarbage if self.servers.is_empty() => Err(ErrorKind::NoServer),
+            Call::Repair | Call::CollectGarbage if self.servers.is_empty() => {
+                Err(ErrorKind::NoServer)
+            }
             Call::Repair | Call::CollectGarbage | Call::Maintain { .. } => Ok(Answer::Done),
         }
     }
@@ -111,7 +120,11 @@ impl Model {
         keys.iter().map(|key| Ok(self.get(key)?.map(|item| item.value))).collect()
     }
 
-    fn set_many(&mut self, pairs: &[(String, String)], ttl: Option<Days>) -> Result<Answer, ErrorKind> {
+    fn set_many(
+        &mut self,
+        pairs: &[(String, String)],
+        ttl: Option<Days>,
+    ) -> Result<Answer, ErrorKind> {
         for (key, value) in pairs {
             check_key(key)?;
             check_value(value)?;
@@ -152,7 +165,8 @@ impl Model {
     }
 
     fn update(&mut self, key: &str, suffix: Option<&String>) -> Result<Answer, ErrorKind> {
-        let (old, ttl) = self.get(key)?.map_or((String::new(), None), |item| (item.value, item.ttl));
+        let (old, ttl) =
+            self.get(key)?.map_or((String::new(), None), |item| (item.value, item.ttl));
         let new = suffix.map(|suffix| old + suffix);
         if let Some(value) = &new {
             check_value(value)?;
@@ -162,7 +176,8 @@ impl Model {
     }
 
     fn increment(&mut self, key: &str, by: i64) -> Result<Answer, ErrorKind> {
-        let (old, ttl) = self.get(key)?.map_or(("0".to_owned(), None), |item| (item.value, item.ttl));
+        let (old, ttl) =
+            self.get(key)?.map_or(("0".to_owned(), None), |item| (item.value, item.ttl));
         // As in Redis, a number has only one spelling: `01` is not a number.
         let number = old.parse::<i64>().ok().filter(|number| number.to_string() == old);
         let sum = number.and_then(|number| number.checked_add(by)).ok_or(ErrorKind::NotANumber)?;

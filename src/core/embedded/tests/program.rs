@@ -106,7 +106,8 @@ pub struct Restart {
 
 impl Restart {
     pub fn loses_power(&self) -> bool {
-        self.failure != Failure::Kill || self.in_recovery.is_some_and(|(_, failure)| failure != Failure::Kill)
+        self.failure != Failure::Kill
+            || self.in_recovery.is_some_and(|(_, failure)| failure != Failure::Kill)
     }
 }
 
@@ -114,16 +115,24 @@ impl Restart {
 pub enum Failure {
     /// Only the process ends.
     Kill,
-    /// The seed chooses which unsynced directory entries survive and, if `is_torn`, each file's tail.
+    /// The seed chooses which unsynced directory entries survive and, if `is_torn`, each file's
+    /// tail.
     PowerLoss { is_torn: bool, seed: u64 },
 }
 
 pub fn settings() -> impl Strategy<Value = StoreSettings> {
     let sync = select(&[SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never]);
     // With each of these a read sees every acknowledged write.
-    let levels = select(&[(Level::Quorum, Level::Quorum), (Level::One, Level::All), (Level::All, Level::One)]);
+    let levels = select(&[
+        (Level::Quorum, Level::Quorum),
+        (Level::One, Level::All),
+        (Level::All, Level::One),
+    ]);
     let segment_bytes = select(&[400, 1_500, 1 << 20]);
-    let cache = prop_oneof![(0..4_usize).prop_map(CacheLimit::Entries), (0..400_usize).prop_map(CacheLimit::Bytes)];
+    let cache = prop_oneof![
+        (0..4_usize).prop_map(CacheLimit::Entries),
+        (0..400_usize).prop_map(CacheLimit::Bytes)
+    ];
     (sync, levels, 1..=4_u8, cache, segment_bytes).prop_map(
         |(sync, (read_level, write_level), copies, cache, segment_bytes)| StoreSettings {
             tokens: VNODES,
@@ -145,9 +154,12 @@ pub fn steps() -> impl Strategy<Value = Vec<Step>> {
         6 => read().prop_map(Step::Call),
         20 => write().prop_map(Step::Call),
         8 => admin().prop_map(Step::Call),
-        2 => (write(), crash_point(6), restart()).prop_map(|(call, point, restart)| Step::Crash(call, point, restart)),
-        3 => (admin(), crash_point(60), restart()).prop_map(|(call, point, restart)| Step::Crash(call, point, restart)),
-        1 => (option::of(crash_point(30)), restart()).prop_map(|(point, restart)| Step::Close(point, restart)),
+        2 => (write(), crash_point(6), restart())
+            .prop_map(|(call, point, restart)| Step::Crash(call, point, restart)),
+        3 => (admin(), crash_point(60), restart())
+            .prop_map(|(call, point, restart)| Step::Crash(call, point, restart)),
+        1 => (option::of(crash_point(30)), restart())
+            .prop_map(|(point, restart)| Step::Close(point, restart)),
     ];
     // Without servers most calls would only be refused.
     let joins = vec(label().prop_map(|label| Step::Call(Call::AddServer(label))), 0..6);
@@ -190,7 +202,8 @@ fn admin() -> impl Strategy<Value = Call> {
         label().prop_map(Call::TryAddServer),
         label().prop_map(Call::AddDoubleServer),
     ];
-    let remove = prop_oneof![label().prop_map(Call::RemoveServer), label().prop_map(Call::TryRemoveServer)];
+    let remove =
+        prop_oneof![label().prop_map(Call::RemoveServer), label().prop_map(Call::TryRemoveServer)];
     let maintain = (1..20_usize, any::<bool>());
     prop_oneof![
         12 => add,
@@ -200,13 +213,19 @@ fn admin() -> impl Strategy<Value = Call> {
         3 => Just(Call::Sync),
         2 => Just(Call::Repair),
         5 => Just(Call::CollectGarbage),
-        8 => maintain.prop_map(|(compaction_steps, ends_interval)| Call::Maintain { compaction_steps, ends_interval }),
+        8 => maintain.prop_map(|(compaction_steps, ends_interval)| Call::Maintain {
+            compaction_steps,
+            ends_interval,
+        }),
     ]
 }
 
-/// Generates a short batch, or rarely one that is longer than the store's windows and chunks. A long batch has only
-/// `valid` elements, or it would nearly always be refused.
-fn batch<S: Strategy>(any: S, valid: impl Strategy<Value = S::Value>) -> impl Strategy<Value = Vec<S::Value>> {
+/// Generates a short batch, or rarely one that is longer than the store's windows and chunks. A
+/// long batch has only `valid` elements, or it would nearly always be refused.
+fn batch<S: Strategy>(
+    any: S,
+    valid: impl Strategy<Value = S::Value>,
+) -> impl Strategy<Value = Vec<S::Value>> {
     prop_oneof![15 => vec(any, 0..8), 1 => vec(valid, 0..300)]
 }
 
@@ -224,7 +243,8 @@ fn restart() -> impl Strategy<Value = Restart> {
 }
 
 fn failure() -> impl Strategy<Value = Failure> {
-    let power_loss = any::<(bool, u64)>().prop_map(|(is_torn, seed)| Failure::PowerLoss { is_torn, seed });
+    let power_loss =
+        any::<(bool, u64)>().prop_map(|(is_torn, seed)| Failure::PowerLoss { is_torn, seed });
     prop_oneof![Just(Failure::Kill), power_loss]
 }
 
@@ -245,7 +265,8 @@ fn valid_value() -> impl Strategy<Value = String> {
         // Few values, so that comparisons often match.
         select(&["0", "1"]).prop_map(str::to_owned),
         // Many values, so that a stale one rarely equals the expected one.
-        (select(&["a", "b", "c", "d"]), 0..=MAX_VALUE).prop_map(|(letter, length)| letter.repeat(length)),
+        (select(&["a", "b", "c", "d"]), 0..=MAX_VALUE)
+            .prop_map(|(letter, length)| letter.repeat(length)),
     ]
 }
 

@@ -4,7 +4,9 @@ use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::{Effect, NodeList, Outcome, Unavailable, all_replicas};
 use crate::ring::topology::Need;
 use crate::types::sync::Arc;
-use crate::types::{CacheMode, Duration, Entry, Epoch, Key, KeyChange, Level, Replicas, Time, Transaction, Value};
+use crate::types::{
+    CacheMode, Duration, Entry, Epoch, Key, KeyChange, Level, Replicas, Time, Transaction, Value,
+};
 
 /// A client's request to a node.
 #[derive(Clone, Debug)]
@@ -24,11 +26,13 @@ pub struct ClientRequest {
 pub enum ClientOp {
     /// Reads the key.
     Get,
-    /// Writes `value`, or a tombstone for `None`. `expires` is a [wall-clock](crate::node::Now::wall) time.
+    /// Writes `value`, or a tombstone for `None`. `expires` is a
+    /// [wall-clock](crate::node::Now::wall) time.
     Put { value: Option<Value>, expires: Option<Time> },
     /// Reads the key, then writes a tombstone. The response says whether the key existed.
     Delete,
-    /// Runs an atomic read-modify-write, which needs a majority at any level. `expires` is as for a put.
+    /// Runs an atomic read-modify-write, which needs a majority at any level. `expires` is as for a
+    /// put.
     Change { change: KeyChange, expires: Option<Time> },
     /// Runs a transaction, which needs a majority at any level. The request's key is unused.
     Transaction(Arc<Transaction>),
@@ -46,7 +50,11 @@ impl ClientOp {
 
     /// Returns this operation's timeout, given the `timeout` for a single-key request.
     pub fn timeout(&self, timeout: Duration) -> Duration {
-        if let ClientOp::Transaction(transaction) = self { transaction.timeout(timeout) } else { timeout }
+        if let ClientOp::Transaction(transaction) = self {
+            transaction.timeout(timeout)
+        } else {
+            timeout
+        }
     }
 }
 
@@ -64,8 +72,8 @@ pub struct ClientAnswer {
     pub is_update: bool,
     /// The effect of a successful update.
     pub effect: Option<Effect>,
-    /// The written entry with its final version; `None` for a read, or a write that could not start. For an update, the
-    /// last entry sent, unless the update failed.
+    /// The written entry with its final version; `None` for a read, or a write that could not
+    /// start. For an update, the last entry sent, unless the update failed.
     pub written: Option<Entry>,
     /// Set if a delete has found a value.
     pub existed: bool,

@@ -1,9 +1,10 @@
 //! Gets and puts that are outvoted by an update's ballot wait for one *shared read* of their key.
 //!
-//! If each request took its own ballot, it would outvote the next, and a single update would turn all traffic on a hot
-//! key into updates forever. Instead, the shared read retries a plain get until the update is accepted. It becomes an
-//! update itself only after being outvoted for longer than an update takes. That resolves a dead coordinator's ballot,
-//! and keeps continuous updates from starving readers.
+//! If each request took its own ballot, it would outvote the next, and a single update would turn
+//! all traffic on a hot key into updates forever. Instead, the shared read retries a plain get
+//! until the update is accepted. It becomes an update itself only after being outvoted for longer
+//! than an update takes. That resolves a dead coordinator's ballot, and keeps continuous updates
+//! from starving readers.
 //!
 //! ```text
 //! first request --> paused --timer--> reading --outvoted for too long--> updating
@@ -13,20 +14,22 @@
 //! ```
 //!
 //! # Safety
-//! A request only uses the result of a get that started after it. That get runs entirely within the request and at the
-//! same consistency level, so a waiting get can be linearized at the same point.
+//! A request only uses the result of a get that started after it. That get runs entirely within the
+//! request and at the same consistency level, so a waiting get can be linearized at the same point.
 //!
-//! A waiting put succeeds if enough replicas have acknowledged it, and the get finds it or a newer plain put. The newer
-//! put did not depend on the old value, so the waiting put counts as overwritten. It cannot resurface, because a
-//! majority has voted for the newer version. Otherwise the put is retried as an update. That includes finding a future
-//! version, which may have been written long before the put.
+//! A waiting put succeeds if enough replicas have acknowledged it, and the get finds it or a newer
+//! plain put. The newer put did not depend on the old value, so the waiting put counts as
+//! overwritten. It cannot resurface, because a majority has voted for the newer version. Otherwise
+//! the put is retried as an update. That includes finding a future version, which may have been
+//! written long before the put.
 //!
 //! # Progress
-//! A node takes at most one ballot per key and level for all its gets, and yields to competing ballots, so the last
-//! node to prepare succeeds. The others back off exponentially, and their plain gets then succeed. Each reader's ballot
-//! outvotes all gets for a round trip, so many readers could livelock; while the ballots keep changing, a node
-//! therefore waits longer in a larger cluster. A shared read outlives its requests' deadlines, or on a slow network
-//! each get would leave another ballot behind.
+//! A node takes at most one ballot per key and level for all its gets, and yields to competing
+//! ballots, so the last node to prepare succeeds. The others back off exponentially, and their
+//! plain gets then succeed. Each reader's ballot outvotes all gets for a round trip, so many
+//! readers could livelock; while the ballots keep changing, a node therefore waits longer in a
+//! larger cluster. A shared read outlives its requests' deadlines, or on a slow network each get
+//! would leave another ballot behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,8 +58,8 @@ struct SharedRead {
     operation: OperationId,
     /// The most recent task.
     task: Option<TaskId>,
-    /// The requests that arrived before the running task started, and those that arrived later. Some may have timed
-    /// out.
+    /// The requests that arrived before the running task started, and those that arrived later.
+    /// Some may have timed out.
     served: Vec<TaskId>,
     waiting: Vec<TaskId>,
     /// When the read was first outvoted since its last success or its own last ballot.
@@ -74,9 +77,15 @@ impl SharedReads {
         self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
     }
 
-    /// Makes an outvoted task wait for its key's shared read. Returns an idle operation that only enforces the
-    /// deadline.
-    pub(super) fn join(&mut self, now: &Now, local: &mut Local, task: &mut Task, goal: Goal) -> Operation {
+    /// Makes an outvoted task wait for its key's shared read. Returns an idle operation that only
+    /// enforces the deadline.
+    pub(super) fn join(
+        &mut self,
+        now: &Now,
+        local: &mut Local,
+        task: &mut Task,
+        goal: Goal,
+    ) -> Operation {
         local.emit(NodeEvent::Blocked(task.operation()));
         let id = read_id(&task.request);
         let SharedReads { reads, timers } = self;
@@ -100,10 +109,17 @@ impl SharedReads {
 
         task.is_update = true;
         task.is_waiting = true;
-        Operation::update(task.current_plan(local), task.key().clone(), goal, NodeList::NONE, task.request.deadline)
+        Operation::update(
+            task.current_plan(local),
+            task.key().clone(),
+            goal,
+            NodeList::NONE,
+            task.request.deadline,
+        )
     }
 
-    /// Returns the get of the next shared read whose pause is over. The caller starts it as task `next_task`.
+    /// Returns the get of the next shared read whose pause is over. The caller starts it as task
+    /// `next_task`.
     pub(super) fn take_due(
         &mut self,
         now: &Now,
@@ -120,20 +136,32 @@ impl SharedReads {
                 read.operation = oldest.operation();
             }
 
-            let timeout = read.round_trip.times(TIMEOUT_ROUND_TRIPS).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
+            let timeout =
+                read.round_trip.times(TIMEOUT_ROUND_TRIPS).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
             let deadline = now.monotonic.plus(timeout);
             // The waiting gets have already counted as hits or misses.
-            let request =
-                ClientRequest { key: id.0, op: ClientOp::Get, level: read.level, cache: CacheMode::Peek, deadline };
+            let request = ClientRequest {
+                key: id.0,
+                op: ClientOp::Get,
+                level: read.level,
+                cache: CacheMode::Peek,
+                deadline,
+            };
             read.task = Some(next_task);
             return Some((read.operation, request));
         }
         None
     }
 
-    /// Schedules another get after `ballot` outvoted a shared read's `task`. Returns `false` if the read has waited
-    /// long enough and must become an update.
-    pub(super) fn read_again(&mut self, now: &Now, local: &Local, task: &Task, ballot: Version) -> bool {
+    /// Schedules another get after `ballot` outvoted a shared read's `task`. Returns `false` if the
+    /// read has waited long enough and must become an update.
+    pub(super) fn read_again(
+        &mut self,
+        now: &Now,
+        local: &Local,
+        task: &Task,
+        ballot: Version,
+    ) -> bool {
         let id = read_id(&task.request);
         let Some(read) = self.reads.get_mut(&id) else { return false };
         read.round_trip = now.monotonic.since(task.started);
@@ -143,7 +171,8 @@ impl SharedReads {
         }
 
         let doubling = 1 << read.defeats.min(MAX_DOUBLINGS);
-        let patience = |round_trips| read.round_trip.times(round_trips).max(MIN_PATIENCE).times(doubling);
+        let patience =
+            |round_trips| read.round_trip.times(round_trips).max(MIN_PATIENCE).times(doubling);
         // A replica has a ballot for one round trip before the accept arrives.
         let is_abandoned = now.monotonic.since(read.ballot.1) >= patience(2);
         let members = local.replica.topology().record().members.len() as u64;
@@ -155,7 +184,8 @@ impl SharedReads {
         true
     }
 
-    /// Records the `outcome` of a shared read's `task`, and returns the requests that should receive it.
+    /// Records the `outcome` of a shared read's `task`, and returns the requests that should
+    /// receive it.
     pub(super) fn on_outcome(&mut self, now: &Now, task: &Task, outcome: &Outcome) -> Vec<TaskId> {
         let Some(read) = self.reads.get_mut(&read_id(&task.request)) else { return Vec::new() };
         // The requests have their own deadlines, so they keep waiting if a retry could do better.
@@ -172,7 +202,10 @@ impl SharedReads {
 
     /// Returns the requests that were waiting for a shared read's `task`, which could not start.
     pub(super) fn on_refusal(&mut self, task: &Task) -> Vec<TaskId> {
-        self.reads.get_mut(&read_id(&task.request)).map(|read| std::mem::take(&mut read.served)).unwrap_or_default()
+        self.reads
+            .get_mut(&read_id(&task.request))
+            .map(|read| std::mem::take(&mut read.served))
+            .unwrap_or_default()
     }
 
     /// Ends the shared read of `task`, unless a request still waits for it.
@@ -200,10 +233,12 @@ fn read_id(request: &ClientRequest) -> ReadId {
 
 /// Limits the shared reads per node. Requests beyond the limit wait until they time out.
 const MAX_SHARED_READS: usize = 16_384;
-/// The pause between gets doubles from `FIRST_PAUSE` to `MAX_PAUSE`. An update usually finishes within a few pauses.
+/// The pause between gets doubles from `FIRST_PAUSE` to `MAX_PAUSE`. An update usually finishes
+/// within a few pauses.
 const FIRST_PAUSE: Duration = Duration::MILLISECOND;
 const MAX_PAUSE: Duration = Duration::from_millis(16);
-/// The minimum wait for an update. Its prepare needs an fsync, which may take far longer than a get.
+/// The minimum wait for an update. Its prepare needs an fsync, which may take far longer than a
+/// get.
 const MIN_PATIENCE: Duration = Duration::from_millis(50);
 /// Caps the backoff at 64 times the initial wait.
 const MAX_DOUBLINGS: u32 = 6;

@@ -1,5 +1,6 @@
-//! A task is the coordinator's bookkeeping for one [`Operation`]: who gets the result, the current plan, and the
-//! version being written. [`Tasks`] holds the tasks that are waiting for a reply or a timer.
+//! A task is the coordinator's bookkeeping for one [`Operation`]: who gets the result, the current
+//! plan, and the version being written. [`Tasks`] holds the tasks that are waiting for a reply or a
+//! timer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,9 @@ use crate::protocol::envelope::{OperationId, TaskId};
 use crate::protocol::operation::{Effect, NodeList, Operation, Outcome, Unavailable};
 use crate::protocol::resends::SentRequests;
 use crate::ring::topology::WritePlan;
-use crate::types::{Duration, Entry, Epoch, Key, Level, NodeId, Replicas, Time, TransactionId, Value, Version};
+use crate::types::{
+    Duration, Entry, Epoch, Key, Level, NodeId, Replicas, Time, TransactionId, Value, Version,
+};
 
 /// Who receives a task's result.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,8 +38,8 @@ pub(super) struct StepId {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum ProcedureId {
     Client(OperationId),
-    /// `key` is the first key found blocked by `transaction`. An older transaction must not share a procedure that
-    /// `is_patient`, meaning that it waits before aborting the blocker.
+    /// `key` is the first key found blocked by `transaction`. An older transaction must not share a
+    /// procedure that `is_patient`, meaning that it waits before aborting the blocker.
     Unblock {
         transaction: TransactionId,
         key: Key,
@@ -45,7 +48,8 @@ pub(super) enum ProcedureId {
     Background,
 }
 
-/// The coordinator's state for one running operation. [`ClientAnswer`] documents the fields that they share.
+/// The coordinator's state for one running operation. [`ClientAnswer`] documents the fields that
+/// they share.
 #[derive(Debug)]
 pub struct Task {
     pub(super) id: TaskId,
@@ -61,8 +65,8 @@ pub struct Task {
     pub(super) planned: PlanSummary,
     pub(super) confirmed: NodeList,
     pub(super) hinted: NodeList,
-    /// Incremented for each new version, and whenever a replan discards the replies so far. Replies to earlier attempts
-    /// are ignored.
+    /// Incremented for each new version, and whenever a replan discards the replies so far. Replies
+    /// to earlier attempts are ignored.
     pub(super) attempt: u8,
     pub(super) sent: SentRequests,
     /// True if the last plan was made during a ring change.
@@ -72,7 +76,13 @@ pub struct Task {
 }
 
 impl Task {
-    pub(super) fn new(now: &Now, id: TaskId, operation: OperationId, request: ClientRequest, owner: TaskOwner) -> Task {
+    pub(super) fn new(
+        now: &Now,
+        id: TaskId,
+        operation: OperationId,
+        request: ClientRequest,
+        owner: TaskOwner,
+    ) -> Task {
         let existed = owner == TaskOwner::ClientOfExisting;
         Task {
             id,
@@ -85,7 +95,12 @@ impl Task {
             is_waiting: false,
             written: None,
             existed,
-            planned: PlanSummary { epoch: Epoch(0), replicas: Replicas::NONE, needed: 0, all_replicas: NodeList::NONE },
+            planned: PlanSummary {
+                epoch: Epoch(0),
+                replicas: Replicas::NONE,
+                needed: 0,
+                all_replicas: NodeList::NONE,
+            },
             confirmed: NodeList::NONE,
             hinted: NodeList::NONE,
             attempt: 0,
@@ -214,7 +229,8 @@ impl Task {
         let token = self.key().token();
         let level = self.request.level;
 
-        // Outside a ring change, a new epoch may mean that a replica was restored and has lost what it acknowledged.
+        // Outside a ring change, a new epoch may mean that a replica was restored and has lost what
+        // it acknowledged.
         let may_keep_answers = self.is_in_ring_change || topology.stage().is_some();
         self.is_in_ring_change = topology.stage().is_some();
 
@@ -234,7 +250,13 @@ impl Task {
     }
 
     /// Starts an update attempt in the current epoch, with a ballot greater than `above`.
-    pub(super) fn prepare(&mut self, now: &Now, local: &mut Local, operation: &mut Operation, above: Version) {
+    pub(super) fn prepare(
+        &mut self,
+        now: &Now,
+        local: &mut Local,
+        operation: &mut Operation,
+        above: Version,
+    ) {
         // A ballot below the local replica's would only waste a round trip.
         let store = local.replica.store();
         let own = store.version(store.epoch(), self.key()).ok().and_then(|lookup| lookup.found);
@@ -256,8 +278,8 @@ impl Task {
         plan
     }
 
-    /// Replans a waiting task. Discards acknowledgements from another epoch, because a replica may have been restored
-    /// since.
+    /// Replans a waiting task. Discards acknowledgements from another epoch, because a replica may
+    /// have been restored since.
     pub(super) fn current_plan(&mut self, local: &Local) -> WritePlan {
         if self.planned.epoch != local.replica.topology_epoch() {
             self.next_attempt();
@@ -271,10 +293,12 @@ pub(super) type RunningTask = (Box<Task>, Box<Operation>);
 
 /// The running tasks and their timers. A task has at most one timer, at its `wake_at`.
 ///
-/// The coordinator takes a task out to drive it, then either [parks](Tasks::park) or [removes](Tasks::remove) it.
+/// The coordinator takes a task out to drive it, then either [parks](Tasks::park) or
+/// [removes](Tasks::remove) it.
 #[derive(Debug, Default)]
 pub(super) struct Tasks {
-    /// A task that is taken out leaves `None` in its slot, which is cheaper than removing the slot for every reply.
+    /// A task that is taken out leaves `None` in its slot, which is cheaper than removing the slot
+    /// for every reply.
     slots: BTreeMap<TaskId, Option<RunningTask>>,
     timers: BTreeSet<(Time, TaskId)>,
 }
@@ -302,7 +326,11 @@ impl Tasks {
         self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
     }
 
-    pub(super) fn take_if(&mut self, id: TaskId, is_wanted: impl FnOnce(&Task) -> bool) -> Option<RunningTask> {
+    pub(super) fn take_if(
+        &mut self,
+        id: TaskId,
+        is_wanted: impl FnOnce(&Task) -> bool,
+    ) -> Option<RunningTask> {
         self.slots.get_mut(&id)?.take_if(|(task, _)| is_wanted(task))
     }
 
@@ -341,7 +369,8 @@ impl Tasks {
     pub(super) fn begin_update(&mut self, now: &Now, id: TaskId) {
         let Some(Some((task, operation))) = self.slots.get_mut(&id) else { return };
         operation.begin();
-        // Use a timer. A direct call would recurse through the whole queue if every update in it had timed out.
+        // Use a timer. A direct call would recurse through the whole queue if every update in it
+        // had timed out.
         self.timers.remove(&(task.wake_at, task.id));
         task.wake_at = task.wake_at.min(now.monotonic.plus(Duration::from_micros(1)));
         self.timers.insert((task.wake_at, task.id));

@@ -1,10 +1,14 @@
-//! Schedules transaction [procedures](crate::protocol::transaction). The coordinator runs each step as a task.
+//! Schedules transaction [procedures](crate::protocol::transaction). The coordinator runs each step
+//! as a task.
 //!
-//! A procedure either serves a client or cleans up. Cleanup has no deadline, and yields to competing updates:
+//! A procedure either serves a client or cleans up. Cleanup has no deadline, and yields to
+//! competing updates:
 //!
-//! - *Unblocking* removes an intent that blocks requests. They share one procedure, and wait until their deadlines.
-//! - Background cleanup finishes a commit's remaining work, or *sweeps*: it resolves transactions whose intents or
-//!   records have sat unchanged in the local store. One background procedure runs at a time.
+//! - *Unblocking* removes an intent that blocks requests. They share one procedure, and wait until
+//!   their deadlines.
+//! - Background cleanup finishes a commit's remaining work, or *sweeps*: it resolves transactions
+//!   whose intents or records have sat unchanged in the local store. One background procedure runs
+//!   at a time.
 //!
 //! A procedure waits in one of three states, chosen by the [`Demand`] that it makes when resumed:
 //!
@@ -25,7 +29,8 @@ use crate::node::{NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{OperationId, TaskId};
 use crate::protocol::operation::{Goal, MissingReplicas, Outcome};
 use crate::protocol::transaction::{
-    Blocker, Clocks, Conclusion, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, max_wait,
+    Blocker, Clocks, Conclusion, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult,
+    max_wait,
 };
 use crate::types::sync::Arc;
 use crate::types::{CacheMode, Duration, Key, Level, Time, Transaction, TransactionId, Version};
@@ -94,7 +99,8 @@ pub(super) enum Next {
 }
 
 impl Procedures {
-    /// Returns the request that each procedure serves. Cleanup counts as [`OperationId::BACKGROUND`].
+    /// Returns the request that each procedure serves. Cleanup counts as
+    /// [`OperationId::BACKGROUND`].
     pub(super) fn operations(&self) -> impl Iterator<Item = OperationId> {
         self.running.keys().map(|id| match id {
             ProcedureId::Client(operation) => *operation,
@@ -121,7 +127,8 @@ impl Procedures {
         request: &ClientRequest,
     ) {
         let max_wait = max_wait(request.deadline.since(now.monotonic));
-        let procedure = Procedure::commit(transaction, max_wait, local.replica.limits().transaction_window);
+        let procedure =
+            Procedure::commit(transaction, max_wait, local.replica.limits().transaction_window);
         self.add_client(local, operation, procedure, request, None);
     }
 
@@ -135,9 +142,12 @@ impl Procedures {
         transaction: TransactionId,
     ) {
         local.emit(NodeEvent::Blocked(operation));
-        // Never zero: being close to its deadline does not entitle a request to abort the transaction.
-        let max_wait = max_wait(request.deadline.since(now.monotonic)).max(Duration::from_micros(1));
-        let procedure = Procedure::wait_for(Blocker { transaction, keys: vec![request.key.clone()], max_wait });
+        // Never zero: being close to its deadline does not entitle a request to abort the
+        // transaction.
+        let max_wait =
+            max_wait(request.deadline.since(now.monotonic)).max(Duration::from_micros(1));
+        let procedure =
+            Procedure::wait_for(Blocker { transaction, keys: vec![request.key.clone()], max_wait });
         self.add_client(local, operation, procedure, request, Some(request.clone()));
         self.resume_soon(now, ProcedureId::Client(operation));
     }
@@ -182,8 +192,8 @@ impl Procedures {
         self.timers.pop_first().map(|(_, id)| id)
     }
 
-    /// Runs a procedure until it has to wait. Past its deadline every step fails immediately, so the procedure ends.
-    /// `timeout` is the result of [`Self::wait_failure`].
+    /// Runs a procedure until it has to wait. Past its deadline every step fails immediately, so
+    /// the procedure ends. `timeout` is the result of [`Self::wait_failure`].
     pub(super) fn resume(
         &mut self,
         now: &Now,
@@ -192,7 +202,8 @@ impl Procedures {
         timeout: Option<Box<StepFailure>>,
     ) -> Next {
         let Some(mut running) = self.running.remove(&id) else { return Next::Nothing };
-        let mut results: Vec<StepResult> = std::mem::take(&mut running.results).into_values().collect();
+        let mut results: Vec<StepResult> =
+            std::mem::take(&mut running.results).into_values().collect();
         results.extend(timeout.map(Err));
         running.awaited = None;
         running.tasks.clear();
@@ -204,12 +215,16 @@ impl Procedures {
             let clocks = Clocks { now: now.wall, version: local.clock.next_above(now.wall, above) };
             match running.procedure.resume(clocks, std::mem::take(&mut results)) {
                 Demand::Run(_, steps) if is_late => {
-                    results = steps.into_iter().map(|(key, _)| Err(StepFailure::too_late(key))).collect();
+                    results =
+                        steps.into_iter().map(|(key, _)| Err(StepFailure::too_late(key))).collect();
                 }
                 Demand::Pause(_) if is_late => {}
-                Demand::Run(phase, steps) => return self.begin_steps(now, local, id, running, phase, steps),
+                Demand::Run(phase, steps) => {
+                    return self.begin_steps(now, local, id, running, phase, steps);
+                }
                 Demand::Pause(time) => {
-                    self.timers.insert((now.monotonic.plus(time).min(running.deadline), id.clone()));
+                    self.timers
+                        .insert((now.monotonic.plus(time).min(running.deadline), id.clone()));
                     self.running.insert(id, running);
                     return Next::Nothing;
                 }
@@ -222,13 +237,15 @@ impl Procedures {
                     self.start_deferred(now);
                 }
                 Demand::Defer(_) => {}
-                Demand::Done(conclusion) => return self.conclude(now, local, &id, running.blocked, conclusion),
+                Demand::Done(conclusion) => {
+                    return self.conclude(now, local, &id, running.blocked, conclusion);
+                }
             }
         }
     }
 
-    /// Returns the timeout error for a procedure that is still waiting for an intent to be resolved. The error names
-    /// the replicas that are stalling the cleanup, if any.
+    /// Returns the timeout error for a procedure that is still waiting for an intent to be
+    /// resolved. The error names the replicas that are stalling the cleanup, if any.
     pub(super) fn wait_failure<'a>(
         &self,
         id: &ProcedureId,
@@ -236,11 +253,16 @@ impl Procedures {
     ) -> Option<Box<StepFailure>> {
         let awaited = self.running.get(id)?.awaited.as_ref()?;
         let ProcedureId::Unblock { key, .. } = awaited else { return None };
-        let tasks = self.running.get(awaited).into_iter().flat_map(|running| running.tasks.iter().flatten());
+        let tasks = self
+            .running
+            .get(awaited)
+            .into_iter()
+            .flat_map(|running| running.tasks.iter().flatten());
         Some(match tasks.copied().find_map(stall_of) {
-            Some((key, missing)) => {
-                Box::new(StepFailure { key: key.clone(), outcome: Ok(Outcome::Indeterminate(missing)) })
-            }
+            Some((key, missing)) => Box::new(StepFailure {
+                key: key.clone(),
+                outcome: Ok(Outcome::Indeterminate(missing)),
+            }),
             None => StepFailure::too_late(key.clone()),
         })
     }
@@ -271,7 +293,8 @@ impl Procedures {
                 // Like a get, this step returns the key's entry.
                 KeyStep::Intent(change) => (ClientOp::Get, Some(Goal::Intent(change))),
             };
-            requests.push((ClientRequest { key, op, level, cache: CacheMode::Peek, deadline }, goal));
+            requests
+                .push((ClientRequest { key, op, level, cache: CacheMode::Peek, deadline }, goal));
         }
         Next::Steps(operation, requests)
     }
@@ -304,8 +327,8 @@ impl Procedures {
         }
     }
 
-    /// Resolves the transactions whose entries are unchanged since the last sweep. If a transaction has finished and
-    /// only this node missed it, the same steps bring the node up to date.
+    /// Resolves the transactions whose entries are unchanged since the last sweep. If a transaction
+    /// has finished and only this node missed it, the same steps bring the node up to date.
     pub(super) fn sweep_if_due(&mut self, now: &Now, local: &Local) {
         if self.sweep_at.take_if(|at| *at <= now.monotonic).is_none() {
             return;
@@ -314,8 +337,11 @@ impl Procedures {
         let store = local.replica.store();
         let topology = local.replica.topology();
         let mut seen = store.unfinished();
-        // Skip entries that no step could change: this node no longer owns them, or its WAL has failed.
-        seen.retain(|(key, _)| topology.is_replica(local.replica.id(), key.token()) && store.failure().is_none());
+        // Skip entries that no step could change: this node no longer owns them, or its WAL has
+        // failed.
+        seen.retain(|(key, _)| {
+            topology.is_replica(local.replica.id(), key.token()) && store.failure().is_none()
+        });
 
         let old = seen.intersection(&self.swept).map(|(key, _)| key);
         // Safe to ignore a read error: client requests will report it.
@@ -326,7 +352,8 @@ impl Procedures {
         self.start_deferred(now);
     }
 
-    /// Resumes a procedure from a timer, because the caller is in the middle of a task or another procedure.
+    /// Resumes a procedure from a timer, because the caller is in the middle of a task or another
+    /// procedure.
     fn resume_soon(&mut self, now: &Now, id: ProcedureId) {
         self.timers.insert((now.monotonic.plus(Duration::from_micros(1)), id));
     }
@@ -336,14 +363,26 @@ impl Procedures {
         if !self.running.contains_key(&ProcedureId::Background)
             && let Some(procedure) = self.next_sweep.take().or_else(|| self.deferred.pop_front())
         {
-            self.running.insert(ProcedureId::Background, RunningProcedure::new(procedure, OperationId::BACKGROUND));
+            self.running.insert(
+                ProcedureId::Background,
+                RunningProcedure::new(procedure, OperationId::BACKGROUND),
+            );
             self.resume_soon(now, ProcedureId::Background);
         }
     }
 
-    /// Suspends the procedure `id` until the intents of `blocker` are resolved, or its deadline passes.
-    fn await_unblocking(&mut self, now: &Now, id: ProcedureId, mut running: RunningProcedure, blocker: Blocker) {
-        let Some(key) = blocker.keys.first().cloned() else { unreachable!("a blocker was met on a key") };
+    /// Suspends the procedure `id` until the intents of `blocker` are resolved, or its deadline
+    /// passes.
+    fn await_unblocking(
+        &mut self,
+        now: &Now,
+        id: ProcedureId,
+        mut running: RunningProcedure,
+        blocker: Blocker,
+    ) {
+        let Some(key) = blocker.keys.first().cloned() else {
+            unreachable!("a blocker was met on a key")
+        };
         let is_patient = blocker.max_wait > Duration::ZERO;
         let shared = ProcedureId::Unblock { transaction: blocker.transaction, key, is_patient };
         if !self.running.contains_key(&shared) && self.running.len() < MAX_PROCEDURES {

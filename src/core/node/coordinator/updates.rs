@@ -1,7 +1,8 @@
 //! Runs the updates of each key one at a time.
 //!
-//! An update is a read-modify-write, decided by a round of Paxos. Concurrent updates of a key would outvote each other.
-//! The queue only helps progress: safety cannot depend on it, because each coordinator has its own.
+//! An update is a read-modify-write, decided by a round of Paxos. Concurrent updates of a key would
+//! outvote each other. The queue only helps progress: safety cannot depend on it, because each
+//! coordinator has its own.
 
 use std::collections::{BTreeMap, VecDeque, btree_map};
 
@@ -19,10 +20,18 @@ pub(super) struct UpdateQueues {
 }
 
 impl UpdateQueues {
-    /// Queues `task` as an update and returns its operation, which begins at once if the queue was empty.
-    pub(super) fn enqueue(&mut self, task: &mut Task, plan: WritePlan, goal: Goal, absent: NodeList) -> Operation {
+    /// Queues `task` as an update and returns its operation, which begins at once if the queue was
+    /// empty.
+    pub(super) fn enqueue(
+        &mut self,
+        task: &mut Task,
+        plan: WritePlan,
+        goal: Goal,
+        absent: NodeList,
+    ) -> Operation {
         task.is_update = true;
-        let mut operation = Operation::update(plan, task.key().clone(), goal, absent, task.request.deadline);
+        let mut operation =
+            Operation::update(plan, task.key().clone(), goal, absent, task.request.deadline);
         if task.is_clean_up() {
             operation.give_way();
         }
@@ -35,7 +44,12 @@ impl UpdateQueues {
     }
 
     /// Converts an outvoted put or shared read into an update.
-    pub(super) fn continue_as_update(&mut self, local: &Local, task: &mut Task, goal: Goal) -> Operation {
+    pub(super) fn continue_as_update(
+        &mut self,
+        local: &Local,
+        task: &mut Task,
+        goal: Goal,
+    ) -> Operation {
         task.next_attempt();
         let plan = task.majority_plan(local);
         self.enqueue(task, plan, goal, NodeList::NONE)
@@ -43,7 +57,9 @@ impl UpdateQueues {
 
     /// Removes a finished update from its queue. Returns the update that may now begin.
     pub(super) fn dequeue(&mut self, task: &Task) -> Option<TaskId> {
-        let btree_map::Entry::Occupied(mut queue) = self.queues.entry(task.key().clone()) else { return None };
+        let btree_map::Entry::Occupied(mut queue) = self.queues.entry(task.key().clone()) else {
+            return None;
+        };
         let was_running = queue.get().front() == Some(&task.id);
         queue.get_mut().retain(|id| *id != task.id);
         let next = queue.get().front().copied();

@@ -1,27 +1,31 @@
 //! Decides what happens to data outside a node's ranges when the topology changes.
 //!
-//! If a ring change aborts, the node drops the ranges that it would have gained, because their owners still have the
-//! data. But a node that has missed changes, or already holds foreign data, may have the only copy. That node drops
-//! nothing, and reports its foreign data to the leader.
+//! If a ring change aborts, the node drops the ranges that it would have gained, because their
+//! owners still have the data. But a node that has missed changes, or already holds foreign data,
+//! may have the only copy. That node drops nothing, and reports its foreign data to the leader.
 
 use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology};
 use crate::types::{NodeId, TokenRange};
 
-/// Returns the ranges, ascending, that a node without foreign data drops when it goes from `known` to `next`.
+/// Returns the ranges, ascending, that a node without foreign data drops when it goes from `known`
+/// to `next`.
 pub(super) fn dropped_ranges(node: NodeId, known: &Topology, next: &Topology) -> Vec<TokenRange> {
     let was_copying = matches!(known.stage(), Some(Stage::Fencing | Stage::Copying));
-    let is_aborted = was_copying && next.stage().is_none() && known.record().members == next.record().members;
+    let is_aborted =
+        was_copying && next.stage().is_none() && known.record().members == next.record().members;
     if !is_aborted {
         return Vec::new();
     }
 
-    let gains = known.moves().iter().filter(|moved| moved.new.contains(node) && !moved.old.contains(node));
+    let gains =
+        known.moves().iter().filter(|moved| moved.new.contains(node) && !moved.old.contains(node));
     gains.map(|moved| moved.range).collect()
 }
 
-/// Returns `true` if a node that goes from `known` to `next` may have foreign data: a change has completed in between,
-/// or the running change did not start from `known`. A node that was in no ring yet has missed nothing.
+/// Returns `true` if a node that goes from `known` to `next` may have foreign data: a change has
+/// completed in between, or the running change did not start from `known`. A node that was in no
+/// ring yet has missed nothing.
 pub(super) fn has_missed(known: &Topology, next: &Topology) -> bool {
     if known.record().members.is_empty() {
         return false;

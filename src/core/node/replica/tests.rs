@@ -10,17 +10,27 @@ fn replica() -> Replica {
 }
 
 fn open(disk: &MemoryDisk) -> (Replica, RecoveredState) {
-    let options = StoreOptions { wal: WalOptions::default(), cache: CacheLimit::Entries(8), shards: 1 };
+    let options =
+        StoreOptions { wal: WalOptions::default(), cache: CacheLimit::Entries(8), shards: 1 };
     let topology = Arc::new(Topology::empty(3, 8));
-    Replica::open(Arc::new(disk.clone()), NodeId(1), "node1", 1, options, topology, &mut TopologyCache::default())
-        .unwrap()
+    Replica::open(
+        Arc::new(disk.clone()),
+        NodeId(1),
+        "node1",
+        1,
+        options,
+        topology,
+        &mut TopologyCache::default(),
+    )
+    .unwrap()
 }
 
 /// Returns a topology whose only member is `owner`. With a stage, the replica is taking its place.
 fn topology(epoch: u64, owner: u32, stage: Option<Stage>) -> Arc<Topology> {
     let ring = |id| vec![Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: 8 }];
     let mut record = Topology::empty(3, 8).record().clone();
-    (record.epoch, record.members, record.change) = (Epoch(epoch), ring(owner), stage.map(|stage| (stage, ring(1))));
+    (record.epoch, record.members, record.change) =
+        (Epoch(epoch), ring(owner), stage.map(|stage| (stage, ring(1))));
     Arc::new(Topology::new(record))
 }
 
@@ -46,7 +56,11 @@ fn sync_covers_only_staged_raise() {
     // Mimics `adopt` between its two stores: the epoch record is not in the WAL yet.
     replica.unsynced_raise.store(2 * 7, Ordering::Release);
     replica.commit(Durability::Synced).unwrap();
-    assert_eq!(replica.unsynced_raise.load(Ordering::Acquire), 2 * 7, "replies must wait for a later sync");
+    assert_eq!(
+        replica.unsynced_raise.load(Ordering::Acquire),
+        2 * 7,
+        "replies must wait for a later sync"
+    );
     replica.unsynced_raise.store(2 * 7 + 1, Ordering::Release);
     replica.commit(Durability::Synced).unwrap();
     assert_eq!(replica.unsynced_raise.load(Ordering::Acquire), 0);
@@ -62,10 +76,12 @@ fn sync_request_raises_floors() {
 
 #[test]
 fn drop_removes_only_values_up_to_floor() {
-    let (replica, page) = (owner(), [keyed_entry("apple", Some("red"), 5), keyed_entry("fig", Some("blue"), 6)]);
+    let (replica, page) =
+        (owner(), [keyed_entry("apple", Some("red"), 5), keyed_entry("fig", Some("blue"), 6)]);
     replica.absorb(Epoch(1), &[], &page).unwrap();
     let deleted = page.iter().map(|(key, _)| (key.clone(), version_at(5))).collect();
-    let Staged { reply, .. } = replica.stage(Time(1), &Request::Drop { epoch: Epoch(1), deleted }).unwrap();
+    let Staged { reply, .. } =
+        replica.stage(Time(1), &Request::Drop { epoch: Epoch(1), deleted }).unwrap();
     assert!(matches!(reply, Reply::Dropped { dropped: 1 }), "{reply:?}");
     assert_eq!(page.map(|(key, _)| replica.store.peek(&key).unwrap().is_some()), [false, true]);
 }
@@ -102,7 +118,10 @@ fn stale_epoch_requests_are_refused() {
         Request::Restored { epoch },
         Request::Discard { epoch, ranges: ranges() },
     ] {
-        assert!(matches!(replica.stage(Time(1), &request), Err(Refusal::Stale { .. })), "{request:?}");
+        assert!(
+            matches!(replica.stage(Time(1), &request), Err(Refusal::Stale { .. })),
+            "{request:?}"
+        );
     }
 }
 
@@ -114,7 +133,10 @@ fn foreign_key_read_is_refused() {
         Request::Get { epoch: Epoch(1), key: key.clone(), cache: CacheMode::Fill },
         Request::Version { epoch: Epoch(1), key },
     ] {
-        assert!(matches!(replica.stage(Time(1), &request), Err(Refusal::NotReplica)), "{request:?}");
+        assert!(
+            matches!(replica.stage(Time(1), &request), Err(Refusal::NotReplica)),
+            "{request:?}"
+        );
     }
 }
 
@@ -122,11 +144,17 @@ fn foreign_key_read_is_refused() {
 fn absorb_counts_arrived_and_fresh_values() {
     let replica = owner();
     replica.absorb(Epoch(1), &[], &[keyed_entry("apple", Some("red"), 1)]).unwrap();
-    let page =
-        [keyed_entry("apple", Some("red"), 2), keyed_entry("fig", Some("blue"), 2), keyed_entry("pear", None, 2)];
+    let page = [
+        keyed_entry("apple", Some("red"), 2),
+        keyed_entry("fig", Some("blue"), 2),
+        keyed_entry("pear", None, 2),
+    ];
     let Staged { reply, .. } = replica.absorb(Epoch(1), &[], &page).unwrap();
     assert!(
-        matches!(reply, Reply::Absorbed { arrived: 2, fresh: 1, bytes: 15, fresh_bytes: 7, applied: 3 }),
+        matches!(
+            reply,
+            Reply::Absorbed { arrived: 2, fresh: 1, bytes: 15, fresh_bytes: 7, applied: 3 }
+        ),
         "{reply:?}"
     );
 }
@@ -137,7 +165,10 @@ fn confirmation_waits_for_the_commit() {
     let (replica, (key, entry)) = (owner(), keyed_entry("apple", Some("red"), 1));
     let versions = [(key.clone(), entry.version)];
     let absorbed = replica.absorb(Epoch(1), &[], &[(key, entry)]).unwrap();
-    assert!(matches!(replica.confirm(Epoch(1), &versions).unwrap().durability, Durability::Policy(_)));
+    assert!(matches!(
+        replica.confirm(Epoch(1), &versions).unwrap().durability,
+        Durability::Policy(_)
+    ));
     replica.commit(absorbed.durability).unwrap();
     assert_eq!(replica.confirm(Epoch(1), &versions).unwrap().durability, Durability::None);
 }
@@ -146,17 +177,31 @@ fn confirmation_waits_for_the_commit() {
 fn new_owner_inherits_donor_promise() {
     let (replica, (key, entry)) = (owner(), keyed_entry("apple", Some("red"), 4));
     replica
-        .absorb(Epoch(1), &[RangeFloor { range: TokenRange::ALL, floor: version_at(2), promised: version_at(5) }], &[])
+        .absorb(
+            Epoch(1),
+            &[RangeFloor { range: TokenRange::ALL, floor: version_at(2), promised: version_at(5) }],
+            &[],
+        )
         .unwrap();
-    assert!(matches!(replica.put(Epoch(1), &key, &entry, Origin::Hint), Err(Refusal::BelowFloor { .. })));
+    assert!(matches!(
+        replica.put(Epoch(1), &key, &entry, Origin::Hint),
+        Err(Refusal::BelowFloor { .. })
+    ));
 }
 
 #[test]
 fn recovering_replica_does_not_infer_deletes() {
     let (replica, key) = (owner(), Key::new("apple").unwrap());
-    let raise = Request::RaiseFloor { epoch: Epoch(1), ranges: [TokenRange::ALL].into(), version: version_at(5) };
+    let raise = Request::RaiseFloor {
+        epoch: Epoch(1),
+        ranges: [TokenRange::ALL].into(),
+        version: version_at(5),
+    };
     replica.stage(Time(1), &raise).unwrap();
-    assert_eq!([5, 6].map(|time| replica.knows_deleted(&key, version_at(time))), [Some(version_at(5)), None]);
+    assert_eq!(
+        [5, 6].map(|time| replica.knows_deleted(&key, version_at(time))),
+        [Some(version_at(5)), None]
+    );
     replica.mark_recovering().unwrap();
     assert_eq!(replica.knows_deleted(&key, version_at(5)), None);
 }
@@ -168,7 +213,10 @@ fn recovering_replica_with_full_disk_confirms_nothing() {
     replica.put(Epoch(1), &key, &entry, Origin::Client).unwrap();
     replica.commit(Durability::Synced).unwrap();
     replica.store.stop("node1", &std::io::ErrorKind::StorageFull.into());
-    assert!(replica.put(Epoch(1), &key, &entry, Origin::Client).is_ok(), "it has this version already");
+    assert!(
+        replica.put(Epoch(1), &key, &entry, Origin::Client).is_ok(),
+        "it has this version already"
+    );
 
     drop(replica.mark_recovering());
     assert!(matches!(replica.put(Epoch(1), &key, &entry, Origin::Client), Err(Refusal::ReadOnly)));
@@ -182,7 +230,9 @@ fn foreign_data_is_reported_until_discarded() {
         replica.adopt(&topology(epoch, 2, stage)).unwrap();
         assert!(replica.has_foreign_data() && replica.store.stats().keys == 1, "epoch {epoch}");
     }
-    replica.stage(Time(1), &Request::Discard { epoch: Epoch(4), ranges: [TokenRange::ALL].into() }).unwrap();
+    replica
+        .stage(Time(1), &Request::Discard { epoch: Epoch(4), ranges: [TokenRange::ALL].into() })
+        .unwrap();
     assert!(!replica.has_foreign_data());
 }
 
@@ -201,7 +251,8 @@ fn only_lost_vote_is_replaced() {
     }
 }
 
-/// The donor has only promised, but another old owner may have raised its floor. A repair would then drop the entry.
+/// The donor has only promised, but another old owner may have raised its floor. A repair would
+/// then drop the entry.
 #[test]
 fn unconfirmed_put_is_refused_below_promise() {
     let replica = owner();
@@ -210,7 +261,8 @@ fn unconfirmed_put_is_refused_below_promise() {
         replica.stage(Time(1), &Request::Put { epoch: Epoch(1), key, entry, origin }).is_ok()
     };
     assert!(is_stored(3, Origin::Client));
-    let floors = [RangeFloor { range: TokenRange::ALL, floor: Version::ZERO, promised: version_at(5) }];
+    let floors =
+        [RangeFloor { range: TokenRange::ALL, floor: Version::ZERO, promised: version_at(5) }];
     replica.absorb(Epoch(1), &floors, &[]).unwrap();
 
     assert!(is_stored(3, Origin::Client));
@@ -231,7 +283,8 @@ fn only_new_owner_drops_entries_below_donor_floor() {
         let (key, entry) = keyed_entry("apple", Some("red"), 3);
         replica.put(Epoch(1), &key, &entry, Origin::Client).unwrap();
 
-        let floors = [RangeFloor { range: TokenRange::ALL, floor: version_at(5), promised: version_at(5) }];
+        let floors =
+            [RangeFloor { range: TokenRange::ALL, floor: version_at(5), promised: version_at(5) }];
         replica.absorb(Epoch(1), &floors, &[]).unwrap();
         assert_eq!(replica.store.peek(&key).unwrap().is_some(), is_kept, "{stage:?}");
         assert!(replica.store.check_promise(Epoch(1), &key, version_at(5)).is_err());
@@ -242,12 +295,15 @@ fn only_new_owner_drops_entries_below_donor_floor() {
 #[test]
 fn damaged_replica_offers_floors_as_promises() {
     let replica = owner();
-    let ranges: Arc<[TokenRange]> = Arc::from([TokenRange::single(Key::new("apple").unwrap().token())]);
+    let ranges: Arc<[TokenRange]> =
+        Arc::from([TokenRange::single(Key::new("apple").unwrap().token())]);
     let version = keyed_entry("apple", None, 5).1.version;
     replica.store().raise_floor(Epoch(1), &ranges, version).unwrap();
     let offered = || {
         let request = Request::Floors { epoch: Epoch(1), ranges: Arc::clone(&ranges) };
-        let Reply::Page { floors, .. } = replica.stage(Time(1), &request).unwrap().reply else { panic!("no page") };
+        let Reply::Page { floors, .. } = replica.stage(Time(1), &request).unwrap().reply else {
+            panic!("no page")
+        };
         Vec::from_iter(floors.iter().map(|piece| (piece.floor, piece.promised)))
     };
 
@@ -259,7 +315,8 @@ fn damaged_replica_offers_floors_as_promises() {
 
 #[test]
 fn absorb_skips_keys_below_the_floor() {
-    let (replica, page) = (owner(), [keyed_entry("apple", Some("red"), 5), keyed_entry("fig", Some("blue"), 6)]);
+    let (replica, page) =
+        (owner(), [keyed_entry("apple", Some("red"), 5), keyed_entry("fig", Some("blue"), 6)]);
     replica.store.raise_floor(Epoch(1), &[TokenRange::ALL], version_at(5)).unwrap();
     let Staged { reply, .. } = replica.absorb(Epoch(1), &[], &page).unwrap();
     assert!(matches!(reply, Reply::Absorbed { arrived: 1, applied: 1, .. }), "{reply:?}");

@@ -1,7 +1,9 @@
-//! Serves the leader's requests during a ring change or repair: sending pages, receiving them, and comparing replicas.
+//! Serves the leader's requests during a ring change or repair: sending pages, receiving them, and
+//! comparing replicas.
 //!
-//! The leader's epoch must equal the replica's, so no request outlives its topology. A range's *floor* is the version
-//! up to which tombstones may have been purged: a version at or below it that the replica lacks counts as deleted.
+//! The leader's epoch must equal the replica's, so no request outlives its topology. A range's
+//! *floor* is the version up to which tombstones may have been purged: a version at or below it
+//! that the replica lacks counts as deleted.
 
 use super::{Durability, Replica, Staged, check_epoch};
 use crate::protocol::message::{Refusal, Reply, Request};
@@ -10,7 +12,8 @@ use crate::types::sync::atomic::Ordering;
 use crate::types::{Entry, Epoch, Key, RangeFloor, Time, TokenRange, Version};
 
 impl Replica {
-    /// Serves the leader's requests, except `Absorb` and `Confirm`, which check the epoch again for each key.
+    /// Serves the leader's requests, except `Absorb` and `Confirm`, which check the epoch again for
+    /// each key.
     pub(super) fn transfer(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         let epoch = request.epoch();
         check_epoch(epoch, self.topology_epoch())?;
@@ -18,13 +21,18 @@ impl Replica {
         let store = &self.store;
         let synced = |reply| Ok(Staged { reply, durability: Durability::Synced });
         match request {
-            // A replica that has lost data cannot serve full pages, and earlier comparisons with it no longer hold.
-            Request::Page { values: true, .. } | Request::Promise { .. } | Request::RaiseFloor { .. }
+            // A replica that has lost data cannot serve full pages, and earlier comparisons with it
+            // no longer hold.
+            Request::Page { values: true, .. }
+            | Request::Promise { .. }
+            | Request::RaiseFloor { .. }
                 if self.is_recovering() =>
             {
                 return Err(Refusal::Recovering);
             }
-            Request::Page { ranges, after, values, .. } => return self.page(ranges, after.as_ref(), *values),
+            Request::Page { ranges, after, values, .. } => {
+                return self.page(ranges, after.as_ref(), *values);
+            }
             Request::Entries { keys, .. } => return self.entries(keys),
             Request::Floors { ranges, .. } => return Ok(self.floors(ranges)),
             Request::Drop { deleted, .. } => {
@@ -36,7 +44,8 @@ impl Replica {
                 }
                 return synced(Reply::Dropped { dropped });
             }
-            // Fsync first, or an entry that is counted and then lost in a crash would appear to be on all replicas.
+            // Fsync first, or an entry that is counted and then lost in a crash would appear to be
+            // on all replicas.
             Request::Digest { groups, .. } => {
                 return synced(Reply::Digests { digests: store.digests(groups, now), now });
             }
@@ -48,8 +57,8 @@ impl Replica {
                 store.raise_floor(epoch, ranges, *version)?;
             }
             Request::Sync { floors, .. } => {
-                // A floor declares missing keys deleted, so no page may have been lost. The node has already checked
-                // that it has not restarted since receiving them.
+                // A floor declares missing keys deleted, so no page may have been lost. The node
+                // has already checked that it has not restarted since receiving them.
                 for RangeFloor { range, floor, .. } in floors {
                     store.raise_floor(epoch, &[*range], *floor)?;
                 }
@@ -69,7 +78,12 @@ impl Replica {
         synced(Reply::Done)
     }
 
-    fn page(&self, ranges: &[TokenRange], after: Option<&Key>, values: bool) -> Result<Staged, Refusal> {
+    fn page(
+        &self,
+        ranges: &[TokenRange],
+        after: Option<&Key>,
+        values: bool,
+    ) -> Result<Staged, Refusal> {
         if !values {
             let (versions, more) = self.store.versions(ranges, after, self.limits.page_keys);
             return Ok(Staged::after(None, Reply::Versions { versions, more }));
@@ -89,7 +103,8 @@ impl Replica {
     fn floors(&self, ranges: &[TokenRange]) -> Staged {
         let mut floors = self.store.floors(ranges);
         if !self.has_true_floors() {
-            // The promise is at least as high as the floor. It refuses old writes, but declares no key deleted.
+            // The promise is at least as high as the floor. It refuses old writes, but declares no
+            // key deleted.
             for piece in &mut floors {
                 piece.floor = Version::ZERO;
             }
@@ -97,19 +112,24 @@ impl Replica {
         Staged::after(None, Reply::Page { entries: Vec::new(), more: false, floors })
     }
 
-    /// Returns true if the replica has every entry that its floors cover. Those were fsynced, so they survive a power
-    /// loss.
+    /// Returns true if the replica has every entry that its floors cover. Those were fsynced, so
+    /// they survive a power loss.
     fn has_true_floors(&self) -> bool {
         !self.is_recovering() || self.store.has_lost_only_unsynced()
     }
 
-    pub(super) fn absorb(&self, epoch: Epoch, floors: &[RangeFloor], page: &[(Key, Entry)]) -> Result<Staged, Refusal> {
+    pub(super) fn absorb(
+        &self,
+        epoch: Epoch,
+        floors: &[RangeFloor],
+        page: &[(Key, Entry)],
+    ) -> Result<Staged, Refusal> {
         check_epoch(epoch, self.topology_epoch())?;
         if self.topology.load().stage().is_some() {
             self.store.inherit(epoch, floors)?;
         } else {
-            // A node that is being restored keeps its entries, because the donor may die before it has sent them again.
-            // The restore drops the deleted ones separately.
+            // A node that is being restored keeps its entries, because the donor may die before it
+            // has sent them again. The restore drops the deleted ones separately.
             for floor in floors {
                 self.store.promise(epoch, &[floor.range], floor.promised)?;
             }
@@ -130,9 +150,11 @@ impl Replica {
                     applied += 1;
                     (Some(position), !known)
                 }
-                // The entry that supersedes it may not be committed yet. The reply waits for that one too.
+                // The entry that supersedes it may not be committed yet. The reply waits for that
+                // one too.
                 Ok(PutResult::Superseded { staged, .. }) => (staged, false),
-                // The donor missed this key's deletion, and the tombstone has since been purged here.
+                // The donor missed this key's deletion, and the tombstone has since been purged
+                // here.
                 Err(StoreRefusal::BelowFloor(_)) => continue,
                 Err(refusal) => return Err(refusal.into()),
             };
@@ -157,7 +179,11 @@ impl Replica {
         }
     }
 
-    pub(super) fn confirm(&self, epoch: Epoch, versions: &[(Key, Version)]) -> Result<Staged, Refusal> {
+    pub(super) fn confirm(
+        &self,
+        epoch: Epoch,
+        versions: &[(Key, Version)],
+    ) -> Result<Staged, Refusal> {
         check_epoch(epoch, self.topology_epoch())?;
         let has_true_floors = self.has_true_floors();
         let mut keys = Vec::new();
@@ -176,7 +202,8 @@ impl Replica {
         Ok(Staged::after(last_position, Reply::Missing { keys, deleted }))
     }
 
-    /// Returns a floor proving that this version of `key` was deleted, if any. Always `None` while recovering.
+    /// Returns a floor proving that this version of `key` was deleted, if any. Always `None` while
+    /// recovering.
     pub fn knows_deleted(&self, key: &Key, version: Version) -> Option<Version> {
         // Check the floor first, because looking up the key is likely to miss the CPU cache.
         if version > self.store.floor(key) || self.is_recovering() {

@@ -12,7 +12,10 @@ impl Net {
     }
 
     fn put_for(&mut self, key: &str, ttl: Duration) {
-        let op = ClientOp::Put { value: Some(b"1".as_slice().into()), expires: Some(self.now().wall.plus(ttl)) };
+        let op = ClientOp::Put {
+            value: Some(b"1".as_slice().into()),
+            expires: Some(self.now().wall.plus(ttl)),
+        };
         let operation = self.begin(1, key, op, Level::All);
         assert!(matches!(self.await_answer(operation), Ok(Outcome::Stored { .. })));
     }
@@ -48,7 +51,8 @@ fn small_step_hides_no_write() {
     assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("after"));
 }
 
-/// The first request after the step comes before any timer, and its node has seen no version from the future.
+/// The first request after the step comes before any timer, and its node has seen no version from
+/// the future.
 #[test]
 fn first_request_detects_clock_step() {
     let mut net = Net::of(1, 1);
@@ -62,7 +66,8 @@ fn first_request_detects_clock_step() {
 fn first_message_detects_clock_step() {
     let mut net = Net::of(3, 1);
     net.begin_get(2, "apple", Level::All);
-    let request = take_messages(net.node(2)).into_iter().find(|envelope| envelope.to == NodeId(1)).unwrap();
+    let request =
+        take_messages(net.node(2)).into_iter().find(|envelope| envelope.to == NodeId(1)).unwrap();
     let before = net.now().wall;
     net.set_clock_back();
     let now = net.now();
@@ -85,7 +90,8 @@ fn put_follows_earlier_read() {
     assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("after"));
 }
 
-/// The step is too small for the node to notice, but it puts the clock's last version into the future.
+/// The step is too small for the node to notice, but it puts the clock's last version into the
+/// future.
 #[test]
 fn clear_after_small_step_is_above_earlier_versions() {
     let mut net = Net::of(1, 1);
@@ -119,7 +125,8 @@ fn ttl_uses_monotonic_clock() {
     assert_eq!(left(&net), [false, false, true]);
 }
 
-/// The WAL's newest version was written while the clock was ahead, and says nothing about the age of `apple`.
+/// The WAL's newest version was written while the clock was ahead, and says nothing about the age
+/// of `apple`.
 #[test]
 fn ttl_starts_over_after_restart() {
     let mut net = Net::of(1, 1);
@@ -156,10 +163,13 @@ fn copied_future_value_gets_deadline() {
         let (key, mut entry) = net.apple();
         entry.version.time = entry.version.time.plus(HOUR);
         entry.expires = Some(entry.version.time.plus(Duration::SECOND));
-        let older =
-            Entry { version: Version { time: entry.version.time.minus(MOMENT), ..entry.version }, ..entry.clone() };
+        let older = Entry {
+            version: Version { time: entry.version.time.minus(MOMENT), ..entry.version },
+            ..entry.clone()
+        };
         for entry in [older.clone(), entry.clone(), entry, older] {
-            let (now, epoch, key) = (net.now(), net.node(1).replica().topology_epoch(), key.clone());
+            let (now, epoch, key) =
+                (net.now(), net.node(1).replica().topology_epoch(), key.clone());
             let request = if is_page {
                 Request::Absorb { epoch, floors: Vec::new(), entries: vec![(key, entry)] }
             } else {

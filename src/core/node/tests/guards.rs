@@ -1,4 +1,5 @@
-//! Guards that campaigns do not reach: they refuse inputs that the simulator never gives, or serve only live nodes.
+//! Guards that campaigns do not reach: they refuse inputs that the simulator never gives, or serve
+//! only live nodes.
 
 use super::*;
 use crate::protocol::agent::AgentMessage;
@@ -17,13 +18,24 @@ fn topology_of(members: u32) -> Topology {
 }
 
 fn message(from: u32, to: u32, request_id: RequestId, body: Body) -> Box<Envelope> {
-    Box::new(Envelope { from: NodeId(from), run: RunId(0), wal: None, future: None, to: NodeId(to), request_id, body })
+    Box::new(Envelope {
+        from: NodeId(from),
+        run: RunId(0),
+        wal: None,
+        future: None,
+        to: NodeId(to),
+        request_id,
+        body,
+    })
 }
 
 #[test]
 fn joiner_needs_new_name_and_room() {
     assert_eq!(admission(&topology_of(2), "NODE2", 1).err(), Some(Rejection::NameTaken(NodeId(2))));
-    assert_eq!(admission(&topology_of(MAX_NODES as u32), "new", 1).err(), Some(Rejection::RingFull));
+    assert_eq!(
+        admission(&topology_of(MAX_NODES as u32), "new", 1).err(),
+        Some(Rejection::RingFull)
+    );
     assert!(admission(&topology_of(MAX_NODES as u32 - 1), "new", 1).is_ok());
 }
 
@@ -55,9 +67,15 @@ fn voters_are_appointed_only_without_majority() {
         net.advance(DETECTION);
         let now = net.now();
         let node = net.node(1);
-        let voters = node.view().appointment(&now, node.replica(), &leavers.iter().copied().map(NodeId).collect());
+        let voters = node.view().appointment(
+            &now,
+            node.replica(),
+            &leavers.iter().copied().map(NodeId).collect(),
+        );
         if let Ok(voters) = voters.clone() {
-            node.with_agent(&now, |agent, now, random, out| agent.appoint(now, voters, random, out));
+            node.with_agent(&now, |agent, now, random, out| {
+                agent.appoint(now, voters, random, out)
+            });
         }
         net.advance(DETECTION);
         voters.map(|_| net.node(1).replica().topology().record().voters.len())
@@ -75,7 +93,10 @@ fn only_the_first_survivor_appoints() {
     net.kill(2);
     net.advance(DETECTION);
     let (now, command) = (net.now(), remove(&["node1", "node2"], true));
-    assert_eq!(net.node(4).administer(&now, &command).err(), Some(Rejection::NotLeader(Some(NodeId(3)))));
+    assert_eq!(
+        net.node(4).administer(&now, &command).err(),
+        Some(Rejection::NotLeader(Some(NodeId(3))))
+    );
     assert!(net.node(4).agent().election().appointment().is_none());
 
     let epoch = |node: &Node| node.agent().election().appointment().unwrap().epoch();
@@ -96,7 +117,8 @@ fn removed_node_cannot_replace_the_topology() {
     let now = net.now();
     net.node(leader).administer(&now, &remove(&[&format!("node{removed}")], true)).unwrap();
     net.advance(Duration::SECOND);
-    let (now, fetch) = (net.now(), message(removed, leader, RequestId::Agent, Body::Agent(AgentMessage::Fetch)));
+    let (now, fetch) =
+        (net.now(), message(removed, leader, RequestId::Agent, Body::Agent(AgentMessage::Fetch)));
     assert!(!net.node(leader).ignores(&now, &fetch), "it may still have clients");
     net.advance(MAX_LINGER);
 
@@ -143,14 +165,23 @@ fn only_the_leader_takes_commands() {
     let mut net = Net::of(3, 1);
     net.advance(Duration::SECOND);
     let (now, leader) = (net.now(), net.leader());
-    let add = |label: &str, weight| AdminCommand::AddNode { label: label.to_owned(), weight, via: None };
-    let mut ask = |node, command| net.node(node).administer(&now, &command)?.started().map(|(_, change)| change);
+    let add =
+        |label: &str, weight| AdminCommand::AddNode { label: label.to_owned(), weight, via: None };
+    let mut ask = |node, command| {
+        net.node(node).administer(&now, &command)?.started().map(|(_, change)| change)
+    };
 
-    assert_eq!(ask(leader % 3 + 1, add("node4", 1.0)).err(), Some(Rejection::NotLeader(Some(NodeId(leader)))));
+    assert_eq!(
+        ask(leader % 3 + 1, add("node4", 1.0)).err(),
+        Some(Rejection::NotLeader(Some(NodeId(leader))))
+    );
     assert_eq!(ask(leader, add("node4", 0.0)).err(), Some(Rejection::InvalidWeight { vnodes: 0 }));
     assert!(matches!(ask(leader, add("../node4", 1.0)), Err(Rejection::InvalidName(_))));
     assert!(matches!(ask(leader, remove(&["node4"], false)), Err(Rejection::UnknownNode { .. })));
-    assert!(matches!(ask(leader, add("node4", 2.0)), Ok(Change::Add(Member { id: NodeId(4), vnodes: 32, .. }))));
+    assert!(matches!(
+        ask(leader, add("node4", 2.0)),
+        Ok(Change::Add(Member { id: NodeId(4), vnodes: 32, .. }))
+    ));
 }
 
 #[test]
@@ -165,21 +196,31 @@ fn only_forced_removal_works_without_majority() {
     };
     assert_eq!(ask(remove(&["node2", "node3"], false)).err(), Some(Rejection::NotLeader(None)));
     assert!(matches!(ask(remove(&["node2", "node3"], true)), Ok(Admitted::VotersAppointed)));
-    assert!(matches!(ask(remove(&["node2", "node3"], true)), Ok(Admitted::Started(_, Change::ForceRemove(_)))));
+    assert!(matches!(
+        ask(remove(&["node2", "node3"], true)),
+        Ok(Admitted::Started(_, Change::ForceRemove(_)))
+    ));
 }
 
-/// Nodes of different releases forward commands to each other, and an untrusted sender may send any command.
+/// Nodes of different releases forward commands to each other, and an untrusted sender may send any
+/// command.
 #[test]
 fn rpc_carries_no_command_that_needs_a_process() {
     let parse = |text| serde_json::from_str::<AdminCommand>(text).ok();
-    assert!(matches!(parse(r#"{"remove":{"labels":["a"],"force":true}}"#), Some(AdminCommand::RemoveNodes { .. })));
+    assert!(matches!(
+        parse(r#"{"remove":{"labels":["a"],"force":true}}"#),
+        Some(AdminCommand::RemoveNodes { .. })
+    ));
     assert!(matches!(parse(r#""clear""#), Some(AdminCommand::ClearData)));
     assert!(parse(r#"{"add_node":{"label":"a","weight":1.0,"via":null}}"#).is_none());
     assert!(parse(r#"{"restart":{"label":"a"}}"#).is_none());
 }
 
 fn remove(labels: &[&str], force: bool) -> AdminCommand {
-    AdminCommand::RemoveNodes { labels: labels.iter().map(|label| (*label).to_owned()).collect(), force }
+    AdminCommand::RemoveNodes {
+        labels: labels.iter().map(|label| (*label).to_owned()).collect(),
+        force,
+    }
 }
 
 #[test]
@@ -187,7 +228,8 @@ fn message_for_another_node_is_ignored() {
     let mut net = Net::of(3, 1);
     let now = net.now();
     let mut answers = |to| {
-        net.node(1).receive(&now, message(2, to, RequestId::Agent, Body::Agent(AgentMessage::Fetch)));
+        net.node(1)
+            .receive(&now, message(2, to, RequestId::Agent, Body::Agent(AgentMessage::Fetch)));
         take_messages(net.node(1)).len()
     };
     assert_eq!([answers(3), answers(1)], [0, 1]);
@@ -203,7 +245,9 @@ fn removed_node_only_learns_the_ring() {
         net.node(1).turn_away(&now, *message(9, 1, RequestId::Agent, Body::Agent(sent)));
     }
     let answers = take_messages(net.node(1));
-    let [Envelope { to: NodeId(9), body: Body::Agent(AgentMessage::Topology(told)), .. }] = &answers[..] else {
+    let [Envelope { to: NodeId(9), body: Body::Agent(AgentMessage::Topology(told)), .. }] =
+        &answers[..]
+    else {
         panic!("{answers:?}")
     };
     assert!(told.epoch() < epoch && net.node(1).replica().topology_epoch() < epoch);
@@ -214,16 +258,29 @@ fn only_its_target_ends_a_hint() {
     let mut net = Net::of(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     let node = net.node(1);
-    node.handoff.keep(&now, &mut node.local, (OperationId(1), (TaskId(1), 0)), NodeId(2), key.clone(), entry);
+    node.handoff.keep(
+        &now,
+        &mut node.local,
+        (OperationId(1), (TaskId(1), 0)),
+        NodeId(2),
+        key.clone(),
+        entry,
+    );
     let id = node.hints().counts().created;
     let mut is_kept_after = |from, answer: Result<Reply, Refusal>| {
         node.receive(
             &now,
-            message(from, 1, RequestId::Hint { run: node.run(), id, sent: now.monotonic }, Body::Answer(answer)),
+            message(
+                from,
+                1,
+                RequestId::Hint { run: node.run(), id, sent: now.monotonic },
+                Body::Answer(answer),
+            ),
         );
         node.hints().kept(id).is_some()
     };
-    let stored = |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None, ballot: Version::ZERO });
+    let stored =
+        |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None, ballot: Version::ZERO });
     assert!(is_kept_after(3, stored(&key)));
     assert!(is_kept_after(2, stored(&Key::new("pear").unwrap())));
     assert!(!is_kept_after(2, stored(&key)));
@@ -234,14 +291,27 @@ fn late_confirmation_ends_the_hint_of_its_put() {
     let mut net = Net::of(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     let node = net.node(1);
-    node.handoff.keep(&now, &mut node.local, (OperationId(1), (TaskId(7), 1)), NodeId(2), key.clone(), entry);
+    node.handoff.keep(
+        &now,
+        &mut node.local,
+        (OperationId(1), (TaskId(7), 1)),
+        NodeId(2),
+        key.clone(),
+        entry,
+    );
     let mut is_kept_after = |from, task, attempt, answer: Result<Reply, Refusal>| {
-        let id =
-            RequestId::Task { run: node.run(), task: TaskId(task), operation: OperationId(1), attempt, sent: Time(0) };
+        let id = RequestId::Task {
+            run: node.run(),
+            task: TaskId(task),
+            operation: OperationId(1),
+            attempt,
+            sent: Time(0),
+        };
         node.receive(&now, message(from, 1, id, Body::Answer(answer)));
         !node.hints().is_empty()
     };
-    let stored = |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None, ballot: Version::ZERO });
+    let stored =
+        |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None, ballot: Version::ZERO });
     assert!(is_kept_after(3, 7, 1, stored(&key)));
     assert!(is_kept_after(2, 6, 1, stored(&key)));
     assert!(is_kept_after(2, 7, 0, stored(&key)), "an earlier attempt had another version");
@@ -312,7 +382,10 @@ fn restore_waits_for_donors_and_voters() {
     let one_copy = Topology::new(TopologyRecord { copies: 1, ..three_copies.record().clone() });
     let wait = |topology: &Topology, health: [Option<DataHealth>; 3]| {
         let wait = RestoreWait::new(topology, &[NodeId(1)], &|node| health[node.0 as usize - 1]);
-        (Vec::from_iter(wait.nodes.iter().map(|label| topology.find(label).unwrap().id.0)), wait.can_remove)
+        (
+            Vec::from_iter(wait.nodes.iter().map(|label| topology.find(label).unwrap().id.0)),
+            wait.can_remove,
+        )
     };
 
     assert_eq!(wait(&three_copies, [recovering, recovering, sound]), (vec![], true));

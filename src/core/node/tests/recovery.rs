@@ -43,7 +43,11 @@ impl Net {
         let (mut held, until) = (Vec::new(), self.monotonic.plus(SETTLED));
         loop {
             self.collect();
-            held.extend(self.under_way.extract_if(.., |_, envelope| is_held(envelope)).map(|(_, envelope)| envelope));
+            held.extend(
+                self.under_way
+                    .extract_if(.., |_, envelope| is_held(envelope))
+                    .map(|(_, envelope)| envelope),
+            );
             if is_done(self) {
                 return held.into_iter().map(|envelope| *envelope).collect();
             }
@@ -55,7 +59,10 @@ impl Net {
     fn await_request(&mut self, node: u32, is_wanted: fn(&Request) -> bool) -> Envelope {
         let find = |net: &Net| {
             let mut sent = net.under_way.values().filter(|envelope| envelope.to == NodeId(node));
-            sent.find(|envelope| matches!(&envelope.body, Body::Request(request) if is_wanted(request))).cloned()
+            sent.find(
+                |envelope| matches!(&envelope.body, Body::Request(request) if is_wanted(request)),
+            )
+            .cloned()
         };
         self.hold_until(|_| false, |net| find(net).is_some());
         *find(self).unwrap()
@@ -79,7 +86,8 @@ fn is_sync(request: &Request) -> bool {
     matches!(request, Request::Sync { .. })
 }
 
-/// The new run gets a duplicate of the fence, and then the end of a restore whose pages it has lost.
+/// The new run gets a duplicate of the fence, and then the end of a restore whose pages it has
+/// lost.
 #[test]
 fn restore_survives_second_power_loss() {
     let mut net = Net::of(3, 8);
@@ -109,7 +117,8 @@ fn join_recopies_after_power_loss() {
     assert_eq!(joined.pairs[&(NodeId(1), NodeId(2))].keys, 2, "the key arrived once in each run");
 }
 
-/// Node 2 gets a tombstone from a repair, then loses it in a power loss. The others must not purge theirs.
+/// Node 2 gets a tombstone from a repair, then loses it in a power loss. The others must not purge
+/// theirs.
 #[test]
 fn repair_does_not_trust_lost_tombstone() {
     let mut net = Net::of(3, 8);
@@ -139,28 +148,44 @@ fn repair_does_not_trust_lost_tombstone() {
     assert!(!net.is_recovering(2));
 }
 
-/// Node 2 acknowledges a put, loses it, and is restored from nodes 1 and 3. Only then does the put reach node 3. The
-/// acknowledgement of node 2 reaches the coordinator early, or as late as it can.
+/// Node 2 acknowledges a put, loses it, and is restored from nodes 1 and 3. Only then does the put
+/// reach node 3. The acknowledgement of node 2 reaches the coordinator early, or as late as it can.
 #[test]
 fn lost_acknowledgement_does_not_count_after_restore() {
     for is_late in [false, true] {
         let mut net = Net::of(4, 8);
         let topology = net.node(1).replica().topology();
-        let is_elsewhere = |key: &String| !topology.replicas(Key::new(key).unwrap().token()).contains(NodeId(4));
+        let is_elsewhere =
+            |key: &String| !topology.replicas(Key::new(key).unwrap().token()).contains(NodeId(4));
         let key = (0..).map(|number| format!("key{number}")).find(is_elsewhere).unwrap();
-        let (now, put, op) = (net.now(), OperationId(1), ClientOp::Put { value: Some(b"1"[..].into()), expires: None });
+        let (now, put, op) = (
+            net.now(),
+            OperationId(1),
+            ClientOp::Put { value: Some(b"1"[..].into()), expires: None },
+        );
         let deadline = now.monotonic.plus(SETTLED);
         net.node(4).request(
             &now,
             put,
-            ClientRequest { key: Key::new(&key).unwrap(), op, level: Level::Quorum, cache: CacheMode::Fill, deadline },
+            ClientRequest {
+                key: Key::new(&key).unwrap(),
+                op,
+                level: Level::Quorum,
+                cache: CacheMode::Fill,
+                deadline,
+            },
         );
 
         let is_put_to = |envelope: &Envelope, nodes: &[u32]| {
-            matches!(envelope.body, Body::Request(Request::Put { .. })) && nodes.contains(&envelope.to.0)
+            matches!(envelope.body, Body::Request(Request::Put { .. }))
+                && nodes.contains(&envelope.to.0)
         };
-        let is_ack = |envelope: &Envelope| matches!(envelope.body, Body::Answer(Ok(Reply::Stored { .. })));
-        let held = net.hold_until(|it| is_put_to(it, &[1, 3]) || is_ack(it), |net| net.value(2, &key).is_some());
+        let is_ack =
+            |envelope: &Envelope| matches!(envelope.body, Body::Answer(Ok(Reply::Stored { .. })));
+        let held = net.hold_until(
+            |it| is_put_to(it, &[1, 3]) || is_ack(it),
+            |net| net.value(2, &key).is_some(),
+        );
         let (mut acks, puts): (Vec<_>, Vec<_>) = held.into_iter().partition(is_ack);
         assert_eq!(acks.len(), 1);
         if !is_late {
@@ -176,7 +201,10 @@ fn lost_acknowledgement_does_not_count_after_restore() {
         acks.into_iter().for_each(|ack| net.deliver(ack));
         let later = net.monotonic.plus(Duration::SECOND);
         net.hold_until(|it| is_put_to(it, &[1, 2]), |net| net.monotonic > later);
-        assert!(!net.answers.contains_key(&put), "one copy was taken for a quorum; late: {is_late}");
+        assert!(
+            !net.answers.contains_key(&put),
+            "one copy was taken for a quorum; late: {is_late}"
+        );
         assert!(matches!(net.await_answer(put), Ok(Outcome::Stored { .. })));
     }
 }
@@ -216,7 +244,8 @@ fn rolled_back_founder_waits_for_peers() {
     assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("new"));
 }
 
-/// Node 2 is the only live replica that acknowledged the new value, and is restored from an older backup.
+/// Node 2 is the only live replica that acknowledged the new value, and is restored from an older
+/// backup.
 #[test]
 fn rollback_to_backup_is_detected() {
     let mut net = Net::of(3, 8);
@@ -242,7 +271,8 @@ fn rollback_to_backup_is_detected() {
     assert_eq!(net.node(2).replica().condition(), Default::default());
 }
 
-/// The leader may have counted pages that the old run confirmed, but that were lost in the rollback.
+/// The leader may have counted pages that the old run confirmed, but that were lost in the
+/// rollback.
 #[test]
 fn rolled_back_node_becomes_a_new_run() {
     let mut net = Net::of(3, 8);
@@ -284,7 +314,11 @@ fn restart_is_not_mistaken_for_rollback() {
 #[test]
 fn node_with_lost_vote_is_not_appointed() {
     let topology = Net::of(3, 1).node(1).replica().topology();
-    let health = |node| MemberHealth { is_up: node != NodeId(3), is_suspect: false, has_lost_vote: node == NodeId(1) };
+    let health = |node| MemberHealth {
+        is_up: node != NodeId(3),
+        is_suspect: false,
+        has_lost_vote: node == NodeId(1),
+    };
     assert_eq!(appointment(&topology, &[NodeId(3)].into(), &health).unwrap(), [NodeId(2)]);
 }
 

@@ -1,4 +1,5 @@
-//! Tests updates combined with power losses, floors and clears. `protocol/operation/scripts` tests their rounds.
+//! Tests updates combined with power losses, floors and clears. `protocol/operation/scripts` tests
+//! their rounds.
 
 use super::*;
 use crate::protocol::message::Origin;
@@ -26,7 +27,8 @@ impl Net {
     /// Has one replica serve a request that `make` builds for its epoch.
     fn ask(&mut self, id: u32, make: impl FnOnce(Epoch) -> Request) -> Result<Reply, Refusal> {
         let replica = self.node(id).replica();
-        let Staged { reply, durability } = replica.stage(BEGINNING, &make(replica.topology_epoch()))?;
+        let Staged { reply, durability } =
+            replica.stage(BEGINNING, &make(replica.topology_epoch()))?;
         replica.commit(durability).map(|()| reply)
     }
 
@@ -42,7 +44,12 @@ impl Net {
     }
 
     fn begin_increment(&mut self, via: u32) -> OperationId {
-        self.begin(via, "apple", ClientOp::Change { change: KeyChange::Increment(1), expires: None }, Level::Quorum)
+        self.begin(
+            via,
+            "apple",
+            ClientOp::Change { change: KeyChange::Increment(1), expires: None },
+            Level::Quorum,
+        )
     }
 }
 
@@ -60,7 +67,10 @@ fn ballot_survives_a_power_loss() {
 fn ballot_outlives_a_put() {
     let mut net = Net::of(1, 1);
     net.prepare(1, 20).unwrap();
-    assert_eq!([30, 10].map(|time| net.store(1, entry("plain", time), Origin::Client).unwrap()), [at(20); 2]);
+    assert_eq!(
+        [30, 10].map(|time| net.store(1, entry("plain", time), Origin::Client).unwrap()),
+        [at(20); 2]
+    );
 }
 
 #[test]
@@ -81,8 +91,15 @@ fn floor_takes_over_from_a_ballot() {
     net.ask(1, |epoch| Request::RaiseFloor { epoch, ranges, version: at(40) }).unwrap();
 
     assert_eq!(net.node(1).replica().store().peek(&apple().ballot()).unwrap(), None);
-    assert_eq!(net.store(1, entry("late", 10), Origin::Client).unwrap(), at(20), "the accepted ballot remains");
-    assert!(matches!(net.store(1, rewritten(5, 30), Origin::Accept), Err(Refusal::BelowFloor { .. })));
+    assert_eq!(
+        net.store(1, entry("late", 10), Origin::Client).unwrap(),
+        at(20),
+        "the accepted ballot remains"
+    );
+    assert!(matches!(
+        net.store(1, rewritten(5, 30), Origin::Accept),
+        Err(Refusal::BelowFloor { .. })
+    ));
     assert!(matches!(net.prepare(1, 35), Err(Refusal::BelowFloor { .. })));
 }
 
@@ -98,7 +115,11 @@ fn late_accept_gets_no_vote_below_floor() {
     for origin in [Origin::Accept, Origin::ReadRepair] {
         assert!(net.store(1, rewritten(10, 10), origin).unwrap() > at(10), "{origin:?}");
     }
-    assert_eq!(net.store(1, entry("late", 10), Origin::Client).unwrap(), Version::ZERO, "it counts as overwritten");
+    assert_eq!(
+        net.store(1, entry("late", 10), Origin::Client).unwrap(),
+        Version::ZERO,
+        "it counts as overwritten"
+    );
 }
 
 #[test]
@@ -107,7 +128,12 @@ fn inherited_floor_drops_no_ballot() {
     net.store(1, entry("deleted", 10), Origin::Client).unwrap();
     net.prepare(1, 30).unwrap();
     let store = net.node(1).replica().store();
-    store.inherit(store.epoch(), &[RangeFloor { range: TokenRange::ALL, floor: at(20), promised: at(20) }]).unwrap();
+    store
+        .inherit(
+            store.epoch(),
+            &[RangeFloor { range: TokenRange::ALL, floor: at(20), promised: at(20) }],
+        )
+        .unwrap();
     assert_eq!((store.peek(&apple()).unwrap(), store.key_ballot(&apple())), (None, at(30)));
 }
 
@@ -117,11 +143,17 @@ fn old_ballot_takes_no_value_along() {
     net.prepare(1, 10).unwrap();
     net.store(1, entry("new", 30), Origin::Client).unwrap();
     let store = net.node(1).replica().store();
-    store.inherit(store.epoch(), &[RangeFloor { range: TokenRange::ALL, floor: at(20), promised: at(20) }]).unwrap();
+    store
+        .inherit(
+            store.epoch(),
+            &[RangeFloor { range: TokenRange::ALL, floor: at(20), promised: at(20) }],
+        )
+        .unwrap();
     assert_eq!(net.value(1, "apple").as_deref(), Some("new"));
 }
 
-/// An update has stored the value again above the clear. It reaches node 1 before the clear, and node 2 after it.
+/// An update has stored the value again above the clear. It reaches node 1 before the clear, and
+/// node 2 after it.
 #[test]
 fn clear_deletes_a_rewritten_value() {
     let mut net = Net::of(3, 1);
@@ -176,9 +208,13 @@ fn deadline_outlasts_a_failed_read() {
 #[test]
 fn expiry_keeps_the_lineage() {
     let mut net = Net::of(1, 1);
-    net.store(1, Entry { expires: Some(at(40).time), ..rewritten(10, 30) }, Origin::Accept).unwrap();
+    net.store(1, Entry { expires: Some(at(40).time), ..rewritten(10, 30) }, Origin::Accept)
+        .unwrap();
     net.ask(1, |epoch| Request::Expire { epoch, by: at(50).time }).unwrap();
-    assert_eq!(net.node(1).replica().store().peek(&apple()).unwrap(), Some(rewritten(10, 30).without_value()));
+    assert_eq!(
+        net.node(1).replica().store().peek(&apple()).unwrap(),
+        Some(rewritten(10, 30).without_value())
+    );
 }
 
 #[test]
@@ -186,7 +222,8 @@ fn dead_coordinator_blocks_no_request() {
     let mut net = Net::of(3, 1);
     assert!(net.put(1, "apple", "5", Level::All));
     net.begin_increment(1);
-    let has_prepared = |net: &Net| net.nodes.values().all(|it| it.replica().store().key_ballot(&apple()) > at(0));
+    let has_prepared =
+        |net: &Net| net.nodes.values().all(|it| it.replica().store().key_ballot(&apple()) > at(0));
     net.hold_until(|sent| matches!(sent.body, Body::Answer(_)), has_prepared);
     net.kill(1);
     assert_eq!(net.get(2, "apple", Level::Quorum).as_deref(), Some("5"));
@@ -195,14 +232,21 @@ fn dead_coordinator_blocks_no_request() {
     assert_eq!(net.value(3, "apple").as_deref(), Some("6"));
 }
 
-/// The transaction may have validated already. If it could still commit, the old value would be a stale read.
+/// The transaction may have validated already. If it could still commit, the old value would be a
+/// stale read.
 #[test]
 fn get_aborts_a_pending_transaction() {
     let mut net = Net::of(1, 1);
     let transaction = TransactionId::new(at(20), apple().token());
     let record = Key::record(transaction);
     let pending = entry("\0", 20);
-    net.ask(1, |epoch| Request::Put { epoch, key: record.clone(), entry: pending, origin: Origin::Client }).unwrap();
+    net.ask(1, |epoch| Request::Put {
+        epoch,
+        key: record.clone(),
+        entry: pending,
+        origin: Origin::Client,
+    })
+    .unwrap();
     let intent = Intent { transaction, value: entry("new", 30).value, expires: None };
     let lineage = Some(Lineage::of(at(10)).with_intent(Some(intent)));
     net.store(1, Entry { lineage, ..entry("old", 30) }, Origin::Accept).unwrap();
@@ -218,7 +262,8 @@ fn large_entry_slows_the_retries() {
         assert!(net.put(1, "apple", &"1".repeat(bytes), Level::All));
         net.begin_increment(1);
         let end = net.monotonic.plus(Duration::from_millis(900));
-        let is_prepare = |sent: &Envelope| matches!(sent.body, Body::Request(Request::Prepare { .. }));
+        let is_prepare =
+            |sent: &Envelope| matches!(sent.body, Body::Request(Request::Prepare { .. }));
         net.hold_until(is_prepare, |net| net.monotonic >= end).len()
     };
     assert!(prepares(1) > 30);

@@ -1,24 +1,29 @@
-//! The leader's work: it runs one [`RingChange`] at a time, for an operator or as a [`LeaderTask`] of its own.
+//! The leader's work: it runs one [`RingChange`] at a time, for an operator or as a [`LeaderTask`]
+//! of its own.
 //!
 //! ```text
-//! follower --elected, first proposal committed--> idle --command, task or unfinished change--> running
-//!    ^                                             | ^                                          | |
-//!    |                                             | +---------------ChangeEnded----------------+ |
-//!    +-------------------deposed-------------------+----------deposed: ChangeAbandoned------------+
+//!           elected, first                  command, task or
+//!           proposal committed              unfinished change
+//! follower ----------------------> idle ------------------------> running
+//!    ^                              | ^                             | |
+//!    |                              | +---------ChangeEnded---------+ |
+//!    +-----------deposed------------+----deposed: ChangeAbandoned-----+
 //! ```
 //!
-//! The change proposes each topology to the voters and waits for the commit, so its progress survives the leader. The
-//! next leader either resumes the committed stage, or finds a complete ring, old or new (MOVE-4). A change without
-//! stages, such as a restore, ends with its leader; the next leader learns from gossip that it is still needed.
+//! The change proposes each topology to the voters and waits for the commit, so its progress
+//! survives the leader. The next leader either resumes the committed stage, or finds a complete
+//! ring, old or new (MOVE-4). A change without stages, such as a restore, ends with its leader; the
+//! next leader learns from gossip that it is still needed.
 //!
-//! A change pins each node to the [run](crate::protocol#terms) that first replied. A restart can lose unsynced pages,
-//! which the new run must not confirm. So a new run refuses, and the change repeats its stage.
+//! A change pins each node to the [run](crate::protocol#terms) that first replied. A restart can
+//! lose unsynced pages, which the new run must not confirm. So a new run refuses, and the change
+//! repeats its stage.
 //!
-//! A leader that removes itself stops leading once that is committed. It still announces the new ring, which needs no
-//! agreement.
+//! A leader that removes itself stops leading once that is committed. It still announces the new
+//! ring, which needs no agreement.
 //!
-//! Caveat: gossip lags, so a leader may harmlessly start a task that is already done. After each task it backs off
-//! until the result has spread, or until an unresponsive node may be back.
+//! Caveat: gossip lags, so a leader may harmlessly start a task that is already done. After each
+//! task it backs off until the result has spread, or until an unresponsive node may be back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +37,8 @@ use crate::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange
 use crate::ring::topology::Topology;
 use crate::types::{Duration, Epoch, Level, Limits, NodeId, RunId, Time};
 
-/// Identifies a change. Replies carry it, so that those meant for an earlier leader or an earlier run are ignored.
+/// Identifies a change. Replies carry it, so that those meant for an earlier leader or an earlier
+/// run are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ChangeId {
     /// The term of the leader that runs it.
@@ -41,7 +47,8 @@ pub struct ChangeId {
     pub number: u64,
 }
 
-/// A request from a change to a replica, possibly the leader's own. Pass the reply to [`Agent::on_answer`].
+/// A request from a change to a replica, possibly the leader's own. Pass the reply to
+/// [`Agent::on_answer`].
 #[derive(Clone, Debug)]
 pub(crate) struct ChangeRequest {
     /// The receiver.
@@ -56,7 +63,8 @@ pub(crate) struct ChangeRequest {
     pub request: Request,
 }
 
-/// A change that a leader starts on its own, from what the members gossip about themselves. None alters the ring.
+/// A change that a leader starts on its own, from what the members gossip about themselves. None
+/// alters the ring.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LeaderTask {
     /// The set of voters must change.
@@ -72,7 +80,10 @@ pub enum LeaderTask {
 impl LeaderTask {
     /// Returns true if the task serves `node`.
     pub fn is_for(&self, node: NodeId) -> bool {
-        matches!(self, LeaderTask::HandOff(subject) | LeaderTask::Restore(subject) if *subject == node)
+        matches!(
+            self,
+            LeaderTask::HandOff(subject) | LeaderTask::Restore(subject) if *subject == node
+        )
     }
 }
 
@@ -105,13 +116,14 @@ impl Agent {
         self.active.as_ref().map(|active| (active.id, &active.machine))
     }
 
-    /// Runs `machine` until [`AgentEvent::ChangeEnded`] or [`AgentEvent::ChangeAbandoned`]. The node must be a leader
-    /// that is ready to propose, and run no other change.
+    /// Runs `machine` until [`AgentEvent::ChangeEnded`] or [`AgentEvent::ChangeAbandoned`]. The
+    /// node must be a leader that is ready to propose, and run no other change.
     pub(crate) fn lead(&mut self, now: Time, machine: RingChange, out: &mut AgentOutbox) {
         self.begin(now, machine, None, out);
     }
 
-    /// Handles the reply from a replica's `run` to request `id` of `change`. Late and repeated replies are harmless.
+    /// Handles the reply from a replica's `run` to request `id` of `change`. Late and repeated
+    /// replies are harmless.
     pub(crate) fn on_answer(
         &mut self,
         now: Time,
@@ -125,7 +137,8 @@ impl Agent {
             return;
         }
 
-        // A restart may have lost pages that were not synced, so the reply from a new run must not continue the stage.
+        // A restart may have lost pages that were not synced, so the reply from a new run must not
+        // continue the stage.
         let has_restarted = active.runs.insert(from, run).is_some_and(|earlier| earlier != run);
         if has_restarted {
             active.machine.on_restart(from);
@@ -136,8 +149,14 @@ impl Agent {
         self.drive(now, out);
     }
 
-    /// Lets the change that this node runs continue without `nodes`. See [`RingChange::give_up_on`].
-    pub(crate) fn give_up_on(&mut self, now: Time, nodes: &BTreeSet<NodeId>, out: &mut AgentOutbox) {
+    /// Lets the change that this node runs continue without `nodes`. See
+    /// [`RingChange::give_up_on`].
+    pub(crate) fn give_up_on(
+        &mut self,
+        now: Time,
+        nodes: &BTreeSet<NodeId>,
+        out: &mut AgentOutbox,
+    ) {
         if let Some(active) = &mut self.active {
             active.machine.give_up_on(nodes);
             self.drive(now, out);
@@ -152,8 +171,8 @@ impl Agent {
         }
     }
 
-    /// Returns the next task that the cluster needs, as far as this node knows. Takes O(members), and O(ranges) for
-    /// each recovering member.
+    /// Returns the next task that the cluster needs, as far as this node knows. Takes O(members),
+    /// and O(ranges) for each recovering member.
     pub fn next_task(&self, now: Time) -> Option<LeaderTask> {
         let record = self.election.committed().record();
         if record.change.is_some() {
@@ -162,17 +181,23 @@ impl Agent {
 
         let is_up = |node| self.membership.is_up(node);
         let members = || record.members.iter().map(|member| member.id).filter(|&node| is_up(node));
-        let voters = record.next_voters(&is_up, &|node| self.has_lost_vote(node)).map(|_| LeaderTask::ReplaceVoters);
-        let foreign = members().filter(|&node| self.membership.self_report(node).condition.has_foreign_data);
+        let voters = record
+            .next_voters(&is_up, &|node| self.has_lost_vote(node))
+            .map(|_| LeaderTask::ReplaceVoters);
+        let foreign =
+            members().filter(|&node| self.membership.self_report(node).condition.has_foreign_data);
 
-        // A leader that has left the ring is about to stop. A member that it restored would be left without any voter,
-        // whereas an unrestored member regains its vote when it is started alone.
+        // A leader that has left the ring is about to stop. A member that it restored would be left
+        // without any voter, whereas an unrestored member regains its vote when it is started
+        // alone.
         let stays = record.members.iter().any(|member| member.id == self.me);
-        let restorable =
-            members().filter(|&node| stays && self.is_recovering(node) && self.awaited_by(node).is_empty());
+        let restorable = members()
+            .filter(|&node| stays && self.is_recovering(node) && self.awaited_by(node).is_empty());
 
         let is_backing_off = |task: &LeaderTask| {
-            self.backoffs.get(task).is_some_and(|&(served, until)| now < until && served == self.incarnation_of(*task))
+            self.backoffs
+                .get(task)
+                .is_some_and(|&(served, until)| now < until && served == self.incarnation_of(*task))
         };
         // Voters come last, because a restore gives a voter its vote back.
         let tasks = foreign.map(LeaderTask::HandOff).chain(restorable.map(LeaderTask::Restore));
@@ -197,14 +222,16 @@ impl Agent {
 
     /// Starts the next task, if this node leads and is idle.
     pub(super) fn start_due_task(&mut self, now: Time, out: &mut AgentOutbox) {
-        let leads = self.election.is_ready_to_propose() && self.ready_term == Some(self.election.hard_state().term);
+        let leads = self.election.is_ready_to_propose()
+            && self.ready_term == Some(self.election.hard_state().term);
         if !leads || self.active.is_some() {
             return;
         }
 
         let record = self.election.committed().record();
         // Even a single node needs repairs, because only a repair purges tombstones.
-        let needs_repair = now >= self.repair_at && record.change.is_none() && !record.members.is_empty();
+        let needs_repair =
+            now >= self.repair_at && record.change.is_none() && !record.members.is_empty();
         let repair = needs_repair.then_some(LeaderTask::Repair);
         let Some(task) = self.next_task(now).or(repair) else { return };
 
@@ -228,14 +255,16 @@ impl Agent {
         }
     }
 
-    /// Handles the election events in `out.events[first_new..]`: gaining or losing leadership, and the commit that the
-    /// running change is waiting for.
+    /// Handles the election events in `out.events[first_new..]`: gaining or losing leadership, and
+    /// the commit that the running change is waiting for.
     pub(super) fn follow_election(&mut self, now: Time, first_new: usize, out: &mut AgentOutbox) {
         let mut committed = None;
         let mut is_deposed = false;
         for event in &out.events[first_new..] {
             match event {
-                AgentEvent::Committed(topology) => committed = committed.max(Some(topology.epoch())),
+                AgentEvent::Committed(topology) => {
+                    committed = committed.max(Some(topology.epoch()))
+                }
                 AgentEvent::Deposed { .. } => is_deposed = true,
                 _ => {}
             }
@@ -243,8 +272,10 @@ impl Agent {
 
         if let Some(ActiveChange { machine, proposed, .. }) = &mut self.active {
             let is_published = proposed.take_if(|epoch| Some(*epoch) == committed).is_some();
-            let is_agreed = proposed.is_none() && machine.topology().epoch() == self.election.committed().epoch();
-            // Announcing a committed ring needs no agreement, so a leader that has removed itself may still do that.
+            let is_agreed = proposed.is_none()
+                && machine.topology().epoch() == self.election.committed().epoch();
+            // Announcing a committed ring needs no agreement, so a leader that has removed itself
+            // may still do that.
             if is_deposed && !(is_agreed && machine.only_announces()) {
                 self.abandon(out);
             } else if is_published {
@@ -255,7 +286,8 @@ impl Agent {
         self.take_over(now, out);
     }
 
-    /// Takes over as leader once this term's first proposal is committed, and resumes any unfinished change.
+    /// Takes over as leader once this term's first proposal is committed, and resumes any
+    /// unfinished change.
     fn take_over(&mut self, now: Time, out: &mut AgentOutbox) {
         let term = self.election.hard_state().term;
         if !self.election.is_ready_to_propose() || self.ready_term == Some(term) {
@@ -265,7 +297,8 @@ impl Agent {
         self.ready_term = Some(term);
         self.backoffs.clear();
         self.repair_at = now.plus(self.options.repair_every);
-        // A change of an earlier term may still be announcing its ring, and only one change may run at a time.
+        // A change of an earlier term may still be announcing its ring, and only one change may run
+        // at a time.
         self.abandon(out);
 
         let committed = Arc::clone(self.election.committed());
@@ -276,18 +309,30 @@ impl Agent {
         }
     }
 
-    fn begin(&mut self, now: Time, mut machine: RingChange, task: Option<LeaderTask>, out: &mut AgentOutbox) {
+    fn begin(
+        &mut self,
+        now: Time,
+        mut machine: RingChange,
+        task: Option<LeaderTask>,
+        out: &mut AgentOutbox,
+    ) {
         assert!(self.active.is_none(), "one change at a time (MOVE-5)");
         machine.configure(self.options.change_timeout, self.limits);
-        self.active =
-            Some(ActiveChange { id: self.next_change(), machine, task, proposed: None, runs: BTreeMap::new() });
+        self.active = Some(ActiveChange {
+            id: self.next_change(),
+            machine,
+            task,
+            proposed: None,
+            runs: BTreeMap::new(),
+        });
         self.changes_led += 1;
         self.drive(now, out);
     }
 
     /// Polls the change until it waits.
     fn drive(&mut self, now: Time, out: &mut AgentOutbox) {
-        while let Some(ActiveChange { id: change, machine, proposed, runs, .. }) = &mut self.active {
+        while let Some(ActiveChange { id: change, machine, proposed, runs, .. }) = &mut self.active
+        {
             // No timer runs while a topology awaits its commit, so the change's clock may be stale.
             machine.set_time(now);
             match machine.poll() {
@@ -295,8 +340,11 @@ impl Agent {
                     let receiver = runs.get(&to).copied();
                     out.requests.push(ChangeRequest { to, receiver, change: *change, id, request });
                 }
-                // The epoch alone proves nothing: another leader may have committed another topology under it.
-                ChangeStep::Publish(topology) if topology.record() == self.election.committed().record() => {
+                // The epoch alone proves nothing: another leader may have committed another
+                // topology under it.
+                ChangeStep::Publish(topology)
+                    if topology.record() == self.election.committed().record() =>
+                {
                     machine.on_published();
                 }
                 ChangeStep::Publish(topology) => {
@@ -327,9 +375,12 @@ impl Agent {
         }
     }
 
-    /// Ends the change. After a task the next one starts; after an operator's change, the operator may go first.
+    /// Ends the change. After a task the next one starts; after an operator's change, the operator
+    /// may go first.
     fn end(&mut self, now: Time, ended: ChangeOutcome, out: &mut AgentOutbox) {
-        let Some(ActiveChange { id: change, task, machine, .. }) = self.active.take() else { return };
+        let Some(ActiveChange { id: change, task, machine, .. }) = self.active.take() else {
+            return;
+        };
         if machine.is_repair() {
             self.repair_at = now.plus(self.options.repair_every);
         }
@@ -339,7 +390,8 @@ impl Agent {
             self.backoffs.clear();
             return;
         };
-        // Stale gossip may still call for this task. Without a backoff it would restart immediately.
+        // Stale gossip may still call for this task. Without a backoff it would restart
+        // immediately.
         self.backoffs.insert(task, (self.incarnation_of(task), now.plus(BACKOFF)));
         self.start_due_task(now, out);
     }
@@ -352,17 +404,20 @@ impl Agent {
         }
     }
 
-    /// Returns the incarnation of the node that `task` serves. A restart of that node ends the task's back-off.
+    /// Returns the incarnation of the node that `task` serves. A restart of that node ends the
+    /// task's back-off.
     fn incarnation_of(&self, task: LeaderTask) -> u64 {
         match task {
             LeaderTask::ReplaceVoters | LeaderTask::Repair => 0,
-            LeaderTask::HandOff(node) | LeaderTask::Restore(node) => self.membership.self_report(node).incarnation,
+            LeaderTask::HandOff(node) | LeaderTask::Restore(node) => {
+                self.membership.self_report(node).incarnation
+            }
         }
     }
 }
 
-/// Returns the replicas that are down and block the restore of `node`. Empty if each of its ranges has enough healthy
-/// replicas.
+/// Returns the replicas that are down and block the restore of `node`. Empty if each of its ranges
+/// has enough healthy replicas.
 pub fn awaited_by(
     topology: &Topology,
     node: NodeId,

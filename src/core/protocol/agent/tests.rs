@@ -1,4 +1,5 @@
-//! Tests how agents run and resume ring changes. Their replicas are empty and their disks sync at once.
+//! Tests how agents run and resume ring changes. Their replicas are empty and their disks sync at
+//! once.
 
 mod leader_tasks;
 
@@ -49,15 +50,21 @@ impl World {
     }
 
     fn start(&mut self, node: NodeId, topology: &Arc<Topology>) {
-        let (label, mut rng) = (Arc::from(format!("node{}", node.0)), Rng::from_seed(self.rng.next_u64()));
+        let (label, mut rng) =
+            (Arc::from(format!("node{}", node.0)), Rng::from_seed(self.rng.next_u64()));
         let random = &mut || rng.next_u64();
         let new = DurableState { ballot: Some(HardState::default()), incarnation: 0 };
         let options = AgentOptions::default();
-        let agent = Agent::new(node, label, new, Arc::clone(topology), None, options, self.now, random);
+        let agent =
+            Agent::new(node, label, new, Arc::clone(topology), None, options, self.now, random);
         self.agents.insert(node, agent);
     }
 
-    fn with(&mut self, node: NodeId, call: impl FnOnce(&mut Agent, Time, &mut dyn FnMut() -> u64, &mut AgentOutbox)) {
+    fn with(
+        &mut self,
+        node: NodeId,
+        call: impl FnOnce(&mut Agent, Time, &mut dyn FnMut() -> u64, &mut AgentOutbox),
+    ) {
         let Some(agent) = self.agents.get_mut(&node) else { return };
         let (mut out, rng) = (AgentOutbox::default(), &mut self.rng);
         call(agent, self.now, &mut || rng.next_u64(), &mut out);
@@ -76,8 +83,11 @@ impl World {
             }
         }
         self.events.extend(out.events.into_iter().map(|event| (node, event)));
-        self.mail.extend(out.messages.into_iter().map(|(to, message)| (node, to, Mail::Message(message))));
-        self.mail.extend(out.requests.into_iter().map(|asked| (node, asked.to, Mail::Asked(asked))));
+        self.mail.extend(
+            out.messages.into_iter().map(|(to, message)| (node, to, Mail::Message(message))),
+        );
+        self.mail
+            .extend(out.requests.into_iter().map(|asked| (node, asked.to, Mail::Asked(asked))));
     }
 
     /// Delivers one message, or advances time to the next timer.
@@ -86,16 +96,18 @@ impl World {
             let next = self.agents.values().map(Agent::wake_at).min().unwrap();
             self.now = self.now.plus(Duration::from_micros(1)).max(next);
             let due: Vec<NodeId> = self.agents.keys().copied().collect();
-            return due
-                .into_iter()
-                .for_each(|node| self.with(node, |agent, now, rng, out| agent.on_time(now, rng, out)));
+            return due.into_iter().for_each(|node| {
+                self.with(node, |agent, now, rng, out| agent.on_time(now, rng, out))
+            });
         };
         if from != to && self.cut.is_some_and(|cut| cut == from || cut == to) {
             return;
         }
         match mail {
             Mail::Message(message) => {
-                self.with(to, |agent, now, rng, out| agent.on_message(now, from, message, rng, out));
+                self.with(to, |agent, now, rng, out| {
+                    agent.on_message(now, from, message, rng, out)
+                });
             }
             Mail::Asked(ChangeRequest { change, id, request, .. }) => {
                 if let Request::Fence { topology } = &request {
@@ -155,7 +167,8 @@ impl World {
 
 fn founded(nodes: u32) -> Topology {
     let mut record = Topology::empty(3, 4).record().clone();
-    let member = |id: u32| Member { id: NodeId(id), label: Arc::from(format!("node{id}")), vnodes: 4 };
+    let member =
+        |id: u32| Member { id: NodeId(id), label: Arc::from(format!("node{id}")), vnodes: 4 };
     record.epoch = Epoch(1);
     record.next_node = NodeId(nodes + 1);
     record.members = (1..=nodes).map(member).collect();
@@ -166,9 +179,11 @@ fn founded(nodes: u32) -> Topology {
 /// Returns the reply of an empty replica.
 fn empty_replica(request: Request) -> Reply {
     match request {
-        Request::Fence { topology } => {
-            Reply::Fenced { epoch: topology.epoch(), condition: DataHealth::default(), newest: Version::ZERO }
-        }
+        Request::Fence { topology } => Reply::Fenced {
+            epoch: topology.epoch(),
+            condition: DataHealth::default(),
+            newest: Version::ZERO,
+        },
         Request::Page { values: true, .. } | Request::Floors { .. } => {
             Reply::Page { entries: Vec::new(), more: false, floors: Vec::new() }
         }
@@ -197,13 +212,19 @@ fn leader_commits_stages_in_order() {
         .events
         .iter()
         .filter(|(node, _)| *node == leader)
-        .filter_map(
-            |(_, event)| if let AgentEvent::Committed(topology) = event { Some(topology.stage()) } else { None },
-        )
+        .filter_map(|(_, event)| {
+            if let AgentEvent::Committed(topology) = event { Some(topology.stage()) } else { None }
+        })
         .collect();
     assert_eq!(
         stages[..5],
-        [Some(Stage::Fencing), Some(Stage::Copying), Some(Stage::ReadBoth), Some(Stage::Retiring), None]
+        [
+            Some(Stage::Fencing),
+            Some(Stage::Copying),
+            Some(Stage::ReadBoth),
+            Some(Stage::Retiring),
+            None
+        ]
     );
     for (node, agent) in world.agents.iter().filter(|(node, _)| **node != leaver) {
         assert!(agent.adopted().label(leaver).is_none(), "{node:?}");
@@ -226,16 +247,26 @@ fn new_leader_resumes_committed_change() {
             AgentEvent::Leads { resumed, .. } if *node != old => Some(*resumed),
             _ => None,
         });
-        let resumed = resumed.unwrap().unwrap_or_else(|| panic!("{stage:?}: there is a change to go on with"));
+        let resumed = resumed
+            .unwrap()
+            .unwrap_or_else(|| panic!("{stage:?}: there is a change to go on with"));
         assert_ne!(resumed, change);
         world.until(|world| world.ended(resumed).is_some());
         let ended = world.ended(resumed).unwrap().clone();
-        // Before ReadBoth the change may need the silent node, and abort. The ring is complete either way.
-        assert!(stage < Stage::ReadBoth || matches!(ended, ChangeOutcome::Complete(_)), "{stage:?}: {ended:?}");
+        // Before ReadBoth the change may need the silent node, and abort. The ring is complete
+        // either way.
+        assert!(
+            stage < Stage::ReadBoth || matches!(ended, ChangeOutcome::Complete(_)),
+            "{stage:?}: {ended:?}"
+        );
         // The old leader gets no replies, so it steps down and abandons the change.
         world.until(|world| {
             let left = |(node, event): &(NodeId, AgentEvent)| {
-                *node == old && matches!(event, AgentEvent::ChangeAbandoned { change: left, .. } if *left == change)
+                *node == old
+                    && matches!(
+                        event,
+                        AgentEvent::ChangeAbandoned { change: left, .. } if *left == change
+                    )
             };
             world.events.iter().any(left)
         });
@@ -250,7 +281,9 @@ fn self_removing_leader_announces_result() {
     let change = world.remove(leader, leader);
     world.until(|world| world.ended(change).is_some());
     assert!(matches!(world.ended(change), Some(ChangeOutcome::Complete(_))));
-    let told = |(node, agent): (&NodeId, &Agent)| *node == leader || agent.adopted().label(leader).is_none();
+    let told = |(node, agent): (&NodeId, &Agent)| {
+        *node == leader || agent.adopted().label(leader).is_none()
+    };
     assert!(world.agents.iter().all(told), "told before it is over");
     assert!(!world.agents[&leader].election().is_leader());
 }
@@ -261,14 +294,20 @@ fn replies_to_other_changes_are_ignored() {
     let leader = world.leader();
     let change = world.remove(leader, NodeId(3));
     // Replies meant for an earlier leader or an earlier run.
-    let late = [ChangeId { term: change.term - 1, ..change }, ChangeId { number: change.number + 1, ..change }];
+    let late = [
+        ChangeId { term: change.term - 1, ..change },
+        ChangeId { number: change.number + 1, ..change },
+    ];
     world.until(|world| world.is_at(leader, Stage::Fencing));
     let open = world.mail.len();
     let events = world.events.len();
     for other in late {
         for (id, node) in [(0, 1), (1, 2), (2, 3)] {
-            let fenced =
-                Ok(Reply::Fenced { epoch: Epoch(u64::MAX), condition: DataHealth::default(), newest: Version::ZERO });
+            let fenced = Ok(Reply::Fenced {
+                epoch: Epoch(u64::MAX),
+                condition: DataHealth::default(),
+                newest: Version::ZERO,
+            });
             world.with(leader, |agent, now, _, out| {
                 agent.on_answer(now, (NodeId(node), RunId(0)), (other, id), fenced, out)
             });
@@ -290,10 +329,12 @@ fn new_leader_does_not_resume_repair() {
     world.with(old, |agent, now, _, out| agent.lead(now, machine, out));
     world.until(|world| world.ready().is_some_and(|leader| leader != old));
     world.until(|world| world.agents[&old].change().is_none());
-    let left = world
-        .events
-        .iter()
-        .any(|(_, event)| matches!(event, AgentEvent::ChangeAbandoned { change: left, .. } if *left == change));
+    let left = world.events.iter().any(|(_, event)| {
+        matches!(
+            event,
+            AgentEvent::ChangeAbandoned { change: left, .. } if *left == change
+        )
+    });
     let ended = world.ended(change);
     assert!(left || matches!(ended, Some(ChangeOutcome::Aborted { .. })), "{ended:?}");
     let resumed = world.events.iter().rev().find_map(|(_, event)| match event {
@@ -303,7 +344,8 @@ fn new_leader_does_not_resume_repair() {
     assert_eq!(resumed, Some(None));
 }
 
-/// A removed node stays out of every view (MEM-4), even if its last gossip reaches a restarted node.
+/// A removed node stays out of every view (MEM-4), even if its last gossip reaches a restarted
+/// node.
 #[test]
 fn removed_node_leave_gossip_is_ignored() {
     let mut record = founded(3).record().clone();
@@ -321,11 +363,17 @@ fn removed_node_leave_gossip_is_ignored() {
     });
     world.start(NodeId(1), &after);
     let seen = world.events.len();
-    world.with(NodeId(1), |agent, now, rng, out| agent.on_message(now, NodeId(3), farewell.unwrap(), rng, out));
+    world.with(NodeId(1), |agent, now, rng, out| {
+        agent.on_message(now, NodeId(3), farewell.unwrap(), rng, out)
+    });
     assert!(world.agents[&NodeId(1)].view(world.now).iter().all(|member| member.node != NodeId(3)));
     assert!(world.agents[&NodeId(1)].membership().is_removed(NodeId(3)));
-    let told = |event: &AgentEvent| matches!(event, AgentEvent::Membership(MembershipEvent::Left { .. }));
-    assert!(!world.events[seen..].iter().any(|(_, event)| told(event)), "nobody is told of who is out for good");
+    let told =
+        |event: &AgentEvent| matches!(event, AgentEvent::Membership(MembershipEvent::Left { .. }));
+    assert!(
+        !world.events[seen..].iter().any(|(_, event)| told(event)),
+        "nobody is told of who is out for good"
+    );
 }
 
 #[test]
@@ -378,9 +426,15 @@ fn non_voter_abandons_unfinished_change() {
     record.change = Some((Stage::Fencing, record.members[..3].to_vec()));
     let topology = Arc::new(Topology::new(record));
     (1..=4).for_each(|node| world.start(NodeId(node), &topology));
-    world.with(NodeId(4), |agent, now, _, out| agent.lead(now, RingChange::resume(topology, now), out));
+    world.with(NodeId(4), |agent, now, _, out| {
+        agent.lead(now, RingChange::resume(topology, now), out)
+    });
     world.until(|world| world.agents[&NodeId(4)].change().is_none());
-    assert!(matches!(world.events.last(), Some((_, AgentEvent::ChangeAbandoned { .. }))), "{:?}", world.events);
+    assert!(
+        matches!(world.events.last(), Some((_, AgentEvent::ChangeAbandoned { .. }))),
+        "{:?}",
+        world.events
+    );
 }
 
 /// The ring is final, and only its voters are left to change. That is the task of the next leader.
@@ -391,10 +445,16 @@ fn non_voter_completes_finished_change() {
     record.voters.truncate(1);
     let topology = Arc::new(Topology::new(record));
     (1..=4).for_each(|node| world.start(NodeId(node), &topology));
-    world.with(NodeId(4), |agent, now, _, out| agent.lead(now, RingChange::replace_voters(topology, now), out));
+    world.with(NodeId(4), |agent, now, _, out| {
+        agent.lead(now, RingChange::replace_voters(topology, now), out)
+    });
     world.until(|world| world.agents[&NodeId(4)].change().is_none());
     let mut own = world.events.iter().filter(|(node, _)| *node == NodeId(4));
-    assert!(own.any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. })), "{:?}", world.events);
+    assert!(
+        own.any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. })),
+        "{:?}",
+        world.events
+    );
 }
 
 #[test]
@@ -406,7 +466,11 @@ fn slow_commit_shortens_no_timeout() {
     world.until(|world| world.is_at(leader, Stage::Fencing));
     world.with(leader, |agent, now, _, out| agent.on_change_time(now, out));
     world.until(|world| world.ended(change).is_some());
-    assert!(matches!(world.ended(change), Some(ChangeOutcome::Complete(_))), "{:?}", world.ended(change));
+    assert!(
+        matches!(world.ended(change), Some(ChangeOutcome::Complete(_))),
+        "{:?}",
+        world.ended(change)
+    );
 }
 
 #[test]
@@ -417,7 +481,9 @@ fn deposed_leader_withholds_uncommitted_topology() {
     let topology = Arc::clone(world.agents[&old].election().committed());
     let rival = Arc::new(Topology::new(topology.next_record()));
     let term = world.agents[&old].election().term() + 1;
-    world.with(old, |agent, now, _, out| agent.lead(now, RingChange::replace_voters(topology, now), out));
+    world.with(old, |agent, now, _, out| {
+        agent.lead(now, RingChange::replace_voters(topology, now), out)
+    });
     let beat = AgentMessage::Election(ElectionMessage::Heartbeat { term, committed: None });
     world.with(old, |agent, now, rng, out| agent.on_message(now, other, beat, rng, out));
     world.with(old, |agent, now, rng, out| agent.on_adopted(now, &rival, rng, out));

@@ -15,7 +15,8 @@ fn conviction(arrivals: &Arrivals, last: Time, options: &DetectorOptions) -> Dur
     let (mut before, mut after) = (0, 10_000_000_000);
     while after - before > 1 {
         let middle = (before + after) / 2;
-        let convicts = arrivals.phi(last.plus(Duration::from_micros(middle)), options) >= options.convict_at;
+        let convicts =
+            arrivals.phi(last.plus(Duration::from_micros(middle)), options) >= options.convict_at;
         if convicts { after = middle } else { before = middle }
     }
     Duration::from_micros(after)
@@ -42,7 +43,12 @@ fn convicts_after_18_42_mean_intervals() {
 fn conviction_formula_matches_phi() {
     let (arrivals, last) = regular(50_000, 100);
     let measured = conviction(&arrivals, last, &OPTIONS);
-    assert!(measured.as_micros().abs_diff(OPTIONS.conviction_after(Duration::from_millis(50)).as_micros()) <= 1);
+    assert!(
+        measured
+            .as_micros()
+            .abs_diff(OPTIONS.conviction_after(Duration::from_millis(50)).as_micros())
+            <= 1
+    );
     assert_eq!(
         DetectorOptions::default().conviction_after(Duration::from_millis(100)),
         Duration::from_micros(1_842_068)
@@ -107,7 +113,10 @@ fn late_heartbeat_delays_conviction_within_bound() {
     let options = DetectorOptions::default();
     let mut arrivals = Arrivals::new(Time(0));
     arrivals.record(Time::after_start(Duration::SECOND), &options);
-    assert_eq!(conviction(&arrivals, Time::after_start(Duration::SECOND), &options), Duration::from_micros(4_605_171));
+    assert_eq!(
+        conviction(&arrivals, Time::after_start(Duration::SECOND), &options),
+        Duration::from_micros(4_605_171)
+    );
 }
 
 #[test]
@@ -121,7 +130,10 @@ fn observer_pause_does_not_raise_phi() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(500) })]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(500)
+    })]
 
     /// The running mean matches a weighted sum over all intervals.
     #[test]
@@ -152,7 +164,11 @@ proptest! {
 
     /// Longer silence is never less suspicious, and a clock that runs back does no harm.
     #[test]
-    fn phi_rises_with_silence(times in prop::collection::vec(0..10_000_000u64, 0..100), a: u32, b: u32) {
+    fn phi_rises_with_silence(
+        times in prop::collection::vec(0..10_000_000u64, 0..100),
+        a: u32,
+        b: u32,
+    ) {
         let mut arrivals = Arrivals::new(Time(0));
         for time in times {
             arrivals.record(Time(time), &OPTIONS);

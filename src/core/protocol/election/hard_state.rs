@@ -12,8 +12,9 @@ use crate::types::{Epoch, Level, NodeId};
 /// The WAL record that marks a lost hard state.
 pub const LOST_VOTE: &[u8] = &[];
 
-/// A voter's durable state, fsynced before any message that depends on it, whatever the sync policy. A node that forgot
-/// its vote could vote twice; a node that forgot what it accepted could undo a commit.
+/// A voter's durable state, fsynced before any message that depends on it, whatever the sync
+/// policy. A node that forgot its vote could vote twice; a node that forgot what it accepted could
+/// undo a commit.
 #[derive(Clone, Debug, Default)]
 pub struct HardState {
     /// The newest term that the node has entered.
@@ -53,11 +54,17 @@ type EncodedHardState = (u64, Option<NodeId>, Option<(u64, Vec<u8>, Vec<NodeId>)
 
 impl HardState {
     /// Encodes the hard state for a WAL, with postcard.
-    #[expect(clippy::expect_used, reason = "numbers and bytes of known length always fit a growing vector")]
+    #[expect(
+        clippy::expect_used,
+        reason = "numbers and bytes of known length always fit a growing vector"
+    )]
     pub fn encode(&self) -> Vec<u8> {
-        let accepted =
-            self.accepted.as_ref().map(|accepted| (accepted.term, accepted.topology.encode(), accepted.former.clone()));
-        postcard::to_stdvec::<EncodedHardState>(&(self.term, self.vote, accepted)).expect("plain numbers and bytes")
+        let accepted = self
+            .accepted
+            .as_ref()
+            .map(|accepted| (accepted.term, accepted.topology.encode(), accepted.former.clone()));
+        postcard::to_stdvec::<EncodedHardState>(&(self.term, self.vote, accepted))
+            .expect("plain numbers and bytes")
     }
 
     /// Decodes a hard state. Returns `None` unless `bytes` are exactly the encoding of a valid one.
@@ -76,8 +83,8 @@ impl HardState {
         (state.encode() == bytes).then_some(state)
     }
 
-    /// Decodes only the term, the vote and the position of the accepted topology, without building its rings. Trusts
-    /// `bytes`.
+    /// Decodes only the term, the vote and the position of the accepted topology, without building
+    /// its rings. Trusts `bytes`.
     pub fn decode_positions(bytes: &[u8]) -> Option<(u64, Option<NodeId>, Option<TopologyOrder>)> {
         let (term, vote, accepted): EncodedHardState = postcard::from_bytes(bytes).ok()?;
         let Some((proposed_in, topology, _)) = accepted else { return Some((term, vote, None)) };
@@ -85,8 +92,8 @@ impl HardState {
         Some((term, vote, Some(TopologyOrder { term: proposed_in, epoch })))
     }
 
-    /// Decodes the last hard-state record in a WAL. Returns the default if there is none, and `None` if the vote is
-    /// [lost](LOST_VOTE).
+    /// Decodes the last hard-state record in a WAL. Returns the default if there is none, and
+    /// `None` if the vote is [lost](LOST_VOTE).
     pub(crate) fn from_wal(record: Option<&[u8]>) -> Option<HardState> {
         match record {
             Some(bytes) => HardState::decode(bytes),
@@ -94,8 +101,8 @@ impl HardState {
         }
     }
 
-    /// Returns the accepted topology, if an [appointment](super#an-appointment) lies between it and the epoch
-    /// `committed`.
+    /// Returns the accepted topology, if an [appointment](super#an-appointment) lies between it and
+    /// the epoch `committed`.
     pub fn appointment_after(&self, committed: Epoch) -> Option<&Arc<Topology>> {
         let accepted = &self.accepted.as_ref()?.topology;
         (accepted.epoch().0.saturating_sub(committed.0) >= APPOINTMENT_GAP).then_some(accepted)

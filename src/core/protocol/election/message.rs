@@ -10,30 +10,33 @@ use crate::types::{Epoch, NodeId};
 
 /// A message between voters. Any message may be lost, repeated, late or reordered.
 ///
-/// `term` is the sender's term; a receiver in an older term enters it. `newest` is the newest topology that the sender
-/// has accepted.
+/// `term` is the sender's term; a receiver in an older term enters it. `newest` is the newest
+/// topology that the sender has accepted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ElectionMessage {
-    /// From a voter whose election timer has fired, to the others: would you vote for me in term `prospective`? Nobody
-    /// enters that term yet. If too many are lost, the voter asks again after its next timeout.
+    /// From a voter whose election timer has fired, to the others: would you vote for me in term
+    /// `prospective`? Nobody enters that term yet. If too many are lost, the voter asks again after
+    /// its next timeout.
     PreVoteRequest { term: u64, prospective: u64, newest: TopologyOrder },
-    /// The reply to a `PreVoteRequest`, which binds nobody. It is `granted` if the sender hears no live leader, and has
-    /// accepted nothing newer than the candidate.
+    /// The reply to a `PreVoteRequest`, which binds nobody. It is `granted` if the sender hears no
+    /// live leader, and has accepted nothing newer than the candidate.
     PreVoteAnswer { term: u64, prospective: u64, granted: bool },
-    /// From a candidate whose own vote is durable, to the other voters: vote for me. If too many are lost, a new
-    /// campaign starts after a timeout.
+    /// From a candidate whose own vote is durable, to the other voters: vote for me. If too many
+    /// are lost, a new campaign starts after a timeout.
     VoteRequest { term: u64, newest: TopologyOrder },
-    /// The reply to a `VoteRequest`. A `granted` vote is durable, and is the sender's only one in this term.
+    /// The reply to a `VoteRequest`. A `granted` vote is durable, and is the sender's only one in
+    /// this term.
     VoteAnswer { term: u64, granted: bool },
-    /// From the leader to the other voters, periodically and after each commit. `committed` is the epoch of the last
-    /// proposal, if that is committed. If one is lost, the next says the same; if all are, the voters elect a new
-    /// leader.
+    /// From the leader to the other voters, periodically and after each commit. `committed` is the
+    /// epoch of the last proposal, if that is committed. If one is lost, the next says the same; if
+    /// all are, the voters elect a new leader.
     Heartbeat { term: u64, committed: Option<Epoch> },
-    /// From the leader to the old and the new voters: accept this [topology](super::AcceptedTopology). Also counts as a
-    /// heartbeat. If it is lost, the voter's next `Progress` shows that, and the leader sends it again.
+    /// From the leader to the old and the new voters: accept this
+    /// [topology](super::AcceptedTopology). Also counts as a heartbeat. If it is lost, the voter's
+    /// next `Progress` shows that, and the leader sends it again.
     Propose { term: u64, topology: Arc<Topology>, former: Vec<NodeId> },
-    /// The reply to `Heartbeat` and `Propose`. `newest` is durable, so the reply counts as an acceptance. A leader
-    /// steps down if a reply has a newer term, or if too few voters reply.
+    /// The reply to `Heartbeat` and `Propose`. `newest` is durable, so the reply counts as an
+    /// acceptance. A leader steps down if a reply has a newer term, or if too few voters reply.
     Progress { term: u64, newest: TopologyOrder },
 }
 
@@ -43,7 +46,9 @@ impl ElectionMessage {
         match self {
             Self::PreVoteRequest { term, .. } | Self::PreVoteAnswer { term, .. } => *term,
             Self::VoteRequest { term, .. } | Self::VoteAnswer { term, .. } => *term,
-            Self::Heartbeat { term, .. } | Self::Propose { term, .. } | Self::Progress { term, .. } => *term,
+            Self::Heartbeat { term, .. }
+            | Self::Propose { term, .. }
+            | Self::Progress { term, .. } => *term,
         }
     }
 }
@@ -53,9 +58,9 @@ impl ElectionMessage {
 pub(crate) struct ElectionOutbox {
     /// The messages to send, in any order.
     pub messages: Vec<(NodeId, ElectionMessage)>,
-    /// A serial number and a hard state, which supersedes all earlier ones. Fsync it whatever the sync policy, then
-    /// call [`on_durable`](super::Election::on_durable) with the number. A crash may leave any hard state on disk, but
-    /// none older than the last one synced.
+    /// A serial number and a hard state, which supersedes all earlier ones. Fsync it whatever the
+    /// sync policy, then call [`on_durable`](super::Election::on_durable) with the number. A crash
+    /// may leave any hard state on disk, but none older than the last one synced.
     pub persist: Option<(u64, HardState)>,
     /// The events, in order.
     pub events: Vec<ElectionEvent>,
@@ -68,6 +73,7 @@ pub(crate) enum ElectionEvent {
     Elected { term: u64 },
     /// This node no longer leads `term`. The next leader may still commit its open proposal.
     Deposed { term: u64 },
-    /// This topology is committed permanently. It may be more than one epoch ahead of the previous one.
+    /// This topology is committed permanently. It may be more than one epoch ahead of the previous
+    /// one.
     Committed(Arc<Topology>),
 }

@@ -14,7 +14,8 @@ pub struct PendingSync {
     durable: u64,
     /// The newest accepted topology that a restart would find.
     pub newest: TopologyOrder,
-    /// Deferred messages, each with the serial number that it waits for. At most one of each kind per node.
+    /// Deferred messages, each with the serial number that it waits for. At most one of each kind
+    /// per node.
     pub deferred: Vec<(u64, NodeId, ElectionMessage)>,
 }
 
@@ -35,17 +36,21 @@ impl PendingSync {
         self.durable == self.serial
     }
 
-    /// Sends `message` once all hard states so far are synced. It replaces a waiting message of its kind to that node.
+    /// Sends `message` once all hard states so far are synced. It replaces a waiting message of its
+    /// kind to that node.
     pub fn send(&mut self, to: NodeId, message: ElectionMessage, out: &mut ElectionOutbox) {
         if self.is_idle() {
             out.messages.push((to, message));
             return;
         }
-        self.deferred.retain(|(_, node, other)| *node != to || discriminant(other) != discriminant(&message));
+        self.deferred.retain(|(_, node, other)| {
+            *node != to || discriminant(other) != discriminant(&message)
+        });
         self.deferred.push((self.serial, to, message));
     }
 
-    /// Releases the messages that waited for the hard states up to `serial`. `newest` is the last one's position.
+    /// Releases the messages that waited for the hard states up to `serial`. `newest` is the last
+    /// one's position.
     pub fn on_durable(&mut self, serial: u64, newest: TopologyOrder, out: &mut ElectionOutbox) {
         self.durable = self.durable.max(serial.min(self.serial));
         // While a later hard state is not synced, a restart might not find `newest`.

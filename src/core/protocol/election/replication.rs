@@ -1,18 +1,21 @@
-//! Replicates a proposed topology from the leader to the voters, and commits it. Heartbeats carry the progress.
+//! Replicates a proposed topology from the leader to the voters, and commits it. Heartbeats carry
+//! the progress.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ElectionMessage::{Heartbeat, Progress, Propose};
-use super::{AcceptedTopology, Election, ElectionEvent, ElectionOutbox, Leadership, Role, TopologyOrder};
+use super::{
+    AcceptedTopology, Election, ElectionEvent, ElectionOutbox, Leadership, Role, TopologyOrder,
+};
 use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::Topology;
 use crate::types::{Epoch, NodeId, Time};
 
 /// The leader's side.
 impl Election {
-    /// Becomes leader and re-proposes the newest topology. A topology from an older term can still be replaced until a
-    /// majority has accepted it in the current term (Raft, section 5.4.2).
+    /// Becomes leader and re-proposes the newest topology. A topology from an older term can still
+    /// be replaced until a majority has accepted it in the current term (Raft, section 5.4.2).
     pub(super) fn lead(&mut self, now: Time, out: &mut ElectionOutbox) {
         out.events.push(ElectionEvent::Elected { term: self.state.term });
         self.leader = Some((self.me, now));
@@ -23,12 +26,24 @@ impl Election {
     }
 
     /// Accepts the `next` topology, and asks the other voters to accept it.
-    pub(super) fn replicate(&mut self, now: Time, next: Arc<Topology>, former: Vec<NodeId>, out: &mut ElectionOutbox) {
-        self.state.accepted = Some(AcceptedTopology { term: self.state.term, topology: next, former });
+    pub(super) fn replicate(
+        &mut self,
+        now: Time,
+        next: Arc<Topology>,
+        former: Vec<NodeId>,
+        out: &mut ElectionOutbox,
+    ) {
+        self.state.accepted =
+            Some(AcceptedTopology { term: self.state.term, topology: next, former });
         self.sync.persist(&self.state, out);
 
-        // Keep the reply times, or each proposal would postpone the step-down of a partitioned leader.
-        let mut last_heard = if let Role::Leader(old) = &self.role { old.last_heard.clone() } else { BTreeMap::new() };
+        // Keep the reply times, or each proposal would postpone the step-down of a partitioned
+        // leader.
+        let mut last_heard = if let Role::Leader(old) = &self.role {
+            old.last_heard.clone()
+        } else {
+            BTreeMap::new()
+        };
         for peer in self.peers() {
             // A new voter counts as heard until it has had time to answer.
             last_heard.entry(peer).or_insert(now);
@@ -38,11 +53,17 @@ impl Election {
         // The leader's own acceptance is not counted yet: `on_durable` does that after the sync.
         let acks = self.voters().tally();
         let next_heartbeat = now.plus(self.options.heartbeat);
-        self.role = Role::Leader(Leadership { acks, is_committed: false, next_heartbeat, last_heard });
+        self.role =
+            Role::Leader(Leadership { acks, is_committed: false, next_heartbeat, last_heard });
     }
 
     /// Sends heartbeats, or steps down if no majority has answered recently.
-    pub(super) fn heartbeat(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    pub(super) fn heartbeat(
+        &mut self,
+        now: Time,
+        rng: &mut dyn FnMut() -> u64,
+        out: &mut ElectionOutbox,
+    ) {
         let mut alive = self.voters().tally();
         let Role::Leader(leadership) = &mut self.role else { return };
         leadership.next_heartbeat = now.plus(self.options.heartbeat);
@@ -63,7 +84,13 @@ impl Election {
     }
 
     /// Handles a voter's reply in this term. A voter that lags gets the proposal again.
-    pub(super) fn on_progress(&mut self, now: Time, from: NodeId, newest: TopologyOrder, out: &mut ElectionOutbox) {
+    pub(super) fn on_progress(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        newest: TopologyOrder,
+        out: &mut ElectionOutbox,
+    ) {
         let is_voter = self.voters().contains(from);
         let has_proposal = newest == self.newest();
         if is_voter && let Role::Leader(leadership) = &mut self.role {
@@ -72,13 +99,15 @@ impl Election {
         }
     }
 
-    /// Records that `voter` has durably accepted the proposal, and commits it if that makes a majority.
+    /// Records that `voter` has durably accepted the proposal, and commits it if that makes a
+    /// majority.
     pub(super) fn on_accepted(&mut self, voter: NodeId, out: &mut ElectionOutbox) {
         let Role::Leader(leadership) = &mut self.role else { return };
         leadership.acks.ack(voter);
         if !leadership.is_committed && leadership.acks.verdict() == VoteResult::Won {
             leadership.is_committed = true;
-            // Collect the peers before committing, because voters that this topology removes must be told too.
+            // Collect the peers before committing, because voters that this topology removes must
+            // be told too.
             let peers = self.peers();
             self.commit(out);
             self.send_heartbeats(peers, out);
@@ -97,7 +126,8 @@ impl Election {
     }
 
     fn send_heartbeats(&self, peers: Vec<NodeId>, out: &mut ElectionOutbox) {
-        // Announce no commit while a proposal is open, because it replaces the voters' previous accepted topology.
+        // Announce no commit while a proposal is open, because it replaces the voters' previous
+        // accepted topology.
         let committed = self.is_ready_to_propose().then(|| self.committed.epoch());
         for peer in peers {
             out.messages.push((peer, Heartbeat { term: self.state.term, committed }));
@@ -107,17 +137,32 @@ impl Election {
 
 /// The voter's side.
 impl Election {
-    pub(super) fn on_heartbeat(&mut self, from: NodeId, committed: Option<Epoch>, out: &mut ElectionOutbox) {
-        // The term must match too: this node may have accepted another topology of that epoch from an earlier leader.
-        if committed.is_some_and(|epoch| self.newest() == TopologyOrder { term: self.state.term, epoch }) {
+    pub(super) fn on_heartbeat(
+        &mut self,
+        from: NodeId,
+        committed: Option<Epoch>,
+        out: &mut ElectionOutbox,
+    ) {
+        // The term must match too: this node may have accepted another topology of that epoch from
+        // an earlier leader.
+        if committed
+            .is_some_and(|epoch| self.newest() == TopologyOrder { term: self.state.term, epoch })
+        {
             self.commit(out);
         }
         self.report_progress(from, out);
     }
 
-    pub(super) fn on_propose(&mut self, from: NodeId, proposal: AcceptedTopology, out: &mut ElectionOutbox) {
+    pub(super) fn on_propose(
+        &mut self,
+        from: NodeId,
+        proposal: AcceptedTopology,
+        out: &mut ElectionOutbox,
+    ) {
         // A committed topology is never abandoned. Only an appointment can be ahead of the leader.
-        if proposal.topology.epoch() >= self.committed.epoch() && proposal.position() > self.newest() {
+        if proposal.topology.epoch() >= self.committed.epoch()
+            && proposal.position() > self.newest()
+        {
             self.state.accepted = Some(proposal);
             self.sync.persist(&self.state, out);
         }

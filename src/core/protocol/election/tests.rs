@@ -1,5 +1,5 @@
-//! Tests over many seeds that each term has at most one leader, and that a healthy majority elects one in time (ELECT-1
-//! to 3). The golden scripts show each rule on its own (`tests/scripts.rs`).
+//! Tests over many seeds that each term has at most one leader, and that a healthy majority elects
+//! one in time (ELECT-1 to 3). The golden scripts show each rule on its own (`tests/scripts.rs`).
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,10 @@ fn assert_sound(world: &World, what: impl std::fmt::Debug) {
 /// Returns a fault-free world whose leader is ready.
 fn settled(seed: u64, nodes: u32) -> (World, NodeId) {
     let mut world = World::new(seed, nodes, CALM);
-    assert!(world.run_until(ELECTION_BOUND.as_micros(), |world| world.ready().is_some()), "seed {seed}: no leader");
+    assert!(
+        world.run_until(ELECTION_BOUND.as_micros(), |world| world.ready().is_some()),
+        "seed {seed}: no leader"
+    );
     world.run(SECOND / 2);
     let leader = world.ready().expect("it still leads");
     (world, leader)
@@ -41,7 +44,10 @@ fn elects_one_stable_leader() {
         let term = world.election(leader.0).term();
         world.run(60 * SECOND);
         for node in 1..=nodes {
-            assert_eq!((world.election(node).leader(), world.election(node).term()), (Some(leader), term));
+            assert_eq!(
+                (world.election(node).leader(), world.election(node).term()),
+                (Some(leader), term)
+            );
         }
         assert_sound(&world, nodes);
     }
@@ -54,7 +60,8 @@ fn minority_cannot_elect_or_raise_term() {
         let mut minority = others(&world, leader);
         minority.truncate(1);
         minority.push(leader);
-        let majority: Vec<_> = (1..=5).map(NodeId).filter(|node| !minority.contains(node)).collect();
+        let majority: Vec<_> =
+            (1..=5).map(NodeId).filter(|node| !minority.contains(node)).collect();
         for one in &minority {
             for other in &majority {
                 world.cut_both(one.0, other.0);
@@ -62,7 +69,10 @@ fn minority_cannot_elect_or_raise_term() {
         }
         world.run(ELECTION_BOUND.as_micros());
         let leaders = world.leaders();
-        assert!(leaders.len() == 1 && majority.contains(&NodeId(leaders[0])), "seed {seed}: {leaders:?}");
+        assert!(
+            leaders.len() == 1 && majority.contains(&NodeId(leaders[0])),
+            "seed {seed}: {leaders:?}"
+        );
         assert!(!world.propose(leader, 1, None), "seed {seed}: the old one has let go");
         let term = world.election(minority[0].0).term();
         world.run(20 * SECOND);
@@ -74,8 +84,8 @@ fn minority_cannot_elect_or_raise_term() {
     }
 }
 
-/// ELECT-3: a follower that can only send, can only receive, or is cut off from the leader alone does not disrupt the
-/// others.
+/// ELECT-3: a follower that can only send, can only receive, or is cut off from the leader alone
+/// does not disrupt the others.
 #[test]
 fn one_way_partition_keeps_term() {
     for seed in 0..50 {
@@ -92,17 +102,25 @@ fn one_way_partition_keeps_term() {
                 }
             }
             world.run(20 * SECOND);
-            assert_eq!((world.leaders(), world.election(odd.0).term()), (vec![leader.0], term), "seed {seed}, {way}");
+            assert_eq!(
+                (world.leaders(), world.election(odd.0).term()),
+                (vec![leader.0], term),
+                "seed {seed}, {way}"
+            );
             world.cut.clear();
             world.run(5 * SECOND);
-            assert_eq!((world.leaders(), world.election(odd.0).term()), (vec![leader.0], term), "seed {seed}, {way}");
+            assert_eq!(
+                (world.leaders(), world.election(odd.0).term()),
+                (vec![leader.0], term),
+                "seed {seed}, {way}"
+            );
             assert_sound(&world, (seed, way));
         }
     }
 }
 
-/// A leader that can only send blocks the others until it steps down. A leader that can only receive learns of the new
-/// term.
+/// A leader that can only send blocks the others until it steps down. A leader that can only
+/// receive learns of the new term.
 #[test]
 fn one_way_isolated_leader_is_replaced() {
     for seed in 0..50 {
@@ -111,14 +129,19 @@ fn one_way_isolated_leader_is_replaced() {
             for other in others(&world, leader) {
                 world.cut.insert(if speaks { (other, leader) } else { (leader, other) });
             }
-            let replaced = |world: &World| world.leaders().len() == 1 && world.leaders() != [leader.0];
-            assert!(world.run_until(ELECTION_BOUND.as_micros(), replaced), "seed {seed}, speaks: {speaks}");
+            let replaced =
+                |world: &World| world.leaders().len() == 1 && world.leaders() != [leader.0];
+            assert!(
+                world.run_until(ELECTION_BOUND.as_micros(), replaced),
+                "seed {seed}, speaks: {speaks}"
+            );
             assert_sound(&world, (seed, speaks));
         }
     }
 }
 
-/// The leader crashes at each step of a proposal. The proposal is committed on all nodes or on none.
+/// The leader crashes at each step of a proposal. The proposal is committed on all nodes or on
+/// none.
 #[test]
 fn proposal_is_atomic_across_leader_crash() {
     let mut outcomes = BTreeSet::new();
@@ -127,14 +150,16 @@ fn proposal_is_atomic_across_leader_crash() {
             for (voters, mail_lost) in [(3, false), (3, true), (5, false), (5, true)] {
                 let (mut world, leader) = settled(seed, voters);
                 // With four voters the other three are a majority; with two, the other one is not.
-                let removed = (seed % 2 == 0 && voters == 5).then(|| (1..voters).map(NodeId).collect());
+                let removed =
+                    (seed % 2 == 0 && voters == 5).then(|| (1..voters).map(NodeId).collect());
                 assert!(world.propose(leader, 5, removed));
                 (0..steps).for_each(|_| world.step());
                 world.crash(leader);
                 if mail_lost {
                     world.lose_mail(leader);
                 }
-                let elected = world.run_until(ELECTION_BOUND.as_micros(), |world| world.ready().is_some());
+                let elected =
+                    world.run_until(ELECTION_BOUND.as_micros(), |world| world.ready().is_some());
                 assert!(elected, "seed {seed}, {steps} steps of {voters}");
                 let next = world.ready().unwrap();
                 let copies = world.election(next.0).committed().record().copies;
@@ -156,11 +181,13 @@ fn proposal_is_atomic_across_leader_crash() {
     assert_eq!(outcomes, BTreeSet::from([3, 5]), "both ends were met");
 }
 
-/// The node still learns the leader. A hard state in its WAL would restore its vote at the next start.
+/// The node still learns the leader. A hard state in its WAL would restore its vote at the next
+/// start.
 #[test]
 fn node_with_lost_vote_persists_nothing() {
     let (topology, mut out) = (Arc::new(Topology::empty(3, 1)), ElectionOutbox::default());
-    let mut election = Election::new(NodeId(2), None, topology, ElectionOptions::default(), Time(0), &mut || 0);
+    let mut election =
+        Election::new(NodeId(2), None, topology, ElectionOptions::default(), Time(0), &mut || 0);
     election.learn_leader(5, NodeId(1), &mut out);
     assert_eq!((election.leader(), election.term()), (Some(NodeId(1)), 5));
     assert!(out.persist.is_none());

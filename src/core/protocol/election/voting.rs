@@ -7,14 +7,23 @@ use crate::types::{NodeId, Time};
 
 impl Election {
     /// Asks the voters whether they would elect this node. The election timer has fired.
-    pub(super) fn pre_campaign(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    pub(super) fn pre_campaign(
+        &mut self,
+        now: Time,
+        rng: &mut dyn FnMut() -> u64,
+        out: &mut ElectionOutbox,
+    ) {
         self.role = Role::PreCandidate(self.voters().tally());
         self.leader = None;
         // Gossip about a newer term stays, because `next_term` must be above it.
         self.gossiped_leader.take_if(|(term, _)| *term <= self.state.term);
         self.reset_timer(now, rng);
 
-        let request = PreVoteRequest { term: self.state.term, prospective: self.next_term(), newest: self.newest() };
+        let request = PreVoteRequest {
+            term: self.state.term,
+            prospective: self.next_term(),
+            newest: self.newest(),
+        };
         for peer in self.peers() {
             out.messages.push((peer, request.clone()));
         }
@@ -42,22 +51,35 @@ impl Election {
     }
 
     /// Becomes a candidate in the next term. Its own vote counts once it is durable.
-    pub(super) fn campaign(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    pub(super) fn campaign(
+        &mut self,
+        now: Time,
+        rng: &mut dyn FnMut() -> u64,
+        out: &mut ElectionOutbox,
+    ) {
         self.enter_term(self.next_term(), Some(self.me), out);
         self.role = Role::Candidate(self.voters().tally());
         self.reset_timer(now, rng);
         for peer in self.peers() {
-            // Persist before sending, so that a crash cannot roll back the term or the topology claimed here.
+            // Persist before sending, so that a crash cannot roll back the term or the topology
+            // claimed here.
             self.sync.send(peer, VoteRequest { term: self.state.term, newest: self.newest() }, out);
         }
     }
 
-    /// Returns `true` if this node has not voted for another candidate, and has accepted nothing newer than this one.
+    /// Returns `true` if this node has not voted for another candidate, and has accepted nothing
+    /// newer than this one.
     pub(super) fn may_vote(&self, candidate: NodeId, newest: TopologyOrder) -> bool {
         self.state.vote.is_none_or(|vote| vote == candidate) && newest >= self.newest()
     }
 
-    pub(super) fn vote(&mut self, now: Time, to: NodeId, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    pub(super) fn vote(
+        &mut self,
+        now: Time,
+        to: NodeId,
+        rng: &mut dyn FnMut() -> u64,
+        out: &mut ElectionOutbox,
+    ) {
         // A repeated request from the same candidate gets the same reply, without another fsync.
         if self.state.vote.is_none() {
             self.state.vote = Some(to);
@@ -70,7 +92,13 @@ impl Election {
     }
 
     /// Counts the reply to a vote request of this term.
-    pub(super) fn on_vote(&mut self, now: Time, from: NodeId, granted: bool, out: &mut ElectionOutbox) {
+    pub(super) fn on_vote(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        granted: bool,
+        out: &mut ElectionOutbox,
+    ) {
         let Role::Candidate(votes) = &mut self.role else { return };
         if granted {
             votes.ack(from);

@@ -7,8 +7,8 @@ use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::types::{Key, named_enum};
 
 named_enum! {
-    /// The type of a message. The event hash covers its position in this list, so a new order changes the hash of every
-    /// seed.
+    /// The type of a message. The event hash covers its position in this list, so a new order
+    /// changes the hash of every seed.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
     pub enum MessageKind {
         Gossip = "gossip",
@@ -107,11 +107,15 @@ impl Envelope {
         }
     }
 
-    /// Returns true for routine gossip and heartbeats. They count in the event hash, but the trace does not keep them.
+    /// Returns true for routine gossip and heartbeats. They count in the event hash, but the trace
+    /// does not keep them.
     pub fn is_chatter(&self) -> bool {
         use AgentMessage::{Election, Fetch, Gossip};
         use ElectionMessage::{Heartbeat, Progress};
-        matches!(self.body, Body::Agent(Gossip { .. } | Fetch | Election(Heartbeat { .. } | Progress { .. })))
+        matches!(
+            self.body,
+            Body::Agent(Gossip { .. } | Fetch | Election(Heartbeat { .. } | Progress { .. }))
+        )
     }
 }
 
@@ -133,11 +137,15 @@ fn request_kind(request: &Request) -> MessageKind {
     match request {
         Request::Put { origin: Origin::Hint, .. } => MessageKind::Hint,
         Request::Put { origin: Origin::ReadRepair, .. } => MessageKind::WriteBack,
-        Request::Put { key, origin: Origin::Accept, .. } if key.is_record() => MessageKind::AcceptRecord,
+        Request::Put { key, origin: Origin::Accept, .. } if key.is_record() => {
+            MessageKind::AcceptRecord
+        }
         Request::Put { key, .. } if key.is_record() => MessageKind::PutRecord,
         Request::Prepare { key, .. } if key.is_record() => MessageKind::PrepareRecord,
         Request::Get { key, .. } if key.is_record() => MessageKind::GetRecord,
-        Request::Put { entry, origin: Origin::Accept, .. } if entry.intent().is_some() => MessageKind::AcceptIntent,
+        Request::Put { entry, origin: Origin::Accept, .. } if entry.intent().is_some() => {
+            MessageKind::AcceptIntent
+        }
         Request::Put { origin: Origin::Accept, .. } => MessageKind::Accept,
         Request::Prepare { .. } => MessageKind::Prepare,
         Request::Put { entry, .. } if entry.value.is_none() => MessageKind::PutTombstone,

@@ -17,7 +17,11 @@ fn key(key: u8) -> Key {
 }
 
 fn hints(most: usize) -> Hints {
-    Hints::new(HintOptions { capacity: most, ttl: Duration::from_micros(100), ..HintOptions::default() })
+    Hints::new(HintOptions {
+        capacity: most,
+        ttl: Duration::from_micros(100),
+        ..HintOptions::default()
+    })
 }
 
 #[derive(Clone, Debug)]
@@ -30,7 +34,8 @@ enum Action {
 
 fn action() -> impl Strategy<Value = Action> {
     prop_oneof![
-        4 => (1..=TARGETS, 0..KEYS, 1..20u64).prop_map(|(to, key, time)| Action::Keep(to, key, time)),
+        4 => (1..=TARGETS, 0..KEYS, 1..20u64)
+            .prop_map(|(to, key, time)| Action::Keep(to, key, time)),
         2 => any::<u8>().prop_map(Action::Due),
         2 => (1..30u64).prop_map(Action::End),
         1 => (1..60u64).prop_map(Action::Pass),
@@ -38,8 +43,8 @@ fn action() -> impl Strategy<Value = Action> {
 }
 
 proptest! {
-    /// HINT-1: every hint is pending or has exactly one outcome. Within the limits, the newest version of each key is
-    /// kept for each replica.
+    /// HINT-1: every hint is pending or has exactly one outcome. Within the limits, the newest
+    /// version of each key is kept for each replica.
     #[test]
     fn hints_match_model(actions in prop::collection::vec(action(), 0..80)) {
         let (mut hints, mut now) = (hints(6), Time(0));
@@ -62,23 +67,32 @@ proptest! {
                 Action::Due(up) => {
                     let due = hints.due(now, |node| up & (1 << node.0) != 0);
                     prop_assert!(due.iter().all(|(_, hint)| up & (1 << hint.target.0) != 0));
-                    prop_assert!(hints.due(now, |_| true).iter().all(|again| !due.contains(again)), "sent twice at once");
+                    prop_assert!(
+                        hints.due(now, |_| true).iter().all(|again| !due.contains(again)),
+                        "sent twice at once"
+                    );
                 }
                 Action::End(id) => {
-                    if let Some(Hint { target, key: ended, .. }) = hints.end(id, HintOutcome::Delivered) {
+                    if let Some(Hint { target, key: ended, .. }) =
+                        hints.end(id, HintOutcome::Delivered)
+                    {
                         newest.remove(&(target.0, ended.bytes()[1]));
                     }
                 }
                 Action::Pass(by) => {
                     now = now.plus(Duration::from_micros(by));
                     for id in hints.expired(now) {
- let Hint { target, key: ended, .. } = hints.end(id, HintOutcome::Expired).unwrap();
+                        let Hint { target, key: ended, .. } =
+                            hints.end(id, HintOutcome::Expired).unwrap();
                         newest.remove(&(target.0, ended.bytes()[1]));
                     }
                 }
             }
-            let kept: BTreeMap<(u32, u8), u64> =
-                hints.by_id.values().map(|kept| ((kept.target.0, kept.key.bytes()[1]), kept.entry.version.time.0)).collect();
+            let kept: BTreeMap<(u32, u8), u64> = hints
+                .by_id
+                .values()
+                .map(|kept| ((kept.target.0, kept.key.bytes()[1]), kept.entry.version.time.0))
+                .collect();
             prop_assert_eq!(&kept, &newest);
             let counts = hints.counts();
             prop_assert_eq!(counts.created, counts.ended.values().sum::<u64>() + counts.pending);
@@ -104,18 +118,29 @@ fn empty_ring_redirects_no_hints() {
 
 #[test]
 fn hint_bytes_are_limited() {
-    let mut hints = Hints::new(HintOptions { max_bytes: 300, max_bytes_per_target: 200, ..HintOptions::default() });
+    let mut hints = Hints::new(HintOptions {
+        max_bytes: 300,
+        max_bytes_per_target: 200,
+        ..HintOptions::default()
+    });
     // With its key, such a hint has `bytes` bytes.
-    let sized = |time, bytes: usize| Entry { value: Some(vec![0; bytes - 2].into()), ..entry(time) };
+    let sized =
+        |time, bytes: usize| Entry { value: Some(vec![0; bytes - 2].into()), ..entry(time) };
     let mut keep = |target, name, entry| hints.keep(NodeId(target), key(name), entry, PUT, Time(0));
     let no_room = Some(HintOutcome::NoRoom);
-    assert_eq!([keep(1, 0, sized(1, 100)), keep(1, 1, sized(1, 100)), keep(1, 2, sized(1, 2))], [None, None, no_room]);
+    assert_eq!(
+        [keep(1, 0, sized(1, 100)), keep(1, 1, sized(1, 100)), keep(1, 2, sized(1, 2))],
+        [None, None, no_room]
+    );
     assert_eq!(
         [keep(2, 0, sized(1, 101)), keep(2, 0, sized(1, 100)), keep(3, 0, sized(1, 2))],
         [no_room, None, no_room]
     );
     // A newer entry may reuse the quota of the one that it replaces, and no more.
-    assert_eq!([keep(1, 0, sized(2, 101)), keep(1, 0, sized(2, 50)), keep(3, 0, sized(1, 50))], [no_room, None, None]);
+    assert_eq!(
+        [keep(1, 0, sized(2, 101)), keep(1, 0, sized(2, 50)), keep(3, 0, sized(1, 50))],
+        [no_room, None, None]
+    );
     hints.end(2, HintOutcome::Delivered).unwrap();
     assert_eq!(hints.keep(NodeId(1), key(2), sized(1, 100), PUT, Time(0)), None);
 }

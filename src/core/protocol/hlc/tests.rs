@@ -112,7 +112,8 @@ fn restart_never_reuses_version() {
     }
 }
 
-/// A restarted clock may see its own earlier version late, because it ignores a future version in the WAL.
+/// A restarted clock may see its own earlier version late, because it ignores a future version in
+/// the WAL.
 #[test]
 fn two_runs_that_meet_an_own_version_late_issue_different_versions() {
     let [first, second] = [1, 2].map(|salt| {

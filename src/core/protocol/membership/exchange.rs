@@ -1,5 +1,5 @@
-//! One push-pull gossip exchange: a node sends a digest of its view, and the receiver merges it and replies with any
-//! newer records.
+//! One push-pull gossip exchange: a node sends a digest of its view, and the receiver merges it and
+//! replies with any newer records.
 
 use std::sync::Arc;
 
@@ -15,8 +15,14 @@ const URGENT_TARGETS: usize = 4;
 const MAX_ACCUSED: usize = 8;
 
 impl Membership {
-    /// Sends a digest to the new suspects, to a random member, and sometimes to a doubtful one as a probe.
-    pub(super) fn send_digest(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut MembershipOutbox) {
+    /// Sends a digest to the new suspects, to a random member, and sometimes to a doubtful one as a
+    /// probe.
+    pub(super) fn send_digest(
+        &mut self,
+        now: Time,
+        rng: &mut dyn FnMut() -> u64,
+        out: &mut MembershipOutbox,
+    ) {
         let bytes = self.next_digest(now);
         let targets = if self.urgent_rounds > 0 { URGENT_TARGETS } else { 1 };
         self.urgent_rounds = self.urgent_rounds.saturating_sub(1);
@@ -32,8 +38,8 @@ impl Membership {
             }
         }
 
-        // Without probes, the sides of a healed partition would never meet. If no member is responsive, the digest has
-        // already gone to a doubtful one.
+        // Without probes, the sides of a healed partition would never meet. If no member is
+        // responsive, the digest has already gone to a doubtful one.
         let is_probe_due = rng().is_multiple_of(self.options.probe_one_in);
         if is_probe_due
             && !self.responsive.is_empty()
@@ -43,14 +49,17 @@ impl Membership {
         }
     }
 
-    /// Encodes the members from the cursor on, as many as fit into a message, and advances the cursor.
+    /// Encodes the members from the cursor on, as many as fit into a message, and advances the
+    /// cursor.
     fn next_digest(&mut self, now: Time) -> Vec<u8> {
         let start = self.members.partition_point(|member| member.node < self.cursor);
-        let mut rest = self.members.iter().skip(start).filter(|member| member.is_gossiped(now, &self.options));
+        let mut rest =
+            self.members.iter().skip(start).filter(|member| member.is_gossiped(now, &self.options));
         self.outgoing.clear();
         self.outgoing.extend(rest.by_ref().take(MAX_UPDATES).map(RemoteMember::update));
 
-        // If no member is left over, the digest covers all remaining ids, and the cursor wraps around to 0.
+        // If no member is left over, the digest covers all remaining ids, and the cursor wraps
+        // around to 0.
         let has_more = rest.next().is_some();
         let last = match self.outgoing.last() {
             Some(update) if has_more => update.node,
@@ -106,7 +115,13 @@ impl Membership {
     }
 
     /// Merges a message into this node's view, and refutes any suspicion of this node.
-    fn believe(&mut self, now: Time, gossip: &Gossip<'_>, updates: &[MemberUpdate], out: &mut MembershipOutbox) {
+    fn believe(
+        &mut self,
+        now: Time,
+        gossip: &Gossip<'_>,
+        updates: &[MemberUpdate],
+        out: &mut MembershipOutbox,
+    ) {
         self.notice_pause(now);
         // Time that this node spent isolated does not count as the members' silence.
         if self.is_isolated(now) {
@@ -128,8 +143,11 @@ impl Membership {
         let about_me = updates[at].record;
         if about_me.removed {
             self.remove(self.me, now, out);
-        } else if about_me.has_news_for(&self.own) && about_me.incarnation >= self.wanted_incarnation {
-            // This comes from an earlier run of this node, or from an accuser. A higher incarnation overrides both.
+        } else if about_me.has_news_for(&self.own)
+            && about_me.incarnation >= self.wanted_incarnation
+        {
+            // This comes from an earlier run of this node, or from an accuser. A higher incarnation
+            // overrides both.
             self.wanted_incarnation = about_me.incarnation.saturating_add(1);
             out.events.push(MembershipEvent::Raised { incarnation: self.wanted_incarnation });
         }
@@ -163,8 +181,15 @@ impl Membership {
         }
     }
 
-    /// Replies to a `Digest` with the records that its sender lacks, and to an `Answer` with the requested labels.
-    fn reply(&mut self, now: Time, gossip: Gossip<'_>, updates: &[MemberUpdate], out: &mut MembershipOutbox) {
+    /// Replies to a `Digest` with the records that its sender lacks, and to an `Answer` with the
+    /// requested labels.
+    fn reply(
+        &mut self,
+        now: Time,
+        gossip: Gossip<'_>,
+        updates: &[MemberUpdate],
+        out: &mut MembershipOutbox,
+    ) {
         let Gossip { head, mut wants, .. } = gossip;
         self.outgoing.clear();
         let mut reply = match head.kind {
@@ -176,14 +201,24 @@ impl Membership {
             GossipKind::Answer | GossipKind::Labels => return,
         };
 
-        let label = |node| if node == self.me { Some(&*self.label) } else { self.member(node)?.label.as_deref() };
-        reply.labels = wants.iter().filter_map(|node| Some((*node, label(*node)?))).take(MAX_LABELS).collect();
+        let label = |node| {
+            if node == self.me { Some(&*self.label) } else { self.member(node)?.label.as_deref() }
+        };
+        reply.labels =
+            wants.iter().filter_map(|node| Some((*node, label(*node)?))).take(MAX_LABELS).collect();
         out.messages.push((head.sender.node, reply.encode(&self.outgoing)));
     }
 
-    /// Fills `outgoing` with the records that are newer than those in `digest`, an accusation of its sender included.
-    /// Adds the members that the sender does not know at all to `unknown`, because it needs their labels.
-    fn collect_news(&mut self, now: Time, head: &GossipHeader, digest: &[MemberUpdate], unknown: &mut Vec<NodeId>) {
+    /// Fills `outgoing` with the records that are newer than those in `digest`, an accusation of
+    /// its sender included. Adds the members that the sender does not know at all to `unknown`,
+    /// because it needs their labels.
+    fn collect_news(
+        &mut self,
+        now: Time,
+        head: &GossipHeader,
+        digest: &[MemberUpdate],
+        unknown: &mut Vec<NodeId>,
+    ) {
         let sender = head.sender;
         let mut digest = digest.iter().peekable();
         let start = self.members.partition_point(|member| member.node < head.first);
@@ -215,8 +250,13 @@ impl Membership {
     pub(super) fn message(&self, kind: GossipKind) -> Gossip<'_> {
         let sender = MemberUpdate { node: self.me, record: self.own, first_hand: false };
         let head = GossipHeader { kind, sender, first: NodeId(0), last: NodeId(u32::MAX) };
-        let unnamed = self.members.iter().filter(|member| member.label.is_none() && !member.record.removed);
-        Gossip { head, labels: Vec::new(), wants: unnamed.map(|member| member.node).take(MAX_LABELS).collect() }
+        let unnamed =
+            self.members.iter().filter(|member| member.label.is_none() && !member.record.removed);
+        Gossip {
+            head,
+            labels: Vec::new(),
+            wants: unnamed.map(|member| member.node).take(MAX_LABELS).collect(),
+        }
     }
 }
 

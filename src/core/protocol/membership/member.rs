@@ -1,4 +1,5 @@
-//! One observer's knowledge of one other member: its record, its heartbeats, and how long it has been a suspect.
+//! One observer's knowledge of one other member: its record, its heartbeats, and how long it has
+//! been a suspect.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ pub struct RemoteMember {
     pub ended_at: Time,
     arrivals: Arrivals,
     suspicion: Suspicion,
-    /// The verdict of an isolated observer. It acts on it, but does not gossip it. The next heartbeat clears it.
+    /// The verdict of an isolated observer. It acts on it, but does not gossip it. The next
+    /// heartbeat clears it.
     local_state: MemberState,
 }
 
@@ -37,10 +39,19 @@ impl RemoteMember {
         let record = MemberRecord::default();
         let arrivals = Arrivals::new(now);
         let suspicion = Suspicion { since: now, ..Suspicion::default() };
-        RemoteMember { node, label: None, record, ended_at: now, arrivals, suspicion, local_state: Up }
+        RemoteMember {
+            node,
+            label: None,
+            record,
+            ended_at: now,
+            arrivals,
+            suspicion,
+            local_state: Up,
+        }
     }
 
-    /// Returns the state that the observer believes: the worse of the gossiped one and its own verdict.
+    /// Returns the state that the observer believes: the worse of the gossiped one and its own
+    /// verdict.
     pub fn state(&self) -> MemberState {
         self.record.state.max(self.local_state)
     }
@@ -61,9 +72,11 @@ impl RemoteMember {
         MemberUpdate { node: self.node, record: self.record, first_hand: self.suspicion.first_hand }
     }
 
-    /// Returns `true` if digests include the member. They omit members that were never heard of or departed long ago.
+    /// Returns `true` if digests include the member. They omit members that were never heard of or
+    /// departed long ago.
     pub fn is_gossiped(&self, now: Time, options: &MembershipOptions) -> bool {
-        let is_forgotten = self.record.has_ended() && now.since(self.ended_at) >= options.forget_after;
+        let is_forgotten =
+            self.record.has_ended() && now.since(self.ended_at) >= options.forget_after;
         (self.record.incarnation > 0 || self.record.removed) && !is_forgotten
     }
 
@@ -73,13 +86,23 @@ impl RemoteMember {
     }
 
     /// Merges gossip about the member. Returns an event if the believed state changes.
-    pub fn merge(&mut self, update: &MemberUpdate, now: Time, options: &MembershipOptions) -> Option<MembershipEvent> {
+    pub fn merge(
+        &mut self,
+        update: &MemberUpdate,
+        now: Time,
+        options: &MembershipOptions,
+    ) -> Option<MembershipEvent> {
         let old = self.record;
         let before = self.state();
         let mut news = update.record;
 
-        // After a partition, the other side reports members dead that this side heard all along. Let them refute.
-        if news.state == Down && news.incarnation == old.incarnation && before < Down && !self.is_silent(now, options) {
+        // After a partition, the other side reports members dead that this side heard all along.
+        // Let them refute.
+        if news.state == Down
+            && news.incarnation == old.incarnation
+            && before < Down
+            && !self.is_silent(now, options)
+        {
             news.state = Suspect;
         }
         self.record.merge(&news);
@@ -87,7 +110,8 @@ impl RemoteMember {
         let is_reborn = self.record.incarnation > old.incarnation;
         if is_reborn || self.record.heartbeat > old.heartbeat {
             if is_reborn || before >= Down {
-                // The gap says nothing about the usual interval, and would make the next silence look normal.
+                // The gap says nothing about the usual interval, and would make the next silence
+                // look normal.
                 self.arrivals = Arrivals::new(now);
             } else {
                 self.arrivals.record(now, &options.detector);
@@ -100,7 +124,8 @@ impl RemoteMember {
         if self.record.state == Suspect && (is_reborn || old.state != Suspect) {
             self.suspicion = Suspicion { since: now, ..Suspicion::default() };
         }
-        // A suspicion of an earlier incarnation is already refuted, so it does not count as confirmation.
+        // A suspicion of an earlier incarnation is already refuted, so it does not count as
+        // confirmation.
         self.suspicion.seconded |= update.first_hand && news.incarnation == self.record.incarnation;
 
         if self.record.has_ended() && !old.has_ended() {
@@ -113,7 +138,12 @@ impl RemoteMember {
     }
 
     /// Runs the failure detector, once per round. Returns an event if the believed state changes.
-    pub fn judge(&mut self, now: Time, is_isolated: bool, options: &MembershipOptions) -> Option<MembershipEvent> {
+    pub fn judge(
+        &mut self,
+        now: Time,
+        is_isolated: bool,
+        options: &MembershipOptions,
+    ) -> Option<MembershipEvent> {
         if self.record.removed || self.record.state >= Down {
             return None;
         }
@@ -122,7 +152,8 @@ impl RemoteMember {
         let is_convicted = self.phi(now, options) >= options.detector.convict_at;
         self.suspicion.first_hand = is_convicted && !is_isolated;
 
-        // An isolated observer changes nothing that it gossips, and does not rely on other observers.
+        // An isolated observer changes nothing that it gossips, and does not rely on other
+        // observers.
         let state = if is_isolated { &mut self.local_state } else { &mut self.record.state };
         let is_seconded = self.suspicion.seconded && !is_isolated;
         let timeout = if is_seconded { options.suspicion } else { options.lone_suspicion() };
@@ -136,7 +167,8 @@ impl RemoteMember {
         self.event(before, now, options)
     }
 
-    /// Discounts `pause`, during which the observer could not listen, from the member's silence and suspicion time.
+    /// Discounts `pause`, during which the observer could not listen, from the member's silence and
+    /// suspicion time.
     pub fn forgive(&mut self, pause: Duration, now: Time) {
         self.arrivals.forgive(pause, now);
         self.suspicion.since = self.suspicion.since.plus(pause).min(now).max(self.suspicion.since);
@@ -146,7 +178,12 @@ impl RemoteMember {
         self.arrivals.phi(now, &options.detector)
     }
 
-    fn event(&self, before: MemberState, now: Time, options: &MembershipOptions) -> Option<MembershipEvent> {
+    fn event(
+        &self,
+        before: MemberState,
+        now: Time,
+        options: &MembershipOptions,
+    ) -> Option<MembershipEvent> {
         let state = self.state();
         if state == before {
             return None;

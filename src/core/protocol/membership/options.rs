@@ -10,13 +10,16 @@ pub struct MembershipOptions {
     pub interval: Duration,
     /// The failure detector, which decides when a silent member becomes a suspect.
     pub detector: DetectorOptions,
-    /// How long a suspect has to refute once a second observer agrees. Otherwise it has twice as long.
+    /// How long a suspect has to refute once a second observer agrees. Otherwise it has twice as
+    /// long.
     pub suspicion: Duration,
     /// An observer that receives no message for this long stops gossiping its verdicts.
     pub isolation: Duration,
-    /// One round in this many also probes a silent or dead member, so that the sides of a healed partition meet.
+    /// One round in this many also probes a silent or dead member, so that the sides of a healed
+    /// partition meet.
     pub probe_one_in: u64,
-    /// The time for which a departure or a removal is gossiped. Afterwards it is sent only to correct old gossip.
+    /// The time for which a departure or a removal is gossiped. Afterwards it is sent only to
+    /// correct old gossip.
     pub forget_after: Duration,
 }
 
@@ -34,7 +37,8 @@ impl Default for MembershipOptions {
 }
 
 impl MembershipOptions {
-    /// Returns the silence after which a member with regular heartbeats becomes a suspect: 1.84 s by default.
+    /// Returns the silence after which a member with regular heartbeats becomes a suspect: 1.84 s
+    /// by default.
     pub fn conviction(&self) -> Duration {
         self.detector.conviction_after(self.detector.least_mean)
     }
@@ -44,35 +48,41 @@ impl MembershipOptions {
         self.suspicion.plus(self.suspicion)
     }
 
-    /// Returns how long an update takes to reach all `members` connected nodes, with high probability.
+    /// Returns how long an update takes to reach all `members` connected nodes, with high
+    /// probability.
     ///
-    /// An exchange informs both sides, so the number of informed nodes roughly doubles each round. Two more rounds
-    /// cover the wait for the first and the last exchange (Demers et al., "Epidemic Algorithms", 1987).
+    /// An exchange informs both sides, so the number of informed nodes roughly doubles each round.
+    /// Two more rounds cover the wait for the first and the last exchange (Demers et al., "Epidemic
+    /// Algorithms", 1987).
     pub fn dissemination(&self, members: usize) -> Duration {
         let doublings = u64::from(members.max(1).next_power_of_two().trailing_zeros());
         self.interval.times(doublings + 2)
     }
 
-    /// Returns the time in which all connected nodes see a crashed node as dead (MEM-1): by default 3.7 s for 2
-    /// members, and 4.4 s for 100.
+    /// Returns the time in which all connected nodes see a crashed node as dead (MEM-1): by default
+    /// 3.7 s for 2 members, and 4.4 s for 100.
     ///
-    /// This is the time to spread the last heartbeat, convict the node, and wait for a refutation. It assumes that
-    /// messages take less than a round, and that under 10% are lost. If the node's last heartbeats were lost or late,
-    /// the conviction takes up to 2.8 s longer by default: see [`DetectorOptions::most_mean`].
+    /// This is the time to spread the last heartbeat, convict the node, and wait for a refutation.
+    /// It assumes that messages take less than a round, and that under 10% are lost. If the node's
+    /// last heartbeats were lost or late, the conviction takes up to 2.8 s longer by default: see
+    /// [`DetectorOptions::most_mean`].
     pub fn detection_bound(&self, members: usize) -> Duration {
         self.dissemination(members).plus(self.conviction()).plus(self.lone_suspicion())
     }
 
     /// Returns the time in which all views agree after a partition has healed (MEM-4).
     ///
-    /// First a probe must reach the other side; that may take several, because some go to nodes that really are dead.
-    /// Then the accusations spread, and then the refutations.
+    /// First a probe must reach the other side; that may take several, because some go to nodes
+    /// that really are dead. Then the accusations spread, and then the refutations.
     pub fn healing_bound(&self, members: usize) -> Duration {
-        self.interval.times(self.probe_one_in * CONTACT_PROBES).plus(self.dissemination(members).times(2))
+        self.interval
+            .times(self.probe_one_in * CONTACT_PROBES)
+            .plus(self.dissemination(members).times(2))
     }
 }
 
-/// The number of probes per node after which the sides of a healed partition have very likely reconnected.
+/// The number of probes per node after which the sides of a healed partition have very likely
+/// reconnected.
 const CONTACT_PROBES: u64 = 8;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! The gossiped record of a member, and the rule that merges two records.
 //!
-//! A higher incarnation supersedes a lower one. Within one incarnation, the worse state and the later
-//! heartbeat win (Das et al., "SWIM", 2002, section 4.2). So views that exchange everything agree, in any order, and a
-//! member's state improves only if the member itself takes a new incarnation. A removal wins over every incarnation,
-//! and is never undone (MEM-4).
+//! A higher incarnation supersedes a lower one. Within one incarnation, the worse state and the
+//! later heartbeat win (Das et al., "SWIM", 2002, section 4.2). So views that exchange everything
+//! agree, in any order, and a member's state improves only if the member itself takes a new
+//! incarnation. A removal wins over every incarnation, and is never undone (MEM-4).
 
 use serde::{Deserialize, Serialize};
 
@@ -34,15 +34,17 @@ pub struct DataHealth {
     pub has_foreign_data: bool,
     /// It may have lost acknowledged writes, and must be rebuilt.
     pub recovering: bool,
-    /// It has lost synced records, and with them its election state. It neither votes nor serves until it is restored.
+    /// It has lost synced records, and with them its election state. It neither votes nor serves
+    /// until it is restored.
     pub lost_vote: bool,
 }
 
-/// The gossiped record of one member. Other nodes can only make `state` worse, or set `removed`. The default is the
-/// record of a member that has never been heard of.
+/// The gossiped record of one member. Other nodes can only make `state` worse, or set `removed`.
+/// The default is the record of a member that has never been heard of.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct MemberRecord {
-    /// Zero for a member that is known only by its id. Such a record is gossiped only if `removed` is set.
+    /// Zero for a member that is known only by its id. Such a record is gossiped only if `removed`
+    /// is set.
     pub incarnation: u64,
     pub heartbeat: u64,
     pub state: MemberState,
@@ -67,7 +69,8 @@ impl MemberRecord {
     /// Returns `true` if this record says anything that `other` does not.
     pub(crate) fn has_news_for(&self, other: &MemberRecord) -> bool {
         let is_later = self.state > other.state || self.heartbeat > other.heartbeat;
-        let is_newer = self.incarnation > other.incarnation || (self.incarnation == other.incarnation && is_later);
+        let is_newer = self.incarnation > other.incarnation
+            || (self.incarnation == other.incarnation && is_later);
         !other.removed && (self.removed || is_newer)
     }
 
@@ -93,11 +96,13 @@ impl MemberRecord {
 pub(crate) struct MemberUpdate {
     pub node: NodeId,
     pub record: MemberRecord,
-    /// Set if the sender's own detector convicts the suspect, rather than the sender relaying a suspicion.
+    /// Set if the sender's own detector convicts the suspect, rather than the sender relaying a
+    /// suspicion.
     pub first_hand: bool,
 }
 
-/// Node, incarnation, heartbeat, epoch, and one byte with the state and the flags of [`DataHealth`].
+/// Node, incarnation, heartbeat, epoch, and one byte with the state and the flags of
+/// [`DataHealth`].
 type EncodedUpdate = (NodeId, u64, u64, Epoch, u8);
 
 /// The state codes that follow the four of [`MemberState`].
@@ -129,7 +134,9 @@ impl From<MemberUpdate> for EncodedUpdate {
 impl TryFrom<EncodedUpdate> for MemberUpdate {
     type Error = &'static str;
 
-    fn try_from((node, incarnation, heartbeat, epoch, byte): EncodedUpdate) -> Result<MemberUpdate, &'static str> {
+    fn try_from(
+        (node, incarnation, heartbeat, epoch, byte): EncodedUpdate,
+    ) -> Result<MemberUpdate, &'static str> {
         let [has_foreign_data, recovering, lost_vote] = FLAGS.map(|flag| byte & flag != 0);
         let code = byte & !FLAGS.iter().sum::<u8>();
         let state = match code {
@@ -138,7 +145,14 @@ impl TryFrom<EncodedUpdate> for MemberUpdate {
             _ => *MemberState::ALL.get(usize::from(code)).ok_or("unknown member state")?,
         };
         let condition = DataHealth { has_foreign_data, recovering, lost_vote };
-        let record = MemberRecord { incarnation, heartbeat, state, removed: code == REMOVED, epoch, condition };
+        let record = MemberRecord {
+            incarnation,
+            heartbeat,
+            state,
+            removed: code == REMOVED,
+            epoch,
+            condition,
+        };
         Ok(MemberUpdate { node, record, first_hand: code == FIRST_HAND })
     }
 }

@@ -7,8 +7,9 @@ use super::*;
 use crate::types::rng::Rng;
 
 fn accusations(world: &World) -> Vec<(u32, u64, MembershipEvent)> {
-    let is_accusation =
-        |event: &MembershipEvent| matches!(event, MembershipEvent::Suspected { .. } | MembershipEvent::Died { .. });
+    let is_accusation = |event: &MembershipEvent| {
+        matches!(event, MembershipEvent::Suspected { .. } | MembershipEvent::Died { .. })
+    };
     world.all_events().filter(|(.., event)| is_accusation(event)).collect()
 }
 
@@ -30,9 +31,11 @@ fn joiner_discovers_all_members() {
     assert_eq!(world.hosts[&7].membership.view(Time(world.now))[2].label.as_deref(), Some("n3"));
 }
 
-/// Checks that all nodes detect a crash within the bound (MEM-1), and that no live node is declared dead (MEM-2).
+/// Checks that all nodes detect a crash within the bound (MEM-1), and that no live node is declared
+/// dead (MEM-2).
 ///
-/// `max_late` seeds may need the extra time that [`MembershipOptions::detection_bound`] allows after lost heartbeats.
+/// `max_late` seeds may need the extra time that [`MembershipOptions::detection_bound`] allows
+/// after lost heartbeats.
 fn assert_crash_is_detected(seeds: std::ops::Range<u64>, max_late: usize) {
     let mut late = Vec::new();
     for seed in seeds {
@@ -44,19 +47,36 @@ fn assert_crash_is_detected(seeds: std::ops::Range<u64>, max_late: usize) {
         let victim = 1 + rng.below(u64::from(count)) as u32;
         world.kill(victim);
         let bound = world.options.detection_bound(count as usize).as_micros();
-        let seen = |world: &World| world.hosts.keys().all(|n| world.state(*n, victim) == Some(MemberState::Down));
+        let seen = |world: &World| {
+            world.hosts.keys().all(|n| world.state(*n, victim) == Some(MemberState::Down))
+        };
         if world.run_until(bound, seen).is_none() {
             let detector = world.options.detector;
-            let extra = detector.conviction_after(detector.most_mean).minus(world.options.conviction()).as_micros();
+            let extra = detector
+                .conviction_after(detector.most_mean)
+                .minus(world.options.conviction())
+                .as_micros();
             let Some(took) = world.run_until(extra, seen) else {
-                panic!("seed {seed}: n{victim} of {count} is not seen dead in {bound} + {extra} us");
+                panic!(
+                    "seed {seed}: n{victim} of {count} is not seen dead in {bound} + {extra} us"
+                );
             };
-            late.push(format!("seed {seed}: {count} nodes, {} % loss, {took} us late", world.loss_percent));
+            late.push(format!(
+                "seed {seed}: {count} nodes, {} % loss, {took} us late",
+                world.loss_percent
+            ));
         }
         let died = MembershipEvent::Died { node: NodeId(victim) };
-        assert!(world.hosts.keys().all(|node| world.events(*node).any(|event| event == died)), "seed {seed}");
+        assert!(
+            world.hosts.keys().all(|node| world.events(*node).any(|event| event == died)),
+            "seed {seed}"
+        );
         for (node, at, event) in accusations(&world) {
-            let about = matches!(event, MembershipEvent::Suspected { node, .. } | MembershipEvent::Died { node } if node.0 == victim);
+            let about = matches!(
+                event,
+                MembershipEvent::Suspected { node, .. } | MembershipEvent::Died { node }
+                    if node.0 == victim
+            );
             assert!(about, "seed {seed}: n{node} at {at}: {event:?}, but n{victim} died");
         }
     }
@@ -80,8 +100,8 @@ fn healthy_nodes_are_never_suspected() {
     }
 }
 
-/// MEM-2: a node pauses for longer than a conviction takes, and suspects no peer when it resumes. Peers may suspect it,
-/// but accept it again.
+/// MEM-2: a node pauses for longer than a conviction takes, and suspects no peer when it resumes.
+/// Peers may suspect it, but accept it again.
 #[test]
 #[ignore = "slow"]
 fn paused_observer_does_not_suspect_peers() {
@@ -95,11 +115,20 @@ fn paused_observer_does_not_suspect_peers() {
         world.run(2 * SECOND);
         let unfair: Vec<_> = accusations(&world)
             .into_iter()
-            .filter(|(.., event)| !matches!(event, MembershipEvent::Suspected { node, .. } | MembershipEvent::Died { node } if node.0 == 2))
+            .filter(|(.., event)| {
+                !matches!(
+                    event,
+                    MembershipEvent::Suspected { node, .. } | MembershipEvent::Died { node }
+                        if node.0 == 2
+                )
+            })
             .collect();
         assert_eq!(unfair, [], "seed {seed}");
         assert!(world.all_agree(), "seed {seed}");
-        assert!(world.events(2).any(|event| matches!(event, MembershipEvent::Raised { .. })), "seed {seed}");
+        assert!(
+            world.events(2).any(|event| matches!(event, MembershipEvent::Raised { .. })),
+            "seed {seed}"
+        );
     }
 }
 
@@ -120,7 +149,10 @@ fn isolated_observer_does_not_spread_suspicion() {
     assert!(took < 300 * MS, "{took}");
     world.run(5 * SECOND);
     assert!(accusations(&world).iter().all(|(node, ..)| *node == 2));
-    assert!(world.hosts.values().all(|host| host.membership.incarnation() == 1), "nobody had to refute");
+    assert!(
+        world.hosts.values().all(|host| host.membership.incarnation() == 1),
+        "nobody had to refute"
+    );
 }
 
 #[test]
@@ -131,7 +163,9 @@ fn mute_node_is_declared_dead_and_refutes_once() {
     assert_eq!(world.state(1, 2), Some(MemberState::Down));
     assert_eq!(world.disks[&2], 2, "one update, one refutation");
     world.cut.clear();
-    assert!(world.run_until(world.options.healing_bound(4).as_micros(), World::all_agree).is_some());
+    assert!(
+        world.run_until(world.options.healing_bound(4).as_micros(), World::all_agree).is_some()
+    );
 }
 
 #[test]
@@ -140,10 +174,19 @@ fn suspect_refutes_suspicion() {
     let until = world.now + 2_200 * MS;
     world.pause(3, until);
     world.run(4 * SECOND);
-    let of_3 = |event: &MembershipEvent| matches!(event, MembershipEvent::Refuted { node: NodeId(3), incarnation: 2 });
+    let of_3 = |event: &MembershipEvent| {
+        matches!(event, MembershipEvent::Refuted { node: NodeId(3), incarnation: 2 })
+    };
     for node in [1, 2, 4] {
-        assert!(world.events(node).any(|event| of_3(&event)), "n{node}: {:?}", world.hosts[&node].events);
-        assert!(!world.events(node).any(|event| matches!(event, MembershipEvent::Died { .. })), "n{node}");
+        assert!(
+            world.events(node).any(|event| of_3(&event)),
+            "n{node}: {:?}",
+            world.hosts[&node].events
+        );
+        assert!(
+            !world.events(node).any(|event| matches!(event, MembershipEvent::Died { .. })),
+            "n{node}"
+        );
     }
     assert!(world.all_agree());
 }
@@ -191,7 +234,8 @@ fn partition_sides_mark_each_other_dead() {
     assert_eq!(world.state(4, 5), Some(MemberState::Up));
 }
 
-/// MEM-3 (B36): a node restarts from an old or empty disk. It must exceed every incarnation that its peers know.
+/// MEM-3 (B36): a node restarts from an old or empty disk. It must exceed every incarnation that
+/// its peers know.
 #[test]
 fn stale_disk_node_raises_incarnation() {
     for restored in [0, 1, 5] {
@@ -210,7 +254,8 @@ fn stale_disk_node_raises_incarnation() {
         world.start(2, &[3]);
         assert!(world.run_until(SECOND, World::all_agree).is_some(), "restored at {restored}");
         assert_eq!(world.disks[&2], 6);
-        assert!(world.events(4).any(|event| event == MembershipEvent::Returned { node: NodeId(2), incarnation: 6 }));
+        let returned = MembershipEvent::Returned { node: NodeId(2), incarnation: 6 };
+        assert!(world.events(4).any(|event| event == returned));
     }
 }
 
@@ -233,7 +278,8 @@ fn departed_node_is_marked_left_then_forgotten() {
     assert!(world.run_until(SECOND, World::all_agree).is_some(), "it may come back");
 }
 
-/// A removed node never returns (MEM-4), through its own gossip or through a node that missed the removal.
+/// A removed node never returns (MEM-4), through its own gossip or through a node that missed the
+/// removal.
 #[test]
 fn removed_node_cannot_rejoin() {
     let mut world = World::settled(10, 5);
@@ -246,7 +292,9 @@ fn removed_node_cannot_rejoin() {
     assert_eq!(world.state(4, 5), Some(MemberState::Suspect), "the fourth did not hear");
     world.cut.clear();
     world.start(5, &[2]);
-    assert!(world.run_until(world.options.healing_bound(5).as_micros(), World::all_agree).is_some());
+    assert!(
+        world.run_until(world.options.healing_bound(5).as_micros(), World::all_agree).is_some()
+    );
     world.run(30 * SECOND);
     assert!(world.all_agree());
     for node in [1, 2, 3, 4] {
@@ -278,7 +326,11 @@ fn gossip_spreads_epochs() {
     world.call(2, |membership, _, _, _| membership.set_epoch(Epoch(7)));
     world.run(world.options.dissemination(4).as_micros());
     for node in 1..=4 {
-        assert_eq!(world.hosts[&node].membership.view(Time(world.now))[1].epoch, Epoch(7), "n{node}");
+        assert_eq!(
+            world.hosts[&node].membership.view(Time(world.now))[1].epoch,
+            Epoch(7),
+            "n{node}"
+        );
     }
 }
 
@@ -293,7 +345,11 @@ fn mass_failure_is_detected_within_bound() {
     let took = world.run_until(bound, World::all_agree);
     assert!(took.is_some(), "not seen in {bound} us");
     let unfair = accusations(&world).into_iter().filter(|(.., event)| {
-        matches!(event, MembershipEvent::Suspected { node, .. } | MembershipEvent::Died { node } if node.0 % 7 != 0)
+        matches!(
+            event,
+            MembershipEvent::Suspected { node, .. } | MembershipEvent::Died { node }
+                if node.0 % 7 != 0
+        )
     });
     assert_eq!(unfair.count(), 0);
 }
@@ -317,11 +373,15 @@ fn heal_does_not_kill_reachable_peers() {
         world.run(6 * SECOND);
         world.cut.clear();
         assert!(world.run_until(6 * SECOND, World::all_agree).is_some());
-        assert!(!world.events(1).any(|event| event == MembershipEvent::Died { node: NodeId(2) }), "{seed}");
+        assert!(
+            !world.events(1).any(|event| event == MembershipEvent::Died { node: NodeId(2) }),
+            "{seed}"
+        );
     }
 }
 
-/// Injects all kinds of faults, then heals them. The world checks the safety invariants at every step.
+/// Injects all kinds of faults, then heals them. The world checks the safety invariants at every
+/// step.
 #[test]
 #[ignore = "slow"]
 fn views_converge_after_random_faults() {
@@ -334,7 +394,9 @@ fn views_converge_after_random_faults() {
             let other = 1 + rng.below(count) as u32;
             match rng.below(6) {
                 0 => world.kill(node),
-                1 if !world.hosts.contains_key(&node) => world.start(node, &nodes(1..=count as u32)),
+                1 if !world.hosts.contains_key(&node) => {
+                    world.start(node, &nodes(1..=count as u32))
+                }
                 2 if world.hosts.contains_key(&node) => world.pause(node, world.now + 3 * SECOND),
                 3 => world.cut.extend([(node, other)]),
                 4 => world.loss_percent = rng.below(60),
@@ -369,7 +431,8 @@ fn same_seed_gives_same_history() {
 /// Returns a node in its first incarnation that knows the ids of `known`.
 fn started(me: u32, known: std::ops::RangeInclusive<u32>) -> Membership {
     let known = known.map(|node| (NodeId(node), None));
-    let mut membership = Membership::new(NodeId(me), "n".into(), 0, known, MembershipOptions::default(), Time(0));
+    let mut membership =
+        Membership::new(NodeId(me), "n".into(), 0, known, MembershipOptions::default(), Time(0));
     membership.on_incarnation_durable(1);
     membership
 }
@@ -386,7 +449,8 @@ fn condition_change_spreads_before_next_round() {
     }
 }
 
-/// Otherwise the receiver would treat the omitted members as unknown to the sender, and send them all back.
+/// Otherwise the receiver would treat the omitted members as unknown to the sender, and send them
+/// all back.
 #[test]
 fn partial_digest_states_its_id_range() {
     let last = wire::MAX_UPDATES as u32 + 2;

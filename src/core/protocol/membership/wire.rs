@@ -1,7 +1,9 @@
-//! The encoding of gossip: a version byte, a checksum (xxh3-64 of all that follows it), then postcard.
+//! The encoding of gossip: a version byte, a checksum (xxh3-64 of all that follows it), then
+//! postcard.
 //!
-//! The whole message is checked before any of it is used: size, version, checksum, counts, order, labels, and that no
-//! bytes are left over. Decoding puts the updates into a list that the caller reuses.
+//! The whole message is checked before any of it is used: size, version, checksum, counts, order,
+//! labels, and that no bytes are left over. Decoding puts the updates into a list that the caller
+//! reuses.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -11,9 +13,11 @@ use crate::types::{MAX_NODES, NodeId, check_label};
 
 /// The maximum number of updates in one message. The rest wait for the next round.
 pub const MAX_UPDATES: usize = MAX_NODES;
-/// The maximum number of labels that one message carries or asks for. Each node needs each label only once.
+/// The maximum number of labels that one message carries or asks for. Each node needs each label
+/// only once.
 pub const MAX_LABELS: usize = 128;
-/// The size of the longest message, in bytes: all updates and labels, with every number at its longest.
+/// The size of the longest message, in bytes: all updates and labels, with every number at its
+/// longest.
 pub const MAX_MESSAGE_BYTES: usize = 64 + MAX_UPDATES * 36 + MAX_LABELS * (5 + 64 + 5);
 
 const VERSION: u8 = 1;
@@ -23,11 +27,11 @@ const PREFIX: usize = 9;
 /// The purpose of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum GossipKind {
-    /// From every node each round, to one member and to new suspects: the sender's records for a range of ids. If it is
-    /// lost, the next round repeats it.
+    /// From every node each round, to one member and to new suspects: the sender's records for a
+    /// range of ids. If it is lost, the next round repeats it.
     Digest,
-    /// The reply to a digest: newer records, and the labels that its sender lacks. If it is lost, a later exchange
-    /// repeats them.
+    /// The reply to a digest: newer records, and the labels that its sender lacks. If it is lost, a
+    /// later exchange repeats them.
     Answer,
     /// The reply to an `Answer` that asks for labels. If it is lost, the next message asks again.
     Labels,
@@ -39,7 +43,8 @@ pub struct GossipHeader {
     pub kind: GossipKind,
     /// The sender's own record.
     pub sender: MemberUpdate,
-    /// A digest covers the ids `first..=last`. The sender has nothing to gossip about ids that it omits.
+    /// A digest covers the ids `first..=last`. The sender has nothing to gossip about ids that it
+    /// omits.
     pub first: NodeId,
     pub last: NodeId,
 }
@@ -65,18 +70,29 @@ pub enum InvalidGossip {
 impl<'a> Gossip<'a> {
     /// Encodes the message with `updates`.
     pub fn encode(&self, updates: &[MemberUpdate]) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(PREFIX + 32 + updates.len() * 12 + self.labels.len() * 24);
+        let mut bytes =
+            Vec::with_capacity(PREFIX + 32 + updates.len() * 12 + self.labels.len() * 24);
         // Only the first byte stays: the checksum overwrites the others below.
         bytes.resize(PREFIX, VERSION);
-        #[expect(clippy::expect_used, reason = "numbers, text and lists of known length always have a postcard form")]
-        let mut bytes = postcard::to_extend(&(&self.head, updates, &self.labels, &self.wants), bytes).expect("gossip");
+        #[expect(
+            clippy::expect_used,
+            reason = "numbers, text and lists of known length always have a postcard form"
+        )]
+        let mut bytes =
+            postcard::to_extend(&(&self.head, updates, &self.labels, &self.wants), bytes)
+                .expect("gossip");
         let checksum = xxh3_64(&bytes[PREFIX..]).to_le_bytes();
         bytes[1..PREFIX].copy_from_slice(&checksum);
         bytes
     }
 
-    /// Decodes and validates a message. Overwrites `updates` with the message's updates, ascending by id.
-    pub fn decode(from: NodeId, bytes: &'a [u8], updates: &mut Vec<MemberUpdate>) -> Result<Gossip<'a>, InvalidGossip> {
+    /// Decodes and validates a message. Overwrites `updates` with the message's updates, ascending
+    /// by id.
+    pub fn decode(
+        from: NodeId,
+        bytes: &'a [u8],
+        updates: &mut Vec<MemberUpdate>,
+    ) -> Result<Gossip<'a>, InvalidGossip> {
         let mut rest = checked_body(bytes)?;
         let mut gossip = Gossip { head: take(&mut rest)?, labels: Vec::new(), wants: Vec::new() };
         take_list(&mut rest, MAX_UPDATES, updates)?;
@@ -99,7 +115,11 @@ fn checked_body(bytes: &[u8]) -> Result<&[u8], InvalidGossip> {
     }
     let rest = bytes.strip_prefix(&[VERSION]).ok_or(InvalidGossip::Version)?;
     let (checksum, body) = rest.split_first_chunk().ok_or(InvalidGossip::Checksum)?;
-    if xxh3_64(body) == u64::from_le_bytes(*checksum) { Ok(body) } else { Err(InvalidGossip::Checksum) }
+    if xxh3_64(body) == u64::from_le_bytes(*checksum) {
+        Ok(body)
+    } else {
+        Err(InvalidGossip::Checksum)
+    }
 }
 
 /// Decodes one value from the start of `bytes`, and advances past it.
@@ -110,7 +130,11 @@ fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, InvalidGossip
 }
 
 /// Decodes a list into `into`. A count above `max` is refused before anything is allocated for it.
-fn take_list<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8], max: usize, into: &mut Vec<T>) -> Result<(), InvalidGossip> {
+fn take_list<'a, T: Deserialize<'a>>(
+    bytes: &mut &'a [u8],
+    max: usize,
+    into: &mut Vec<T>,
+) -> Result<(), InvalidGossip> {
     let count = take::<usize>(bytes)?;
     if count > max {
         return Err(InvalidGossip::Content);

@@ -1,33 +1,39 @@
-//! A get with read repair: reads a quorum, picks the newest entry, and writes it back to stale replicas.
+//! A get with read repair: reads a quorum, picks the newest entry, and writes it back to stale
+//! replicas.
 //!
 //! ```text
-//! Open (reading) --quorum and value, no write-back to wait for--> Answered --all replied, or deadline--> Closed
-//!   |         ^                                                      ^
-//!   | stale   | a floor refuses the winner                           |
-//!   v         |                                                      |
-//! Open (writing back) --a write quorum has the winner----------------+
+//!                  quorum and value,                              all replied,
+//!                  no write-back to wait for                      or deadline
+//! Open (reading) -------------------------------------> Answered --------------> Closed
+//!   |         ^                                            ^
+//!   | stale   | a floor refuses the winner                 |
+//!   v         |                                            |
+//! Open (writing back) --a write quorum has the winner------+
 //!
 //! Open --a higher ballot--> Outvoted --> Closed        Open --quorum lost, or deadline--> Closed
 //! ```
 //!
-//! These are the two phases of an ABD read (Attiya, Bar-Noy, Dolev, "Sharing Memory Robustly in Message-Passing
-//! Systems", 1995):
+//! These are the two phases of an ABD read (Attiya, Bar-Noy, Dolev, "Sharing Memory Robustly in
+//! Message-Passing Systems", 1995):
 //!
-//! 1. **Read.** Every read quorum overlaps every write quorum. So the newest version among the replies, the *winner*,
-//!    is at least as new as every write acknowledged before the get began (KV-3).
-//! 2. **Write back** (`Get::read_repair`). The get answers only when a write quorum has the winner, so every later
-//!    read finds it too (KV-5). A replica that has a newer version counts as having it.
+//! 1. **Read.** Every read quorum overlaps every write quorum. So the newest version among the
+//!    replies, the *winner*, is at least as new as every write acknowledged before the get began
+//!    (KV-3).
+//! 2. **Write back** (`Get::read_repair`). The get answers only when a write quorum has the winner,
+//!    so every later read finds it too (KV-5). A replica that has a newer version counts as having
+//!    it.
 //!
-//! Once the write-back begins, the winner is fixed unless a [floor](crate::protocol#terms) refuses it, because
-//! acknowledgements for one version must not count for another. A newer version that turns up later was not
-//! acknowledged when the get began, so it can be ordered after the get.
+//! Once the write-back begins, the winner is fixed unless a [floor](crate::protocol#terms) refuses
+//! it, because acknowledgements for one version must not count for another. A newer version that
+//! turns up later was not acknowledged when the get began, so it can be ordered after the get.
 //!
-//! If a replica has prepared a ballot above the winner, an update may be about to write without having seen the winner.
-//! The get is then outvoted: its driver reads again later, or continues it as an update (`update.rs`).
+//! If a replica has prepared a ballot above the winner, an update may be about to write without
+//! having seen the winner. The get is then outvoted: its driver reads again later, or continues it
+//! as an update (`update.rs`).
 //!
-//! Reads below a majority give neither guarantee, so they repair in the background, and only the replicas that they
-//! read. A read at `one` therefore costs one request and repairs nothing; hints and anti-entropy make replicas
-//! converge.
+//! Reads below a majority give neither guarantee, so they repair in the background, and only the
+//! replicas that they read. A read at `one` therefore costs one request and repairs nothing; hints
+//! and anti-entropy make replicas converge.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +57,8 @@ pub struct Get {
     repair: Option<Box<QuorumWrite>>,
     /// The plan for reading again, if the ring has changed during the write-back.
     newer_plan: Option<Box<ReadPlan>>,
-    /// The replicas that were read and have stored the write-back. Unlike the tally, this survives a ring change.
+    /// The replicas that were read and have stored the write-back. Unlike the tally, this survives
+    /// a ring change.
     written_back: NodeList,
     /// Set if the answer waits until a write quorum has the winner.
     is_blocking: bool,
@@ -87,8 +94,8 @@ enum GetState {
 }
 
 impl Operation {
-    /// Starts a get that reads by `plan` and repairs stale replicas by `repair`. Replicas that are `absent` (believed
-    /// dead) are asked last.
+    /// Starts a get that reads by `plan` and repairs stale replicas by `repair`. Replicas that are
+    /// `absent` (believed dead) are asked last.
     #[inline]
     pub fn get(
         plan: ReadPlan,
@@ -130,8 +137,9 @@ impl Operation {
         get.retry_at = get.hedge_at.min(now.plus(RETRY_EVERY));
     }
 
-    /// Reports that the driver did not send the last request to `node`. A withheld hedge is retried at `until`.
-    /// Treating it as lost would delay it by [`RETRY_EVERY`], making an early hedge slower than a late one.
+    /// Reports that the driver did not send the last request to `node`. A withheld hedge is retried
+    /// at `until`. Treating it as lost would delay it by [`RETRY_EVERY`], making an early hedge
+    /// slower than a late one.
     pub(crate) fn withhold(&mut self, node: NodeId, until: Time) {
         if let Operation::Get(get) = self
             && get.hedged.contains(node)
@@ -142,7 +150,12 @@ impl Operation {
     }
 
     /// Like [`Operation::replan_put`], for a get. If it is already writing back, the winner stays.
-    pub(crate) fn replan_get(&mut self, plan: ReadPlan, repair_plan: WritePlan, may_keep_answers: bool) -> bool {
+    pub(crate) fn replan_get(
+        &mut self,
+        plan: ReadPlan,
+        repair_plan: WritePlan,
+        may_keep_answers: bool,
+    ) -> bool {
         let get = self.as_get();
         if plan.epoch <= get.repair_plan.epoch || get.state != GetState::Open {
             return true;
@@ -161,7 +174,8 @@ impl Operation {
     /// Returns the number of distinct versions that a get has seen; 0 for other operations.
     pub(crate) fn versions_seen(&self) -> usize {
         let Operation::Get(get) = self else { return 0 };
-        let versions: BTreeSet<Version> = get.read.versions().filter_map(|(_, version)| version).collect();
+        let versions: BTreeSet<Version> =
+            get.read.versions().filter_map(|(_, version)| version).collect();
         versions.len()
     }
 
@@ -171,7 +185,9 @@ impl Operation {
     }
 
     fn as_get(&mut self) -> &mut Get {
-        let Operation::Get(get) = self else { unreachable!("the driver treats another operation as a get") };
+        let Operation::Get(get) = self else {
+            unreachable!("the driver treats another operation as a get")
+        };
         get
     }
 }
@@ -182,11 +198,15 @@ impl Get {
         if self.state == GetState::Open {
             match self.advance() {
                 VoteResult::Won => return self.answer(),
-                VoteResult::Lost if self.repair.as_ref().is_some_and(|repair| repair.is_outvoted()) => {
+                VoteResult::Lost
+                    if self.repair.as_ref().is_some_and(|repair| repair.is_outvoted()) =>
+                {
                     self.state = GetState::Outvoted
                 }
                 // Under a newer topology the get may still succeed.
-                VoteResult::Lost if self.replan.topology.is_none() => return self.give_up(Outcome::Failed),
+                VoteResult::Lost if self.replan.topology.is_none() => {
+                    return self.give_up(Outcome::Failed);
+                }
                 VoteResult::Lost | VoteResult::Pending => {}
             }
             if self.timed_out {
@@ -240,18 +260,24 @@ impl Get {
         VoteResult::Pending
     }
 
-    /// Ends the read, and starts a repair if one is needed. Returns `Pending` if the answer must wait for it.
+    /// Ends the read, and starts a repair if one is needed. Returns `Pending` if the answer must
+    /// wait for it.
     #[inline]
     fn pick_winner(&mut self) -> VoteResult {
         self.winner = self.read.finish();
         let newest = self.winner.as_ref().map(|winner| winner.version);
         // A ballot at or below a floor can no longer be accepted.
-        if self.ballot > self.read.floor && Some(self.ballot) > newest && self.heeds_ballots && self.is_blocking {
+        if self.ballot > self.read.floor
+            && Some(self.ballot) > newest
+            && self.heeds_ballots
+            && self.is_blocking
+        {
             self.state = GetState::Outvoted;
             return VoteResult::Pending;
         }
 
-        // While the key moves, the replicas that were read may agree on an entry that the new owners lack.
+        // While the key moves, the replicas that were read may agree on an entry that the new
+        // owners lack.
         let is_moving = self.is_blocking && self.repair_plan.next.is_some();
         let needs_repair = is_moving || self.read.versions().any(|(_, version)| version != newest);
         if needs_repair { self.read_repair() } else { VoteResult::Won }
@@ -259,9 +285,9 @@ impl Get {
 
     /// Sends the winner to stale replicas.
     ///
-    /// If the level is a majority and no write quorum is known to have the winner, writes to every live replica that
-    /// may lack it, and returns `Pending` so that the client waits. Otherwise writes only to replicas known to be
-    /// stale.
+    /// If the level is a majority and no write quorum is known to have the winner, writes to every
+    /// live replica that may lack it, and returns `Pending` so that the client waits. Otherwise
+    /// writes only to replicas known to be stale.
     fn read_repair(&mut self) -> VoteResult {
         let Some(winner) = &self.winner else { return VoteResult::Won };
         let mut repair = self.new_repair(winner);
@@ -277,7 +303,8 @@ impl Get {
             return VoteResult::Pending;
         }
 
-        // Up-to-date replicas were counted above and are no longer idle, so this reaches only the stale ones.
+        // Up-to-date replicas were counted above and are no longer idle, so this reaches only the
+        // stale ones.
         repair.send_to(|node| self.read.progress.acks.contains(node));
         VoteResult::Won
     }
@@ -285,7 +312,13 @@ impl Get {
     fn new_repair(&self, winner: &Entry) -> Box<QuorumWrite> {
         let key = self.read.key.clone();
         let absent = self.read.progress.absent;
-        let mut repair = Box::new(QuorumWrite::new(self.repair_plan, key, winner.clone(), Origin::ReadRepair, absent));
+        let mut repair = Box::new(QuorumWrite::new(
+            self.repair_plan,
+            key,
+            winner.clone(),
+            Origin::ReadRepair,
+            absent,
+        ));
         repair.heeds_ballots = self.heeds_ballots && self.is_blocking;
         repair
     }
@@ -293,13 +326,18 @@ impl Get {
     fn answer(&mut self) -> Step<'static> {
         self.state = GetState::Answered;
 
-        // A replica that was slow to answer the read gets the write-back too, whether or not it lacked the winner.
+        // A replica that was slow to answer the read gets the write-back too, whether or not it
+        // lacked the winner.
         let was_stale = |node: &NodeId| {
             let newest = self.winner.as_ref().map(|winner| winner.version);
             self.read.versions().any(|(read, version)| read == *node && version < newest)
         };
         let repaired = self.written_back.as_slice().iter().copied().filter(was_stale).collect();
-        Step::Answer(Outcome::Found { entry: self.winner.clone(), acks: self.read.progress.acks, repaired })
+        Step::Answer(Outcome::Found {
+            entry: self.winner.clone(),
+            acks: self.read.progress.acks,
+            repaired,
+        })
     }
 
     /// Answers without a quorum. Repairs stop too.
@@ -314,13 +352,16 @@ impl Get {
 
     pub(super) fn missing(&self) -> MissingReplicas {
         match &self.repair {
-            Some(repair) => MissingReplicas { acks: repair.progress.nodes(is_done), ..repair.missing(true) },
+            Some(repair) => {
+                MissingReplicas { acks: repair.progress.nodes(is_done), ..repair.missing(true) }
+            }
             None => self.read.missing(),
         }
     }
 
     fn is_quiet(&self) -> bool {
-        self.read.progress.is_quiet() && self.repair.as_ref().is_none_or(|repair| repair.progress.is_quiet())
+        self.read.progress.is_quiet()
+            && self.repair.as_ref().is_none_or(|repair| repair.progress.is_quiet())
     }
 
     #[inline]
@@ -353,8 +394,8 @@ impl Get {
         }
     }
 
-    /// Handles a version that arrives after the winner is known: it counts for the write-back, or reveals one more
-    /// stale replica.
+    /// Handles a version that arrives after the winner is known: it counts for the write-back, or
+    /// reveals one more stale replica.
     fn on_late_version(&mut self, from: NodeId, version: Option<Version>, ballot: Version) {
         let Some(winner) = &self.winner else { return };
         let is_up_to_date = version >= Some(winner.version);
@@ -371,12 +412,14 @@ impl Get {
         }
     }
 
-    /// Handles a refusal that arrives after the read phase. Refusals do not name their request, so this assumes that
-    /// the write-back was refused, except for `Recovering`, which it attributes to the read.
+    /// Handles a refusal that arrives after the read phase. Refusals do not name their request, so
+    /// this assumes that the write-back was refused, except for `Recovering`, which it attributes
+    /// to the read.
     fn on_late_refusal(&mut self, from: NodeId, refusal: Refusal) {
         match (&mut self.repair, refusal) {
-            // A future owner already has the range's floor. The current owners were in sync when that floor was raised,
-            // so the rebalance will copy the winner from whichever of them is the donor.
+            // A future owner already has the range's floor. The current owners were in sync when
+            // that floor was raised, so the rebalance will copy the winner from whichever of them
+            // is the donor.
             (Some(repair), Refusal::BelowFloor { floor })
                 if floor >= repair.version && !self.repair_plan.current.replicas.contains(from) =>
             {
@@ -387,11 +430,15 @@ impl Get {
             (Some(repair), refusal) => repair.on_reply(from, Err(refusal), &mut self.replan),
         }
 
-        // The refusal may have been about the read after all, so the get stops waiting for that answer.
-        self.read.progress.set_state(ProgressState::Idle, |replica| replica.node == from && replica.is_pending());
+        // The refusal may have been about the read after all, so the get stops waiting for that
+        // answer.
+        self.read
+            .progress
+            .set_state(ProgressState::Idle, |replica| replica.node == from && replica.is_pending());
 
-        // A healthy replica lacks the winner and its floor covers it, so the key was deleted and the tombstone purged.
-        // A deleted value must never reappear (KV-7): discard the winner and choose again.
+        // A healthy replica lacks the winner and its floor covers it, so the key was deleted and
+        // the tombstone purged. A deleted value must never reappear (KV-7): discard the winner and
+        // choose again.
         if self.state == GetState::Open
             && let Some(refused) = self.repair.take_if(|repair| repair.floor.is_some())
         {
@@ -405,11 +452,15 @@ impl Get {
         }
     }
 
-    /// Asks additional replicas and records them as hedges. Returns `false` if it could only resend.
+    /// Asks additional replicas and records them as hedges. Returns `false` if it could only
+    /// resend.
     fn widen(&mut self) -> bool {
         let silent = self.read.progress.nodes(|replica| replica.is_pending());
         let widened = self.read.widen();
-        let asked = self.read.progress.nodes(|replica| replica.is_pending() && !silent.contains(replica.node));
+        let asked = self
+            .read
+            .progress
+            .nodes(|replica| replica.is_pending() && !silent.contains(replica.node));
         self.hedged.extend(asked.as_slice().iter().copied());
         widened
     }
@@ -441,7 +492,9 @@ impl Get {
         match (self.state, &mut self.repair) {
             (GetState::Open, None) if now < self.hedge_at => self.read.progress.retry(),
             (GetState::Open, None) => widened = self.widen(),
-            (GetState::Open, Some(repair)) if repair.is_outvoted() => self.state = GetState::Outvoted,
+            (GetState::Open, Some(repair)) if repair.is_outvoted() => {
+                self.state = GetState::Outvoted
+            }
             (GetState::Open, Some(repair)) => repair.retry(),
             _ => {}
         }

@@ -13,7 +13,9 @@ use std::sync::Arc;
 
 use tinyvec::ArrayVec;
 
-use self::ProgressState::{Due, Failed, Floored, Idle, Outdated, Outvoted, Sent, TopologyDue, TopologySent};
+use self::ProgressState::{
+    Due, Failed, Floored, Idle, Outdated, Outvoted, Sent, TopologyDue, TopologySent,
+};
 use super::{FailureReason, MAX_PLAN_NODES, MissingReplicas, NodeList, Step, all_replicas};
 use crate::protocol::message::Request;
 use crate::protocol::quorum::Tally;
@@ -66,8 +68,8 @@ impl<T> ReplicaProgress<T> {
         matches!(self.state, Due | Sent | TopologyDue | TopologySent)
     }
 
-    /// Handles `Refusal::Behind`. The topology is sent once per retry: otherwise a replica that never catches up would
-    /// keep the driver busy.
+    /// Handles `Refusal::Behind`. The topology is sent once per retry: otherwise a replica that
+    /// never catches up would keep the driver busy.
     pub fn on_behind(&mut self) {
         if self.state == Sent && !self.was_behind {
             self.state = TopologyDue;
@@ -79,7 +81,11 @@ impl<T> ReplicaProgress<T> {
     #[inline]
     pub fn step(self, request: &Request) -> Step<'_> {
         let to = self.node;
-        if self.state == TopologySent { Step::SendTopology { to } } else { Step::Send { to, request } }
+        if self.state == TopologySent {
+            Step::SendTopology { to }
+        } else {
+            Step::Send { to, request }
+        }
     }
 
     fn failure_reason(&self) -> FailureReason {
@@ -110,7 +116,14 @@ impl<T: Copy + Default> ProgressTracker<T> {
     #[inline]
     pub fn new(plan: WritePlan, absent: NodeList, vote: T) -> ProgressTracker<T> {
         let nodes = all_replicas(&plan.current, plan.next.as_ref());
-        let idle = |node| ReplicaProgress { node, state: Idle, asked: false, open_sends: 0, was_behind: false, vote };
+        let idle = |node| ReplicaProgress {
+            node,
+            state: Idle,
+            asked: false,
+            open_sends: 0,
+            was_behind: false,
+            vote,
+        };
         let replicas = nodes.as_slice().iter().copied().map(idle).collect();
 
         let tally = Tally::joint(&plan.current, plan.next.as_ref());
@@ -145,7 +158,11 @@ impl<T: Copy + Default> ProgressTracker<T> {
 
     /// Sets the state of the replicas that match `filter`.
     #[inline]
-    pub fn set_state(&mut self, state: ProgressState, filter: impl Fn(&ReplicaProgress<T>) -> bool) {
+    pub fn set_state(
+        &mut self,
+        state: ProgressState,
+        filter: impl Fn(&ReplicaProgress<T>) -> bool,
+    ) {
         for replica in self.iter_mut() {
             if filter(replica) {
                 replica.state = state;
@@ -159,8 +176,8 @@ impl<T: Copy + Default> ProgressTracker<T> {
         !self.iter().any(ReplicaProgress::is_pending)
     }
 
-    /// Returns the next replica that needs a message, and counts the message as sent. Topologies go first. Without
-    /// `first_sends`, the request goes only to replicas that were asked before.
+    /// Returns the next replica that needs a message, and counts the message as sent. Topologies go
+    /// first. Without `first_sends`, the request goes only to replicas that were asked before.
     #[inline]
     pub fn next_send(&mut self, first_sends: bool) -> Option<ReplicaProgress<T>> {
         if let Some(replica) = self.iter_mut().find(|replica| replica.state == TopologyDue) {
@@ -168,7 +185,9 @@ impl<T: Copy + Default> ProgressTracker<T> {
             return Some(*replica);
         }
 
-        let replica = self.iter_mut().find(|replica| replica.state == Due && (first_sends || replica.asked))?;
+        let replica = self
+            .iter_mut()
+            .find(|replica| replica.state == Due && (first_sends || replica.asked))?;
         replica.state = Sent;
         replica.asked = true;
         replica.open_sends = replica.open_sends.saturating_add(1);
@@ -191,7 +210,8 @@ impl<T: Copy + Default> ProgressTracker<T> {
         }
     }
 
-    /// Returns a new tally that counts `acked` as acknowledgements, and the `Failed` replicas as failures.
+    /// Returns a new tally that counts `acked` as acknowledgements, and the `Failed` replicas as
+    /// failures.
     pub fn tally_of(&self, acked: NodeList) -> Tally {
         let mut tally = Tally::joint(&self.plan.current, self.plan.next.as_ref());
         for &node in acked.as_slice() {
@@ -209,17 +229,21 @@ impl<T: Copy + Default> ProgressTracker<T> {
     pub fn recount(&mut self, has_acked: impl Fn(&ReplicaProgress<T>) -> bool) {
         let acked = self.nodes(has_acked);
         self.tally = self.tally_of(acked);
-        self.acks = self.acks.as_slice().iter().copied().filter(|node| acked.contains(*node)).collect();
+        self.acks =
+            self.acks.as_slice().iter().copied().filter(|node| acked.contains(*node)).collect();
     }
 
-    /// Switches to the newer `plan`, with every replica idle. Returns the old tracker, and `true` if the replies in it
-    /// still count. The caller copies those over, then calls [`ProgressTracker::recount`].
+    /// Switches to the newer `plan`, with every replica idle. Returns the old tracker, and `true`
+    /// if the replies in it still count. The caller copies those over, then calls
+    /// [`ProgressTracker::recount`].
     ///
-    /// Old replies count only if the driver `allows` it and the epochs are adjacent, which guarantees that a replica
-    /// still has what it acknowledged. Across a wider gap it may have lost the range, discarded it, and regained it.
+    /// Old replies count only if the driver `allows` it and the epochs are adjacent, which
+    /// guarantees that a replica still has what it acknowledged. Across a wider gap it may have
+    /// lost the range, discarded it, and regained it.
     pub fn replan(&mut self, plan: WritePlan, allows: bool, vote: T) -> (ProgressTracker<T>, bool) {
         let is_adjacent = self.plan.epoch.0.checked_add(1) == Some(plan.epoch.0);
-        let new = ProgressTracker { acks: self.acks, ..ProgressTracker::new(plan, self.absent, vote) };
+        let new =
+            ProgressTracker { acks: self.acks, ..ProgressTracker::new(plan, self.absent, vote) };
         (std::mem::replace(self, new), allows && is_adjacent)
     }
 

@@ -1,9 +1,11 @@
-//! The coordinator's side of a put or a delete: decides when to answer the client, and with what outcome.
+//! The coordinator's side of a put or a delete: decides when to answer the client, and with what
+//! outcome.
 //!
-//! The coordinator sends a versioned entry (for a delete, a tombstone) to all live replicas of the key. Each replica
-//! appends the entry to its WAL before it acknowledges; the sync policy decides whether it also waits for fsync. The
-//! put succeeds once a quorum has acknowledged, by default 2 of 3. While the key is moving to new owners, the put needs
-//! a quorum of the old owners and one of the new. [`QuorumWrite`] does the counting.
+//! The coordinator sends a versioned entry (for a delete, a tombstone) to all live replicas of the
+//! key. Each replica appends the entry to its WAL before it acknowledges; the sync policy decides
+//! whether it also waits for fsync. The put succeeds once a quorum has acknowledged, by default 2
+//! of 3. While the key is moving to new owners, the put needs a quorum of the old owners and one of
+//! the new. [`QuorumWrite`] does the counting.
 //!
 //! ```text
 //! AwaitingVersion
@@ -15,20 +17,24 @@
 //!           +--no quorum: Failed or Indeterminate; or outvoted---------------+
 //! ```
 //!
-//! [`Put`] does no I/O. Its *driver*, a node or the embedded store, executes each [`Step`] that `poll` returns, and
-//! feeds back replies and time. A put is `Failed` only if no replica has applied it or ever will. Any other put without
-//! a quorum is `Indeterminate`, and may still take effect. Unless the put fails, the driver is asked to keep a *hint*
-//! for each replica that was not reached: a copy of the entry to deliver later.
+//! [`Put`] does no I/O. Its *driver*, a node or the embedded store, executes each [`Step`] that
+//! `poll` returns, and feeds back replies and time. A put is `Failed` only if no replica has
+//! applied it or ever will. Any other put without a quorum is `Indeterminate`, and may still take
+//! effect. Unless the put fails, the driver is asked to keep a *hint* for each replica that was not
+//! reached: a copy of the entry to deliver later.
 //!
 //! # Rare cases
-//! - **The ring has changed.** A replica refuses with its newer topology, and the put continues under a new plan.
-//! - **A floor refuses the put.** A [floor](crate::protocol#terms) is the version up to which a range's tombstones may
-//!   have been purged. If no replica has applied the put, it restarts above the floor.
-//! - **The put is hidden.** A fast clock has left a version from the future, which would win over the put. The put
-//!   waits for a quorum of replies and restarts above the highest version in them, so it is ordered without any clock
-//!   (Lynch and Shvartsman, "Robust emulation of shared memory using dynamic quorum-acknowledged broadcasts", 1997).
-//! - **The put is outvoted.** A concurrent compare-and-set has prepared a higher Paxos ballot, and may not have seen
-//!   the put. The driver reruns the put through Paxos (`update.rs`).
+//! - **The ring has changed.** A replica refuses with its newer topology, and the put continues
+//!   under a new plan.
+//! - **A floor refuses the put.** A [floor](crate::protocol#terms) is the version up to which a
+//!   range's tombstones may have been purged. If no replica has applied the put, it restarts above
+//!   the floor.
+//! - **The put is hidden.** A fast clock has left a version from the future, which would win over
+//!   the put. The put waits for a quorum of replies and restarts above the highest version in them,
+//!   so it is ordered without any clock (Lynch and Shvartsman, "Robust emulation of shared memory
+//!   using dynamic quorum-acknowledged broadcasts", 1997).
+//! - **The put is outvoted.** A concurrent compare-and-set has prepared a higher Paxos ballot, and
+//!   may not have seen the put. The driver reruns the put through Paxos (`update.rs`).
 
 use super::progress::PendingReplan;
 use super::write::QuorumWrite;
@@ -52,7 +58,8 @@ pub struct Put {
     horizon: Time,
     /// Set if a version from the future hides the put's current version.
     is_hidden: bool,
-    /// Set once the put has restarted above a quorum's versions. A slightly newer version is then a concurrent put.
+    /// Set once the put has restarted above a quorum's versions. A slightly newer version is then a
+    /// concurrent put.
     is_above_quorum: bool,
     /// Set once the first retry interval has passed.
     has_waited: bool,
@@ -71,15 +78,22 @@ enum PutState {
     Closed,
 }
 
-/// The maximum number of restarts with a higher version. One is usually enough, because the new version is above all
-/// floors seen. The limit guards against a replica that refuses every version.
+/// The maximum number of restarts with a higher version. One is usually enough, because the new
+/// version is above all floors seen. The limit guards against a replica that refuses every version.
 pub const MAX_NEW_VERSIONS: u8 = 4;
 
 impl Operation {
-    /// Starts a put, or a delete if `entry` is a tombstone. `plan` names the replicas and the quorum. Replicas that are
-    /// `absent` (believed dead) are asked only on a retry.
+    /// Starts a put, or a delete if `entry` is a tombstone. `plan` names the replicas and the
+    /// quorum. Replicas that are `absent` (believed dead) are asked only on a retry.
     #[inline]
-    pub fn put(plan: WritePlan, key: Key, entry: Entry, absent: NodeList, now: Time, deadline: Time) -> Operation {
+    pub fn put(
+        plan: WritePlan,
+        key: Key,
+        entry: Entry,
+        absent: NodeList,
+        now: Time,
+        deadline: Time,
+    ) -> Operation {
         let mut write = QuorumWrite::new(plan, key, entry, Origin::Client, absent);
         write.send_to_alive();
         Operation::Put(Put {
@@ -97,15 +111,17 @@ impl Operation {
         })
     }
 
-    /// Makes a put treat versions after `horizon` as coming from a fast clock. Not needed with a single clock.
+    /// Makes a put treat versions after `horizon` as coming from a fast clock. Not needed with a
+    /// single clock.
     pub(crate) fn set_horizon(&mut self, horizon: Time) {
         self.as_put().horizon = horizon;
     }
 
-    /// Sends the put again with a new version. Does nothing unless [`Step::NewVersion`] has asked for it.
+    /// Sends the put again with a new version. Does nothing unless [`Step::NewVersion`] has asked
+    /// for it.
     ///
-    /// If the network can duplicate requests, the driver must now drop replies to earlier sends, which would otherwise
-    /// count for the new version.
+    /// If the network can duplicate requests, the driver must now drop replies to earlier sends,
+    /// which would otherwise count for the new version.
     pub(crate) fn set_version(&mut self, version: Version) {
         let put = self.as_put();
         if put.state == PutState::AwaitingVersion {
@@ -118,9 +134,10 @@ impl Operation {
 
     /// Continues the put under a newer plan, with the same version. An older plan is ignored.
     ///
-    /// Returns `false` if earlier acknowledgements no longer count; the driver must then drop replies to earlier sends.
-    /// They are kept only if the plan has the next epoch and no replica has been restored since (`may_keep_answers`).
-    /// When new owners take over, an old owner must also have acknowledged.
+    /// Returns `false` if earlier acknowledgements no longer count; the driver must then drop
+    /// replies to earlier sends. They are kept only if the plan has the next epoch and no replica
+    /// has been restored since (`may_keep_answers`). When new owners take over, an old owner must
+    /// also have acknowledged.
     pub(crate) fn replan_put(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
         let put = self.as_put();
         if plan.epoch <= put.write.progress.plan.epoch {
@@ -130,8 +147,8 @@ impl Operation {
         put.write.replan(plan, may_keep_answers)
     }
 
-    /// Like [`Operation::replan_put`], but restarts with `version`, because a `clear` in the new topology covers the
-    /// old version. The driver must drop replies to earlier sends.
+    /// Like [`Operation::replan_put`], but restarts with `version`, because a `clear` in the new
+    /// topology covers the old version. The driver must drop replies to earlier sends.
     pub(crate) fn replan_put_above(&mut self, plan: WritePlan, version: Version) {
         let put = self.as_put();
         if put.state == PutState::Open && plan.epoch > put.write.progress.plan.epoch {
@@ -143,7 +160,9 @@ impl Operation {
     }
 
     fn as_put(&mut self) -> &mut Put {
-        let Operation::Put(put) = self else { unreachable!("the driver treats another operation as a put") };
+        let Operation::Put(put) = self else {
+            unreachable!("the driver treats another operation as a put")
+        };
         put
     }
 }
@@ -151,9 +170,10 @@ impl Operation {
 impl Put {
     /// Returns the next step.
     ///
-    /// The order of the checks matters. Replanning precedes giving up, because the put may still succeed under the new
-    /// topology. Giving up precedes sending, because a put that was never sent can fail cleanly. Sending precedes
-    /// answering, because the driver may be slow to poll again once the client has its answer.
+    /// The order of the checks matters. Replanning precedes giving up, because the put may still
+    /// succeed under the new topology. Giving up precedes sending, because a put that was never
+    /// sent can fail cleanly. Sending precedes answering, because the driver may be slow to poll
+    /// again once the client has its answer.
     #[inline]
     pub(super) fn poll(&mut self) -> Step<'_> {
         if self.state == PutState::Closed {
@@ -161,7 +181,8 @@ impl Put {
         }
 
         let verdict = self.write.progress.tally.verdict();
-        // A quorum is not enough for a hidden put: reads would return the version from the future instead (KV-10).
+        // A quorum is not enough for a hidden put: reads would return the version from the future
+        // instead (KV-10).
         let won = verdict == VoteResult::Won && !self.is_hidden;
         if !won
             && !self.timed_out
@@ -170,7 +191,8 @@ impl Put {
             return Step::Replan(topology);
         }
 
-        // Replicas with a higher ballot do not count. The others get one retry interval to form a quorum without them.
+        // Replicas with a higher ballot do not count. The others get one retry interval to form a
+        // quorum without them.
         if (verdict == VoteResult::Lost || self.has_waited && !won)
             && self.state == PutState::Open
             && !self.timed_out
@@ -181,7 +203,8 @@ impl Put {
             return Step::Outvoted(Goal::Put(entry.clone()));
         }
 
-        // A hidden put starts over only when a quorum has answered. Fewer replicas might all lack the highest version.
+        // A hidden put starts over only when a quorum has answered. Fewer replicas might all lack
+        // the highest version.
         if self.is_hidden
             && self.may_start_over()
             && let Some(floor) = self.write.floor
@@ -193,13 +216,15 @@ impl Put {
             return Step::NewVersion { above };
         }
 
-        let is_lost = self.state == PutState::Open && (verdict == VoteResult::Lost || (self.timed_out && !won));
+        let is_lost = self.state == PutState::Open
+            && (verdict == VoteResult::Lost || (self.timed_out && !won));
         if is_lost && let Some(step) = self.give_up() {
             return step;
         }
 
-        // Once the quorum is lost, contact no new replica: it might apply the put, which could then not fail cleanly. A
-        // hidden put is the exception, because it needs a quorum of replies to choose its next version.
+        // Once the quorum is lost, contact no new replica: it might apply the put, which could then
+        // not fail cleanly. A hidden put is the exception, because it needs a quorum of replies to
+        // choose its next version.
         let first_sends = verdict != VoteResult::Lost || self.is_hidden;
         if !self.timed_out
             && let Some(replica) = self.write.progress.next_send(first_sends)
@@ -217,7 +242,8 @@ impl Put {
     #[inline]
     pub(super) fn on_reply(&mut self, from: NodeId, mut answer: Result<Reply, Refusal>) {
         if let Some(floor) = self.future_version_in(&answer) {
-            // Treat this like a refusal by a floor: the replica has not applied the put, but accepts a higher version.
+            // Treat this like a refusal by a floor: the replica has not applied the put, but
+            // accepts a higher version.
             answer = Err(Refusal::BelowFloor { floor });
             self.is_hidden = true;
             self.write.floor = self.write.floor.max(Some(floor));
@@ -225,7 +251,8 @@ impl Put {
         self.write.on_reply(from, answer, &mut self.replan);
     }
 
-    /// Returns the version or the floor in a reply, if it is from the future and hides a put that is still open.
+    /// Returns the version or the floor in a reply, if it is from the future and hides a put that
+    /// is still open.
     #[inline]
     fn future_version_in(&self, answer: &Result<Reply, Refusal>) -> Option<Version> {
         let own = self.write.version;
@@ -259,22 +286,27 @@ impl Put {
         Step::Answer(Outcome::Stored { version, acks: self.write.progress.acks, newer })
     }
 
-    /// Returns the next step of a put that cannot reach its quorum, or `None` if outstanding replies may still improve
-    /// the outcome.
+    /// Returns the next step of a put that cannot reach its quorum, or `None` if outstanding
+    /// replies may still improve the outcome.
     fn give_up(&mut self) -> Option<Step<'static>> {
-        // Wait for a quorum of replies. On a busy key, a version chosen from a minority would keep being overtaken.
+        // Wait for a quorum of replies. On a busy key, a version chosen from a minority would keep
+        // being overtaken.
         if self.is_hidden && self.may_start_over() && self.write.wins_above_floor() {
             return None;
         }
 
-        // A replica may have applied the put, so wait: a refusal may still prove otherwise, or a retry may get past the
-        // floor. Either is better than an indeterminate outcome.
+        // A replica may have applied the put, so wait: a refusal may still prove otherwise, or a
+        // retry may get past the floor. Either is better than an indeterminate outcome.
         let untouched = self.write.is_untouched();
-        if !untouched && !self.timed_out && (self.write.may_prove_untouched() || self.write.wins_above_floor()) {
+        if !untouched
+            && !self.timed_out
+            && (self.write.may_prove_untouched() || self.write.wins_above_floor())
+        {
             return None;
         }
 
-        // Only a put that nobody has applied takes a new version here. Otherwise it could take effect twice.
+        // Only a put that nobody has applied takes a new version here. Otherwise it could take
+        // effect twice.
         let may_retry = untouched && self.may_start_over();
         if may_retry
             && self.write.wins_above_floor()
@@ -284,7 +316,8 @@ impl Put {
             return Some(Step::NewVersion { above });
         }
 
-        // A put that no replica applied is about to be reported as failed, so no hint may deliver it later.
+        // A put that no replica applied is about to be reported as failed, so no hint may deliver
+        // it later.
         if let Some(target) = self.write.next_hint(true)
             && !untouched
         {
@@ -294,11 +327,13 @@ impl Put {
         // Nothing may be sent after this answer: a failed put must never become visible (KV-6).
         self.state = PutState::Closed;
         let missing = self.write.missing(self.timed_out);
-        let outcome = if untouched { Outcome::Failed(missing) } else { Outcome::Indeterminate(missing) };
+        let outcome =
+            if untouched { Outcome::Failed(missing) } else { Outcome::Indeterminate(missing) };
         Some(Step::Answer(outcome))
     }
 
-    /// After the answer: waits for the remaining replicas, then asks for hints for those that lack the entry.
+    /// After the answer: waits for the remaining replicas, then asks for hints for those that lack
+    /// the entry.
     #[inline]
     fn drain(&mut self) -> Step<'static> {
         if !self.timed_out
@@ -325,7 +360,8 @@ impl Put {
             // Only an open put can give up, and the client must get its answer at the deadline.
             PutState::AwaitingVersion if self.timed_out => self.state = PutState::Open,
             PutState::Open if !self.timed_out && now >= self.retry_at => {
-                // Resending is safe because replicas keep the newest version, so a duplicate changes nothing.
+                // Resending is safe because replicas keep the newest version, so a duplicate
+                // changes nothing.
                 self.write.retry();
                 self.has_waited = true;
                 self.retry_at = now.plus(RETRY_EVERY);

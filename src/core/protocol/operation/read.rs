@@ -1,17 +1,20 @@
-//! The read phase of a get: asks a quorum for versions, but only one replica for the value, which saves bandwidth and
-//! disk reads. If another replica reports a newer version, its value is fetched next. `get.rs` acts on the result.
+//! The read phase of a get: asks a quorum for versions, but only one replica for the value, which
+//! saves bandwidth and disk reads. If another replica reports a newer version, its value is fetched
+//! next. `get.rs` acts on the result.
 //!
-//! Each replica goes through these states (`progress.rs` adds a detour for a replica in an older epoch):
+//! Each replica goes through these states (`progress.rs` adds a detour for a replica in an older
+//! epoch):
 //!
 //! ```text
-//!                +---it has the newest version: fetch the value---+
-//!                v                                                |
-//! Idle --ask--> Due --send--> Sent --+--reply------------------> Done
-//!                ^             |     +--it cannot serve reads--> Failed    (another replica is asked)
-//!                +----retry----+     +--it has a newer epoch---> Outdated  (waits for the next plan)
+//!                +--it has the newest version: fetch the value--+
+//!                v                                              |
+//! Idle --ask--> Due --send--> Sent --+--reply---------------> Done
+//!                ^             |     +--cannot serve reads--> Failed    (another replica is asked)
+//!                +----retry----+     +--has a newer epoch---> Outdated  (waits for the next plan)
 //! ```
 //!
-//! The state describes only the latest request. A replica can be asked twice, so its [`Vote`] adds two flags:
+//! The state describes only the latest request. A replica can be asked twice, so its [`Vote`] adds
+//! two flags:
 //!
 //! | `wants_value` | `has_replied` | meaning while the replica is `Due` or `Sent` |
 //! |---|---|---|
@@ -38,9 +41,11 @@ pub struct QuorumRead {
     pub progress: ProgressTracker<Vote>,
     /// The newest entry that has arrived with its value, and the replica that sent it.
     best: Option<(Entry, NodeId)>,
-    /// The highest [floor](crate::protocol#terms) among replicas without an entry. Versions up to it count as deleted.
+    /// The highest [floor](crate::protocol#terms) among replicas without an entry. Versions up to
+    /// it count as deleted.
     pub floor: Version,
-    /// Set once any replica has replied to a value request. Additional replicas are then asked only for versions.
+    /// Set once any replica has replied to a value request. Additional replicas are then asked only
+    /// for versions.
     has_value_reply: bool,
     /// The request that the last [`Step::Send`] borrows.
     request: Option<Request>,
@@ -53,7 +58,8 @@ pub struct Vote {
     wants_value: bool,
     /// Set while `version` counts towards the quorum, even if a second request is in flight.
     has_replied: bool,
-    /// The replica's version, or [`Version::ZERO`] if it has none. An `Option` would make a get a third larger.
+    /// The replica's version, or [`Version::ZERO`] if it has none. An `Option` would make a get a
+    /// third larger.
     version: Version,
 }
 
@@ -88,7 +94,15 @@ impl QuorumRead {
         absent: NodeList,
     ) -> QuorumRead {
         let progress = ProgressTracker::new(WritePlan { epoch, current, next }, absent, NO_VOTE);
-        QuorumRead { key, cache, progress, best: None, floor: Version::ZERO, has_value_reply: false, request: None }
+        QuorumRead {
+            key,
+            cache,
+            progress,
+            best: None,
+            floor: Version::ZERO,
+            has_value_reply: false,
+            request: None,
+        }
     }
 
     /// Returns the next message to send, or [`Step::Wait`].
@@ -105,8 +119,8 @@ impl QuorumRead {
         replica.step(self.request.insert(request))
     }
 
-    /// Asks just enough additional replicas for a quorum in each set, in preference order with those believed dead
-    /// last. At most one of them is asked for the value.
+    /// Asks just enough additional replicas for a quorum in each set, in preference order with
+    /// those believed dead last. At most one of them is asked for the value.
     pub fn ask_quorum(&mut self) {
         // This runs on every poll, so skip the work until the queued requests have been sent.
         if self.progress.iter().any(|replica| replica.state == Due) {
@@ -114,17 +128,21 @@ impl QuorumRead {
         }
 
         let ProgressTracker { plan, absent, .. } = self.progress;
-        let mut wants_value =
-            !self.has_value_reply && !self.progress.iter().any(|replica| replica.is_asked_for_value());
+        let mut wants_value = !self.has_value_reply
+            && !self.progress.iter().any(|replica| replica.is_asked_for_value());
         for set in std::iter::once(&plan.current).chain(&plan.next) {
             // An outdated replica is asked again under the next plan, so it needs no substitute.
-            let members = self.progress.iter().filter(|replica| set.replicas.contains(replica.node));
+            let members =
+                self.progress.iter().filter(|replica| set.replicas.contains(replica.node));
             let expected = members
-                .filter(|replica| replica.vote.has_replied || replica.is_pending() || replica.state == Outdated)
+                .filter(|replica| {
+                    replica.vote.has_replied || replica.is_pending() || replica.state == Outdated
+                })
                 .count();
             let mut missing = usize::from(set.need).saturating_sub(expected);
 
-            // The second pass over the set reaches the replicas that are believed dead: the others are no longer idle.
+            // The second pass over the set reaches the replicas that are believed dead: the others
+            // are no longer idle.
             let alive = set.replicas.as_slice().iter().filter(|node| !absent.contains(**node));
             for node in alive.chain(set.replicas.as_slice()) {
                 if missing == 0 {
@@ -143,15 +161,19 @@ impl QuorumRead {
 
     /// Resends the request to each of `nodes` that has not replied.
     pub fn ask_again(&mut self, nodes: NodeList) {
-        self.progress.set_state(Due, |replica| replica.state == Sent && nodes.contains(replica.node));
+        self.progress
+            .set_state(Due, |replica| replica.state == Sent && nodes.contains(replica.node));
     }
 
-    /// Resends to the silent replicas and hedges to the idle ones. Returns `false` if it could only resend.
+    /// Resends to the silent replicas and hedges to the idle ones. Returns `false` if it could only
+    /// resend.
     pub fn widen(&mut self) -> bool {
         self.progress.retry();
 
         // If a quorum has answered, only the value is missing. More versions would not help.
-        if self.progress.tally.verdict() == VoteResult::Won && (self.fetch_newest() || self.give_up_newest()) {
+        if self.progress.tally.verdict() == VoteResult::Won
+            && (self.fetch_newest() || self.give_up_newest())
+        {
             return true;
         }
 
@@ -166,7 +188,8 @@ impl QuorumRead {
         widened
     }
 
-    /// Returns each replica that has answered, with its version. A version at or below the floor counts as none.
+    /// Returns each replica that has answered, with its version. A version at or below the floor
+    /// counts as none.
     #[inline]
     pub fn versions(&self) -> impl Iterator<Item = (NodeId, Option<Version>)> {
         let answered = self.progress.iter().filter(|replica| replica.vote.has_replied);
@@ -181,33 +204,45 @@ impl QuorumRead {
         self.versions().filter_map(|(_, version)| version).max()
     }
 
-    /// Returns `true` if the value of the newest version has arrived. Otherwise makes sure that a replica is being
-    /// asked for it.
+    /// Returns `true` if the value of the newest version has arrived. Otherwise makes sure that a
+    /// replica is being asked for it.
     #[inline]
     pub fn ensure_value(&mut self) -> bool {
         let newest = self.newest();
         // `None` is below every version: if no replica has an entry, there is no value to wait for.
         let has_value = newest <= self.best.as_ref().map(|(entry, _)| entry.version);
-        if !has_value && !self.progress.iter().any(|replica| replica.has(newest) && replica.is_asked_for_value()) {
+        if !has_value
+            && !self
+                .progress
+                .iter()
+                .any(|replica| replica.has(newest) && replica.is_asked_for_value())
+        {
             self.fetch_newest();
         }
         has_value
     }
 
-    /// Asks one more replica that has the newest version for its value. Returns `false` if there is none.
+    /// Asks one more replica that has the newest version for its value. Returns `false` if there is
+    /// none.
     fn fetch_newest(&mut self) -> bool {
         let newest = self.newest();
-        let holder = self.progress.iter_mut().find(|replica| replica.has(newest) && replica.state == Done);
+        let holder =
+            self.progress.iter_mut().find(|replica| replica.has(newest) && replica.state == Done);
         let Some(holder) = holder else { return false };
         holder.ask(true);
         true
     }
 
-    /// Discards the votes of replicas that reported the newest version but do not send its value. This is safe if the
-    /// others form a quorum, because any quorum gives the same guarantee. Returns `false` if they do not.
+    /// Discards the votes of replicas that reported the newest version but do not send its value.
+    /// This is safe if the others form a quorum, because any quorum gives the same guarantee.
+    /// Returns `false` if they do not.
     fn give_up_newest(&mut self) -> bool {
         let newest = self.newest();
-        let others = self.versions().filter(|(_, version)| *version < newest).map(|(node, _)| node).collect();
+        let others = self
+            .versions()
+            .filter(|(_, version)| *version < newest)
+            .map(|(node, _)| node)
+            .collect();
         if self.progress.tally_of(others).verdict() != VoteResult::Won {
             return false;
         }
@@ -221,7 +256,8 @@ impl QuorumRead {
         true
     }
 
-    /// Cancels the unsent requests, and returns the newest entry. Its sender moves to the front of the acks.
+    /// Cancels the unsent requests, and returns the newest entry. Its sender moves to the front of
+    /// the acks.
     #[inline]
     pub fn finish(&mut self) -> Option<Entry> {
         self.progress.set_state(Idle, |replica| replica.is_pending() && replica.state != Sent);
@@ -249,17 +285,25 @@ impl QuorumRead {
 
     /// Records the version of a replica that was asked.
     #[inline]
-    pub fn on_version(&mut self, from: NodeId, version: Option<Version>, floor: Version, with_value: bool) {
+    pub fn on_version(
+        &mut self,
+        from: NodeId,
+        version: Option<Version>,
+        floor: Version,
+        with_value: bool,
+    ) {
         let Some(replica) = self.progress.get_mut(from) else { return };
 
-        // A floor proves a delete only at a replica that lacks the key. An entry at or below it must not be returned.
+        // A floor proves a delete only at a replica that lacks the key. An entry at or below it
+        // must not be returned.
         if version.is_none() {
             self.floor = self.floor.max(floor);
         }
         self.best.take_if(|(best, _)| best.version <= self.floor);
 
-        // An older version usually means a reordered reply, and is ignored. The reply to a fetch is the exception: the
-        // replica may have dropped the entry since. Trusting it is safe, because it was sent after the get began.
+        // An older version usually means a reordered reply, and is ignored. The reply to a fetch is
+        // the exception: the replica may have dropped the entry since. Trusting it is safe, because
+        // it was sent after the get began.
         let is_fetched = with_value && replica.is_asked_for_value();
         let version = version.unwrap_or(Version::ZERO);
         replica.vote.version = if is_fetched { version } else { replica.vote.version.max(version) };
@@ -276,7 +320,10 @@ impl QuorumRead {
     /// Handles a refusal. A newer topology in it goes to `replan`.
     pub fn on_refusal(&mut self, from: NodeId, refusal: Refusal, replan: &mut PendingReplan) {
         let planned = self.progress.plan.epoch;
-        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done) else { return };
+        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done)
+        else {
+            return;
+        };
 
         let reason = match refusal {
             Refusal::Behind { epoch } if epoch < planned => return replica.on_behind(),
@@ -285,7 +332,8 @@ impl QuorumRead {
                 return replan.learn(topology);
             }
             Refusal::Recovering => Recovering,
-            // The replica has an entry for this key that it could not persist, because its disk is full.
+            // The replica has an entry for this key that it could not persist, because its disk is
+            // full.
             Refusal::ReadOnly => ReadOnly,
             Refusal::Stopped => Stopped,
             Refusal::NotReplica => Refused,
@@ -293,7 +341,8 @@ impl QuorumRead {
             _ => return,
         };
 
-        // Withdraw any version that the replica reported, or the read could wait for a value that it cannot send.
+        // Withdraw any version that the replica reported, or the read could wait for a value that
+        // it cannot send.
         replica.state = Failed(reason);
         replica.vote = NO_VOTE;
         self.recount();
@@ -313,9 +362,15 @@ impl QuorumRead {
         self.progress.recount(|replica| replica.vote.has_replied);
     }
 
-    /// Continues under a newer plan. Returns `true` if [`ProgressTracker::replan`] kept the replies.
-    pub fn replan(&mut self, ReadPlan { epoch, current, next, .. }: ReadPlan, may_keep_answers: bool) -> bool {
-        let (old, answers_stay) = self.progress.replan(WritePlan { epoch, current, next }, may_keep_answers, NO_VOTE);
+    /// Continues under a newer plan. Returns `true` if [`ProgressTracker::replan`] kept the
+    /// replies.
+    pub fn replan(
+        &mut self,
+        ReadPlan { epoch, current, next, .. }: ReadPlan,
+        may_keep_answers: bool,
+    ) -> bool {
+        let (old, answers_stay) =
+            self.progress.replan(WritePlan { epoch, current, next }, may_keep_answers, NO_VOTE);
         if answers_stay {
             for before in old.iter() {
                 let Some(replica) = self.progress.get_mut(before.node) else { continue };
@@ -332,8 +387,11 @@ impl QuorumRead {
         answers_stay
     }
 
-    /// Describes the missing quorum: the replicas that were asked and still owe a version or a value.
+    /// Describes the missing quorum: the replicas that were asked and still owe a version or a
+    /// value.
     pub fn missing(&self) -> MissingReplicas {
-        self.progress.missing(|replica| replica.is_pending() || (replica.state != Idle && !replica.vote.has_replied))
+        self.progress.missing(|replica| {
+            replica.is_pending() || (replica.state != Idle && !replica.vote.has_replied)
+        })
     }
 }

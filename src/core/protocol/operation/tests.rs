@@ -1,4 +1,5 @@
-//! Golden scripts for each branch (`tests/scripts.rs`), and randomized tests of the guarantees (`tests/random.rs`).
+//! Golden scripts for each branch (`tests/scripts.rs`), and randomized tests of the guarantees
+//! (`tests/random.rs`).
 
 mod random;
 mod scripts;
@@ -30,7 +31,11 @@ fn read_plan(epoch: u64, current: Need, next: Option<Need>, blocking_repair: boo
 }
 
 fn fenced(epoch: u64) -> Result<Reply, Refusal> {
-    Ok(Reply::Fenced { epoch: Epoch(epoch), condition: DataHealth::default(), newest: Version::ZERO })
+    Ok(Reply::Fenced {
+        epoch: Epoch(epoch),
+        condition: DataHealth::default(),
+        newest: Version::ZERO,
+    })
 }
 
 fn stale(epoch: u64) -> Result<Reply, Refusal> {
@@ -53,8 +58,12 @@ fn describe(step: &Step<'_>) -> String {
             };
             format!("{name} v{} e{} to {}", entry.version.time.0, epoch.0, to.0)
         }
-        Step::Send { to, request: Request::Get { epoch, .. } } => format!("get e{} to {}", epoch.0, to.0),
-        Step::Send { to, request: Request::Version { epoch, .. } } => format!("version e{} to {}", epoch.0, to.0),
+        Step::Send { to, request: Request::Get { epoch, .. } } => {
+            format!("get e{} to {}", epoch.0, to.0)
+        }
+        Step::Send { to, request: Request::Version { epoch, .. } } => {
+            format!("version e{} to {}", epoch.0, to.0)
+        }
         Step::Send { to, request: Request::Prepare { epoch, ballot, .. } } => {
             format!("prepare v{} e{} to {}", ballot.time.0, epoch.0, to.0)
         }
@@ -66,8 +75,10 @@ fn describe(step: &Step<'_>) -> String {
         Step::Outvoted(_) => "OUTVOTED".to_owned(),
         Step::NewBallot { above } => format!("new ballot above v{}", above.time.0),
         Step::Propose(Entry { value, lineage, .. }) => {
-            let ids: Vec<String> = lineage.iter().flat_map(|it| it.ids()).map(|id| id.time.0.to_string()).collect();
-            let value = value.as_ref().map_or("no value".into(), |value| String::from_utf8_lossy(value));
+            let ids: Vec<String> =
+                lineage.iter().flat_map(|it| it.ids()).map(|id| id.time.0.to_string()).collect();
+            let value =
+                value.as_ref().map_or("no value".into(), |value| String::from_utf8_lossy(value));
             format!("propose {value} with ids {}", ids.join(","))
         }
         Step::Answer(outcome) => describe_outcome(outcome),
@@ -78,7 +89,8 @@ fn describe(step: &Step<'_>) -> String {
 
 fn describe_outcome(outcome: &Outcome) -> String {
     let describe_missing = |MissingReplicas { needed, acks, missing }: &MissingReplicas| {
-        let missing: Vec<String> = missing.iter().map(|(node, why)| format!("{}:{why:?}", node.0)).collect();
+        let missing: Vec<String> =
+            missing.iter().map(|(node, why)| format!("{}:{why:?}", node.0)).collect();
         format!("need {needed}, have [{}], miss [{}]", ids(acks.as_slice()), missing.join(" "))
     };
     match outcome {
@@ -89,10 +101,16 @@ fn describe_outcome(outcome: &Outcome) -> String {
         Outcome::Found { entry, acks, repaired } => {
             let found = match entry {
                 Some(Entry { value: Some(_), version, .. }) => format!("v{}", version.time.0),
-                Some(Entry { value: None, version, .. }) => format!("tombstone v{}", version.time.0),
+                Some(Entry { value: None, version, .. }) => {
+                    format!("tombstone v{}", version.time.0)
+                }
                 None => "nothing".to_owned(),
             };
-            let repaired = if repaired.is_empty() { "" } else { &format!(" repaired {}", ids(repaired.as_slice())) };
+            let repaired = if repaired.is_empty() {
+                ""
+            } else {
+                &format!(" repaired {}", ids(repaired.as_slice()))
+            };
             format!("FOUND {found} by {}{repaired}", ids(acks.as_slice()))
         }
         Outcome::Failed(missing) => format!("FAILED {}", describe_missing(missing)),
@@ -121,7 +139,12 @@ fn node_list_dedups_in_insertion_order() {
     let mut list: NodeList = [3, 1, 3].into_iter().map(NodeId).collect();
     assert_eq!(list.as_slice(), [3, 1].map(NodeId));
     list.extend([1, 2].map(NodeId));
-    assert!(list.contains(NodeId(2)) && !list.contains(NodeId(4)) && list.len() == 3 && !list.is_empty());
+    assert!(
+        list.contains(NodeId(2))
+            && !list.contains(NodeId(4))
+            && list.len() == 3
+            && !list.is_empty()
+    );
     assert_ne!(list, [1, 2, 3].into_iter().map(NodeId).collect());
 }
 

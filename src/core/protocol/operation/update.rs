@@ -6,28 +6,31 @@
 //!                        +---- BackingOff <----+--------------------+
 //! ```
 //!
-//! The first retry skips the backoff, as does one in a new epoch. An update that gives up becomes `Closed`.
+//! The first retry skips the backoff, as does one in a new epoch. An update that gives up becomes
+//! `Closed`.
 //!
-//! The protocol is Paxos on one key (Rystsov, "CASPaxos: Replicated State Machines without logs", 2018). Each attempt
-//! takes a new version as its *ballot*, and needs a majority twice:
+//! The protocol is Paxos on one key (Rystsov, "CASPaxos: Replicated State Machines without logs",
+//! 2018). Each attempt takes a new version as its *ballot*, and needs a majority twice:
 //!
-//! 1. **Prepare.** Each replica stores the ballot and returns its entry. The newest entry is the current state.
-//! 2. **Accept.** The result is written with the ballot as its version, even if nothing changes. Otherwise an older
-//!    write could still replace the state that the client was told about.
+//! 1. **Prepare.** Each replica stores the ballot and returns its entry. The newest entry is the
+//!    current state.
+//! 2. **Accept.** The result is written with the ballot as its version, even if nothing changes.
+//!    Otherwise an older write could still replace the state that the client was told about.
 //!
-//! Replicas merge by version as always, and put their ballot in every reply. One rule makes updates, puts and gets
-//! linearizable together: **a reply is a vote for a version only if its ballot is not above that version.** A put or a
-//! get that lacks votes for this reason is [outvoted](Step::Outvoted), and may continue as an update.
+//! Replicas merge by version as always, and put their ballot in every reply. One rule makes
+//! updates, puts and gets linearizable together: **a reply is a vote for a version only if its
+//! ballot is not above that version.** A put or a get that lacks votes for this reason is
+//! [outvoted](Step::Outvoted), and may continue as an update.
 //!
 //! # Retries
-//! Another update may still adopt a failed accept, so a blind retry could apply a change twice. The next attempt
-//! therefore looks for its earlier ballots in the entry's [`Lineage`], the list of its most recent write ids. If the
-//! list is too short to tell, the outcome is indeterminate.
+//! Another update may still adopt a failed accept, so a blind retry could apply a change twice. The
+//! next attempt therefore looks for its earlier ballots in the entry's [`Lineage`], the list of its
+//! most recent write ids. If the list is too short to tell, the outcome is indeterminate.
 //!
 //! # Caveats
-//! Two coordinators can outvote each other until their deadlines. To make that rare they back off randomly, for longer
-//! on a slow network, and each node serializes its updates of a key. A plain put has no lineage, so it can make a
-//! concurrent update indeterminate.
+//! Two coordinators can outvote each other until their deadlines. To make that rare they back off
+//! randomly, for longer on a slow network, and each node serializes its updates of a key. A plain
+//! put has no lineage, so it can make a concurrent update indeterminate.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -39,7 +42,9 @@ use crate::protocol::hlc::is_from_future;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::WritePlan;
-use crate::types::{Duration, Entry, IntentChange, Key, KeyChange, Lineage, NodeId, Time, Unchanged, Value, Version};
+use crate::types::{
+    Duration, Entry, IntentChange, Key, KeyChange, Lineage, NodeId, Time, Unchanged, Value, Version,
+};
 
 /// The purpose of an update.
 #[derive(Clone, Debug)]
@@ -61,7 +66,8 @@ pub enum Effect {
     Written { id: Version, value: Option<Value> },
     /// The change did not apply.
     Unchanged(Unchanged),
-    /// The update only read the key or changed an intent. A client's change also ends this way if it finds an intent.
+    /// The update only read the key or changed an intent. A client's change also ends this way if
+    /// it finds an intent.
     Read,
 }
 
@@ -80,7 +86,8 @@ pub struct Update {
     defeats: u32,
     /// See [`Operation::give_way`].
     gives_way: bool,
-    /// The start of the last prepare, and the shortest time that a prepare took to reach a majority.
+    /// The start of the last prepare, and the shortest time that a prepare took to reach a
+    /// majority.
     prepared_at: Time,
     round_trip: Option<Duration>,
     progress: ProgressTracker,
@@ -104,7 +111,8 @@ enum Round {
     BackingOff,
     /// Waiting for the driver to supply a ballot.
     NeedsBallot,
-    /// `newest` is the newest entry among the votes, and `floor` the highest floor of a voter without an entry.
+    /// `newest` is the newest entry among the votes, and `floor` the highest floor of a voter
+    /// without an entry.
     Prepare {
         newest: Option<Entry>,
         floor: Version,
@@ -120,13 +128,25 @@ enum Round {
 }
 
 impl Operation {
-    /// Creates an update, which waits for [`Operation::begin`]. Each set of `plan` must need a majority. Replicas that
-    /// are `absent` (believed dead) are asked only if the others are silent.
-    pub(crate) fn update(plan: WritePlan, key: Key, goal: Goal, absent: NodeList, deadline: Time) -> Operation {
-        let sent = if let Goal::Put(entry) = &goal { vec![(entry.version, entry.value.clone())] } else { Vec::new() };
+    /// Creates an update, which waits for [`Operation::begin`]. Each set of `plan` must need a
+    /// majority. Replicas that are `absent` (believed dead) are asked only if the others are
+    /// silent.
+    pub(crate) fn update(
+        plan: WritePlan,
+        key: Key,
+        goal: Goal,
+        absent: NodeList,
+        deadline: Time,
+    ) -> Operation {
+        let sent = if let Goal::Put(entry) = &goal {
+            vec![(entry.version, entry.value.clone())]
+        } else {
+            Vec::new()
+        };
         let highest = match &goal {
             Goal::Put(entry) => entry.version,
-            // If only a minority has that ballot, a lower one could win, and the next get would be outvoted again.
+            // If only a minority has that ballot, a lower one could win, and the next get would be
+            // outvoted again.
             Goal::Get { ballot } => *ballot,
             Goal::Change { .. } | Goal::Intent(_) => Version::ZERO,
         };
@@ -161,8 +181,8 @@ impl Operation {
         }
     }
 
-    /// Makes an update end as [`Outcome::Contended`] instead of backing off. Clean-up uses this, because its competitor
-    /// is either a client or another node doing the same work.
+    /// Makes an update end as [`Outcome::Contended`] instead of backing off. Clean-up uses this,
+    /// because its competitor is either a client or another node doing the same work.
     pub(crate) fn give_way(&mut self) {
         if let Operation::Update(update) = self {
             update.gives_way = true;
@@ -178,11 +198,14 @@ impl Operation {
         }
     }
 
-    /// Begins an attempt with the ballot that [`Step::NewBallot`] has asked for, under the driver's current `plan`.
+    /// Begins an attempt with the ballot that [`Step::NewBallot`] has asked for, under the driver's
+    /// current `plan`.
     ///
     /// The driver must drop the replies to earlier sends from now on.
     pub(crate) fn prepare(&mut self, plan: WritePlan, ballot: Version) {
-        let Operation::Update(update) = self else { unreachable!("only an update asks for a ballot") };
+        let Operation::Update(update) = self else {
+            unreachable!("only an update asks for a ballot")
+        };
         update.ballot = ballot;
         update.prepared_at = update.now;
         update.highest = update.highest.max(ballot);
@@ -217,7 +240,11 @@ impl Update {
             Round::Answered(_) => return self.next_send(),
             Round::Accept { effect, .. } if verdict == VoteResult::Won => {
                 self.round = Round::Answered(effect.clone());
-                return Step::Answer(Outcome::Stored { version: self.ballot, acks: self.progress.acks, newer: None });
+                return Step::Answer(Outcome::Stored {
+                    version: self.ballot,
+                    acks: self.progress.acks,
+                    newer: None,
+                });
             }
             _ if is_late => return self.give_up(),
             _ => {}
@@ -238,7 +265,10 @@ impl Update {
                 let plan = self.progress.plan;
                 let key = self.key.clone();
                 self.allow_time_for(&entry);
-                self.send(plan, Request::Put { epoch: plan.epoch, key, entry, origin: Origin::Accept });
+                self.send(
+                    plan,
+                    Request::Put { epoch: plan.epoch, key, entry, origin: Origin::Accept },
+                );
                 self.round = Round::Accept { effect, is_announced: false };
             }
             (Round::Prepare { .. } | Round::Accept { .. }, VoteResult::Lost) => {
@@ -256,7 +286,9 @@ impl Update {
             Round::BackingOff if self.gives_way => self.give_up(),
             Round::Accept { is_announced: is_announced @ false, .. } => {
                 *is_announced = true;
-                let Some(Request::Put { entry, .. }) = &self.request else { unreachable!("an accept is a put") };
+                let Some(Request::Put { entry, .. }) = &self.request else {
+                    unreachable!("an accept is a put")
+                };
                 Step::Propose(entry.clone())
             }
             Round::Prepare { .. } | Round::Accept { .. } => self.next_send(),
@@ -274,7 +306,12 @@ impl Update {
     /// Begins a round: schedules `request` for the replicas that are not believed dead.
     fn send(&mut self, plan: WritePlan, request: Request) {
         // A replica that has just answered is alive, whatever the driver believed.
-        let absent = self.progress.absent.as_slice().iter().filter(|node| !self.progress.acks.contains(**node));
+        let absent = self
+            .progress
+            .absent
+            .as_slice()
+            .iter()
+            .filter(|node| !self.progress.acks.contains(**node));
         let absent: NodeList = absent.copied().collect();
         self.progress = ProgressTracker::new(plan, absent, ());
         self.progress.set_state(Due, |replica| !absent.contains(replica.node));
@@ -282,8 +319,8 @@ impl Update {
         self.retry_at = self.now.plus(self.retry_every);
     }
 
-    /// Lengthens the resend interval if `entry` is large. Resending faster than replicas can process the entry would
-    /// only delay the first reply past the deadline.
+    /// Lengthens the resend interval if `entry` is large. Resending faster than replicas can
+    /// process the entry would only delay the first reply past the deadline.
     fn allow_time_for(&mut self, entry: &Entry) {
         let retry_every = RETRY_EVERY.times(1 + (entry.data_bytes() / BYTES_PER_RETRY) as u64);
         if retry_every > self.retry_every {
@@ -292,34 +329,45 @@ impl Update {
         }
     }
 
-    /// Computes the entry to write over `newest`, and the effect for the client. Returns `None` if it cannot tell
-    /// whether an earlier attempt took effect.
+    /// Computes the entry to write over `newest`, and the effect for the client. Returns `None` if
+    /// it cannot tell whether an earlier attempt took effect.
     fn decide(&mut self, newest: Option<Entry>, floor: Version) -> Option<(Entry, Effect)> {
         let is_plain = newest.as_ref().is_some_and(|entry| entry.lineage.is_none());
         let mut old = newest.unwrap_or(Entry::new(None, floor, None));
         let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::of(old.version));
-        // A coordinator with a slower clock must not see a value that this update has found expired.
+        // A coordinator with a slower clock must not see a value that this update has found
+        // expired.
         if old.visible(self.expiry_clock).is_none() {
             old = old.without_value();
         }
         let kept = Entry { version: self.ballot, lineage: Some(lineage.clone()), ..old.clone() };
 
-        let written = |(id, value): &(Version, Option<Value>)| Effect::Written { id: *id, value: value.clone() };
-        // An earlier attempt took effect after all. Report its result instead of applying the change again.
+        let written = |(id, value): &(Version, Option<Value>)| Effect::Written {
+            id: *id,
+            value: value.clone(),
+        };
+        // An earlier attempt took effect after all. Report its result instead of applying the
+        // change again.
         if let Some(own) = self.sent.iter().find(|(id, _)| lineage.ids().contains(id)) {
             return Some((kept, written(own)));
         }
         if let Some(first) = self.sent.first().filter(|(id, _)| !lineage.reaches(*id)) {
-            // A put does not depend on the old value, so it can count as overwritten by a newer plain put. That does
-            // not hold for a put from the future, which may have been acknowledged long before this one began.
+            // A put does not depend on the old value, so it can count as overwritten by a newer
+            // plain put. That does not hold for a put from the future, which may have been
+            // acknowledged long before this one began.
             let is_overwritten = is_plain && !is_from_future(old.version, self.expiry_clock);
-            return (is_overwritten && matches!(self.goal, Goal::Put(_))).then(|| (kept, written(first)));
+            return (is_overwritten && matches!(self.goal, Goal::Put(_)))
+                .then(|| (kept, written(first)));
         }
 
         let next = match &self.goal {
             Goal::Change { .. } if old.intent().is_some() => return Some((kept, Effect::Read)),
-            Goal::Intent(change) => return Some((change.apply(&old, self.ballot).unwrap_or(kept), Effect::Read)),
-            Goal::Change { change, expires } => change.apply(Some(&old), self.expiry_clock, *expires),
+            Goal::Intent(change) => {
+                return Some((change.apply(&old, self.ballot).unwrap_or(kept), Effect::Read));
+            }
+            Goal::Change { change, expires } => {
+                change.apply(Some(&old), self.expiry_clock, *expires)
+            }
             Goal::Put(entry) => Ok((entry.value.clone(), entry.expires)),
             Goal::Get { .. } => return Some((kept, Effect::Read)),
         };
@@ -327,23 +375,32 @@ impl Update {
             Ok((value, expires)) => {
                 let id = self.ballot;
                 self.sent.push((id, value.clone()));
-                let entry =
-                    Entry { value: value.clone(), version: id, expires, lineage: Some(lineage.followed_by(id)) };
+                let entry = Entry {
+                    value: value.clone(),
+                    version: id,
+                    expires,
+                    lineage: Some(lineage.followed_by(id)),
+                };
                 (entry, Effect::Written { id, value })
             }
             Err(reason) => (kept, Effect::Unchanged(reason)),
         })
     }
 
-    /// Ends an outvoted attempt. The first retry is immediate, because the ballot may simply have been too low.
+    /// Ends an outvoted attempt. The first retry is immediate, because the ballot may simply have
+    /// been too low.
     fn back_off(&mut self) {
         self.round = if self.defeats == 0 { Round::NeedsBallot } else { Round::BackingOff };
         self.defeats += 1;
         // No two coordinators have the same ballot, so its hash is as good as a random number.
         let Version { time, coordinator, .. } = self.ballot;
         let random = xxh3_64_with_seed(&time.0.to_le_bytes(), coordinator.0.into());
-        // A competitor needs two undisturbed round trips. With shorter backoffs, neither side would ever finish.
-        let round_trips = self.round_trip.unwrap_or(Duration::ZERO).times(1 << self.defeats.min(MAX_SLOW_DOUBLINGS));
+        // A competitor needs two undisturbed round trips. With shorter backoffs, neither side would
+        // ever finish.
+        let round_trips = self
+            .round_trip
+            .unwrap_or(Duration::ZERO)
+            .times(1 << self.defeats.min(MAX_SLOW_DOUBLINGS));
         let limit = FIRST_BACKOFF.times(1 << self.defeats.min(MAX_DOUBLINGS)).max(round_trips);
         self.retry_at = self.now.plus(Duration::from_micros(1 + random % limit.as_micros()));
     }
@@ -352,7 +409,8 @@ impl Update {
         let may_have_written = !self.sent.is_empty();
         let is_asking = matches!(self.round, Round::Prepare { .. } | Round::Accept { .. });
         let is_refused = self.progress.tally_of(NodeList::NONE).verdict() == VoteResult::Lost;
-        let is_waiting_for_others = matches!(self.round, Round::Queued | Round::BackingOff) || self.is_outvoted();
+        let is_waiting_for_others =
+            matches!(self.round, Round::Queued | Round::BackingOff) || self.is_outvoted();
         self.round = Round::Closed;
         if is_waiting_for_others && !is_refused || !is_asking && self.request.is_none() {
             return Step::Answer(Outcome::Contended { may_have_written });
@@ -362,7 +420,9 @@ impl Update {
         if may_have_written || matches!(self.goal, Goal::Get { .. }) && !is_refused {
             return Step::Answer(Outcome::Indeterminate(missing));
         }
-        for (_, reason) in missing.missing.iter_mut().filter(|(_, reason)| *reason == NoAnswer && !is_refused) {
+        for (_, reason) in
+            missing.missing.iter_mut().filter(|(_, reason)| *reason == NoAnswer && !is_refused)
+        {
             *reason = TimedOut;
         }
         Step::Answer(Outcome::Failed(missing))
@@ -370,7 +430,8 @@ impl Update {
 
     pub(super) fn missing(&self) -> Option<MissingReplicas> {
         let is_asking = matches!(self.round, Round::Prepare { .. } | Round::Accept { .. });
-        (is_asking && !self.is_outvoted()).then(|| self.progress.missing(|replica| replica.state != Done))
+        (is_asking && !self.is_outvoted())
+            .then(|| self.progress.missing(|replica| replica.state != Done))
     }
 
     fn is_outvoted(&self) -> bool {
@@ -378,22 +439,36 @@ impl Update {
     }
 
     pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        if let (Ok(Reply::Value { entry: Some(entry), .. }), Round::Prepare { .. }) = (&answer, &self.round) {
+        if let (Ok(Reply::Value { entry: Some(entry), .. }), Round::Prepare { .. }) =
+            (&answer, &self.round)
+        {
             self.allow_time_for(entry);
         }
         let planned = self.progress.plan.epoch;
-        let Some(replica) = self.progress.asked(from).filter(|replica| replica.is_pending()) else { return };
+        let Some(replica) = self.progress.asked(from).filter(|replica| replica.is_pending()) else {
+            return;
+        };
 
         // `rival` is the version that our ballot must reach for this reply to count as a vote.
         let rival = match (answer, &mut self.round) {
-            // The driver's attempt numbers wrap around, so also reject replies that predate our ballot.
+            // The driver's attempt numbers wrap around, so also reject replies that predate our
+            // ballot.
             (Ok(Reply::Value { ballot, .. }), _) if ballot < self.ballot => return,
-            (Ok(Reply::Stored { ballot, newer, .. }), _) if Some(ballot).max(newer) < Some(self.ballot) => return,
-            (Ok(Reply::Value { entry, floor: own_floor, ballot, .. }), Round::Prepare { newest, floor }) => {
+            (Ok(Reply::Stored { ballot, newer, .. }), _)
+                if Some(ballot).max(newer) < Some(self.ballot) =>
+            {
+                return;
+            }
+            (
+                Ok(Reply::Value { entry, floor: own_floor, ballot, .. }),
+                Round::Prepare { newest, floor },
+            ) => {
                 let rival = ballot.max(entry.as_ref().map_or(own_floor, |entry| entry.version));
                 if rival <= self.ballot {
                     *floor = own_floor.max(*floor);
-                    if let Some(entry) = entry.filter(|it| newest.as_ref().is_none_or(|newest| it.supersedes(newest))) {
+                    if let Some(entry) = entry
+                        .filter(|it| newest.as_ref().is_none_or(|newest| it.supersedes(newest)))
+                    {
                         *newest = Some(entry);
                     }
                 }
@@ -435,7 +510,11 @@ impl Update {
     }
 
     pub(super) fn wake_at(&self) -> Time {
-        if matches!(self.round, Round::Answered(_)) { self.deadline } else { self.retry_at.min(self.deadline) }
+        if matches!(self.round, Round::Answered(_)) {
+            self.deadline
+        } else {
+            self.retry_at.min(self.deadline)
+        }
     }
 
     pub(super) fn on_time(&mut self, now: Time) {
@@ -447,7 +526,8 @@ impl Update {
         match self.round {
             _ if now < self.retry_at || now >= self.deadline => {}
             Round::BackingOff => self.round = Round::NeedsBallot,
-            // This attempt now depends on the silent replicas, whereas a higher ballot could succeed without them.
+            // This attempt now depends on the silent replicas, whereas a higher ballot could
+            // succeed without them.
             Round::Prepare { .. } | Round::Accept { .. } if self.is_outvoted() => self.back_off(),
             Round::Prepare { .. } | Round::Accept { .. } => {
                 self.progress.retry();
@@ -459,7 +539,8 @@ impl Update {
     }
 }
 
-/// The base of the random backoff's limit, about the latency of an update. The limit doubles with each retry.
+/// The base of the random backoff's limit, about the latency of an update. The limit doubles with
+/// each retry.
 const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 /// Caps the backoff at 64 ms, which allows about thirty attempts per second.
 const MAX_DOUBLINGS: u32 = 5;

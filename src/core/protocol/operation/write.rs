@@ -1,14 +1,15 @@
 //! Sends one entry to the replicas of a write plan, for a put or a read repair.
 //!
-//! [`QuorumWrite`] counts acknowledgements, and knows whether any replica may have applied the entry. `put.rs` and
-//! `get.rs` decide when to answer the client.
+//! [`QuorumWrite`] counts acknowledgements, and knows whether any replica may have applied the
+//! entry. `put.rs` and `get.rs` decide when to answer the client.
 //!
-//! Each replica goes through these states (`progress.rs` adds a detour for a replica in an older epoch):
+//! Each replica goes through these states (`progress.rs` adds a detour for a replica in an older
+//! epoch):
 //!
 //! ```text
 //! Idle --> Due --send--> Sent --+--stored------------------> Done
 //!           ^             |     +--stored, higher ballot---> Outvoted  (does not count)
-//!           +----retry----+     +--version below its floor-> Floored   (may accept a higher version)
+//!           +----retry----+     +--version below its floor-> Floored   (may take a higher version)
 //!                               +--it has a newer epoch----> Outdated  (waits for the next plan)
 //!                               +--any other refusal-------> Failed
 //! ```
@@ -38,15 +39,21 @@ pub struct QuorumWrite {
     /// Set if replies from an earlier epoch may count towards the quorum.
     has_older_answers: bool,
     hinted: NodeList,
-    /// Set if the write may have been applied in a way that `progress` no longer shows: by a node that has left the
-    /// plan, with an earlier version, or without a vote.
+    /// Set if the write may have been applied in a way that `progress` no longer shows: by a node
+    /// that has left the plan, with an earlier version, or without a vote.
     left_behind: bool,
 }
 
 impl QuorumWrite {
     /// Creates a write that sends nothing yet.
     #[inline]
-    pub fn new(plan: WritePlan, key: Key, entry: Entry, origin: Origin, absent: NodeList) -> QuorumWrite {
+    pub fn new(
+        plan: WritePlan,
+        key: Key,
+        entry: Entry,
+        origin: Origin,
+        absent: NodeList,
+    ) -> QuorumWrite {
         let version = entry.version;
         let progress = ProgressTracker::new(plan, absent, ());
         let request = Request::Put { epoch: plan.epoch, key, entry, origin };
@@ -64,7 +71,9 @@ impl QuorumWrite {
     }
 
     pub fn key(&self) -> &Key {
-        let Request::Put { key, .. } = &self.request else { unreachable!("a write sends only puts") };
+        let Request::Put { key, .. } = &self.request else {
+            unreachable!("a write sends only puts")
+        };
         key
     }
 
@@ -79,8 +88,9 @@ impl QuorumWrite {
         self.send_to(|node| !absent.contains(node));
     }
 
-    /// Resends to the silent replicas, and now also sends to those believed dead. If any replica may have the entry,
-    /// also retries those whose floor refused it, because a repair may have copied it to them since.
+    /// Resends to the silent replicas, and now also sends to those believed dead. If any replica
+    /// may have the entry, also retries those whose floor refused it, because a repair may have
+    /// copied it to them since.
     pub fn retry(&mut self) {
         self.progress.retry();
         self.send_to(|_| true);
@@ -90,8 +100,9 @@ impl QuorumWrite {
         }
     }
 
-    /// Returns the next replica that needs a hint: it lacks the entry, and has not refused it permanently. Returns each
-    /// replica once. Without `is_over`, returns only replicas that were not asked.
+    /// Returns the next replica that needs a hint: it lacks the entry, and has not refused it
+    /// permanently. Returns each replica once. Without `is_over`, returns only replicas that were
+    /// not asked.
     pub fn next_hint(&mut self, is_over: bool) -> Option<NodeId> {
         let needs_hint = |replica: &&ReplicaProgress| match replica.state {
             Done | Floored | Outvoted | Failed(Refused) => false,
@@ -111,10 +122,16 @@ impl QuorumWrite {
 
     /// Handles the reply from a replica. A newer topology in it goes to `replan`.
     #[inline]
-    pub fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>, replan: &mut PendingReplan) {
+    pub fn on_reply(
+        &mut self,
+        from: NodeId,
+        answer: Result<Reply, Refusal>,
+        replan: &mut PendingReplan,
+    ) {
         match answer {
             Ok(Reply::Stored { ballot, .. }) if self.is_below(ballot) => self.on_outvoted(from),
-            // A reply with an older version is about the version that this put had before a floor refused it.
+            // A reply with an older version is about the version that this put had before a floor
+            // refused it.
             Ok(Reply::Stored { newer, .. }) if newer.is_none_or(|newer| newer >= self.version) => {
                 self.on_stored(from, newer)
             }
@@ -124,7 +141,8 @@ impl QuorumWrite {
         }
     }
 
-    /// Returns `true` if a reply with this ballot does not count as a vote. Writes below a majority ignore ballots.
+    /// Returns `true` if a reply with this ballot does not count as a vote. Writes below a majority
+    /// ignore ballots.
     #[inline]
     pub fn is_below(&self, ballot: Version) -> bool {
         ballot > self.version && self.heeds_ballots && self.progress.plan.is_majority()
@@ -136,8 +154,12 @@ impl QuorumWrite {
     }
 
     fn on_outvoted(&mut self, from: NodeId) {
-        // An acknowledgement from before the prepare still counts, because the prepare has seen the entry.
-        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done) else { return };
+        // An acknowledgement from before the prepare still counts, because the prepare has seen the
+        // entry.
+        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done)
+        else {
+            return;
+        };
         replica.state = Outvoted;
         self.progress.tally.fail(from);
         // The replica has stored the entry anyway, so the write can no longer fail cleanly.
@@ -156,7 +178,10 @@ impl QuorumWrite {
 
     fn on_refusal(&mut self, from: NodeId, refusal: Refusal, replan: &mut PendingReplan) {
         let planned = self.progress.plan.epoch;
-        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done) else { return };
+        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done)
+        else {
+            return;
+        };
 
         replica.state = match refusal {
             Refusal::Behind { epoch } if epoch < planned => return replica.on_behind(),
@@ -176,8 +201,10 @@ impl QuorumWrite {
             Refusal::Stopped => Failed(Stopped),
         };
 
-        // These refusals prove that one copy was not applied; if several were sent, the others may have been.
-        if replica.open_sends == 1 && matches!(replica.state, Outdated | Floored | Failed(Refused)) {
+        // These refusals prove that one copy was not applied; if several were sent, the others may
+        // have been.
+        if replica.open_sends == 1 && matches!(replica.state, Outdated | Floored | Failed(Refused))
+        {
             replica.open_sends = 0;
         }
 
@@ -187,28 +214,35 @@ impl QuorumWrite {
         }
     }
 
-    /// Continues under the newer `plan`, keeping acknowledgements where [`ProgressTracker::replan`] allows it and
-    /// resending to the other replicas. Returns `true` if the acknowledgements were kept.
+    /// Continues under the newer `plan`, keeping acknowledgements where [`ProgressTracker::replan`]
+    /// allows it and resending to the other replicas. Returns `true` if the acknowledgements were
+    /// kept.
     ///
-    /// Starting over would be safe too, but could lose a quorum that this keeps: a replica may acknowledge and then
-    /// die, and its death may be the reason for the new epoch.
+    /// Starting over would be safe too, but could lose a quorum that this keeps: a replica may
+    /// acknowledge and then die, and its death may be the reason for the new epoch.
     pub fn replan(&mut self, plan: WritePlan, mut may_keep_answers: bool) -> bool {
         if self.rests_on_new_owner(&plan)
-            && let Request::Put { origin: origin @ (Origin::Client | Origin::Unconfirmed), .. } = &mut self.request
+            && let Request::Put { origin: origin @ (Origin::Client | Origin::Unconfirmed), .. } =
+                &mut self.request
         {
             *origin = Origin::Unconfirmed;
             may_keep_answers = false;
         }
-        // A new owner learns the key's ballot when the range is copied, and a vote from an older epoch may predate that
-        // copy. Such a vote was harmless only while the old owners had to vote too.
-        if self.heeds_ballots && self.has_older_answers && self.new_owners(&plan).any(may_have_applied) {
+        // A new owner learns the key's ballot when the range is copied, and a vote from an older
+        // epoch may predate that copy. Such a vote was harmless only while the old owners had to
+        // vote too.
+        if self.heeds_ballots
+            && self.has_older_answers
+            && self.new_owners(&plan).any(may_have_applied)
+        {
             may_keep_answers = false;
         }
 
         let (old, answers_stay) = self.progress.replan(plan, may_keep_answers, ());
         for before in old.iter() {
             let Some(replica) = self.progress.get_mut(before.node) else {
-                // The node has left the plan. If it may have the entry, the put must never be reported as failed.
+                // The node has left the plan. If it may have the entry, the put must never be
+                // reported as failed.
                 self.left_behind |= may_have_applied(before);
                 continue;
             };
@@ -224,13 +258,15 @@ impl QuorumWrite {
         answers_stay
     }
 
-    /// Returns `true` if a new owner that may have the entry takes over in `plan`, and no old owner has acknowledged
-    /// it.
+    /// Returns `true` if a new owner that may have the entry takes over in `plan`, and no old owner
+    /// has acknowledged it.
     ///
-    /// A new owner accepts any version until the first copied page brings the range's floor. If the entry is below that
-    /// floor, the page or a later repair drops it. Only an old owner's acknowledgement rules that out.
+    /// A new owner accepts any version until the first copied page brings the range's floor. If the
+    /// entry is below that floor, the page or a later repair drops it. Only an old owner's
+    /// acknowledgement rules that out.
     fn rests_on_new_owner(&self, plan: &WritePlan) -> bool {
-        let is_old = |replica: &ReplicaProgress| self.progress.plan.current.replicas.contains(replica.node);
+        let is_old =
+            |replica: &ReplicaProgress| self.progress.plan.current.replicas.contains(replica.node);
         self.new_owners(plan).any(may_have_applied)
             && !self.progress.iter().any(|replica| is_old(replica) && is_done(replica))
     }
@@ -241,8 +277,8 @@ impl QuorumWrite {
         self.progress.iter().filter(move |replica| new.contains(replica.node))
     }
 
-    /// Restarts under `plan` with a higher `version`. All replies are discarded, but readers may have seen the old
-    /// version.
+    /// Restarts under `plan` with a higher `version`. All replies are discarded, but readers may
+    /// have seen the old version.
     pub fn restart(&mut self, plan: WritePlan, version: Version) {
         self.left_behind |= !self.is_untouched();
         self.progress = ProgressTracker::new(plan, self.progress.absent, ());
@@ -261,29 +297,36 @@ impl QuorumWrite {
         self.send_to_alive();
     }
 
-    /// Returns `true` if no replica has applied the write or ever will: nothing was sent, or every copy was refused.
-    /// Only such a write may be reported as failed (KV-6).
+    /// Returns `true` if no replica has applied the write or ever will: nothing was sent, or every
+    /// copy was refused. Only such a write may be reported as failed (KV-6).
     pub fn is_untouched(&self) -> bool {
         !self.left_behind && !self.progress.iter().any(may_have_applied)
     }
 
     /// Returns `true` if outstanding replies can still show that no replica has applied the write.
     pub fn may_prove_untouched(&self) -> bool {
-        !self.left_behind && self.progress.iter().all(|replica| replica.is_pending() || !may_have_applied(replica))
+        !self.left_behind
+            && self
+                .progress
+                .iter()
+                .all(|replica| replica.is_pending() || !may_have_applied(replica))
     }
 
-    /// Returns `true` if a quorum has either stored the entry or reported a version that it must exceed.
+    /// Returns `true` if a quorum has either stored the entry or reported a version that it must
+    /// exceed.
     pub fn has_heard_quorum(&self) -> bool {
         let heard = self.progress.nodes(|replica| matches!(replica.state, Done | Floored));
         self.progress.tally_of(heard).verdict() == VoteResult::Won
     }
 
-    /// Returns `true` if a floor has refused this version, and a higher version could still reach a quorum.
+    /// Returns `true` if a floor has refused this version, and a higher version could still reach a
+    /// quorum.
     pub fn wins_above_floor(&self) -> bool {
         self.floor.is_some() && self.progress.tally_of(NodeList::NONE).verdict() != VoteResult::Lost
     }
 
-    /// Describes the missing quorum. Without `is_over`, a replica that still has time to answer is not blamed.
+    /// Describes the missing quorum. Without `is_over`, a replica that still has time to answer is
+    /// not blamed.
     pub fn missing(&self, is_over: bool) -> MissingReplicas {
         self.progress.missing(|replica| replica.state != Done && (is_over || replica.state != Sent))
     }

@@ -12,16 +12,22 @@ enum Vote {
     Fail(u32),
 }
 
-/// The reference model: a node counts as acknowledged if it ever acknowledged, and as failed if it only failed.
+/// The reference model: a node counts as acknowledged if it ever acknowledged, and as failed if it
+/// only failed.
 fn naive(sets: &[Need], votes: &[Vote]) -> VoteResult {
-    let acked: BTreeSet<u32> =
-        votes.iter().filter_map(|vote| if let Vote::Ack(n) = vote { Some(*n) } else { None }).collect();
-    let failed: BTreeSet<u32> =
-        votes.iter().filter_map(|vote| if let Vote::Fail(n) = vote { Some(*n) } else { None }).collect();
+    let acked: BTreeSet<u32> = votes
+        .iter()
+        .filter_map(|vote| if let Vote::Ack(n) = vote { Some(*n) } else { None })
+        .collect();
+    let failed: BTreeSet<u32> = votes
+        .iter()
+        .filter_map(|vote| if let Vote::Fail(n) = vote { Some(*n) } else { None })
+        .collect();
     let one = |set: &Need| {
         let members: BTreeSet<u32> = set.replicas.as_slice().iter().map(|node| node.0).collect();
         let have = members.intersection(&acked).count();
-        let gone = members.iter().filter(|node| failed.contains(node) && !acked.contains(node)).count();
+        let gone =
+            members.iter().filter(|node| failed.contains(node) && !acked.contains(node)).count();
         if have >= usize::from(set.need) {
             VoteResult::Won
         } else if members.len() - gone < usize::from(set.need) {
@@ -68,7 +74,8 @@ fn walk(tally: &Tally, sets: &[Need], choices: &[Vote], votes: &mut Vec<Vote>, l
     seen
 }
 
-/// Covers all sizes and overlaps of two sets of up to three nodes, with every quorum size up to one too large.
+/// Covers all sizes and overlaps of two sets of up to three nodes, with every quorum size up to one
+/// too large.
 #[test]
 #[ignore = "slow"]
 fn small_sets_match_naive_tally() {
@@ -90,9 +97,11 @@ fn small_sets_match_naive_tally() {
     assert!(seen > 1_000_000, "only {seen} states were compared");
 }
 
-/// Checks all sequences of four votes from `nodes` nodes and one outsider; three votes if there are many nodes.
+/// Checks all sequences of four votes from `nodes` nodes and one outsider; three votes if there are
+/// many nodes.
 fn all_sequences(sets: &[Need], nodes: u32) -> u64 {
-    let choices: Vec<Vote> = (0..=nodes).flat_map(|node| [Vote::Ack(node), Vote::Fail(node)]).collect();
+    let choices: Vec<Vote> =
+        (0..=nodes).flat_map(|node| [Vote::Ack(node), Vote::Fail(node)]).collect();
     let tally = Tally::joint(&sets[0], sets.get(1));
     walk(&tally, sets, &choices, &mut Vec::new(), if nodes > 4 { 3 } else { 4 })
 }
@@ -141,8 +150,12 @@ fn lacking_reports_first_short_set() {
 }
 
 fn large_set() -> impl Strategy<Value = Need> {
-    (prop::collection::vec(0..16u32, 0..=MAX_COPIES), 0..=MAX_COPIES as u8 + 1)
-        .prop_map(|(nodes, need)| Need { replicas: nodes.into_iter().map(NodeId).collect::<Replicas>(), need })
+    (prop::collection::vec(0..16u32, 0..=MAX_COPIES), 0..=MAX_COPIES as u8 + 1).prop_map(
+        |(nodes, need)| Need {
+            replicas: nodes.into_iter().map(NodeId).collect::<Replicas>(),
+            need,
+        },
+    )
 }
 
 proptest! {
@@ -152,7 +165,10 @@ proptest! {
     fn large_sets_match_naive_tally(
         current in large_set(),
         next in prop::option::of(large_set()),
-        votes in prop::collection::vec(prop_oneof![(0..17u32).prop_map(Vote::Ack), (0..17u32).prop_map(Vote::Fail)], 0..40),
+        votes in prop::collection::vec(
+            prop_oneof![(0..17u32).prop_map(Vote::Ack), (0..17u32).prop_map(Vote::Fail)],
+            0..40,
+        ),
     ) {
         let sets: Vec<Need> = std::iter::once(current).chain(next).collect();
         let mut tally = Tally::joint(&current, next.as_ref());

@@ -14,7 +14,8 @@ fn get() -> Request {
 
 /// Sends `count` first requests at the time 0, and returns their operations.
 fn ask(budget: &mut ResendBudget, count: usize) -> Vec<SentRequests> {
-    let mut operations: Vec<SentRequests> = (0..count).map(|_| SentRequests::new(ms(0), ms(1_000))).collect();
+    let mut operations: Vec<SentRequests> =
+        (0..count).map(|_| SentRequests::new(ms(0), ms(1_000))).collect();
     assert!(operations.iter_mut().all(|sent| budget.admit(ms(0), sent, REPLICA, &get(), false)));
     operations
 }
@@ -29,7 +30,10 @@ fn on_fast_network() -> ResendBudget {
 
 /// Returns the number of operations that may send their request again.
 fn retry(budget: &mut ResendBudget, operations: &mut [SentRequests], now: Time) -> usize {
-    operations.iter_mut().map(|sent| usize::from(budget.admit(now, sent, REPLICA, &get(), true))).sum()
+    operations
+        .iter_mut()
+        .map(|sent| usize::from(budget.admit(now, sent, REPLICA, &get(), true)))
+        .sum()
 }
 
 #[test]
@@ -37,7 +41,11 @@ fn busy_replica_gets_only_its_share() {
     let mut budget = on_fast_network();
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(40), REPLICA, ms(0));
-    assert_eq!(retry(&mut budget, &mut waiting, ms(79)), 0, "they would only wait in the same queue");
+    assert_eq!(
+        retry(&mut budget, &mut waiting, ms(79)),
+        0,
+        "they would only wait in the same queue"
+    );
     assert_eq!(retry(&mut budget, &mut waiting, ms(80)), 10);
     assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 0);
     ask(&mut budget, 55);

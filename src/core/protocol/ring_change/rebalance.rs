@@ -1,8 +1,10 @@
-//! Rebalancing: moves the cluster from one ring to the next, while it keeps serving reads and writes.
+//! Rebalancing: moves the cluster from one ring to the next, while it keeps serving reads and
+//! writes.
 //!
-//! Only the token ranges whose replica set differs between the two rings move. [`Ring::diff`](crate::Ring::diff)
-//! computes them, and [`Topology::moves`] holds the result. On a join, the new node copies each range that it gains
-//! from the replica that it displaces, which later discards the range. All other data stays where it is.
+//! Only the token ranges whose replica set differs between the two rings move.
+//! [`Ring::diff`](crate::Ring::diff) computes them, and [`Topology::moves`] holds the result. On a
+//! join, the new node copies each range that it gains from the replica that it displaces, which
+//! later discards the range. All other data stays where it is.
 //!
 //! Nodes cannot all switch rings at the same instant, so the leader takes them through four stages:
 //!
@@ -17,26 +19,30 @@
 //! | Fencing | old and new owners | old | no more writes can bypass the new owners |
 //! | Copying | old and new | old | the new owners receive the existing data, and fsync it |
 //! | ReadBoth | old and new | old and new | no more reads can rely on the old owners alone |
-//! | Retiring | new | new | the old owners push whatever the new ones still lack, then discard the range |
+//! | Retiring | new | new | the old owners push what the new ones lack, then discard the range |
 //!
-//! Each stage is a topology with the next *epoch*, or version number. The leader first *publishes* it, which commits it
-//! through Raft. It then *fences* the nodes: each persists the topology, and from then on refuses requests from older
-//! epochs. Once a majority of both the old and the new owners of every moving range is fenced, an outdated coordinator
-//! cannot reach a quorum, and the stage's work can begin. [`Rebalance::advance`] lists every transition. If the leader
-//! crashes, its successor resumes from the committed stage.
+//! Each stage is a topology with the next *epoch*, or version number. The leader first *publishes*
+//! it, which commits it through Raft. It then *fences* the nodes: each persists the topology, and
+//! from then on refuses requests from older epochs. Once a majority of both the old and the new
+//! owners of every moving range is fenced, an outdated coordinator cannot reach a quorum, and the
+//! stage's work can begin. [`Rebalance::advance`] lists every transition. If the leader crashes,
+//! its successor resumes from the committed stage.
 //!
 //! # Special cases
-//! - **A removal** aborts if the leaving node falls silent before ReadBoth, because it may hold the only copy of a
-//!   write at level ONE. It also aborts if none of the remaining nodes can vote.
-//! - **The last node** may leave only if it holds no value, which is checked after the Retiring fence. No other node
-//!   can have served a read, so this is the one safe abort after ReadBoth.
-//! - **A forced removal** may take away most owners of a range, so a fence needs a majority of the new owners only. New
-//!   owners and survivors merge from all survivors, so that every quorum holds the newest surviving version.
-//! - **A stuck change** can no longer abort, but has lost a majority. When the operator force-removes the dead nodes,
-//!   the change gives up on them and requires all other owners instead; the removal then runs as a separate change. The
-//!   new ring has had every acknowledged write since ReadBoth, so it loses no more than if the nodes had died later.
-//!   The decision is not persisted, so a new leader must be told again.
-//! - **Clearing the data and replacing voters** have no stages: fence, publish one topology, and fence again.
+//! - **A removal** aborts if the leaving node falls silent before ReadBoth, because it may hold the
+//!   only copy of a write at level ONE. It also aborts if none of the remaining nodes can vote.
+//! - **The last node** may leave only if it holds no value, which is checked after the Retiring
+//!   fence. No other node can have served a read, so this is the one safe abort after ReadBoth.
+//! - **A forced removal** may take away most owners of a range, so a fence needs a majority of the
+//!   new owners only. New owners and survivors merge from all survivors, so that every quorum holds
+//!   the newest surviving version.
+//! - **A stuck change** can no longer abort, but has lost a majority. When the operator
+//!   force-removes the dead nodes, the change gives up on them and requires all other owners
+//!   instead; the removal then runs as a separate change. The new ring has had every acknowledged
+//!   write since ReadBoth, so it loses no more than if the nodes had died later. The decision is
+//!   not persisted, so a new leader must be told again.
+//! - **Clearing the data and replacing voters** have no stages: fence, publish one topology, and
+//!   fence again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +54,8 @@ use crate::protocol::message::Request;
 use crate::ring::topology::{Stage, Topology, TopologyRecord};
 use crate::types::{Level, NodeId, RangeDigest, Replicas, Time, TokenRange, Version};
 
-/// The state of a rebalance. The current stage and phase, and the requests in flight, are in [`ChangeRun`].
+/// The state of a rebalance. The current stage and phase, and the requests in flight, are in
+/// [`ChangeRun`].
 #[derive(Debug, Default)]
 pub struct Rebalance {
     /// True if copying was started before. Keys that arrive again must not be counted again.
@@ -91,7 +98,8 @@ impl Rebalance {
         RingChange { run: ChangeRun::new(topology, now), machine: ChangeMachine::Rebalance(self) }
     }
 
-    /// Starts the next phase once the current one is complete. Returns false if the change has to wait.
+    /// Starts the next phase once the current one is complete. Returns false if the change has to
+    /// wait.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
         let stage = run.topology.stage();
         if run.phase == ChangePhase::Fence
@@ -131,13 +139,18 @@ impl Rebalance {
         true
     }
 
-    /// Handles a silent node: aborts, switches donors, skips the node, or waits. `is_new` is false on repeated calls.
+    /// Handles a silent node: aborts, switches donors, skips the node, or waits. `is_new` is false
+    /// on repeated calls.
     pub fn on_silence(&mut self, run: &mut ChangeRun, node: NodeId, is_new: bool) {
         let receives = run.unfinished_streams().any(|stream| stream.receiver == node);
         let donates = run.unfinished_streams().any(|stream| stream.donor == node);
         match (run.topology.stage(), &run.phase) {
-            (Some(Stage::Copying), ChangePhase::Stream) if receives || is_leaving(run, node) => self.abort(run, node),
-            (Some(Stage::Copying), ChangePhase::Stream) if donates && is_new => self.start_copying(run),
+            (Some(Stage::Copying), ChangePhase::Stream) if receives || is_leaving(run, node) => {
+                self.abort(run, node)
+            }
+            (Some(Stage::Copying), ChangePhase::Stream) if donates && is_new => {
+                self.start_copying(run)
+            }
             (Some(Stage::Copying), ChangePhase::Sync) => self.abort(run, node),
             // A node that misses its discard hands the ranges off when it returns.
             (_, ChangePhase::Finish) => run.leave_out(node),
@@ -147,7 +160,13 @@ impl Rebalance {
     }
 
     /// Handles the digests that `node` sent in reply to `request`.
-    pub fn on_digests(&mut self, run: &mut ChangeRun, node: NodeId, request: &Request, digests: Vec<RangeDigest>) {
+    pub fn on_digests(
+        &mut self,
+        run: &mut ChangeRun,
+        node: NodeId,
+        request: &Request,
+        digests: Vec<RangeDigest>,
+    ) {
         if is_last_node_leaving(run) {
             // The last node must stay if it holds a value, or may have lost one.
             let has_value = digests.iter().any(|digest| digest.versions > digest.tombstones);
@@ -178,11 +197,21 @@ impl Rebalance {
                     return Err(gainer);
                 }
                 let donors = choose_donors(run, &moved.old, losers.as_slice().get(index))?;
-                // Both kinds send every entry. `Merge` counts only new keys, because some may arrive twice.
-                let kind = if donors.len() == 1 && !self.has_copied { StreamKind::Copy } else { StreamKind::Merge };
+                // Both kinds send every entry. `Merge` counts only new keys, because some may
+                // arrive twice.
+                let kind = if donors.len() == 1 && !self.has_copied {
+                    StreamKind::Copy
+                } else {
+                    StreamKind::Merge
+                };
                 for donor in donors {
-                    // A recovering donor refuses to serve full pages, because its data may be incomplete.
-                    let kind = if is_forced(run) && run.recovering.contains(&donor) { StreamKind::Push } else { kind };
+                    // A recovering donor refuses to serve full pages, because its data may be
+                    // incomplete.
+                    let kind = if is_forced(run) && run.recovering.contains(&donor) {
+                        StreamKind::Push
+                    } else {
+                        kind
+                    };
                     plan.add(kind, &[donor], &[gainer], moved.range);
                 }
             }
@@ -192,28 +221,33 @@ impl Rebalance {
                 let survivors = moved.old.without(&losers);
                 plan.add(StreamKind::Push, survivors.as_slice(), survivors.as_slice(), moved.range);
             } else if gainers.is_empty() {
-                // Nobody replaces the owners that lose this range, so they push to those that keep it.
+                // Nobody replaces the owners that lose this range, so they push to those that keep
+                // it.
                 plan.add(StreamKind::Push, losers.as_slice(), moved.new.as_slice(), moved.range);
             }
         }
         Ok(plan)
     }
 
-    /// Starts the final handover: each old owner lists its keys, and pushes the entries that a new owner lacks.
+    /// Starts the final handover: each old owner lists its keys, and pushes the entries that a new
+    /// owner lacks.
     fn start_retiring(&mut self, run: &mut ChangeRun) {
-        // The stage is repeated when a node restarts, and the restart may have invalidated that node's digests.
+        // The stage is repeated when a node restarts, and the restart may have invalidated that
+        // node's digests.
         self.digests.clear();
 
         let record = run.topology.record();
         let copied: u64 = run.moved.pairs.values().map(|pair| pair.keys).sum();
         if is_last_node_leaving(run) {
             // No write can succeed after the fence, so this digest is final.
-            let request = Request::Digest { epoch: record.epoch, groups: vec![Arc::from([TokenRange::ALL])] };
-            let requests: Vec<_> = record.members.iter().map(|member| (member.id, request.clone())).collect();
+            let request =
+                Request::Digest { epoch: record.epoch, groups: vec![Arc::from([TokenRange::ALL])] };
+            let requests: Vec<_> =
+                record.members.iter().map(|member| (member.id, request.clone())).collect();
             run.enter(ChangePhase::Digest, requests);
         } else if copied > run.limits.page_keys as u64 {
-            // For small values, listing every key costs more than the copy did. Compare range digests (checksums)
-            // first.
+            // For small values, listing every key costs more than the copy did. Compare range
+            // digests (checksums) first.
             request_digests(run);
         } else {
             self.push_differences(run);
@@ -222,15 +256,17 @@ impl Rebalance {
 
     /// Streams each range from its old owners to its new ones, unless their digests match.
     ///
-    /// An old owner accepts no writes after the fence, and a new owner fsyncs before it sends a digest. So matching
-    /// digests prove as much as a key-by-key comparison.
+    /// An old owner accepts no writes after the fence, and a new owner fsyncs before it sends a
+    /// digest. So matching digests prove as much as a key-by-key comparison.
     fn push_differences(&self, run: &mut ChangeRun) {
         let mut plan = StreamPlan::default();
         for moved in run.topology.moves() {
             let digest = |node: NodeId| self.digests.get(&node)?.get(&moved.range);
             for &loser in moved.old.without(&moved.new).as_slice() {
                 for &owner in moved.new.as_slice() {
-                    let is_equal = digest(loser).zip(digest(owner)).is_some_and(|(old, new)| old.holds_same(new));
+                    let is_equal = digest(loser)
+                        .zip(digest(owner))
+                        .is_some_and(|(old, new)| old.holds_same(new));
                     if !is_equal {
                         plan.add(StreamKind::Push, &[loser], &[owner], moved.range);
                     }
@@ -240,8 +276,8 @@ impl Rebalance {
         run.stream(plan);
     }
 
-    /// Makes the receivers fsync. Nodes that only sent digests are asked too, to detect whether they have restarted
-    /// since.
+    /// Makes the receivers fsync. Nodes that only sent digests are asked too, to detect whether
+    /// they have restarted since.
     fn sync_new_owners(&self, run: &mut ChangeRun) {
         let sync = Request::Sync { epoch: run.topology.epoch(), floors: Vec::new() };
         run.sync(self.digests.keys().map(|&node| (node, sync.clone())).collect());
@@ -249,22 +285,25 @@ impl Rebalance {
 
     /// Publishes a clear, if every member reported its newest version at the fence.
     ///
-    /// Like Cassandra's `TRUNCATE`, this needs every member: clock skew is unbounded, and a write at level ONE may
-    /// exist on any single node.
+    /// Like Cassandra's `TRUNCATE`, this needs every member: clock skew is unbounded, and a write
+    /// at level ONE may exist on any single node.
     fn clear(&mut self, run: &mut ChangeRun, before: Version) {
         if let Some(&silent) = run.silent.first() {
             return run.give_up(silent);
         }
         self.has_cleared = true;
         let record = run.topology.next_record();
-        run.publish(TopologyRecord { cleared_before: record.cleared_before.max(before).max(run.newest), ..record });
+        run.publish(TopologyRecord {
+            cleared_before: record.cleared_before.max(before).max(run.newest),
+            ..record
+        });
     }
 
     /// Ends the change once its last topology is announced, after updating the voters if necessary.
     fn finish(&self, run: &mut ChangeRun) {
         if self.has_cleared {
-            // A node that missed this fence could still acknowledge a write below the cleared version, so reporting it
-            // makes the clear indeterminate.
+            // A node that missed this fence could still acknowledge a write below the cleared
+            // version, so reporting it makes the clear indeterminate.
             run.moved.left_out = run.silent.clone();
         }
         let record = run.topology.next_record();
@@ -275,22 +314,31 @@ impl Rebalance {
         }
     }
 
-    /// Publishes the old ring again. A node that was to gain ranges drops them when it sees that ring.
+    /// Publishes the old ring again. A node that was to gain ranges drops them when it sees that
+    /// ring.
     fn abort(&mut self, run: &mut ChangeRun, silent: NodeId) {
         self.aborted_by = Some(silent);
-        run.publish(TopologyRecord { change: None, dead: Vec::new(), ..run.topology.next_record() });
+        run.publish(TopologyRecord {
+            change: None,
+            dead: Vec::new(),
+            ..run.topology.next_record()
+        });
     }
 }
 
 /// Returns a silent node that the fence cannot do without.
 ///
-/// During a stage, the fence needs the leaving node and a majority of both the old and the new owners of every moving
-/// range. The final topology needs only one node, whose WAL informs the others after a restart. With none, the decision
-/// would be lost, and files that the WALs still refer to would be deleted.
+/// During a stage, the fence needs the leaving node and a majority of both the old and the new
+/// owners of every moving range. The final topology needs only one node, whose WAL informs the
+/// others after a restart. With none, the decision would be lost, and files that the WALs still
+/// refer to would be deleted.
 fn missing_at_fence(run: &ChangeRun) -> Option<NodeId> {
     let lacks = |set: &Replicas, node| set.contains(node) && !run.has_majority(set);
     let is_short = |node| {
-        run.topology.moves().iter().any(|moved| lacks(&moved.new, node) || !is_forced(run) && lacks(&moved.old, node))
+        run.topology
+            .moves()
+            .iter()
+            .any(|moved| lacks(&moved.new, node) || !is_forced(run) && lacks(&moved.old, node))
     };
     run.silent_targets().find(|&node| match run.topology.stage() {
         Some(_) => is_leaving(run, node) || is_short(node),
@@ -298,22 +346,32 @@ fn missing_at_fence(run: &ChangeRun) -> Option<NodeId> {
     })
 }
 
-/// Returns a remaining node if the new ring would have no voter and the change can still abort. A node may not vote
-/// after losing its election state.
+/// Returns a remaining node if the new ring would have no voter and the change can still abort. A
+/// node may not vote after losing its election state.
 fn staying_without_vote(run: &ChangeRun) -> Option<NodeId> {
     let record = run.topology.record();
     let stage = run.topology.stage();
-    let can_abort = matches!(stage, Some(Stage::Fencing | Stage::Copying)) && !record.voters.is_empty();
+    let can_abort =
+        matches!(stage, Some(Stage::Fencing | Stage::Copying)) && !record.voters.is_empty();
     let staying = || record.next_members().iter().map(|member| member.id);
-    if can_abort && staying().all(|node| run.lost_vote.contains(&node)) { staying().next() } else { None }
+    if can_abort && staying().all(|node| run.lost_vote.contains(&node)) {
+        staying().next()
+    } else {
+        None
+    }
 }
 
-/// Chooses the `old` owners that a new owner copies from, so that every new quorum has all acknowledged writes
-/// (MOVE-2). An error names a silent node that is needed.
+/// Chooses the `old` owners that a new owner copies from, so that every new quorum has all
+/// acknowledged writes (MOVE-2). An error names a silent node that is needed.
 ///
-/// The `replaced` replica is enough, because the new owner takes its place in every quorum. If that replica is silent,
-/// the new owner merges from a majority. If it replaces nobody, it merges from all old owners.
-fn choose_donors(run: &ChangeRun, old: &Replicas, replaced: Option<&NodeId>) -> Result<Vec<NodeId>, NodeId> {
+/// The `replaced` replica is enough, because the new owner takes its place in every quorum. If that
+/// replica is silent, the new owner merges from a majority. If it replaces nobody, it merges from
+/// all old owners.
+fn choose_donors(
+    run: &ChangeRun,
+    old: &Replicas,
+    replaced: Option<&NodeId>,
+) -> Result<Vec<NodeId>, NodeId> {
     let answering = run.answering(old);
     let count = match (replaced, old.without(&answering).as_slice()) {
         // A single survivor may hold all that is left of a write.
@@ -342,7 +400,9 @@ fn request_digests(run: &mut ChangeRun) {
     let mut requests = Vec::new();
     for (node, ranges) in ranges {
         let batches = ranges.chunks(run.limits.digest_ranges);
-        requests.extend(batches.map(|groups| (node, Request::Digest { epoch, groups: groups.to_vec() })));
+        requests.extend(
+            batches.map(|groups| (node, Request::Digest { epoch, groups: groups.to_vec() })),
+        );
     }
     run.enter(ChangePhase::Digest, requests);
 }
@@ -362,19 +422,20 @@ pub fn is_handing_over(run: &ChangeRun) -> bool {
         }
 }
 
-/// Fences the skipped nodes again if the final handover lacks a majority. One of them may have recovered, whereas the
-/// node that the change is waiting for may never return.
+/// Fences the skipped nodes again if the final handover lacks a majority. One of them may have
+/// recovered, whereas the node that the change is waiting for may never return.
 pub fn probe_silent_nodes(run: &mut ChangeRun) {
     if is_handing_over(run) && !new_owners_answer(run) {
-        let left_out = run.silent_targets().filter(|&node| run.inflight.values().all(|sent| sent.to != node));
+        let left_out =
+            run.silent_targets().filter(|&node| run.inflight.values().all(|sent| sent.to != node));
         for node in left_out.collect::<Vec<_>>() {
             run.send(node, fence_request(&run.topology), None);
         }
     }
 }
 
-/// Returns true if enough new owners of every moving range answer, so that the old ones may discard: a majority, or all
-/// that were not given up.
+/// Returns true if enough new owners of every moving range answer, so that the old ones may
+/// discard: a majority, or all that were not given up.
 fn new_owners_answer(run: &ChangeRun) -> bool {
     let is_awaited = |node: &NodeId| run.silent.contains(node) && !run.given_up.contains(node);
     run.topology
@@ -385,7 +446,8 @@ fn new_owners_answer(run: &ChangeRun) -> bool {
 
 fn discard_lost_ranges(run: &mut ChangeRun) {
     let mut lost: BTreeMap<NodeId, Vec<TokenRange>> = BTreeMap::new();
-    // If all new owners were given up, the old ones have the only copies. They keep them for the ring that follows.
+    // If all new owners were given up, the old ones have the only copies. They keep them for the
+    // ring that follows.
     let is_handed_over = |new: &Replicas| new.is_empty() || !run.answering(new).is_empty();
     for moved in run.topology.moves().iter().filter(|moved| is_handed_over(&moved.new)) {
         for &loser in moved.old.without(&moved.new).as_slice() {
@@ -402,9 +464,17 @@ fn publish_stage(run: &mut ChangeRun, stage: Stage) {
 
 fn publish_new_ring(run: &mut ChangeRun) {
     let record = run.topology.next_record();
-    let record = TopologyRecord { members: record.next_members().to_vec(), change: None, dead: Vec::new(), ..record };
+    let record = TopologyRecord {
+        members: record.next_members().to_vec(),
+        change: None,
+        dead: Vec::new(),
+        ..record
+    };
     // A node that has left the ring no longer votes.
-    run.publish(TopologyRecord { voters: next_voters(run, &record).unwrap_or(record.voters), ..record });
+    run.publish(TopologyRecord {
+        voters: next_voters(run, &record).unwrap_or(record.voters),
+        ..record
+    });
 }
 
 fn next_voters(run: &ChangeRun, record: &TopologyRecord) -> Option<Vec<NodeId>> {
@@ -415,7 +485,8 @@ fn is_forced(run: &ChangeRun) -> bool {
     !run.topology.record().dead.is_empty()
 }
 
-/// Returns true if `node` leaves without force, and the change can still abort. It may hold the only copy of a write.
+/// Returns true if `node` leaves without force, and the change can still abort. It may hold the
+/// only copy of a write.
 fn is_leaving(run: &ChangeRun, node: NodeId) -> bool {
     matches!(run.topology.stage(), Some(Stage::Fencing | Stage::Copying))
         && !is_forced(run)

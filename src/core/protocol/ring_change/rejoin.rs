@@ -2,24 +2,30 @@
 //!
 //! ```text
 //! hand-off:  Fence --> Stream --> Sync --> Finish (discard)
-//! restore:   Fence --> [Publish --> Fence] --> Stream --> Sync --> [Stream --> Sync] --> Finish (serve reads)
-//!                       online only                                 prune, if too few replicas are healthy
+//!
+//! restore:   Fence --> [Publish --> Fence]     online only
+//!                  --> Stream --> Sync
+//!                  --> [Stream --> Sync]       prune, if too few replicas are healthy
+//!                  --> Finish (serve reads)
 //! ```
 //!
-//! A node that missed a ring change hands off the ranges that it no longer owns. A node that lost data restores its
-//! ranges from the other replicas. Neither changes the ring, so a new leader simply starts again.
+//! A node that missed a ring change hands off the ranges that it no longer owns. A node that lost
+//! data restores its ranges from the other replicas. Neither changes the ring, so a new leader
+//! simply starts again.
 //!
 //! # Concurrent writes
-//! A node may acknowledge a write, lose it, and be restored before any donor has that write. If a donor then
-//! acknowledged it too, the coordinator would count a quorum with one copy missing (Michael et al., "Recovering Shared
-//! Objects Without Stable Storage", 2017). So a restore raises the epoch before it copies. A donor has either stored
-//! such a write before the [fence](crate::protocol#terms), or refuses it, and the coordinator then starts over.
+//! A node may acknowledge a write, lose it, and be restored before any donor has that write. If a
+//! donor then acknowledged it too, the coordinator would count a quorum with one copy missing
+//! (Michael et al., "Recovering Shared Objects Without Stable Storage", 2017). So a restore raises
+//! the epoch before it copies. A donor has either stored such a write before the
+//! [fence](crate::protocol#terms), or refuses it, and the coordinator then starts over.
 //!
 //! # Lost deletes
-//! An old WAL may hold a value whose tombstone the donors have since purged. Copying cannot overwrite that value, and
-//! it would reappear once the donors left the ring. So a restore also *prunes*: the node sends its versions to the
-//! donors, and drops those that their floors prove deleted. Other replicas that have lost data may push such values
-//! themselves, so in that case pruning runs last, against all replicas.
+//! An old WAL may hold a value whose tombstone the donors have since purged. Copying cannot
+//! overwrite that value, and it would reappear once the donors left the ring. So a restore also
+//! *prunes*: the node sends its versions to the donors, and drops those that their floors prove
+//! deleted. Other replicas that have lost data may push such values themselves, so in that case
+//! pruning runs last, against all replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,11 +53,11 @@ pub struct Rejoin {
 pub enum RejoinKind {
     /// The node pushes data outside its ranges to the owners, then discards it.
     HandOff,
-    /// The node merges its ranges from the responsive replicas while no operation is running. Aborts if the node has
-    /// lost synced records and a replica that it needs is silent.
+    /// The node merges its ranges from the responsive replicas while no operation is running.
+    /// Aborts if the node has lost synced records and a replica that it needs is silent.
     OfflineRestore,
-    /// Like `OfflineRestore`, but raises the epoch first, and aborts rather than risk the loss of a write that a silent
-    /// replica may hold.
+    /// Like `OfflineRestore`, but raises the epoch first, and aborts rather than risk the loss of a
+    /// write that a silent replica may hold.
     OnlineRestore,
 }
 
@@ -60,18 +66,22 @@ impl Rejoin {
         Rejoin { node, kind, has_raised_epoch: false, prunes_last: false }
     }
 
-    /// Starts by fencing the node. A restore fences all its fellow replicas too, to learn which of them are healthy.
+    /// Starts by fencing the node. A restore fences all its fellow replicas too, to learn which of
+    /// them are healthy.
     pub fn start(self, topology: Arc<Topology>, now: Time) -> RingChange {
         let targets: BTreeSet<NodeId> = match self.kind {
             RejoinKind::HandOff => [self.node].into(),
-            _ => self.ranges(&topology).flat_map(|(_, owners)| owners.as_slice()).copied().collect(),
+            _ => {
+                self.ranges(&topology).flat_map(|(_, owners)| owners.as_slice()).copied().collect()
+            }
         };
         let mut run = ChangeRun::new(topology, now);
         run.fence(targets.into_iter().collect());
         RingChange { run, machine: ChangeMachine::Rejoin(self) }
     }
 
-    /// Starts the next phase once the current one is complete. Returns false if the change has to wait.
+    /// Starts the next phase once the current one is complete. Returns false if the change has to
+    /// wait.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
         let node = self.node;
         let epoch = run.topology.epoch();
@@ -101,43 +111,53 @@ impl Rejoin {
                 }
                 run.stream(plan);
             }
-            (ChangePhase::Sync, _) => run.enter(ChangePhase::Finish, [(node, Request::Restored { epoch })]),
+            (ChangePhase::Sync, _) => {
+                run.enter(ChangePhase::Finish, [(node, Request::Restored { epoch })])
+            }
             _ => run.complete(),
         }
         true
     }
 
-    /// Handles a silent node: gives up, skips it, or switches donors. `is_new` is false on repeated calls.
+    /// Handles a silent node: gives up, skips it, or switches donors. `is_new` is false on repeated
+    /// calls.
     pub fn on_silence(&mut self, run: &mut ChangeRun, silent: NodeId, is_new: bool) {
         if silent == self.node {
             run.give_up(silent);
             return;
         }
 
-        // A hand-off ends with a discard, so a majority of the owners of each range must have the data by then.
-        let has_majorities = || self.ranges(&run.topology).all(|(_, owners)| run.has_majority(owners));
+        // A hand-off ends with a discard, so a majority of the owners of each range must have the
+        // data by then.
+        let has_majorities =
+            || self.ranges(&run.topology).all(|(_, owners)| run.has_majority(owners));
         match self.kind {
             RejoinKind::HandOff if has_majorities() => run.leave_out(silent),
             RejoinKind::HandOff => run.give_up(silent),
-            _ if is_new && run.unfinished_streams().any(|stream| stream.donor == silent) => self.start_restoring(run),
+            _ if is_new && run.unfinished_streams().any(|stream| stream.donor == silent) => {
+                self.start_restoring(run)
+            }
             _ => {}
         }
     }
 
-    /// Handles the restart of `node`. If it is the one being restored, it may have lost writes of the new epoch too.
+    /// Handles the restart of `node`. If it is the one being restored, it may have lost writes of
+    /// the new epoch too.
     pub fn on_restart(&mut self, node: NodeId) {
         if node == self.node {
             self.has_raised_epoch = false;
         }
     }
 
-    /// Merges each range from N - W + 1 healthy replicas, which overlap every write quorum. If any range has fewer, the
-    /// other replicas also send their remaining data and their floors. Without the floors, the node could acknowledge a
-    /// put that the next repair drops, or accept a deleted value from a late hint.
+    /// Merges each range from N - W + 1 healthy replicas, which overlap every write quorum. If any
+    /// range has fewer, the other replicas also send their remaining data and their floors. Without
+    /// the floors, the node could acknowledge a put that the next repair drops, or accept a deleted
+    /// value from a late hint.
     fn start_restoring(&mut self, run: &mut ChangeRun) {
         let node = self.node;
-        let is_sound =
-            |owner: &NodeId| *owner != node && !run.silent.contains(owner) && !run.recovering.contains(owner);
+        let is_sound = |owner: &NodeId| {
+            *owner != node && !run.silent.contains(owner) && !run.recovering.contains(owner)
+        };
 
         // One range with too few donors changes the plan for all ranges, so build both plans.
         let mut from_sound = StreamPlan::default();
@@ -145,7 +165,8 @@ impl Rejoin {
         let mut is_short = false;
         for (range, owners) in self.ranges(&run.topology) {
             let needed = owners.len() - Level::Quorum.need(owners.len()) + 1;
-            let donors: Replicas = owners.as_slice().iter().copied().filter(is_sound).take(needed).collect();
+            let donors: Replicas =
+                owners.as_slice().iter().copied().filter(is_sound).take(needed).collect();
             is_short |= donors.len() < needed;
             from_sound.add(StreamKind::Merge, donors.as_slice(), &[node], range);
             from_sound.add(StreamKind::Prune, donors.as_slice(), &[node], range);
@@ -153,8 +174,9 @@ impl Rejoin {
             from_all.add(StreamKind::Salvage, owners.without(&donors).as_slice(), &[node], range);
         }
 
-        // A silent replica may hold an acknowledged write that the others lack. If the node has lost synced records,
-        // its floors could later be mistaken for proof that this write was deleted.
+        // A silent replica may hold an acknowledged write that the others lack. If the node has
+        // lost synced records, its floors could later be mistaken for proof that this write was
+        // deleted.
         let is_online = self.kind == RejoinKind::OnlineRestore;
         let awaited = run.silent_targets().next();
         if is_short
@@ -166,7 +188,8 @@ impl Rejoin {
         }
 
         if is_online {
-            // Fence off concurrent writes first (see the module docs). This function runs again after that fence.
+            // Fence off concurrent writes first (see the module docs). This function runs again
+            // after that fence.
             if !self.has_raised_epoch {
                 self.has_raised_epoch = true;
                 run.publish(run.topology.next_record());
@@ -180,8 +203,12 @@ impl Rejoin {
         run.stream(plan);
     }
 
-    /// Returns the ranges to stream, with their owners: the node's own for a restore, all others for a hand-off.
-    fn ranges<'a>(&self, topology: &'a Topology) -> impl Iterator<Item = (TokenRange, &'a Replicas)> {
+    /// Returns the ranges to stream, with their owners: the node's own for a restore, all others
+    /// for a hand-off.
+    fn ranges<'a>(
+        &self,
+        topology: &'a Topology,
+    ) -> impl Iterator<Item = (TokenRange, &'a Replicas)> {
         let is_restore = self.kind != RejoinKind::HandOff;
         topology.ring().ranges().filter(move |(_, owners)| owners.contains(self.node) == is_restore)
     }

@@ -1,26 +1,33 @@
-//! Anti-entropy: compares the owners of each range by digests, synchronizes them, and raises their floors.
+//! Anti-entropy: compares the owners of each range by digests, synchronizes them, and raises their
+//! floors.
 //!
 //! ```text
-//! Fence --> Digest --> [Promise --> Digest] --> [Digest ...] --> Stream --> Sync --> [Finish]
-//!                       if floors will rise      narrow down                          raise floors, or expire values
+//! Fence --> Digest --> [Promise --> Digest]    if floors will rise
+//!                  --> [Digest ...]            narrow down
+//!                  --> Stream --> Sync
+//!                  --> [Finish]                raise floors, or expire values
 //! ```
 //!
-//! The comparison is top-down, as in a Merkle tree. Ranges with the same owners form a group, and each owner sends a
-//! digest of the group. If the digests differ, the group is split into [parts](crate::types::Limits::repair_parts),
-//! recursively, until a part has few entries or cannot be split. Only those parts are streamed, so identical owners
-//! cost one round trip each, and a missing entry costs a few more.
+//! The comparison is top-down, as in a Merkle tree. Ranges with the same owners form a group, and
+//! each owner sends a digest of the group. If the digests differ, the group is split into
+//! [parts](crate::types::Limits::repair_parts), recursively, until a part has few entries or cannot
+//! be split. Only those parts are streamed, so identical owners cost one round trip each, and a
+//! missing entry costs a few more.
 //!
-//! A group with tombstones gets a [floor](crate::protocol#terms) at the start time of the pass. All members must take
-//! part, and none may be recovering or hold foreign data, because a former owner may have a write that the owners lack.
-//! The owners first promise durably to refuse older writes, so the next comparison sees every write that the floor will
-//! cover. Once all owners have fsynced, a key that is missing at or below the floor is known to be deleted, so
-//! tombstones need no grace period. If a member falls silent earlier, no floor is raised; the promises are harmless.
+//! A group with tombstones gets a [floor](crate::protocol#terms) at the start time of the pass. All
+//! members must take part, and none may be recovering or hold foreign data, because a former owner
+//! may have a write that the owners lack. The owners first promise durably to refuse older writes,
+//! so the next comparison sees every write that the floor will cover. Once all owners have fsynced,
+//! a key that is missing at or below the floor is known to be deleted, so tombstones need no grace
+//! period. If a member falls silent earlier, no floor is raised; the promises are harmless.
 //!
-//! A pass that cannot raise floors still frees space by replacing expired values with tombstones. It uses the slowest
-//! clock of at least two owners, so that a single fast clock cannot destroy a value.
+//! A pass that cannot raise floors still frees space by replacing expired values with tombstones.
+//! It uses the slowest clock of at least two owners, so that a single fast clock cannot destroy a
+//! value.
 //!
-//! Caveats: a digest is not a snapshot, so a write in flight may cause a needless stream. A put that only some replicas
-//! refuse because of the promise may be indeterminate. The reported tombstone count is the maximum over the owners.
+//! Caveats: a digest is not a snapshot, so a write in flight may cause a needless stream. A put
+//! that only some replicas refuse because of the promise may be indeterminate. The reported
+//! tombstone count is the maximum over the owners.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -84,7 +91,8 @@ impl Repair {
         RingChange { run, machine: ChangeMachine::Repair(self) }
     }
 
-    /// Starts the next phase once the current one is complete. Always returns true: a repair skips silent nodes.
+    /// Starts the next phase once the current one is complete. Always returns true: a repair skips
+    /// silent nodes.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
         let epoch = run.topology.epoch();
         let version = Version { time: self.floor, ..Version::ZERO };
@@ -105,21 +113,30 @@ impl Repair {
                 }
             }
             ChangePhase::Digest => self.narrow_down(run),
-            // Compare again, because an old write may have arrived between the first digests and the promise.
+            // Compare again, because an old write may have arrived between the first digests and
+            // the promise.
             ChangePhase::Promise => self.compare_groups(run, |group| group.gets_floor),
-            // A floor asserts that everything it covers is durable on all owners. Repeating the promise forces an
-            // fsync, and a node that has lost power since the first one refuses it, so that no floor is raised.
+            // A floor asserts that everything it covers is durable on all owners. Repeating the
+            // promise forces an fsync, and a node that has lost power since the first one refuses
+            // it, so that no floor is raised.
             ChangePhase::Stream if self.has_promised => run.sync(self.floor_requests(promise)),
-            ChangePhase::Stream => run.sync(self.floor_requests(|_| Request::Sync { epoch, floors: Vec::new() })),
+            ChangePhase::Stream => {
+                run.sync(self.floor_requests(|_| Request::Sync { epoch, floors: Vec::new() }))
+            }
             ChangePhase::Sync if self.may_raise_floors => {
-                run.moved.compared.tombstones = self.groups.iter().map(|group| group.tombstones).sum();
-                let raises = self.floor_requests(|ranges| Request::RaiseFloor { epoch, ranges, version });
+                run.moved.compared.tombstones =
+                    self.groups.iter().map(|group| group.tombstones).sum();
+                let raises =
+                    self.floor_requests(|ranges| Request::RaiseFloor { epoch, ranges, version });
                 run.enter(ChangePhase::Finish, raises);
             }
             // Expiry needs two owners' clocks, so that a single fast clock cannot destroy a value.
             ChangePhase::Sync if self.has_dead_entries && self.owners().len() > 1 => {
                 let expire = Request::Expire { epoch, by: self.floor };
-                run.enter(ChangePhase::Finish, self.owners().into_iter().map(|owner| (owner, expire.clone())));
+                run.enter(
+                    ChangePhase::Finish,
+                    self.owners().into_iter().map(|owner| (owner, expire.clone())),
+                );
             }
             _ => run.complete(),
         }
@@ -142,7 +159,13 @@ impl Repair {
     }
 
     /// Records the digests that `from` sent in reply to `request`. `now` is that node's wall clock.
-    pub fn on_digests(&mut self, from: NodeId, request: &Request, digests: Vec<RangeDigest>, now: Time) {
+    pub fn on_digests(
+        &mut self,
+        from: NodeId,
+        request: &Request,
+        digests: Vec<RangeDigest>,
+        now: Time,
+    ) {
         let Request::Digest { groups, .. } = request else { return };
         // The slowest clock decides, so that no owner sees a floor in its future.
         if !self.has_promised {
@@ -165,8 +188,10 @@ impl Repair {
     }
 
     fn start_comparing(&mut self, run: &mut ChangeRun) {
-        // A floor declares every missing key deleted. So all data must be at its owners, and all of them must answer.
-        self.may_raise_floors = run.silent.is_empty() && run.recovering.is_empty() && !run.has_foreign_data;
+        // A floor declares every missing key deleted. So all data must be at its owners, and all of
+        // them must answer.
+        self.may_raise_floors =
+            run.silent.is_empty() && run.recovering.is_empty() && !run.has_foreign_data;
         let gets_floor = self.owners_are_equal && self.may_raise_floors;
 
         let mut by_owners: BTreeMap<Vec<NodeId>, Vec<TokenRange>> = BTreeMap::new();
@@ -177,18 +202,28 @@ impl Repair {
         }
         for (mut owners, ranges) in by_owners {
             owners.retain(|owner| !run.silent.contains(owner));
-            self.groups.push(OwnerGroup { owners, ranges: join_adjacent(ranges), gets_floor, tombstones: 0 });
+            self.groups.push(OwnerGroup {
+                owners,
+                ranges: join_adjacent(ranges),
+                gets_floor,
+                tombstones: 0,
+            });
         }
 
         run.moved.left_out = run.silent.clone();
         run.moved.compared.groups = self.groups.len() as u64;
-        if gets_floor { run.stream(StreamPlan::default()) } else { self.compare_groups(run, |_| true) }
+        if gets_floor {
+            run.stream(StreamPlan::default())
+        } else {
+            self.compare_groups(run, |_| true)
+        }
     }
 
     /// Requests digests for all ranges of the selected groups.
     fn compare_groups(&mut self, run: &mut ChangeRun, selects: impl Fn(&OwnerGroup) -> bool) {
         for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| selects(group)) {
-            // A sole owner has nothing to compare with, but its digest also reports its clock and its tombstones.
+            // A sole owner has nothing to compare with, but its digest also reports its clock and
+            // its tombstones.
             let chunks = group.ranges.chunks(run.limits.digest_ranges);
             self.parts.extend(chunks.filter_map(|ranges| new_part(index, ranges.into())));
         }
@@ -200,7 +235,11 @@ impl Repair {
         let mut batches: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
         let mut full = Vec::new();
         for part in self.parts.values() {
-            for owner in self.groups[part.group].owners.iter().filter(|owner| !part.digests.contains_key(owner)) {
+            for owner in self.groups[part.group]
+                .owners
+                .iter()
+                .filter(|owner| !part.digests.contains_key(owner))
+            {
                 let batch = batches.entry(*owner).or_default();
                 let batched: usize = batch.iter().map(|ranges| ranges.len()).sum();
                 if batched + part.ranges.len() > run.limits.digest_ranges {
@@ -213,10 +252,14 @@ impl Repair {
 
         let epoch = run.topology.epoch();
         let batches = full.into_iter().chain(batches);
-        run.enter(ChangePhase::Digest, batches.map(|(owner, groups)| (owner, Request::Digest { epoch, groups })));
+        run.enter(
+            ChangePhase::Digest,
+            batches.map(|(owner, groups)| (owner, Request::Digest { epoch, groups })),
+        );
     }
 
-    /// Chooses the groups that get a floor: those with tombstones, and those in which an owner missed a floor.
+    /// Chooses the groups that get a floor: those with tombstones, and those in which an owner
+    /// missed a floor.
     fn choose_floors(&mut self) {
         self.has_promised = true;
         if !self.may_raise_floors {
@@ -231,12 +274,16 @@ impl Repair {
                 }
             }
             group.tombstones = sums.iter().map(|sum| sum.tombstones).max().unwrap_or(0);
-            group.gets_floor = group.tombstones > 0 || sums.windows(2).any(|pair| pair[0].floors != pair[1].floors);
+            group.gets_floor = group.tombstones > 0
+                || sums.windows(2).any(|pair| pair[0].floors != pair[1].floors);
         }
     }
 
     /// Builds one `request` per owner, covering its ranges that get a floor.
-    fn floor_requests(&self, request: impl Fn(Arc<[TokenRange]>) -> Request) -> BTreeMap<NodeId, Request> {
+    fn floor_requests(
+        &self,
+        request: impl Fn(Arc<[TokenRange]>) -> Request,
+    ) -> BTreeMap<NodeId, Request> {
         if !self.may_raise_floors {
             return BTreeMap::new();
         }
@@ -247,26 +294,33 @@ impl Repair {
                 by_owner.entry(owner).or_default().extend(&group.ranges);
             }
         }
-        by_owner.into_iter().map(|(owner, ranges)| (owner, request(join_adjacent(ranges).into()))).collect()
+        by_owner
+            .into_iter()
+            .map(|(owner, ranges)| (owner, request(join_adjacent(ranges).into())))
+            .collect()
     }
 
-    /// Splits the parts whose digests differ and compares the pieces. When nothing is left to split, starts streaming.
+    /// Splits the parts whose digests differ and compares the pieces. When nothing is left to
+    /// split, starts streaming.
     fn narrow_down(&mut self, run: &mut ChangeRun) {
         for part in mem::take(&mut self.parts).into_values() {
             let owners = self.groups[part.group].owners.iter();
-            let digests: Vec<&RangeDigest> = owners.filter_map(|owner| part.digests.get(owner)).collect();
+            let digests: Vec<&RangeDigest> =
+                owners.filter_map(|owner| part.digests.get(owner)).collect();
             if digests.windows(2).all(|pair| pair[0].holds_same(pair[1])) {
                 continue;
             }
 
             // An owner without entries lacks all of them, so there is nothing to locate.
-            let is_located = digests.iter().all(|digest| digest.versions <= run.limits.repair_versions)
-                || digests.iter().any(|digest| digest.versions == 0);
+            let is_located =
+                digests.iter().all(|digest| digest.versions <= run.limits.repair_versions)
+                    || digests.iter().any(|digest| digest.versions == 0);
             let pieces = cut(&part.ranges, run.limits.repair_parts);
             if is_located || pieces.len() < 2 {
                 self.unequal.push(part);
             } else {
-                self.parts.extend(pieces.into_iter().filter_map(|ranges| new_part(part.group, ranges)));
+                self.parts
+                    .extend(pieces.into_iter().filter_map(|ranges| new_part(part.group, ranges)));
             }
         }
 
@@ -311,11 +365,16 @@ fn cut(ranges: &[TokenRange], max: usize) -> Vec<Arc<[TokenRange]>> {
         return ranges.chunks(ranges.len().div_ceil(max).max(1)).map(Arc::from).collect();
     };
 
-    // A single range is cut by tokens. The last piece may end at the highest token, so the sums must not overflow.
+    // A single range is cut by tokens. The last piece may end at the highest token, so the sums
+    // must not overflow.
     let width = (last.0 - first.0) / max as u64 + 1;
-    let starts = std::iter::successors(Some(first.0), |start| start.checked_add(width).filter(|next| *next <= last.0));
-    let piece =
-        |start: u64| TokenRange { first: Token(start), last: Token(start.saturating_add(width - 1).min(last.0)) };
+    let starts = std::iter::successors(Some(first.0), |start| {
+        start.checked_add(width).filter(|next| *next <= last.0)
+    });
+    let piece = |start: u64| TokenRange {
+        first: Token(start),
+        last: Token(start.saturating_add(width - 1).min(last.0)),
+    };
     starts.map(|start| Arc::from([piece(start)])).collect()
 }
 

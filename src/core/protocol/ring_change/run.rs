@@ -1,11 +1,14 @@
-//! The state that all three machines share: the phase, the requests in flight, the fence and the streams.
+//! The state that all three machines share: the phase, the requests in flight, the fence and the
+//! streams.
 //!
 //! ```text
-//! Publish --poll--> Publishing --committed--> Fence --> Digest --> Promise --> Stream --> Sync --> Finish --> Over
+//! Publish --poll--> Publishing --committed--> Fence --> Digest --> Promise --> Stream
+//!                                                   --> Sync --> Finish --> Over
 //! ```
 //!
-//! After `Fence`, each machine skips or repeats phases as it needs. It starts a phase with one call, such as
-//! [`ChangeRun::stream`], and is asked for the next when [`ChangeRun::is_phase_complete`].
+//! After `Fence`, each machine skips or repeats phases as it needs. It starts a phase with one
+//! call, such as [`ChangeRun::stream`], and is asked for the next when
+//! [`ChangeRun::is_phase_complete`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,7 +54,8 @@ pub struct InflightRequest {
     pub request: Request,
     /// The index of the stream that it belongs to.
     pub stream: Option<usize>,
-    /// True if the node refused the request because its topology is outdated. A fence is then sent first.
+    /// True if the node refused the request because its topology is outdated. A fence is then sent
+    /// first.
     pub is_behind: bool,
     /// [`Time::NEVER`] until the driver has taken it.
     pub first_sent: Time,
@@ -78,7 +82,8 @@ pub struct ChangeRun {
     pub fence_targets: Vec<NodeId>,
     /// The nodes that have answered that fence.
     pub fenced: BTreeSet<NodeId>,
-    /// The nodes that have timed out or refused and not answered since, and those that are removed by force.
+    /// The nodes that have timed out or refused and not answered since, and those that are removed
+    /// by force.
     pub silent: BTreeSet<NodeId>,
     /// The silent nodes that a forced removal has named while the change was waiting for them.
     pub given_up: BTreeSet<NodeId>,
@@ -124,7 +129,8 @@ impl ChangeRun {
         }
     }
 
-    /// Returns the driver's next action, if this phase has one. Starts streams while the limit allows.
+    /// Returns the driver's next action, if this phase has one. Starts streams while the limit
+    /// allows.
     pub fn poll(&mut self) -> Option<ChangeStep> {
         while self.phase == ChangePhase::Stream
             && let Some(index) = self.stream_queue.start(&self.streams, self.limits.streams)
@@ -138,11 +144,15 @@ impl ChangeRun {
             let Some(sent) = self.inflight.get_mut(&id) else { continue };
             sent.last_sent = self.now;
             // A throttled request is retried like a lost one, but its timeout does not start yet.
-            if sent.stream.is_some() && sent.first_sent == Time::NEVER && !self.pace.admit(self.now, sent.to) {
+            if sent.stream.is_some()
+                && sent.first_sent == Time::NEVER
+                && !self.pace.admit(self.now, sent.to)
+            {
                 continue;
             }
             sent.first_sent = sent.first_sent.min(self.now);
-            let request = if sent.is_behind { fence_request(&self.topology) } else { sent.request.clone() };
+            let request =
+                if sent.is_behind { fence_request(&self.topology) } else { sent.request.clone() };
             return Some(ChangeStep::Send { to: sent.to, id, request });
         }
 
@@ -166,8 +176,13 @@ impl ChangeRun {
         }
     }
 
-    /// Starts `phase` with `requests`. Replies to the requests of earlier phases are ignored from now on.
-    pub fn enter(&mut self, phase: ChangePhase, requests: impl IntoIterator<Item = (NodeId, Request)>) {
+    /// Starts `phase` with `requests`. Replies to the requests of earlier phases are ignored from
+    /// now on.
+    pub fn enter(
+        &mut self,
+        phase: ChangePhase,
+        requests: impl IntoIterator<Item = (NodeId, Request)>,
+    ) {
         self.phase = phase;
         self.inflight.clear();
         for (to, request) in requests {
@@ -197,25 +212,31 @@ impl ChangeRun {
     /// Sends the topology to all nodes, except those that are removed by force.
     pub fn fence_all(&mut self) {
         let nodes = self.topology.nodes().into_iter().map(|member| member.id);
-        let is_gone = |node: &NodeId| self.topology.record().dead.contains(node) || self.given_up.contains(node);
+        let is_gone = |node: &NodeId| {
+            self.topology.record().dead.contains(node) || self.given_up.contains(node)
+        };
         self.fence(nodes.filter(|node| !is_gone(node)).collect());
     }
 
     /// Starts the streams of `plan`, except those from or to a silent node.
     pub fn stream(&mut self, plan: StreamPlan) {
-        let answers = |stream: &Stream| !self.silent.contains(&stream.donor) && !self.silent.contains(&stream.receiver);
+        let answers = |stream: &Stream| {
+            !self.silent.contains(&stream.donor) && !self.silent.contains(&stream.receiver)
+        };
         self.streams = plan.into_streams(self.topology.epoch()).filter(answers).collect();
         self.stream_queue = StreamQueue::new(self.streams.len());
         self.finished = 0;
         self.enter(ChangePhase::Stream, []);
     }
 
-    /// Tells the receivers to fsync, and gives them their donors' floors. An entry in `requests` overrides the request
-    /// for that node. Skips silent nodes.
+    /// Tells the receivers to fsync, and gives them their donors' floors. An entry in `requests`
+    /// overrides the request for that node. Skips silent nodes.
     pub fn sync(&mut self, mut requests: BTreeMap<NodeId, Request>) {
         let epoch = self.topology.epoch();
         for stream in &self.streams {
-            let request = requests.entry(stream.receiver).or_insert(Request::Sync { epoch, floors: Vec::new() });
+            let request = requests
+                .entry(stream.receiver)
+                .or_insert(Request::Sync { epoch, floors: Vec::new() });
             if let Request::Sync { floors, .. } = request {
                 floors.extend(&stream.floors);
             }
@@ -228,7 +249,9 @@ impl ChangeRun {
     pub fn discard(&mut self, mut lost: BTreeMap<NodeId, Vec<TokenRange>>) {
         let epoch = self.topology.epoch();
         lost.retain(|node, ranges| !ranges.is_empty() && !self.silent.contains(node));
-        let discards = lost.into_iter().map(|(node, ranges)| (node, Request::Discard { epoch, ranges: ranges.into() }));
+        let discards = lost
+            .into_iter()
+            .map(|(node, ranges)| (node, Request::Discard { epoch, ranges: ranges.into() }));
         self.enter(ChangePhase::Finish, discards);
     }
 
@@ -256,7 +279,12 @@ impl ChangeRun {
 
     /// Queues a request again under a new id, with a fresh timeout.
     pub fn send_again(&mut self, sent: InflightRequest, is_behind: bool) {
-        self.queue(InflightRequest { is_behind, first_sent: Time::NEVER, last_sent: self.now, ..sent });
+        self.queue(InflightRequest {
+            is_behind,
+            first_sent: Time::NEVER,
+            last_sent: self.now,
+            ..sent
+        });
     }
 
     fn queue(&mut self, request: InflightRequest) {
@@ -267,7 +295,11 @@ impl ChangeRun {
 
     /// Returns the time of the next resend.
     pub fn wake_at(&self) -> Time {
-        self.inflight.values().map(|sent| sent.last_sent.plus(RESEND_AFTER)).min().unwrap_or(Time::NEVER)
+        self.inflight
+            .values()
+            .map(|sent| sent.last_sent.plus(RESEND_AFTER))
+            .min()
+            .unwrap_or(Time::NEVER)
     }
 
     /// Queues the resends that are due. Returns the nodes that have timed out.
@@ -285,7 +317,8 @@ impl ChangeRun {
         timed_out
     }
 
-    /// Records that a node has served a request. Its other requests may be queued behind it, so their timeouts restart.
+    /// Records that a node has served a request. Its other requests may be queued behind it, so
+    /// their timeouts restart.
     pub fn on_progress(&mut self, node: NodeId) {
         self.silent.remove(&node);
         for sent in self.inflight.values_mut().filter(|sent| sent.to == node) {
@@ -335,7 +368,10 @@ impl ChangeRun {
     /// Continues without `node`: withdraws its requests and ends its streams.
     pub fn leave_out(&mut self, node: NodeId) {
         self.inflight.retain(|_, sent| {
-            let ended = sent.stream.map(|index| &self.streams[index]).filter(|stream| stream.involves(node));
+            let ended = sent
+                .stream
+                .map(|index| &self.streams[index])
+                .filter(|stream| stream.involves(node));
             if let Some(stream) = ended {
                 self.stream_queue.end(stream);
                 self.finished += 1;
@@ -356,7 +392,8 @@ impl ChangeRun {
         set.as_slice().iter().copied().filter(|node| !self.silent.contains(node)).collect()
     }
 
-    /// Returns true if a majority of `set` is responsive, or `set` is empty. A majority overlaps every quorum write.
+    /// Returns true if a majority of `set` is responsive, or `set` is empty. A majority overlaps
+    /// every quorum write.
     pub fn has_majority(&self, set: &Replicas) -> bool {
         set.is_empty() || self.answering(set).len() >= Level::Quorum.need(set.len())
     }

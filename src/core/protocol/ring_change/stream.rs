@@ -7,11 +7,12 @@
 //! Prune:          Page (versions) --> Confirm --> Drop                          --> next page
 //! ```
 //!
-//! Each step is a [`Request`] from the leader, and is skipped if it would be empty. One request is in flight at a time,
-//! and all are idempotent.
+//! Each step is a [`Request`] from the leader, and is skipped if it would be empty. One request is
+//! in flight at a time, and all are idempotent.
 //!
-//! A [floor](crate::protocol#terms) moves with its range. The receiver adopts the donor's promises before it absorbs
-//! anything, and the donor's floors once all pages have arrived. `Salvage` fetches both before its first page.
+//! A [floor](crate::protocol#terms) moves with its range. The receiver adopts the donor's promises
+//! before it absorbs anything, and the donor's floors once all pages have arrived. `Salvage`
+//! fetches both before its first page.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -24,13 +25,15 @@ use crate::types::{Entry, Epoch, Key, NodeId, RangeFloor, TokenRange};
 /// Selects the entries that a stream sends, and those that it counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum StreamKind {
-    /// Sends every entry and counts all of them. The receiver gets the ranges from this donor alone.
+    /// Sends every entry and counts all of them. The receiver gets the ranges from this donor
+    /// alone.
     Copy,
     /// Sends every entry, and counts only new keys. Other donors send the same ranges.
     Merge,
     /// Sends only the entries that the receiver does not confirm, and counts only new keys.
     Push,
-    /// Sends like `Push`, after the donor's floors. It stands in for `Merge` if the donor is recovering.
+    /// Sends like `Push`, after the donor's floors. It stands in for `Merge` if the donor is
+    /// recovering.
     Salvage,
     /// Sends like `Push`, and counts every entry that the receiver lacked, tombstones included.
     Repair,
@@ -43,8 +46,15 @@ pub enum StreamKind {
 pub struct StreamPlan(BTreeMap<(NodeId, NodeId, StreamKind), Vec<TokenRange>>);
 
 impl StreamPlan {
-    /// Plans to send `range` from every donor to every receiver, skipping a node's stream to itself.
-    pub fn add(&mut self, kind: StreamKind, donors: &[NodeId], receivers: &[NodeId], range: TokenRange) {
+    /// Plans to send `range` from every donor to every receiver, skipping a node's stream to
+    /// itself.
+    pub fn add(
+        &mut self,
+        kind: StreamKind,
+        donors: &[NodeId],
+        receivers: &[NodeId],
+        range: TokenRange,
+    ) {
         for &donor in donors {
             for &receiver in receivers.iter().filter(|&&receiver| receiver != donor) {
                 self.0.entry((donor, receiver, kind)).or_default().push(range);
@@ -92,7 +102,10 @@ impl Stream {
     /// Returns the first request, or `None` if the stream was cancelled.
     pub fn start(&self) -> Option<(NodeId, Request)> {
         if self.kind == StreamKind::Salvage && self.more {
-            return Some((self.donor, Request::Floors { epoch: self.epoch, ranges: Arc::clone(&self.ranges) }));
+            return Some((
+                self.donor,
+                Request::Floors { epoch: self.epoch, ranges: Arc::clone(&self.ranges) },
+            ));
         }
         self.next_page()
     }
@@ -112,11 +125,15 @@ impl Stream {
 
     /// Returns the node whose pages are read, and the node that gets them.
     fn roles(&self) -> (NodeId, NodeId) {
-        if self.kind == StreamKind::Prune { (self.receiver, self.donor) } else { (self.donor, self.receiver) }
+        if self.kind == StreamKind::Prune {
+            (self.receiver, self.donor)
+        } else {
+            (self.donor, self.receiver)
+        }
     }
 
-    /// Handles the reply to `request` and counts what arrived in `moved`. Returns the next request, or `None` at the
-    /// end.
+    /// Handles the reply to `request` and counts what arrived in `moved`. Returns the next request,
+    /// or `None` at the end.
     pub fn on_reply(
         &mut self,
         request: &Request,
@@ -129,7 +146,8 @@ impl Stream {
         let within_page = match (request, reply) {
             (Request::Page { after, .. }, Reply::Page { entries, more, floors }) => {
                 self.turn_page(entries.last().map(|(key, _)| key), more);
-                // Only the first page carries floors. They are kept for the sync, when all pages have arrived.
+                // Only the first page carries floors. They are kept for the sync, when all pages
+                // have arrived.
                 if after.is_none() {
                     self.floors.clone_from(&floors);
                 }
@@ -162,11 +180,15 @@ impl Stream {
             (Request::Entries { keys, .. }, Reply::Page { entries, more, .. }) => {
                 // With large values, a page may fill up before it covers all requested keys.
                 if more && let Some((last, _)) = entries.last() {
-                    self.missing = keys.iter().skip_while(|key| *key != last).skip(1).cloned().collect();
+                    self.missing =
+                        keys.iter().skip_while(|key| *key != last).skip(1).cloned().collect();
                 }
                 self.absorb(Vec::new(), entries)
             }
-            (Request::Absorb { .. }, Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied }) => {
+            (
+                Request::Absorb { .. },
+                Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied },
+            ) => {
                 let counted = match self.kind {
                     StreamKind::Copy => PairStats { keys: arrived, bytes },
                     StreamKind::Merge | StreamKind::Push | StreamKind::Salvage => {
@@ -209,7 +231,11 @@ impl Stream {
         Some((self.donor, Request::Entries { epoch: self.epoch, keys }))
     }
 
-    fn absorb(&self, floors: Vec<RangeFloor>, entries: Vec<(Key, Entry)>) -> Option<(NodeId, Request)> {
+    fn absorb(
+        &self,
+        floors: Vec<RangeFloor>,
+        entries: Vec<(Key, Entry)>,
+    ) -> Option<(NodeId, Request)> {
         // A page without entries is still sent if it has floors: they move with the range.
         if entries.is_empty() && floors.is_empty() {
             return None;

@@ -1,19 +1,22 @@
-//! Schedules the streams of a phase, so that all nodes work in parallel but none runs more than a few streams.
+//! Schedules the streams of a phase, so that all nodes work in parallel but none runs more than a
+//! few streams.
 //!
 //! ```text
 //! waiting <--a node is at its limit-- ready --start--> running --end--> finished
 //!    +--a stream of that node ends------^
 //! ```
 //!
-//! Each stream has one page in flight, so the per-node limit bounds the work queued ahead of a client request. The
-//! duration of a phase depends on the busiest node, not on the number of streams.
+//! Each stream has one page in flight, so the per-node limit bounds the work queued ahead of a
+//! client request. The duration of a phase depends on the busiest node, not on the number of
+//! streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::stream::Stream;
 use crate::types::NodeId;
 
-/// The cluster-wide limit on running streams. Their pages pass through the leader: 64 MiB at the usual page size.
+/// The cluster-wide limit on running streams. Their pages pass through the leader: 64 MiB at the
+/// usual page size.
 const MAX_RUNNING: usize = 256;
 
 /// The streams that have not ended, by their index in the phase's list.
@@ -21,7 +24,8 @@ const MAX_RUNNING: usize = 256;
 pub struct StreamQueue {
     /// The streams that may be able to start.
     ready: BTreeSet<usize>,
-    /// The streams blocked by each node's limit. They are reconsidered only when one of its streams ends.
+    /// The streams blocked by each node's limit. They are reconsidered only when one of its streams
+    /// ends.
     waiting: BTreeMap<NodeId, Vec<usize>>,
     /// The number of running streams that each node sends or receives.
     load: BTreeMap<NodeId, usize>,
@@ -34,7 +38,8 @@ impl StreamQueue {
         StreamQueue { ready: (0..count).collect(), ..StreamQueue::default() }
     }
 
-    /// Returns a stream whose nodes both run fewer than `per_node`. It runs until [`StreamQueue::end`].
+    /// Returns a stream whose nodes both run fewer than `per_node`. It runs until
+    /// [`StreamQueue::end`].
     pub fn start(&mut self, streams: &[Stream], per_node: usize) -> Option<usize> {
         while self.running < MAX_RUNNING {
             let index = self.ready.pop_first()?;
@@ -85,10 +90,16 @@ mod tests {
         let mut queue = StreamQueue::new(streams.len());
         let mut rounds = Vec::new();
         while queue.unstarted().next().is_some() {
-            let running: Vec<usize> = std::iter::from_fn(|| queue.start(&streams, per_node)).collect();
+            let running: Vec<usize> =
+                std::iter::from_fn(|| queue.start(&streams, per_node)).collect();
             assert!(!running.is_empty());
             running.iter().for_each(|index| queue.end(&streams[*index]));
-            rounds.push(running.iter().map(|index| [streams[*index].donor, streams[*index].receiver]).collect());
+            rounds.push(
+                running
+                    .iter()
+                    .map(|index| [streams[*index].donor, streams[*index].receiver])
+                    .collect(),
+            );
         }
         rounds
     }

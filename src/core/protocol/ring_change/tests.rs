@@ -1,4 +1,5 @@
-//! A fake replica for the golden scripts. `tests/integration/cluster/ring_change.rs` uses real ones.
+//! A fake replica for the golden scripts. `tests/integration/cluster/ring_change.rs` uses real
+//! ones.
 
 mod scripts;
 
@@ -10,7 +11,8 @@ use crate::types::{Entry, Epoch, Key, RangeDigest, TokenRange};
 /// The wall clock of every replica. A repair raises floors to it.
 const CLOCK: Time = Time(100);
 
-/// A replica that refuses nothing, fits all entries in one page, and remembers no epoch, promise or floor.
+/// A replica that refuses nothing, fits all entries in one page, and remembers no epoch, promise or
+/// floor.
 #[derive(Default)]
 struct FakeReplica {
     entries: BTreeMap<Key, Entry>,
@@ -24,30 +26,44 @@ impl FakeReplica {
         match request {
             Request::Fence { topology } => {
                 self.entries.retain(|_, entry| entry.version > topology.record().cleared_before);
-                let has_foreign_data = self.entries.keys().any(|key| !topology.is_replica(node, key.token()));
-                let condition = DataHealth { has_foreign_data, recovering: self.is_recovering, lost_vote: false };
+                let has_foreign_data =
+                    self.entries.keys().any(|key| !topology.is_replica(node, key.token()));
+                let condition = DataHealth {
+                    has_foreign_data,
+                    recovering: self.is_recovering,
+                    lost_vote: false,
+                };
                 Reply::Fenced { epoch: topology.epoch(), condition, newest: Version::ZERO }
             }
             Request::Page { ranges, values: true, .. } => page(self.within(ranges)),
             Request::Page { ranges, .. } => {
-                let versions = self.within(ranges).into_iter().map(|(key, entry)| (key, entry.version)).collect();
+                let versions = self
+                    .within(ranges)
+                    .into_iter()
+                    .map(|(key, entry)| (key, entry.version))
+                    .collect();
                 Reply::Versions { versions, more: false }
             }
             Request::Confirm { versions, .. } => {
                 let missing = versions.iter().filter(|(key, version)| self.lacks(key, *version));
-                Reply::Missing { keys: missing.map(|(key, _)| key.clone()).collect(), deleted: Vec::new() }
+                Reply::Missing {
+                    keys: missing.map(|(key, _)| key.clone()).collect(),
+                    deleted: Vec::new(),
+                }
             }
             Request::Entries { keys, .. } => {
                 page(keys.iter().map(|key| (key.clone(), self.entries[key].clone())).collect())
             }
             Request::Floors { .. } => page(Vec::new()),
             Request::Absorb { entries, .. } => self.absorb(entries),
-            Request::Digest { groups, .. } => {
-                Reply::Digests { digests: groups.iter().map(|ranges| self.digest(ranges)).collect(), now: CLOCK }
-            }
+            Request::Digest { groups, .. } => Reply::Digests {
+                digests: groups.iter().map(|ranges| self.digest(ranges)).collect(),
+                now: CLOCK,
+            },
             Request::RaiseFloor { ranges, version, .. } => {
-                self.entries
-                    .retain(|key, entry| entry.value.is_some() || entry.version > *version || !covers(ranges, key));
+                self.entries.retain(|key, entry| {
+                    entry.value.is_some() || entry.version > *version || !covers(ranges, key)
+                });
                 Reply::Done
             }
             Request::Discard { ranges, .. } => {
@@ -81,7 +97,12 @@ impl FakeReplica {
         let mut digest = RangeDigest::default();
         for (_, entry) in self.within(ranges) {
             let tombstones = u64::from(entry.value.is_none());
-            digest.add(RangeDigest { versions: 1, tombstones, sum: entry.version.time.0, floors: 0 });
+            digest.add(RangeDigest {
+                versions: 1,
+                tombstones,
+                sum: entry.version.time.0,
+                floors: 0,
+            });
         }
         digest
     }
@@ -117,8 +138,9 @@ fn empty_page_ends_stream() {
 /// Starts the removal of node 1 from a ring of two voters.
 fn removal() -> RingChange {
     let mut record = Topology::empty(2, 1).next_record();
-    record.members =
-        (1..=2).map(|id| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: 1 }).collect();
+    record.members = (1..=2)
+        .map(|id| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: 1 })
+        .collect();
     record.voters = vec![NodeId(1), NodeId(2)];
     record.next_node = NodeId(3);
     RingChange::new(Arc::new(Topology::new(record)), Change::Remove(NodeId(1)), Time(0))
@@ -131,8 +153,16 @@ fn removal_aborts_if_no_voter_would_stay() {
         match change.poll() {
             ChangeStep::Publish(_) => change.on_published(),
             ChangeStep::Send { to, id, request } => {
-                let condition = DataHealth { has_foreign_data: false, recovering: false, lost_vote: to == NodeId(2) };
-                change.on_reply(to, id, Ok(Reply::Fenced { epoch: request.epoch(), condition, newest: Version::ZERO }));
+                let condition = DataHealth {
+                    has_foreign_data: false,
+                    recovering: false,
+                    lost_vote: to == NodeId(2),
+                };
+                change.on_reply(
+                    to,
+                    id,
+                    Ok(Reply::Fenced { epoch: request.epoch(), condition, newest: Version::ZERO }),
+                );
             }
             ChangeStep::Wait => panic!("every request has its answer"),
             ChangeStep::Done(outcome) => break outcome,

@@ -1,7 +1,8 @@
 //! The interface between a procedure and its driver.
 //!
-//! A procedure is an `async` function, so that it reads as the list of its steps. It needs no runtime: each `await`
-//! leaves a [`Demand`] in a mailbox and returns to the driver, which polls again when it has the results.
+//! A procedure is an `async` function, so that it reads as the list of its steps. It needs no
+//! runtime: each `await` leaves a [`Demand`] in a mailbox and returns to the driver, which polls
+//! again when it has the results.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -11,7 +12,9 @@ use std::task::{self, Poll, Waker};
 use super::{Conclusion, TransactionError};
 use crate::protocol::operation::{Outcome, Unavailable};
 use crate::types::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use crate::types::{Duration, Entry, IntentChange, Key, KeyChange, Time, TransactionId, Value, Version, named_enum};
+use crate::types::{
+    Duration, Entry, IntentChange, Key, KeyChange, Time, TransactionId, Value, Version, named_enum,
+};
 
 /// A deterministic coroutine that returns a `T`.
 pub(crate) struct Procedure<T> {
@@ -26,11 +29,11 @@ pub(crate) enum Demand<T> {
     Run(Phase, Vec<(Key, KeyStep)>),
     /// Resume after this time, without results.
     Pause(Duration),
-    /// Run [`Procedure::unblock`], and resume with its [results](Blocker::results). One run may serve several
-    /// procedures, and continue after they have ended.
+    /// Run [`Procedure::unblock`], and resume with its [results](Blocker::results). One run may
+    /// serve several procedures, and continue after they have ended.
     Unblock(Blocker),
-    /// Resume at once, without results, and run this clean-up in the background. It may be dropped: a sweep does the
-    /// same.
+    /// Resume at once, without results, and run this clean-up in the background. It may be dropped:
+    /// a sweep does the same.
     Defer(Procedure<Conclusion>),
     /// The procedure has ended. Do not resume it.
     Done(T),
@@ -42,14 +45,20 @@ pub(crate) struct Blocker {
     pub transaction: TransactionId,
     /// The keys on which the request found them.
     pub keys: Vec<Key>,
-    /// How long to wait for a pending transaction on a fast network. Zero aborts it immediately on any network.
+    /// How long to wait for a pending transaction on a fast network. Zero aborts it immediately on
+    /// any network.
     pub max_wait: Duration,
 }
 
 impl Blocker {
-    /// Converts the conclusion of a [`Demand::Unblock`] into its results: the failed step, or nothing on success.
+    /// Converts the conclusion of a [`Demand::Unblock`] into its results: the failed step, or
+    /// nothing on success.
     pub(crate) fn results(conclusion: &Conclusion) -> Vec<StepResult> {
-        if let Err(TransactionError::Failed(failure)) = conclusion { vec![Err(failure.clone())] } else { Vec::new() }
+        if let Err(TransactionError::Failed(failure)) = conclusion {
+            vec![Err(failure.clone())]
+        } else {
+            Vec::new()
+        }
     }
 }
 
@@ -120,7 +129,10 @@ impl StepFailure {
 
     /// Returns `true` if a step that writes may still take effect.
     pub(crate) fn may_have_written(&self) -> bool {
-        matches!(self.outcome, Ok(Outcome::Indeterminate(_) | Outcome::Contended { may_have_written: true }))
+        matches!(
+            self.outcome,
+            Ok(Outcome::Indeterminate(_) | Outcome::Contended { may_have_written: true })
+        )
     }
 
     /// Returns `true` if concurrent writes or the deadline kept the step from finishing.
@@ -139,16 +151,21 @@ pub(crate) struct Clocks {
 }
 
 impl<T> Procedure<T> {
-    pub(super) fn new<F: Future<Output = T> + Send + 'static>(start: impl FnOnce(Context) -> F) -> Procedure<T> {
+    pub(super) fn new<F: Future<Output = T> + Send + 'static>(
+        start: impl FnOnce(Context) -> F,
+    ) -> Procedure<T> {
         let clocks = Clocks { now: Time(0), version: Version::ZERO };
-        let context = Context(Arc::new(Mutex::new(Mailbox { clocks, demand: None, results: Vec::new() })));
+        let context =
+            Context(Arc::new(Mutex::new(Mailbox { clocks, demand: None, results: Vec::new() })));
         Procedure { future: Box::pin(start(context.clone())), context }
     }
 
     /// Runs the procedure up to its next demand. `results` answer the last one.
     pub(crate) fn resume(&mut self, clocks: Clocks, results: Vec<StepResult>) -> Demand<T> {
         *self.context.mailbox() = Mailbox { clocks, demand: None, results };
-        if let Poll::Ready(output) = self.future.as_mut().poll(&mut task::Context::from_waker(Waker::noop())) {
+        if let Poll::Ready(output) =
+            self.future.as_mut().poll(&mut task::Context::from_waker(Waker::noop()))
+        {
             return Demand::Done(output);
         }
         match self.context.mailbox().demand.take() {
@@ -208,7 +225,8 @@ impl Context {
     async fn wait_for(&self, demand: Demand<()>) {
         self.mailbox().demand = Some(demand);
         // The driver takes the demand before it polls again.
-        poll_fn(|_| if self.mailbox().demand.is_some() { Poll::Pending } else { Poll::Ready(()) }).await;
+        poll_fn(|_| if self.mailbox().demand.is_some() { Poll::Pending } else { Poll::Ready(()) })
+            .await;
     }
 
     fn mailbox(&self) -> MutexGuard<'_, Mailbox> {

@@ -1,4 +1,5 @@
-//! The record of a transaction: the value of a [hidden key](Key::record) that decides whether its intents count.
+//! The record of a transaction: the value of a [hidden key](Key::record) that decides whether its
+//! intents count.
 
 use bytes::{Buf, BufMut};
 
@@ -11,13 +12,15 @@ pub(super) struct Record {
     pub is_committed: bool,
     /// The written keys, in order.
     pub keys: Vec<Key>,
-    /// The number of full windows of keys that the transaction reads. Others wait that much longer while it is pending.
+    /// The number of full windows of keys that the transaction reads. Others wait that much longer
+    /// while it is pending.
     pub read_windows: u16,
 }
 
 impl Record {
-    /// Encodes the record: 0 for pending or 1 for committed, then each key with a two-byte length prefix. A pending
-    /// record with nonzero `read_windows` ends with a zero length followed by that count.
+    /// Encodes the record: 0 for pending or 1 for committed, then each key with a two-byte length
+    /// prefix. A pending record with nonzero `read_windows` ends with a zero length followed by
+    /// that count.
     pub fn encode(&self) -> Value {
         let mut bytes = vec![u8::from(self.is_committed)];
         for key in &self.keys {
@@ -38,7 +41,11 @@ impl Record {
         let mut keys = Vec::new();
         while !rest.is_empty() {
             if let (0, &[0, 0, low, high]) = (state, rest) {
-                return Some(Record { is_committed: false, keys, read_windows: u16::from_le_bytes([low, high]) });
+                return Some(Record {
+                    is_committed: false,
+                    keys,
+                    read_windows: u16::from_le_bytes([low, high]),
+                });
             }
             let length = usize::from(rest.try_get_u16_le().ok()?);
             keys.push(Key::new(rest.split_off(..length)?).ok()?);
@@ -52,7 +59,8 @@ impl Record {
         self.replace_by(Some(committed.encode()))
     }
 
-    /// Returns the step that deletes the record if it is unchanged. Deleting a pending record aborts the transaction.
+    /// Returns the step that deletes the record if it is unchanged. Deleting a pending record
+    /// aborts the transaction.
     pub fn delete(&self) -> KeyStep {
         self.replace_by(None)
     }

@@ -1,7 +1,9 @@
-//! Runs the procedures on linearizable keys under random schedules, and checks that a serial order exists.
+//! Runs the procedures on linearizable keys under random schedules, and checks that a serial order
+//! exists.
 //!
-//! Coordinators die, steps fail with or without effect, and tombstones are purged. Scheduling follows PCT (Burckhardt
-//! et al., 2010): the highest-priority client runs, and priorities change at a few random moments.
+//! Coordinators die, steps fail with or without effect, and tombstones are purged. Scheduling
+//! follows PCT (Burckhardt et al., 2010): the highest-priority client runs, and priorities change
+//! at a few random moments.
 
 use super::*;
 use crate::protocol::operation::Outcome;
@@ -38,9 +40,10 @@ impl Keys {
             KeyStep::Get => None,
             KeyStep::Put { value, expires } => Some(Entry::new(value.clone(), version, *expires)),
             KeyStep::Change { .. } if old.intent().is_some() => None,
-            KeyStep::Change { change, expires } => {
-                change.apply(Some(&old), now, *expires).ok().map(|(value, expires)| Entry::new(value, version, expires))
-            }
+            KeyStep::Change { change, expires } => change
+                .apply(Some(&old), now, *expires)
+                .ok()
+                .map(|(value, expires)| Entry::new(value, version, expires)),
             KeyStep::Intent(change) => change.apply(&old, version),
         };
         self.entries.extend(new.clone().map(|entry| (key.clone(), entry)));
@@ -52,8 +55,12 @@ impl Keys {
         self.floor = self.now;
     }
 
-    /// Runs a procedure in isolation. Returns its conclusion, and the phase and round trips of each demand.
-    fn run_alone(&mut self, mut procedure: Procedure<Conclusion>) -> (Conclusion, Vec<(Phase, u8)>) {
+    /// Runs a procedure in isolation. Returns its conclusion, and the phase and round trips of each
+    /// demand.
+    fn run_alone(
+        &mut self,
+        mut procedure: Procedure<Conclusion>,
+    ) -> (Conclusion, Vec<(Phase, u8)>) {
         let (mut results, mut phases) = (Vec::new(), Vec::new());
         loop {
             results = match procedure.resume(self.tick(), results) {
@@ -61,7 +68,9 @@ impl Keys {
                     phases.push((phase, steps[0].1.round_trips()));
                     steps.iter().map(|(key, step)| Ok(self.run(key, step))).collect()
                 }
-                Demand::Unblock(blocker) => Blocker::results(&self.run_alone(Procedure::unblock(blocker)).0),
+                Demand::Unblock(blocker) => {
+                    Blocker::results(&self.run_alone(Procedure::unblock(blocker)).0)
+                }
                 Demand::Pause(_) | Demand::Defer(_) => Vec::new(),
                 Demand::Done(conclusion) => return (conclusion, phases),
             };
@@ -120,23 +129,31 @@ impl Client {
     fn advance(&mut self, keys: &mut Keys, rng: &mut Rng, failure_odds: u64) {
         self.start.get_or_insert(keys.tick().now.0);
         if !self.due.is_empty() {
-            let (number, key, step) = self.due.swap_remove(rng.below(self.due.len() as u64) as usize);
+            let (number, key, step) =
+                self.due.swap_remove(rng.below(self.due.len() as u64) as usize);
             let result = if rng.below(failure_odds) == 0 {
                 let has_run = rng.below(2) == 0;
                 if has_run {
                     keys.run(&key, &step);
                 }
-                let outcome = Ok(Outcome::Contended { may_have_written: has_run || rng.below(2) == 0 });
+                let outcome =
+                    Ok(Outcome::Contended { may_have_written: has_run || rng.below(2) == 0 });
                 Err(Box::new(StepFailure { key, outcome }))
             } else {
                 Ok(keys.run(&key, &step))
             };
             self.results.insert(number, result);
         } else if let Some(procedure) = &mut self.procedure {
-            match procedure.resume(keys.tick(), std::mem::take(&mut self.results).into_values().collect()) {
-                Demand::Run(_, steps) => self.due = (0..).zip(steps).map(|(at, (key, step))| (at, key, step)).collect(),
+            match procedure
+                .resume(keys.tick(), std::mem::take(&mut self.results).into_values().collect())
+            {
+                Demand::Run(_, steps) => {
+                    self.due = (0..).zip(steps).map(|(at, (key, step))| (at, key, step)).collect()
+                }
                 Demand::Pause(_) => self.priority = rng.below(PRIORITIES),
-                Demand::Unblock(blocker) => self.blocked = self.procedure.replace(Procedure::unblock(blocker)),
+                Demand::Unblock(blocker) => {
+                    self.blocked = self.procedure.replace(Procedure::unblock(blocker))
+                }
                 Demand::Defer(clean_up) => self.deferred = Some(clean_up),
                 Demand::Done(conclusion) if self.blocked.is_some() => {
                     self.results = Blocker::results(&conclusion).into_iter().enumerate().collect();
@@ -157,18 +174,25 @@ impl Client {
 
     /// Returns when the client got a definite outcome, if it did.
     fn certain_at(&self) -> Option<u64> {
-        self.end.as_ref().filter(|(_, it)| !matches!(it, Err(TransactionError::Indeterminate(_)))).map(|(at, _)| *at)
+        self.end
+            .as_ref()
+            .filter(|(_, it)| !matches!(it, Err(TransactionError::Indeterminate(_))))
+            .map(|(at, _)| *at)
     }
 
-    /// Returns the state after this client's transaction, or `None` if its answer does not fit `state`.
+    /// Returns the state after this client's transaction, or `None` if its answer does not fit
+    /// `state`.
     fn applied_to(&self, state: &State) -> Option<State> {
         let Transaction { conditions, reads, writes } = &self.transaction;
-        let is_stored = |key: &Key, found: &Found| state.get(key) == found.as_ref().map(|(value, _)| value);
+        let is_stored =
+            |key: &Key, found: &Found| state.get(key) == found.as_ref().map(|(value, _)| value);
         match &self.end {
             Some((_, Err(TransactionError::Condition { key, found }))) => {
                 return is_stored(key, found).then(|| state.clone());
             }
-            Some((_, Ok(values))) if !reads.iter().zip(values).all(|(key, found)| is_stored(key, found)) => {
+            Some((_, Ok(values)))
+                if !reads.iter().zip(values).all(|(key, found)| is_stored(key, found)) =>
+            {
                 return None;
             }
             _ => {}
@@ -191,16 +215,20 @@ impl Client {
 
 type State = BTreeMap<Key, Value>;
 
-/// Returns `true` if a serial order exists that respects real time. Indeterminate transactions may be omitted.
+/// Returns `true` if a serial order exists that respects real time. Indeterminate transactions may
+/// be omitted.
 fn has_serial_order(state: &State, clients: &[&Client]) -> bool {
-    let Some(first_end) = clients.iter().filter_map(|client| client.certain_at()).min() else { return true };
+    let Some(first_end) = clients.iter().filter_map(|client| client.certain_at()).min() else {
+        return true;
+    };
     (0..clients.len()).filter(|index| clients[*index].start <= Some(first_end)).any(|index| {
         let mut rest = clients.to_vec();
         rest.swap_remove(index).applied_to(state).is_some_and(|next| has_serial_order(&next, &rest))
     })
 }
 
-/// Draws a transaction on the keys x and y. On one key it is a plain get or put, or a conditional write.
+/// Draws a transaction on the keys x and y. On one key it is a plain get or put, or a conditional
+/// write.
 fn draw_transaction(rng: &mut Rng, number: u64) -> Transaction {
     let mut transaction = Transaction::default();
     let only = ["x", "y"].get(rng.below(5) as usize);
@@ -235,7 +263,9 @@ fn run_schedule(seed: u64) -> Vec<Client> {
     }));
 
     let is_running = |client: &&mut Client| client.procedure.is_some() || !client.due.is_empty();
-    while let Some(client) = clients.iter_mut().filter(is_running).max_by_key(|client| client.priority) {
+    while let Some(client) =
+        clients.iter_mut().filter(is_running).max_by_key(|client| client.priority)
+    {
         client.advance(&mut keys, &mut rng, failure_odds);
         if rng.below(switch_odds) == 0 {
             client.priority = rng.below(client.priority + 1);
@@ -244,16 +274,25 @@ fn run_schedule(seed: u64) -> Vec<Client> {
         match rng.below(200) {
             0 => client.procedure = None,
             1 | 2 => keys.purge(),
-            3 => clients.push(Client::new(Transaction::default(), Procedure::finish(keys.unfinished()), PRIORITIES)),
+            3 => clients.push(Client::new(
+                Transaction::default(),
+                Procedure::finish(keys.unfinished()),
+                PRIORITIES,
+            )),
             _ => {}
         }
-        clients.extend(deferred.map(|clean_up| Client::new(Transaction::default(), clean_up, rng.below(PRIORITIES))));
+        clients.extend(
+            deferred.map(|clean_up| {
+                Client::new(Transaction::default(), clean_up, rng.below(PRIORITIES))
+            }),
+        );
     }
 
     keys.run_alone(Procedure::finish(keys.unfinished())).0.unwrap();
     assert_eq!(keys.unfinished(), BTreeMap::new(), "seed {seed}");
     let read_all = Transaction { reads: vec![key("x"), key("y")], ..Transaction::default() };
-    let mut last = Client::new(read_all.clone(), Procedure::commit(Arc::new(read_all), max_wait, WINDOW), 0);
+    let mut last =
+        Client::new(read_all.clone(), Procedure::commit(Arc::new(read_all), max_wait, WINDOW), 0);
     while last.procedure.is_some() {
         last.advance(&mut keys, &mut rng, u64::MAX);
     }
@@ -267,7 +306,8 @@ fn random_schedules_are_strictly_serializable() {
     for seed in 0..30_000 {
         let clients = run_schedule(seed);
         let judged = Vec::from_iter(clients.iter().filter(|client| !client.has_failed()));
-        let history = || Vec::from_iter(clients.iter().map(|it| (it.start, &it.transaction, &it.end)));
+        let history =
+            || Vec::from_iter(clients.iter().map(|it| (it.start, &it.transaction, &it.end)));
         assert!(has_serial_order(&State::new(), &judged), "seed {seed}: {:#?}", history());
     }
 }
@@ -277,11 +317,15 @@ fn each_kind_takes_its_round_trips() {
     let round_trips = |reads: &[&str], writes: &[&str]| {
         let reads = reads.iter().map(|name| key(name)).collect();
         let writes = writes.iter().map(|name| (key(name), put("1"))).collect();
-        let (conclusion, phases) = Keys::default().commit(Transaction { reads, writes, ..Transaction::default() });
+        let (conclusion, phases) =
+            Keys::default().commit(Transaction { reads, writes, ..Transaction::default() });
         conclusion.unwrap();
         phases.iter().map(|(_, round_trips)| round_trips).sum::<u8>()
     };
-    assert_eq!([round_trips(&[], &[]), round_trips(&["x"], &[]), round_trips(&["x", "y"], &[])], [0, 1, 2]);
+    assert_eq!(
+        [round_trips(&[], &[]), round_trips(&["x"], &[]), round_trips(&["x", "y"], &[])],
+        [0, 1, 2]
+    );
     assert_eq!([round_trips(&[], &["x"]), round_trips(&["x"], &["x"])], [1, 3]);
     assert_eq!([round_trips(&[], &["x", "y"]), round_trips(&["x"], &["x", "y"])], [10, 11]);
 }
@@ -311,7 +355,11 @@ fn record_survives_encoding_and_rejects_truncation() {
     let bytes = record.encode();
     assert_eq!(&bytes[..], b"\x01\x01\x00x\x05\x00apple");
     assert_eq!(Record::decode(&bytes), Some(record));
-    assert!([&bytes[..0], &bytes[..2], &bytes[..8], b"\x02"].iter().all(|bytes| Record::decode(bytes).is_none()));
+    assert!(
+        [&bytes[..0], &bytes[..2], &bytes[..8], b"\x02"]
+            .iter()
+            .all(|bytes| Record::decode(bytes).is_none())
+    );
 }
 
 #[test]

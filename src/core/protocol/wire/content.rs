@@ -30,8 +30,9 @@ pub struct PeerAddr {
 /// The longest address, in bytes: room for a host name and a port.
 pub const MAX_ADDRESS_BYTES: usize = 255;
 
-/// The maximum size of a frame's content, in bytes: the keys and values plus 4 MiB of metadata. Even with the maximum
-/// number of virtual nodes and replicas, a node's floors take less than half of that.
+/// The maximum size of a frame's content, in bytes: the keys and values plus 4 MiB of metadata.
+/// Even with the maximum number of virtual nodes and replicas, a node's floors take less than half
+/// of that.
 pub const MAX_CONTENT_BYTES: usize = Limits::DEFAULT.frame_bytes + (4 << 20);
 
 /// A type that a frame can carry.
@@ -53,7 +54,9 @@ impl FrameContent for Envelope {
         match &self.body {
             Body::Request(request) => is_valid_request(request),
             Body::Answer(Ok(Reply::Page { floors, .. })) => are_valid_floors(floors),
-            Body::Agent(AgentMessage::Election(ElectionMessage::Propose { former, .. })) => former.len() <= MAX_VOTERS,
+            Body::Agent(AgentMessage::Election(ElectionMessage::Propose { former, .. })) => {
+                former.len() <= MAX_VOTERS
+            }
             Body::Answer(_) | Body::Agent(_) | Body::RolledBack { .. } => true,
         }
     }
@@ -96,9 +99,12 @@ fn is_valid_request(request: &Request) -> bool {
 
 /// Returns `true` if the ranges are ascending and disjoint.
 fn are_valid_ranges(ranges: &[TokenRange]) -> bool {
-    ranges.iter().all(|range| range.first <= range.last) && ranges.is_sorted_by(|one, next| one.last < next.first)
+    ranges.iter().all(|range| range.first <= range.last)
+        && ranges.is_sorted_by(|one, next| one.last < next.first)
 }
 
 fn are_valid_floors(floors: &[RangeFloor]) -> bool {
-    floors.iter().all(|piece| piece.range.first <= piece.range.last && piece.floor <= piece.promised)
+    floors
+        .iter()
+        .all(|piece| piece.range.first <= piece.range.last && piece.floor <= piece.promised)
 }

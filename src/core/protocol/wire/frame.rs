@@ -18,7 +18,8 @@ pub enum Frame {
     Peers(PeerList),
 }
 
-/// An error in encoding or decoding a frame. Earlier frames are not affected. Only `Incomplete` is worth a retry.
+/// An error in encoding or decoding a frame. Earlier frames are not affected. Only `Incomplete` is
+/// worth a retry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// The rest may still arrive.
@@ -32,13 +33,14 @@ pub enum FrameError {
     TooLong,
     #[error("the frame's checksum does not match")]
     Damaged,
-    /// The checksum is right, but the kind is unknown, the encoding is not canonical, or a limit is exceeded. The
-    /// sender has a bug or is hostile.
+    /// The checksum is right, but the kind is unknown, the encoding is not canonical, or a limit is
+    /// exceeded. The sender has a bug or is hostile.
     #[error("the frame's content is not a valid message")]
     Unsound,
 }
 
-/// An iterator over the frames in a buffer. It ends after an error, because the start of the next frame is unknown.
+/// An iterator over the frames in a buffer. It ends after an error, because the start of the next
+/// frame is unknown.
 #[derive(Clone, Debug)]
 pub struct Frames<'a> {
     rest: &'a [u8],
@@ -51,7 +53,8 @@ impl<'a> Frames<'a> {
         Frames { rest: bytes, has_failed: false }
     }
 
-    /// Returns the bytes that are not decoded yet. After [`FrameError::Incomplete`], keep them until more arrive.
+    /// Returns the bytes that are not decoded yet. After [`FrameError::Incomplete`], keep them
+    /// until more arrive.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -59,7 +62,8 @@ impl<'a> Frames<'a> {
     fn decode_next(&mut self) -> Result<Frame, FrameError> {
         let bytes = self.rest;
 
-        // Check these even on a partial header, so that the reader rejects other protocols without waiting.
+        // Check these even on a partial header, so that the reader rejects other protocols without
+        // waiting.
         let magic = &bytes[..bytes.len().min(MAGIC.len())];
         if !MAGIC.starts_with(magic) {
             return Err(FrameError::Foreign);
@@ -70,16 +74,20 @@ impl<'a> Frames<'a> {
             return Err(FrameError::Version { found });
         }
 
-        let incomplete = |needed: usize| FrameError::Incomplete { missing: needed.saturating_sub(bytes.len()) };
-        let [.., kind, a, b, c, d] = *bytes.first_chunk::<HEADER_BYTES>().ok_or(incomplete(HEADER_BYTES))?;
+        let incomplete =
+            |needed: usize| FrameError::Incomplete { missing: needed.saturating_sub(bytes.len()) };
+        let [.., kind, a, b, c, d] =
+            *bytes.first_chunk::<HEADER_BYTES>().ok_or(incomplete(HEADER_BYTES))?;
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
-        // Check before waiting for the content, or a corrupt length could make a reader buffer gigabytes.
+        // Check before waiting for the content, or a corrupt length could make a reader buffer
+        // gigabytes.
         if length > MAX_CONTENT_BYTES {
             return Err(FrameError::TooLong);
         }
 
         let end = HEADER_BYTES + length;
-        let (frame, rest) = bytes.split_at_checked(end + CHECKSUM_BYTES).ok_or(incomplete(end + CHECKSUM_BYTES))?;
+        let (frame, rest) =
+            bytes.split_at_checked(end + CHECKSUM_BYTES).ok_or(incomplete(end + CHECKSUM_BYTES))?;
         if frame[end..] != xxh3_64(&frame[..end]).to_le_bytes() {
             return Err(FrameError::Damaged);
         }
@@ -112,7 +120,8 @@ impl Envelope {
     /// Appends its frame to `into`.
     ///
     /// # Errors
-    /// [`FrameError::Unsound`] or [`FrameError::TooLong`] if it is outside the limits. Then `into` is unchanged.
+    /// [`FrameError::Unsound`] or [`FrameError::TooLong`] if it is outside the limits. Then `into`
+    /// is unchanged.
     pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), FrameError> {
         append(self, into)
     }
@@ -122,7 +131,8 @@ impl PeerList {
     /// Appends its frame to `into`.
     ///
     /// # Errors
-    /// [`FrameError::Unsound`] or [`FrameError::TooLong`] if it is outside the limits. Then `into` is unchanged.
+    /// [`FrameError::Unsound`] or [`FrameError::TooLong`] if it is outside the limits. Then `into`
+    /// is unchanged.
     pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), FrameError> {
         append(self, into)
     }
@@ -161,7 +171,8 @@ fn decode<C: FrameContent>(bytes: &[u8]) -> Result<C, FrameError> {
     if is_canonical && content.is_valid() { Ok(content) } else { Err(FrameError::Unsound) }
 }
 
-/// A postcard output that writes nothing. It fails at the first byte that differs from the expected ones.
+/// A postcard output that writes nothing. It fails at the first byte that differs from the expected
+/// ones.
 struct CompareWith<'a>(&'a [u8]);
 
 impl Flavor for CompareWith<'_> {

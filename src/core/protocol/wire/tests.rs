@@ -52,7 +52,9 @@ fn judge(kind: u8, content: &[u8]) {
     match first(&bytes) {
         Ok(Frame::Envelope(envelope)) => envelope.encode(&mut again).unwrap(),
         Ok(Frame::Peers(book)) => book.encode(&mut again).unwrap(),
-        Err(flaw) => return assert!(matches!(flaw, FrameError::Unsound | FrameError::TooLong), "{flaw}"),
+        Err(flaw) => {
+            return assert!(matches!(flaw, FrameError::Unsound | FrameError::TooLong), "{flaw}");
+        }
     }
     assert_eq!(again, bytes);
 }
@@ -92,7 +94,10 @@ fn wire_encoding_is_pinned() {
         body: fetch,
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
-    insta::assert_snapshot!(shown.concat(), @"4b56570b010900000001010000ac020302021fd102a4a1ef280c");
+    insta::assert_snapshot!(
+        shown.concat(),
+        @"4b56570b010900000001010000ac020302021fd102a4a1ef280c"
+    );
     insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"15d106d57d908288");
 }
 
@@ -130,9 +135,12 @@ fn samples_cover_every_variant() {
     }
 }
 
-/// Counts the variants of `T` by finding the first tag that is rejected as unknown rather than as truncated.
+/// Counts the variants of `T` by finding the first tag that is rejected as unknown rather than as
+/// truncated.
 fn variants<T: DeserializeOwned>() -> u8 {
-    let is_known = |tag: &u8| !matches!(postcard::from_bytes::<T>(&[*tag]), Err(postcard::Error::SerdeDeCustom));
+    let is_known = |tag: &u8| {
+        !matches!(postcard::from_bytes::<T>(&[*tag]), Err(postcard::Error::SerdeDeCustom))
+    };
     (0..).take_while(is_known).count() as u8
 }
 
@@ -181,7 +189,14 @@ fn truncation_and_bit_flips_are_detected() {
                 0..3 => found == Some(FrameError::Foreign),
                 3 => found == Some(FrameError::Version { found: flipped[3] }),
                 5..HEADER => {
-                    matches!(found, Some(FrameError::Damaged | FrameError::TooLong | FrameError::Incomplete { .. }))
+                    matches!(
+                        found,
+                        Some(
+                            FrameError::Damaged
+                                | FrameError::TooLong
+                                | FrameError::Incomplete { .. }
+                        )
+                    )
                 }
                 _ => found == Some(FrameError::Damaged),
             };
@@ -196,8 +211,14 @@ fn length_is_checked_before_content_arrives() {
     let most = MAX_CONTENT_BYTES as u32;
     assert_eq!(flaw(&claims(most + 1)), Some(FrameError::TooLong));
     assert_eq!(flaw(&claims(u32::MAX)), Some(FrameError::TooLong));
-    assert_eq!(flaw(&claims(most)), Some(FrameError::Incomplete { missing: MAX_CONTENT_BYTES + CHECKSUM }));
-    assert_eq!(flaw(&sealed(PeerList::KIND, &vec![0; PeerList::MAX_BYTES + 1])), Some(FrameError::TooLong));
+    assert_eq!(
+        flaw(&claims(most)),
+        Some(FrameError::Incomplete { missing: MAX_CONTENT_BYTES + CHECKSUM })
+    );
+    assert_eq!(
+        flaw(&sealed(PeerList::KIND, &vec![0; PeerList::MAX_BYTES + 1])),
+        Some(FrameError::TooLong)
+    );
 }
 
 /// A larger message is refused, and the output buffer is left unchanged.
@@ -218,8 +239,8 @@ fn size_limit_allows_largest_page() {
     assert_eq!(bytes, before);
 }
 
-/// Replaces each byte with a huge varint, and with an overlong encoding of the same number. The frame is refused, or it
-/// encodes to the same bytes.
+/// Replaces each byte with a huge varint, and with an overlong encoding of the same number. The
+/// frame is refused, or it encodes to the same bytes.
 #[test]
 fn forged_lengths_are_handled_safely() {
     for frame in frames() {
@@ -235,7 +256,8 @@ fn forged_lengths_are_handled_safely() {
         assert_eq!(flaw(&sealed(kind, &[content, &[0]].concat())), Some(FrameError::Unsound));
         assert_eq!(flaw(&sealed(3, content)), Some(FrameError::Unsound));
     }
-    // Decoding preallocates a list's claimed length if that many bytes follow. This is the largest element type.
+    // Decoding preallocates a list's claimed length if that many bytes follow. This is the largest
+    // element type.
     assert!(size_of::<(Key, Entry)>() <= 88);
 }
 
@@ -246,8 +268,13 @@ fn decode_enforces_key_and_topology_limits() {
         assert_eq!(postcard::from_bytes(&bytes), Ok(key(length)));
     }
     for length in [0, Key::MAX_LEN + 1] {
-        assert_eq!(Key::new(vec![0; length]), Err(LimitError::Key { len: length, max: Key::MAX_LEN }));
-        assert!(postcard::from_bytes::<Key>(&postcard::to_stdvec(&vec![0; length]).unwrap()).is_err());
+        assert_eq!(
+            Key::new(vec![0; length]),
+            Err(LimitError::Key { len: length, max: Key::MAX_LEN })
+        );
+        assert!(
+            postcard::from_bytes::<Key>(&postcard::to_stdvec(&vec![0; length]).unwrap()).is_err()
+        );
     }
     let topology = samples::topology();
     let mut record = topology.encode();
@@ -263,7 +290,11 @@ fn invalid_messages_fail_encode_and_decode() {
         let envelope = envelope_with(body);
         assert_eq!(envelope.encode(&mut bytes), Err(FrameError::Unsound), "{envelope:?}");
         let content = postcard::to_stdvec(&envelope).unwrap();
-        assert_eq!(flaw(&sealed(Envelope::KIND, &content)), Some(FrameError::Unsound), "{envelope:?}");
+        assert_eq!(
+            flaw(&sealed(Envelope::KIND, &content)),
+            Some(FrameError::Unsound),
+            "{envelope:?}"
+        );
     }
     let listing = |node: usize| PeerAddr { node: NodeId(node as u32), ..book().0.remove(0) };
     let long = "x".repeat(MAX_ADDRESS_BYTES + 1);
@@ -301,7 +332,10 @@ proptest! {
     #[test]
     fn damaged_message_is_refused_or_valid(
         which in any::<prop::sample::Index>(),
-        damage in vec((any::<prop::sample::Index>(), any::<prop::sample::Index>(), vec(any::<u8>(), 0..4)), 1..4),
+        damage in vec(
+            (any::<prop::sample::Index>(), any::<prop::sample::Index>(), vec(any::<u8>(), 0..4)),
+            1..4,
+        ),
     ) {
         let frames = frames();
         let (kind, content) = content(&frames[which.index(frames.len())]);

@@ -1,4 +1,5 @@
-//! Checks plans against the stage table and the naive ring (RING-6), and tests the validation in `decode`.
+//! Checks plans against the stage table and the naive ring (RING-6), and tests the validation in
+//! `decode`.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,11 @@ fn members(nodes: u32) -> Vec<Member> {
     (1..=nodes).zip(["a", "b", "c", "d", "e"]).map(|(id, label)| member(id, label, 3)).collect()
 }
 
-fn record(copies: u8, members: Vec<Member>, change: Option<(Stage, Vec<Member>)>) -> TopologyRecord {
+fn record(
+    copies: u8,
+    members: Vec<Member>,
+    change: Option<(Stage, Vec<Member>)>,
+) -> TopologyRecord {
     let cleared_before = Version { time: Time(1 << 50), coordinator: NodeId(3), counter: 9 };
     TopologyRecord {
         epoch: Epoch(41),
@@ -47,11 +52,19 @@ fn replicas(nodes: &[u32]) -> Replicas {
 fn probes(topology: &Topology) -> BTreeSet<Token> {
     let coming = topology.change.iter().flat_map(|change| change.ring.tokens());
     let tokens = topology.ring().tokens().chain(coming).map(|(token, _)| token.0);
-    tokens.flat_map(|at| [at.wrapping_sub(1), at, at.wrapping_add(1)]).chain([0, u64::MAX]).map(Token).collect()
+    tokens
+        .flat_map(|at| [at.wrapping_sub(1), at, at.wrapping_add(1)])
+        .chain([0, u64::MAX])
+        .map(Token)
+        .collect()
 }
 
 /// Returns the write and read sets, according to the stage table in `topology.rs`.
-fn by_the_table(stage: Option<Stage>, old: Replicas, new: Replicas) -> (Vec<Replicas>, Vec<Replicas>) {
+fn by_the_table(
+    stage: Option<Stage>,
+    old: Replicas,
+    new: Replicas,
+) -> (Vec<Replicas>, Vec<Replicas>) {
     let moves = !old.same_set(&new);
     let (writes, reads) = match stage {
         None => (vec![old], vec![old]),
@@ -79,7 +92,10 @@ fn needs(sets: &[Replicas], level: Level, table: &[Option<u8>; 5]) -> Result<Vec
     let need_of = |set: &Replicas| match (set.len(), table[set.len()]) {
         (0, _) => Err(NoPlan::NoNodes),
         (_, Some(need)) => Ok(Need { replicas: *set, need }),
-        (_, None) => Err(NoPlan::TooFewReplicas { need: if level == Level::Two { 2 } else { 3 }, replicas: *set }),
+        (_, None) => Err(NoPlan::TooFewReplicas {
+            need: if level == Level::Two { 2 } else { 3 },
+            replicas: *set,
+        }),
     };
     sets.iter().map(need_of).collect()
 }
@@ -94,27 +110,48 @@ fn check(topology: &Topology) {
         assert_eq!(topology.replicas(token), &reads[0], "{token:?} in {:?}", topology.record());
         for node in (0..=9).map(NodeId) {
             let may_hold = writes.iter().any(|set| set.contains(node));
-            assert_eq!(topology.is_replica(node, token), may_hold, "{node:?} {token:?} in {:?}", topology.record());
+            assert_eq!(
+                topology.is_replica(node, token),
+                may_hold,
+                "{node:?} {token:?} in {:?}",
+                topology.record()
+            );
         }
         for (level, table) in NEEDS {
             let wanted = needs(&writes, level, &table);
             let plan = topology.write_plan(token, level);
             assert!(plan.is_err() || plan.is_ok_and(|plan| plan.epoch == topology.epoch()));
             let planned = plan.map(|plan| [plan.current].into_iter().chain(plan.next).collect());
-            assert_eq!(planned, wanted, "write at {level:?} of {token:?} in {:?}", topology.record());
+            assert_eq!(
+                planned,
+                wanted,
+                "write at {level:?} of {token:?} in {:?}",
+                topology.record()
+            );
 
             let wanted = needs(&reads, level, &table);
             let plans = topology.read_and_repair_plans(token, level);
             let plan = plans.map(|(read, _)| read);
             let majority = |need: &Need| 2 * usize::from(need.need) > need.replicas.len();
             if let (Ok(plan), Ok(wanted)) = (&plan, &wanted) {
-                let is_write_majority = writes.iter().all(|set| 2 * level.need(set.len()) > set.len());
+                let is_write_majority =
+                    writes.iter().all(|set| 2 * level.need(set.len()) > set.len());
                 let is_blocking = wanted.iter().all(majority) && is_write_majority;
-                assert_eq!(plan.blocking_repair, is_blocking, "{level:?} in {:?}", topology.record());
+                assert_eq!(
+                    plan.blocking_repair,
+                    is_blocking,
+                    "{level:?} in {:?}",
+                    topology.record()
+                );
                 assert_eq!(plan.epoch, topology.epoch());
             }
             let planned = plan.map(|plan| [plan.current].into_iter().chain(plan.next).collect());
-            assert_eq!(planned, wanted, "read at {level:?} of {token:?} in {:?}", topology.record());
+            assert_eq!(
+                planned,
+                wanted,
+                "read at {level:?} of {token:?} in {:?}",
+                topology.record()
+            );
             if let Ok((_, repair)) = plans {
                 assert_eq!(Ok(repair), topology.write_plan(token, Level::Quorum));
             }
@@ -142,7 +179,9 @@ fn changing_ring_plans_match_stage_table() {
             heavier[at].vnodes = 6;
             afters.extend([left, heavier]);
         }
-        for (after, copies) in afters.iter().flat_map(|after| (1..=4).map(move |copies| (after, copies))) {
+        for (after, copies) in
+            afters.iter().flat_map(|after| (1..=4).map(move |copies| (after, copies)))
+        {
             for stage in STAGES {
                 check(&topology(copies, before.clone(), Some((stage, after.clone()))));
             }
@@ -155,7 +194,11 @@ fn first_node_serves_in_every_stage() {
     for stage in STAGES {
         let joining = topology(3, vec![], Some((stage, members(1))));
         let plan = joining.write_plan(Token(1), Level::Quorum).expect("a plan");
-        assert_eq!((plan.current, plan.next), (Need { replicas: replicas(&[1]), need: 1 }, None), "{stage:?}");
+        assert_eq!(
+            (plan.current, plan.next),
+            (Need { replicas: replicas(&[1]), need: 1 }, None),
+            "{stage:?}"
+        );
         assert!(joining.read_and_repair_plans(Token(1), Level::All).is_ok());
         assert!(joining.is_replica(NodeId(1), Token(1)));
     }
@@ -183,7 +226,8 @@ fn empty_topology_has_no_plan() {
 
 #[test]
 fn nodes_include_both_rings() {
-    let swapping = topology(2, members(3), Some((Stage::Copying, vec![member(7, "X", 5), member(2, "b", 6)])));
+    let swapping =
+        topology(2, members(3), Some((Stage::Copying, vec![member(7, "X", 5), member(2, "b", 6)])));
     let ids: Vec<_> = swapping.nodes().iter().map(|node| (node.id.0, node.vnodes)).collect();
     assert_eq!(ids, [(1, 3), (2, 3), (3, 3), (7, 5)]);
     assert_eq!(swapping.find("x"), Some(&member(7, "X", 5)), "labels are found in any case");
@@ -218,31 +262,51 @@ fn sound() -> impl Strategy<Value = TopologyRecord> {
     let change = prop::option::of((prop::sample::select(&STAGES[..]), drawn()));
     let version = (any::<u64>(), any::<u32>(), any::<u32>());
     let voters = prop::collection::btree_set(0_u32..16, 0..=MAX_VOTERS);
-    (drawn(), change, 1_u8..=7, 1..=MAX_VNODES, any::<u64>(), 16..=u32::MAX, version, voters).prop_map(
-        |(members, change, copies, vnodes, epoch, next_node, (time, coordinator, counter), voters)| {
-            let labels = ["node-1", "A", "b.2", "C_c", "0", "x1234567890"];
-            let named = |drawn: Vec<Option<u16>>| -> Vec<Member> {
-                let numbered = drawn.into_iter().zip(labels).zip([0, 1, 2, 5, 9, 15]);
-                numbered.filter_map(|((vnodes, label), id)| Some(member(id, label, vnodes?))).collect()
-            };
-            let (members, change) = (named(members), change.map(|(stage, members)| (stage, named(members))));
-            let leavers = members.iter().filter(|member| {
-                change.as_ref().is_some_and(|(_, next): &(Stage, Vec<Member>)| next.iter().all(|n| n.id != member.id))
-            });
-            let dead: Vec<NodeId> = leavers.map(|member| member.id).filter(|_| epoch % 2 == 0).collect();
-            TopologyRecord {
-                epoch: Epoch(epoch),
-                copies,
-                vnodes,
-                next_node: NodeId(next_node),
-                cleared_before: Version { time: Time(time), coordinator: NodeId(coordinator), counter },
-                voters: voters.into_iter().map(NodeId).collect(),
+    (drawn(), change, 1_u8..=7, 1..=MAX_VNODES, any::<u64>(), 16..=u32::MAX, version, voters)
+        .prop_map(
+            |(
                 members,
                 change,
-                dead,
-            }
-        },
-    )
+                copies,
+                vnodes,
+                epoch,
+                next_node,
+                (time, coordinator, counter),
+                voters,
+            )| {
+                let labels = ["node-1", "A", "b.2", "C_c", "0", "x1234567890"];
+                let named = |drawn: Vec<Option<u16>>| -> Vec<Member> {
+                    let numbered = drawn.into_iter().zip(labels).zip([0, 1, 2, 5, 9, 15]);
+                    numbered
+                        .filter_map(|((vnodes, label), id)| Some(member(id, label, vnodes?)))
+                        .collect()
+                };
+                let (members, change) =
+                    (named(members), change.map(|(stage, members)| (stage, named(members))));
+                let leavers = members.iter().filter(|member| {
+                    change.as_ref().is_some_and(|(_, next): &(Stage, Vec<Member>)| {
+                        next.iter().all(|n| n.id != member.id)
+                    })
+                });
+                let dead: Vec<NodeId> =
+                    leavers.map(|member| member.id).filter(|_| epoch % 2 == 0).collect();
+                TopologyRecord {
+                    epoch: Epoch(epoch),
+                    copies,
+                    vnodes,
+                    next_node: NodeId(next_node),
+                    cleared_before: Version {
+                        time: Time(time),
+                        coordinator: NodeId(coordinator),
+                        counter,
+                    },
+                    voters: voters.into_iter().map(NodeId).collect(),
+                    members,
+                    change,
+                    dead,
+                }
+            },
+        )
 }
 
 fn config(cases: u32) -> ProptestConfig {
@@ -304,7 +368,8 @@ fn topology_round_trips() {
 /// Without the cache, each WAL of a large cluster would build its own ring.
 #[test]
 fn cache_decodes_equal_bytes_once() {
-    let (one, other) = (topology(3, members(3), None).encode(), topology(2, members(3), None).encode());
+    let (one, other) =
+        (topology(3, members(3), None).encode(), topology(2, members(3), None).encode());
     let mut decoded = TopologyCache::default();
     let first = decoded.decode(&one).expect("its own bytes");
     assert_eq!(decoded.decode(&other).expect("its own bytes").record().copies, 2);
@@ -330,7 +395,9 @@ fn members_are_sorted_by_id() {
 /// Each limit by itself, just inside and just outside.
 #[test]
 fn decode_enforces_limits() {
-    let many = |count: usize| -> Vec<Member> { (1..).take(count).map(|id| member(id, &format!("n{id}"), 1)).collect() };
+    let many = |count: usize| -> Vec<Member> {
+        (1..).take(count).map(|id| member(id, &format!("n{id}"), 1)).collect()
+    };
     let base = || TopologyRecord { next_node: NodeId(2_000), ..record(3, members(2), None) };
     let during = |old: Vec<Member>, new: Vec<Member>| TopologyRecord {
         members: old,
@@ -371,7 +438,10 @@ fn decode_enforces_limits() {
         ("too many voters", TopologyRecord { voters: (1..=6).map(NodeId).collect(), ..base() }),
         ("a voter twice", TopologyRecord { voters: vec![NodeId(1), NodeId(1)], ..base() }),
         ("voters out of order", TopologyRecord { voters: vec![NodeId(2), NodeId(1)], ..base() }),
-        ("a voter of a number not given yet", TopologyRecord { voters: vec![NodeId(2_000)], ..base() }),
+        (
+            "a voter of a number not given yet",
+            TopologyRecord { voters: vec![NodeId(2_000)], ..base() },
+        ),
         ("a dead node that stays", dead(&[1])),
         ("a dead node that is no member", dead(&[4])),
         ("a dead node twice", dead(&[2, 2])),

@@ -1,18 +1,20 @@
 //! Chooses the voters: an odd number of nodes, at most five, preferring low ids.
 //!
-//! Voters elect the leader and accept topologies. When a voter leaves the ring, another member takes its place. An even
-//! number of voters survives no more failures than the odd number below it. So one or two members make one voter, three
-//! or four make three, and five or more make five.
+//! Voters elect the leader and accept topologies. When a voter leaves the ring, another member
+//! takes its place. An even number of voters survives no more failures than the odd number below
+//! it. So one or two members make one voter, three or four make three, and five or more make five.
 //!
-//! Caveat: a voter that is only down is not replaced, because it may return and a majority suffices meanwhile. A voter
-//! that has lost its election state is replaced, because it cannot vote until it is restored.
+//! Caveat: a voter that is only down is not replaced, because it may return and a majority suffices
+//! meanwhile. A voter that has lost its election state is replaced, because it cannot vote until it
+//! is restored.
 
 use std::collections::BTreeSet;
 
 use super::{Member, Stage, TopologyRecord};
 use crate::types::NodeId;
 
-/// The largest number of voters; two of them may fail. With more, each topology would wait for more disks.
+/// The largest number of voters; two of them may fail. With more, each topology would wait for more
+/// disks.
 pub const MAX_VOTERS: usize = 5;
 
 /// Returns a new cluster's initial voters: the members with the lowest ids.
@@ -26,18 +28,23 @@ pub fn founding_voters(members: &[Member]) -> Vec<NodeId> {
 type NodeTest<'a> = &'a dyn Fn(NodeId) -> bool;
 
 impl TopologyRecord {
-    /// Returns true if the cluster can keep its current ring: no change is in progress, or no read uses the next ring
-    /// yet.
+    /// Returns true if the cluster can keep its current ring: no change is in progress, or no read
+    /// uses the next ring yet.
     pub fn can_abort(&self) -> bool {
         self.change.as_ref().is_none_or(|(stage, _)| *stage < Stage::ReadBoth)
     }
 
-    /// Returns the nodes that remain without `gone`, sorted by id: the members, plus a joining node once its change can
-    /// no longer abort.
+    /// Returns the nodes that remain without `gone`, sorted by id: the members, plus a joining node
+    /// once its change can no longer abort.
     pub fn survivors(&self, gone: &BTreeSet<NodeId>) -> Vec<Member> {
         let next = if self.can_abort() { &[] } else { self.next_members() };
         let joiners = next.iter().filter(|member| !self.members.contains(member));
-        self.members.iter().chain(joiners).filter(|member| !gone.contains(&member.id)).cloned().collect()
+        self.members
+            .iter()
+            .chain(joiners)
+            .filter(|member| !gone.contains(&member.id))
+            .cloned()
+            .collect()
     }
 
     /// Returns true if the change can no longer abort and every node of its next ring is `gone`.
@@ -47,25 +54,35 @@ impl TopologyRecord {
 
     /// Returns the voters that the next topology should have, or `None` if they are unchanged.
     ///
-    /// Drops voters that leave the ring or have lost their vote. Adds live members of both rings, lowest id first, to
-    /// reach an odd count. Also returns `None` if there are no voters, because nobody could approve the change.
-    pub(crate) fn next_voters(&self, is_alive: NodeTest, has_lost_vote: NodeTest) -> Option<Vec<NodeId>> {
+    /// Drops voters that leave the ring or have lost their vote. Adds live members of both rings,
+    /// lowest id first, to reach an odd count. Also returns `None` if there are no voters, because
+    /// nobody could approve the change.
+    pub(crate) fn next_voters(
+        &self,
+        is_alive: NodeTest,
+        has_lost_vote: NodeTest,
+    ) -> Option<Vec<NodeId>> {
         let staying = self.next_members().iter().map(|member| member.id);
         let eligible: Vec<NodeId> = staying.filter(|node| !has_lost_vote(*node)).collect();
         let wanted = wanted(eligible.len());
 
-        let mut next: Vec<NodeId> = self.voters.iter().copied().filter(|voter| eligible.contains(voter)).collect();
+        let mut next: Vec<NodeId> =
+            self.voters.iter().copied().filter(|voter| eligible.contains(voter)).collect();
         // If there are too many voters, drop those that are down first.
         next.sort_unstable_by_key(|voter| (!is_alive(*voter), *voter));
         next.truncate(wanted);
 
         let members = self.members.iter().map(|member| member.id);
-        let mut joining: Vec<NodeId> =
-            members.filter(|node| eligible.contains(node) && !self.voters.contains(node) && is_alive(*node)).collect();
+        let mut joining: Vec<NodeId> = members
+            .filter(|node| {
+                eligible.contains(node) && !self.voters.contains(node) && is_alive(*node)
+            })
+            .collect();
         joining.sort_unstable();
         joining.truncate(wanted - next.len());
 
-        // Too few live candidates can leave an even count. A newcomer is left out first, and only then a voter.
+        // Too few live candidates can leave an even count. A newcomer is left out first, and only
+        // then a voter.
         if (next.len() + joining.len()).is_multiple_of(2) {
             if joining.is_empty() {
                 next.pop();

@@ -13,7 +13,10 @@ enum Action {
 }
 
 fn limit() -> impl Strategy<Value = CacheLimit> {
-    prop_oneof![(0..6_usize).prop_map(CacheLimit::Entries), (0..20_usize).prop_map(|n| CacheLimit::Bytes(48 * n))]
+    prop_oneof![
+        (0..6_usize).prop_map(CacheLimit::Entries),
+        (0..20_usize).prop_map(|n| CacheLimit::Bytes(48 * n))
+    ]
 }
 
 fn action() -> impl Strategy<Value = Action> {
@@ -37,11 +40,18 @@ fn weight(limit: CacheLimit, values: &[(Key, Value)]) -> usize {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 128,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     /// The model is a vector with the most recently used value first.
     #[test]
-    fn cache_matches_naive_lru(mut limit in limit(), steps in prop::collection::vec((0..8_u8, action()), 100)) {
+    fn cache_matches_naive_lru(
+        mut limit in limit(),
+        steps in prop::collection::vec((0..8_u8, action()), 100),
+    ) {
         let mut cache = Cache::new(limit);
         let mut naive: Vec<(Key, Value)> = Vec::new();
         let (mut hits, mut misses, mut evictions) = (0, 0, 0);
@@ -91,7 +101,10 @@ proptest! {
 
             prop_assert!(cache.iter().eq(naive.iter().map(|(key, value)| (key, value))));
             let weight = weight(limit, &naive);
-            prop_assert_eq!(cache.stats(), CacheStats { hits, misses, evictions, entries: naive.len(), weight, limit });
+            prop_assert_eq!(
+                cache.stats(),
+                CacheStats { hits, misses, evictions, entries: naive.len(), weight, limit }
+            );
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Removes a node's directory, or moves it aside.
 //!
-//! Recovery relies on the files it finds, which an operator may have mixed up. So instead of deleting a node's
-//! directory, it renames it to `_ASIDE.<label>.<number>` and tells the user. kvsim never loads or removes such a
-//! directory. A new node does the same with an existing directory of its name.
+//! Recovery relies on the files it finds, which an operator may have mixed up. So instead of
+//! deleting a node's directory, it renames it to `_ASIDE.<label>.<number>` and tells the user.
+//! kvsim never loads or removes such a directory. A new node does the same with an existing
+//! directory of its name.
 
 use super::{Directory, rewrite, shown};
 use crate::storage::disk::if_found;
@@ -21,7 +22,8 @@ pub(super) struct AsideState {
 impl Directory {
     /// Removes the directory of a node that has left, durably. Its files must be closed.
     ///
-    /// Before [`Directory::finish_recovery`] the directory is moved aside instead, and so is one with a foreign file.
+    /// Before [`Directory::finish_recovery`] the directory is moved aside instead, and so is one
+    /// with a foreign file.
     pub fn remove_node(&self, label: &str) -> Result<(), StorageError> {
         // After recovery, deleting is safe: the caller ran this node and saw it leave.
         let is_recovered = lock(&self.aside).is_recovered;
@@ -32,14 +34,17 @@ impl Directory {
         Ok(())
     }
 
-    /// Moves aside a directory that belongs to no member, and adds a notice. Returns `true` if it existed.
+    /// Moves aside a directory that belongs to no member, and adds a notice. Returns `true` if it
+    /// existed.
     pub fn vacate(&self, label: &str) -> Result<bool, StorageError> {
         self.move_with_note(label, "belongs to no member")
     }
 
-    /// Moves a member's directory aside if it is marked as removed, so that a new WAL can begin there.
+    /// Moves a member's directory aside if it is marked as removed, so that a new WAL can begin
+    /// there.
     ///
-    /// The marker alone does not justify deleting: it names no cluster, and anyone could have created it.
+    /// The marker alone does not justify deleting: it names no cluster, and anyone could have
+    /// created it.
     pub fn vacate_if_removed(&self, label: &str) -> Result<(), StorageError> {
         if Wal::is_removed(&*self.disk, label)? {
             self.move_with_note(label, "is marked as removed")?;
@@ -47,7 +52,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Ends the recovery: from now on [`Directory::remove_node`] deletes. Returns [`Directory::take_notes`].
+    /// Ends the recovery: from now on [`Directory::remove_node`] deletes. Returns
+    /// [`Directory::take_notes`].
     pub fn finish_recovery(&self) -> Vec<String> {
         lock(&self.aside).is_recovered = true;
         self.take_notes()
@@ -64,25 +70,37 @@ impl Directory {
     }
 
     fn has_foreign_files(&self, label: &str) -> bool {
-        self.disk.list(label).is_ok_and(|names| names.iter().any(|name| FileName::parse(name).is_none()))
+        self.disk
+            .list(label)
+            .is_ok_and(|names| names.iter().any(|name| FileName::parse(name).is_none()))
     }
 
     fn move_with_note(&self, label: &str, why: &str) -> Result<bool, StorageError> {
         // The disk resolves the name, because some file systems ignore case.
-        let listing = if_found(self.disk.list(label)).map_err(|error| StorageError::reading(label, 0, &error))?;
+        let listing = if_found(self.disk.list(label))
+            .map_err(|error| StorageError::reading(label, 0, &error))?;
         if listing.is_none() {
             return Ok(false);
         }
 
-        let has = |name: &str| self.disk.contains(name).map_err(|error| StorageError::reading(label, 0, &error));
-        // An undo replays the session on a copy of the files, and the first run already saved the original.
-        if has(rewrite::BEGUN)? && has(&format!("{}/", aside_name(label, 1)))? && !self.has_foreign_files(label) {
+        let has = |name: &str| {
+            self.disk.contains(name).map_err(|error| StorageError::reading(label, 0, &error))
+        };
+        // An undo replays the session on a copy of the files, and the first run already saved the
+        // original.
+        if has(rewrite::BEGUN)?
+            && has(&format!("{}/", aside_name(label, 1)))?
+            && !self.has_foreign_files(label)
+        {
             Wal::remove(&*self.disk, label)?;
             return Ok(true);
         }
 
         let place = self.move_aside(label)?;
-        let note = format!("the directory {label} {why}, and was moved to {place}. Delete it if you do not need it.");
+        let note = format!(
+            "the directory {label} {why}, and was moved to {place}. Delete it if you do not \
+             need it."
+        );
         lock(&self.aside).notes.push(note);
         Ok(true)
     }
@@ -91,7 +109,9 @@ impl Directory {
     fn move_aside(&self, label: &str) -> Result<String, StorageError> {
         let names = self.disk.list("").map_err(|error| StorageError::reading(label, 0, &error))?;
         // Some file systems ignore case.
-        let is_free = |name: &String| !names.iter().any(|taken| taken.trim_end_matches('/').eq_ignore_ascii_case(name));
+        let is_free = |name: &String| {
+            !names.iter().any(|taken| taken.trim_end_matches('/').eq_ignore_ascii_case(name))
+        };
         let aside = (1..).map(|number| aside_name(label, number)).find(is_free).unwrap_or_default();
 
         self.update(&aside, |disk| {

@@ -1,11 +1,13 @@
 //! Detects a node directory that comes from a copy of the data directory.
 //!
-//! A copy has the same cluster id, and the newest topology in any WAL wins, so one foreign WAL could clear all keys.
-//! But a WAL cannot grow while its data directory is closed. A clean shutdown therefore records each WAL's end in the
-//! `_CLOSED` marker. The next open rejects any longer WAL, and removes the marker before appending.
+//! A copy has the same cluster id, and the newest topology in any WAL wins, so one foreign WAL
+//! could clear all keys. But a WAL cannot grow while its data directory is closed. A clean shutdown
+//! therefore records each WAL's end in the `_CLOSED` marker. The next open rejects any longer WAL,
+//! and removes the marker before appending.
 //!
 //! # Caveats
-//! - There is no marker after a crash, or if a node was down or its WAL had stopped. Any length is then accepted.
+//! - There is no marker after a crash, or if a node was down or its WAL had stopped. Any length is
+//!   then accepted.
 //! - A shorter foreign WAL without a newer or conflicting topology looks like a backup.
 
 use std::collections::BTreeMap;
@@ -26,7 +28,8 @@ pub struct WalState {
 }
 
 impl WalState {
-    /// Describes a WAL whose last record has the number `sequence`, and whose last `topology` has this `epoch`.
+    /// Describes a WAL whose last record has the number `sequence`, and whose last `topology` has
+    /// this `epoch`.
     pub fn new(epoch: Epoch, topology: &[u8], sequence: u64) -> WalState {
         WalState { epoch, sequence, topology: xxh3_64(topology) }
     }
@@ -44,12 +47,23 @@ impl ClosedWals {
 
     /// Fails with E105 if the WAL of `label` has gained records since shutdown.
     ///
-    /// The length is ignored if the WAL `is_recovering`, because opening it may have appended a data loss record.
-    pub fn check(&self, label: &str, found: WalState, is_recovering: bool) -> Result<(), StorageError> {
-        // An older topology cannot be checked, because the marker has only the last one of each WAL.
-        let explains = |closed: &WalState| closed.epoch > found.epoch || closed.topology == found.topology;
+    /// The length is ignored if the WAL `is_recovering`, because opening it may have appended a
+    /// data loss record.
+    pub fn check(
+        &self,
+        label: &str,
+        found: WalState,
+        is_recovering: bool,
+    ) -> Result<(), StorageError> {
+        // An older topology cannot be checked, because the marker has only the last one of each
+        // WAL.
+        let explains =
+            |closed: &WalState| closed.epoch > found.epoch || closed.topology == found.topology;
         let has_foreign_topology = !self.0.is_empty() && !self.0.values().any(explains);
-        let has_grown = self.0.get(label).is_some_and(|own| (found.epoch, found.sequence) > (own.epoch, own.sequence));
+        let has_grown = self
+            .0
+            .get(label)
+            .is_some_and(|own| (found.epoch, found.sequence) > (own.epoch, own.sequence));
         if has_foreign_topology || has_grown && !is_recovering {
             return Err(StorageError::FromCopy { label: label.to_owned() });
         }
@@ -60,8 +74,8 @@ impl ClosedWals {
 impl Directory {
     /// Writes the shutdown marker. The `wals` must be fsynced and take no more appends.
     ///
-    /// Does nothing unless `wals` covers every node directory, because an omitted WAL could contain anything. Errors
-    /// are ignored: without the marker, the next open only skips this check.
+    /// Does nothing unless `wals` covers every node directory, because an omitted WAL could contain
+    /// anything. Errors are ignored: without the marker, the next open only skips this check.
     pub fn note_closed(&self, wals: &BTreeMap<String, WalState>) {
         let Ok(listing) = DirListing::read(&*self.disk, &self.path) else { return };
         let has_all_wals = listing.labels.iter().all(|label| wals.contains_key(label));
@@ -69,19 +83,23 @@ impl Directory {
             return;
         }
 
-        let line =
-            |(label, wal): (&String, &WalState)| format!("{label} {} {} {}\n", wal.epoch.0, wal.sequence, wal.topology);
+        let line = |(label, wal): (&String, &WalState)| {
+            format!("{label} {} {} {}\n", wal.epoch.0, wal.sequence, wal.topology)
+        };
         let lines: String = wals.iter().map(line).collect();
         let _ = self.write_checked_note(Note::Closed, &lines);
     }
 
     /// Reads the shutdown marker. A corrupt marker is ignored, because it could reject a valid WAL.
     pub fn closed_wals(&self) -> Result<ClosedWals, StorageError> {
-        let wals = self.read_checked_note(Note::Closed)?.and_then(|lines| lines.lines().map(parse_line).collect());
+        let wals = self
+            .read_checked_note(Note::Closed)?
+            .and_then(|lines| lines.lines().map(parse_line).collect());
         Ok(ClosedWals(wals.unwrap_or_default()))
     }
 
-    /// Durably removes the shutdown marker. Call it before any append, or that WAL would look foreign after a crash.
+    /// Durably removes the shutdown marker. Call it before any append, or that WAL would look
+    /// foreign after a crash.
     pub fn forget_closed(&self) -> Result<(), StorageError> {
         let name = Note::Closed.name();
         self.update(name, |disk| {
@@ -97,7 +115,8 @@ impl Directory {
 /// Parses one line of the marker into a node's label and WAL state.
 fn parse_line(line: &str) -> Option<(String, WalState)> {
     let (label, numbers) = line.split_once(' ')?;
-    let numbers: Vec<u64> = numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
+    let numbers: Vec<u64> =
+        numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
     let [epoch, sequence, topology] = numbers[..] else { return None };
     Some((label.to_owned(), WalState { epoch: Epoch(epoch), sequence, topology }))
 }
@@ -130,13 +149,21 @@ mod tests {
 
     #[test]
     fn grown_or_foreign_log_is_refused() {
-        let closed = ClosedWals([("a".to_owned(), wal(5, "five", 50)), ("b".to_owned(), wal(4, "four", 40))].into());
+        let closed = ClosedWals(
+            [("a".to_owned(), wal(5, "five", 50)), ("b".to_owned(), wal(4, "four", 40))].into(),
+        );
         let accepts = |label, found| closed.check(label, found, false).is_ok();
         assert!(accepts("a", wal(5, "five", 50)) && accepts("b", wal(4, "four", 40)));
         assert!(accepts("a", wal(5, "five", 49)) && accepts("a", wal(3, "three", 90)), "backups");
         assert!(accepts("left", wal(3, "three", 90)), "a backup of a node that has left");
-        assert!(!accepts("a", wal(5, "five", 51)) && !accepts("b", wal(5, "five", 1)), "it has grown");
-        assert!(!accepts("a", wal(5, "other", 1)) && !accepts("new", wal(6, "six", 1)), "a foreign topology");
+        assert!(
+            !accepts("a", wal(5, "five", 51)) && !accepts("b", wal(5, "five", 1)),
+            "it has grown"
+        );
+        assert!(
+            !accepts("a", wal(5, "other", 1)) && !accepts("new", wal(6, "six", 1)),
+            "a foreign topology"
+        );
         assert!(closed.check("a", wal(5, "five", 51), true).is_ok());
         assert!(closed.check("a", wal(6, "six", 1), true).is_err());
         assert!(ClosedWals::default().check("a", wal(6, "six", 1), false).is_ok());

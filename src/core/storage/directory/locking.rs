@@ -1,8 +1,9 @@
 //! The lock that keeps a second process out of a data directory.
 //!
-//! It is the operating system's advisory lock, so it ends with the process. It must hold even if somebody deletes LOCK,
-//! as people do with lock files that look stale. So on Unix the directory itself is locked too, and Windows refuses to
-//! delete the file. The lock on the file is the one that other machines see on a network file system.
+//! It is the operating system's advisory lock, so it ends with the process. It must hold even if
+//! somebody deletes LOCK, as people do with lock files that look stale. So on Unix the directory
+//! itself is locked too, and Windows refuses to delete the file. The lock on the file is the one
+//! that other machines see on a network file system.
 //!
 //! On Windows a locked file cannot be read, so E110 cannot name the process there.
 
@@ -23,11 +24,13 @@ pub(super) struct DirLock {
 }
 
 impl DirLock {
-    /// Takes the lock and writes this process's id into LOCK, for the error message of the next process.
+    /// Takes the lock and writes this process's id into LOCK, for the error message of the next
+    /// process.
     pub(super) fn acquire(disk: &RealDisk, path: &Path) -> Result<DirLock, StorageError> {
         let failed = |error| StorageError::creating(&shown(&path.join(LOCK)), &error);
         let in_use = || {
-            let pid = read_text(disk, LOCK, MAX_PID_BYTES).ok().and_then(|text| text.trim().parse().ok());
+            let pid =
+                read_text(disk, LOCK, MAX_PID_BYTES).ok().and_then(|text| text.trim().parse().ok());
             StorageError::InUse { directory: shown(path), pid }
         };
 
@@ -41,7 +44,8 @@ impl DirLock {
             }
         }
 
-        // If LOCK is a link, writing the pid would overwrite another file. LOCK holds no data, so replace it.
+        // If LOCK is a link, writing the pid would overwrite another file. LOCK holds no data, so
+        // replace it.
         if if_found(disk.is_plain(LOCK)).map_err(failed)? == Some(false) {
             disk.remove(LOCK).map_err(failed)?;
         }
@@ -62,8 +66,8 @@ impl DirLock {
 }
 
 impl Drop for DirLock {
-    /// Unlocks explicitly, because a child process shares the open files, and their locks, until it calls `exec`. A
-    /// forked child must not unlock for its parent.
+    /// Unlocks explicitly, because a child process shares the open files, and their locks, until it
+    /// calls `exec`. A forked child must not unlock for its parent.
     fn drop(&mut self) {
         if self.owner.is_current() {
             for file in self.locked.iter().rev() {

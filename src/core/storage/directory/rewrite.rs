@@ -1,13 +1,14 @@
 //! Replaces all files of a data directory, so that a crash leaves the old files or the new ones.
 //!
-//! It works like the rollback journal of SQLite. [`begin`] moves the old files to `_UNDO/`, the caller writes new ones
-//! in their place, and [`commit`] renames one marker. After a failure or a crash, [`recover`] looks at that marker:
+//! It works like the rollback journal of SQLite. [`begin`] moves the old files to `_UNDO/`, the
+//! caller writes new ones in their place, and [`commit`] renames one marker. After a failure or a
+//! crash, [`recover`] looks at that marker:
 //!
-//! | marker | state | what `recover` does |
-//! |---|---|---|
-//! | none | some old files may be in `_UNDO/` | moves them back |
-//! | `_UNDO.begun` | all old files are in `_UNDO/` | removes the new ones and the marker, then as above |
-//! | `_UNDO.done` | the new files are complete and synced | removes `_UNDO/`, then the marker |
+//! - No marker: some old files may be in `_UNDO/`. `recover` moves them back.
+//! - `_UNDO.begun`: all old files are in `_UNDO/`. `recover` removes the new ones and the marker,
+//!   then moves the old ones back.
+//! - `_UNDO.done`: the new files are complete and synced. `recover` removes `_UNDO/`, then the
+//!   marker.
 //!
 //! Files with names that kvsim does not use stay where they are.
 
@@ -37,16 +38,19 @@ pub fn begin(disk: &dyn Disk) -> io::Result<()> {
         disk.rename(&name, &format!("{OLD}/{}", name.replace('/', SEPARATOR)))?;
     }
 
-    // All moves must be durable before the marker: with it, `recover` removes every file that is still in place.
+    // All moves must be durable before the marker: with it, `recover` removes every file that is
+    // still in place.
     disk.sync_dir(OLD)?;
     sync_dirs(disk)?;
     disk.create(BEGUN)?;
     disk.sync_dir("")
 }
 
-/// Durably commits the files written since [`begin`]. After an error [`recover`] may find either state.
+/// Durably commits the files written since [`begin`]. After an error [`recover`] may find either
+/// state.
 pub fn commit(disk: &dyn Disk) -> io::Result<()> {
-    // The new files must be durable before the marker is renamed: then `recover` removes the old ones.
+    // The new files must be durable before the marker is renamed: then `recover` removes the old
+    // ones.
     for name in files(disk)? {
         disk.open(&name)?.sync()?;
     }
@@ -61,7 +65,8 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
         return Ok(());
     }
 
-    // Make the marker durable before acting on it, so that a power loss cannot bring the other marker back.
+    // Make the marker durable before acting on it, so that a power loss cannot bring the other
+    // marker back.
     disk.sync_dir("")?;
     if is_committed(disk)? {
         // The old files only take up space now, so the next start or rewrite can try again.
@@ -72,13 +77,16 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
     if disk.contains(BEGUN)? {
         if !has_old_format(disk)? {
             // The current files may be the only copy.
-            return Err(io::Error::other(format!("{BEGUN} exists, but the old files in {OLD} are missing")));
+            return Err(io::Error::other(format!(
+                "{BEGUN} exists, but the old files in {OLD} are missing"
+            )));
         }
         for name in files(disk)? {
             disk.remove(&name)?;
         }
         sync_dirs(disk)?;
-        // Remove the marker before restoring old files, or a repeated recovery would delete them as new ones.
+        // Remove the marker before restoring old files, or a repeated recovery would delete them as
+        // new ones.
         disk.remove(BEGUN)?;
         disk.sync_dir("")?;
     }
@@ -123,12 +131,13 @@ pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
     if !disk.contains(&format!("{OLD}/"))? && !disk.contains(DONE)? {
         return Ok(false);
     }
-    // Without one of these files the directory is not ours. LOCK alone is not enough, because it may have been deleted
-    // after the crash.
+    // Without one of these files the directory is not ours. LOCK alone is not enough, because it
+    // may have been deleted after the crash.
     Ok(disk.contains(LOCK)? || disk.contains(FORMAT)? || has_old_format(disk)?)
 }
 
-/// Returns the name that the file `old` in `_UNDO/` had before, or `None` if [`begin`] cannot have moved it there.
+/// Returns the name that the file `old` in `_UNDO/` had before, or `None` if [`begin`] cannot have
+/// moved it there.
 pub(super) fn original_name(old: &str) -> Option<String> {
     match old.split_once(SEPARATOR) {
         Some((node, file)) => {
@@ -154,7 +163,8 @@ fn node_dirs(disk: &dyn Disk) -> io::Result<Vec<String>> {
     Ok(dirs.filter(|dir| check_label(dir).is_ok()).map(str::to_owned).collect())
 }
 
-/// Fsyncs the data directory and the node directories. Removes empty ones, which would look like lost WALs.
+/// Fsyncs the data directory and the node directories. Removes empty ones, which would look like
+/// lost WALs.
 fn sync_dirs(disk: &dyn Disk) -> io::Result<()> {
     for node in node_dirs(disk)? {
         disk.sync_dir(&node)?;

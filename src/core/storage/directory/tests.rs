@@ -6,8 +6,12 @@ use super::super::disk::{FaultyDisk, MemoryDisk};
 use super::super::wal::testing::{crash_states, images};
 use super::*;
 
-const FRESH: Manifest =
-    Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 128, cluster_uid: 0x00ab_cdef_0123_4567 };
+const FRESH: Manifest = Manifest {
+    clock: ClockKind::Virtual,
+    copies: 3,
+    vnodes: 128,
+    cluster_uid: 0x00ab_cdef_0123_4567,
+};
 
 /// Returns an error's text without the names specific to this run.
 fn shown(error: &StorageError, path: &Path) -> String {
@@ -16,7 +20,10 @@ fn shown(error: &StorageError, path: &Path) -> String {
 }
 
 fn names(path: &Path) -> BTreeSet<String> {
-    fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    fs::read_dir(path)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect()
 }
 
 /// Creates a data directory without nodes at `path`.
@@ -84,7 +91,11 @@ fn lock_error_reports_holder_pid() {
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
     assert_eq!(error.code(), "KV-E110");
     #[cfg(unix)]
-    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E110 DIR is in use by another kvsim (pid PID); stop that process, or choose another --data-dir");
+    insta::assert_snapshot!(
+        shown(&error, root.path()),
+        @"KV-E110 DIR is in use by another kvsim (pid PID); \
+          stop that process, or choose another --data-dir"
+    );
     drop(directory);
     Directory::open(root.path(), &FRESH).unwrap();
 }
@@ -95,16 +106,23 @@ fn stale_lock_file_is_ignored() {
     fs::write(root.path().join("LOCK"), "4294967295 and more than a pid").unwrap();
     let (_directory, _) = Directory::open(root.path(), &FRESH).unwrap();
     #[cfg(unix)]
-    assert_eq!(fs::read_to_string(root.path().join("LOCK")).unwrap(), format!("{}\n", std::process::id()));
+    assert_eq!(
+        fs::read_to_string(root.path().join("LOCK")).unwrap(),
+        format!("{}\n", std::process::id())
+    );
 }
 
 #[test]
 fn clock_kind_mismatch_is_refused() {
     let root = tempfile::tempdir().unwrap();
     drop(founded(root.path()));
-    let error = Directory::open(root.path(), &Manifest { clock: ClockKind::Wall, ..FRESH }).unwrap_err();
+    let error =
+        Directory::open(root.path(), &Manifest { clock: ClockKind::Wall, ..FRESH }).unwrap_err();
     assert_eq!(error.code(), "KV-E106");
-    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E106 DIR was created for virtual time, not wall-clock time; choose another --data-dir");
+    insta::assert_snapshot!(
+        shown(&error, root.path()),
+        @"KV-E106 DIR was created for virtual time, not wall-clock time; choose another --data-dir"
+    );
     Directory::open(root.path(), &FRESH).unwrap();
 }
 
@@ -112,14 +130,23 @@ fn clock_kind_mismatch_is_refused() {
 fn conflicting_flags_are_refused() {
     let root = tempfile::tempdir().unwrap();
     let (directory, _) = Directory::open(root.path(), &FRESH).unwrap();
-    for (copies, vnodes) in [(None, None), (Some(3), None), (None, Some(128)), (Some(3), Some(128))] {
+    for (copies, vnodes) in [(None, None), (Some(3), None), (None, Some(128)), (Some(3), Some(128))]
+    {
         assert_eq!(directory.check_flags(copies, vnodes), Ok(()));
     }
     let copies = directory.check_flags(Some(2), Some(128)).unwrap_err();
     let vnodes = directory.check_flags(None, Some(64)).unwrap_err();
     assert_eq!([copies.code(), vnodes.code()], ["KV-E140"; 2]);
-    insta::assert_snapshot!(shown(&copies, root.path()), @"KV-E140 --replicas 2 conflicts with DIR, which was created with 3; omit the flag, or choose another --data-dir");
-    insta::assert_snapshot!(shown(&vnodes, root.path()), @"KV-E140 --vnodes 64 conflicts with DIR, which was created with 128; omit the flag, or choose another --data-dir");
+    insta::assert_snapshot!(
+        shown(&copies, root.path()),
+        @"KV-E140 --replicas 2 conflicts with DIR, which was created with 3; \
+          omit the flag, or choose another --data-dir"
+    );
+    insta::assert_snapshot!(
+        shown(&vnodes, root.path()),
+        @"KV-E140 --vnodes 64 conflicts with DIR, which was created with 128; \
+          omit the flag, or choose another --data-dir"
+    );
 }
 
 /// A file name may contain any character. The error stays on one line.
@@ -129,7 +156,11 @@ fn error_escapes_file_name() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("a\nb"), "mine").unwrap();
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
-    insta::assert_snapshot!(shown(&error, root.path()), @r"KV-E103 'DIR/a\nb' is not a kvsim log file; move it elsewhere, or choose another --data-dir");
+    insta::assert_snapshot!(
+        shown(&error, root.path()),
+        @"KV-E103 'DIR/a\\nb' is not a kvsim log file; \
+          move it elsewhere, or choose another --data-dir"
+    );
 }
 
 /// The next start must find the same directory (FILE-1). The check modifies nothing.
@@ -161,7 +192,8 @@ fn foreign_files_are_refused() {
     }
 }
 
-/// WALs without a FORMAT file get their own error, which does not tell the user to move the data away.
+/// WALs without a FORMAT file get their own error, which does not tell the user to move the data
+/// away.
 #[test]
 fn missing_format_file_is_reported() {
     let root = tempfile::tempdir().unwrap();
@@ -171,7 +203,11 @@ fn missing_format_file_is_reported() {
     assert!(matches!(Directory::open(root.path(), &FRESH), Err(StorageError::Foreign { .. })));
     fs::write(root.path().join("node1/00000000000000000001.wal"), "").unwrap();
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
-    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E103 DIR holds node directories but no FORMAT file; restore FORMAT from a backup, or choose another --data-dir");
+    insta::assert_snapshot!(
+        shown(&error, root.path()),
+        @"KV-E103 DIR holds node directories but no FORMAT file; \
+          restore FORMAT from a backup, or choose another --data-dir"
+    );
     assert_eq!(names(root.path()), BTreeSet::from(["a".to_owned(), "node1".to_owned()]));
 }
 
@@ -207,8 +243,13 @@ fn damaged_format_file_is_refused() {
         disk.plant(FORMAT, &good[..len]);
         assert_eq!(read_format(&disk, FORMAT).unwrap_err().code(), "KV-E101", "cut to {len} bytes");
     }
-    fs::write(root.path().join("FORMAT"), FRESH.to_text(false).replace("copies: 3", "copies: 2")).unwrap();
-    insta::assert_snapshot!(Directory::open(root.path(), &FRESH).unwrap_err(), @"KV-E101 FORMAT is damaged: nothing was changed; restore it from a backup, or choose another --data-dir");
+    fs::write(root.path().join("FORMAT"), FRESH.to_text(false).replace("copies: 3", "copies: 2"))
+        .unwrap();
+    insta::assert_snapshot!(
+        Directory::open(root.path(), &FRESH).unwrap_err(),
+        @"KV-E101 FORMAT is damaged: nothing was changed; \
+          restore it from a backup, or choose another --data-dir"
+    );
 }
 
 /// Even root cannot create files in `/sys`, so the result is the same for every user.
@@ -240,7 +281,8 @@ fn read_only_directory_is_refused() {
     assert_eq!(names(&path), BTreeSet::new());
 }
 
-/// Opens the directory on `disk` and returns its nodes. A new directory is created with two fsynced WALs.
+/// Opens the directory on `disk` and returns its nodes. A new directory is created with two fsynced
+/// WALs.
 fn start(disk: Arc<FaultyDisk>) -> Result<Vec<String>, StorageError> {
     let (directory, labels) = Directory::on_disk(disk, &FRESH)?;
     if !directory.is_new {
@@ -282,15 +324,19 @@ fn creation_is_atomic_across_crashes() {
             assert!(!directory.is_new, "{context}; then {name}");
             assert_eq!(labels, ["node1", "node2"], "{context}; then {name}");
             for label in labels {
-                assert_eq!(image.dump()[&format!("{label}/log")], b"the first topology", "{context}; then {name}");
+                assert_eq!(
+                    image.dump()[&format!("{label}/log")],
+                    b"the first topology",
+                    "{context}; then {name}"
+                );
             }
         }
     }
     assert!(new > 0 && whole > 0, "{new} new, {whole} whole");
 }
 
-/// Node directories count as leftovers of an interrupted creation only if the temporary FORMAT file is valid. They are
-/// then moved aside. Otherwise the directory is rejected.
+/// Node directories count as leftovers of an interrupted creation only if the temporary FORMAT file
+/// is valid. They are then moved aside. Otherwise the directory is rejected.
 #[test]
 fn interrupted_creation_needs_valid_temp_format() {
     let text = FRESH.to_text(false);
@@ -314,7 +360,10 @@ fn interrupted_creation_needs_valid_temp_format() {
                 assert!(is_ours && directory.is_new && labels.is_empty(), "{temporary:?}");
                 assert_eq!(directory.format.copies, 2, "the new start says how");
                 assert!(!root.path().join("node1").exists());
-                assert_eq!(fs::read(root.path().join("_ASIDE.node1.1/00000000000000000001.wal")).unwrap(), b"mine");
+                assert_eq!(
+                    fs::read(root.path().join("_ASIDE.node1.1/00000000000000000001.wal")).unwrap(),
+                    b"mine"
+                );
                 assert!(directory.finish_recovery()[0].contains("_ASIDE.node1.1"));
             }
             Err(error) => {
@@ -340,7 +389,9 @@ fn format_update_is_atomic() {
     };
     let mut said = BTreeSet::new();
     for (context, image) in crash_states(&start, note, note, 2) {
-        said.insert(read_format(&image, FORMAT).unwrap_or_else(|error| panic!("{context}: {error}")).1);
+        said.insert(
+            read_format(&image, FORMAT).unwrap_or_else(|error| panic!("{context}: {error}")).1,
+        );
         Directory::on_disk(Arc::new(image.clone()), &FRESH).unwrap();
         note(Arc::new(FaultyDisk::new(Arc::new(image)))).unwrap();
     }
@@ -396,7 +447,9 @@ fn rewrite_files_without_marker_are_foreign() {
 
 #[test]
 fn undo_refuses_foreign_file_names() {
-    for name in ["..+victim", "..+00000000000000000001.wal", "+victim", "node1+..+..+victim", "victim"] {
+    for name in
+        ["..+victim", "..+00000000000000000001.wal", "+victim", "node1+..+..+victim", "victim"]
+    {
         let outside = tempfile::tempdir().unwrap();
         let path = outside.path().join("data");
         drop(founded(&path));
@@ -441,7 +494,9 @@ const TRAPS: [fn(&Path, &Path); 4] = [
 #[test]
 fn links_and_fifos_are_never_opened() {
     let wal = "node1/00000000000000000001.wal";
-    for name in [LOCK, FORMAT, FORMAT_TMP, "PEERS", "_BOOTS.tmp", wal, "node1/FORGETFUL", "_UNDO/PEERS"] {
+    for name in
+        [LOCK, FORMAT, FORMAT_TMP, "PEERS", "_BOOTS.tmp", wal, "node1/FORGETFUL", "_UNDO/PEERS"]
+    {
         for trap in TRAPS {
             let outside = tempfile::tempdir().unwrap();
             let (path, victim) = (outside.path().join("data"), outside.path().join("victim"));
@@ -453,7 +508,10 @@ fn links_and_fifos_are_never_opened() {
             match Directory::open(&path, &FRESH) {
                 Ok(_) => assert_eq!(name, LOCK, "only LOCK is replaced"),
                 Err(error) => {
-                    assert!(name != LOCK && matches!(error, StorageError::NotPlain { .. }), "{name}: {error}")
+                    assert!(
+                        name != LOCK && matches!(error, StorageError::NotPlain { .. }),
+                        "{name}: {error}"
+                    )
                 }
             }
             assert_eq!(fs::read_to_string(&victim).unwrap(), "mine", "{name}");

@@ -1,7 +1,7 @@
 //! Inspects the nodes' WALs at startup, before any node runs.
 //!
-//! The simulated cluster, the embedded store and a live node all start this way. A topology is only bytes here, so the
-//! caller decodes it, and says which nodes are members.
+//! The simulated cluster, the embedded store and a live node all start this way. A topology is only
+//! bytes here, so the caller decodes it, and says which nodes are members.
 
 use super::{Directory, node_uid};
 use crate::storage::StorageError;
@@ -13,8 +13,8 @@ use crate::types::sync::Arc;
 
 /// Returns the WAL identity of the node `label`.
 ///
-/// It does not depend on the node id, because that is known only once the WAL has been read. A directory belongs
-/// to one node at a time.
+/// It does not depend on the node id, because that is known only once the WAL has been read. A
+/// directory belongs to one node at a time.
 pub fn wal_identity(cluster_uid: u64, label: &str) -> WalIdentity {
     WalIdentity { directory: label.to_owned(), uid: node_uid(cluster_uid, label, NodeId(0)) }
 }
@@ -35,28 +35,34 @@ pub struct WalSummary {
 impl WalSummary {
     /// Recovers a WAL, reads it, and closes it again. It builds no table.
     ///
-    /// Check [`Wal::exists`] first, because this replaces a missing WAL with a new one that looks intact.
+    /// Check [`Wal::exists`] first, because this replaces a missing WAL with a new one that looks
+    /// intact.
     ///
     /// # Errors
     /// See [`Wal::open`].
-    pub fn read(disk: Arc<dyn Disk>, identity: WalIdentity, options: WalOptions) -> Result<WalSummary, StorageError> {
+    pub fn read(
+        disk: Arc<dyn Disk>,
+        identity: WalIdentity,
+        options: WalOptions,
+    ) -> Result<WalSummary, StorageError> {
         let mut topology = None;
         let mut ballot = None;
         let mut is_recovering = false;
-        let (_, recovery) = Wal::open(disk, identity, options, &mut |_, record| match record.body {
-            RecordBody::Topology { encoded } => topology = Some(encoded),
-            RecordBody::Ballot { encoded } => ballot = Some(encoded),
-            RecordBody::Recovering { lost } => is_recovering = lost != LostData::Nothing,
-            _ => {}
-        })?;
+        let (_, recovery) =
+            Wal::open(disk, identity, options, &mut |_, record| match record.body {
+                RecordBody::Topology { encoded } => topology = Some(encoded),
+                RecordBody::Ballot { encoded } => ballot = Some(encoded),
+                RecordBody::Recovering { lost } => is_recovering = lost != LostData::Nothing,
+                _ => {}
+            })?;
         Ok(WalSummary { topology, ballot, is_recovering, recovery })
     }
 }
 
 /// The WALs that are corrupt or lack a segment.
 ///
-/// Such a WAL is harmless if its node was removed. Only the newest topology can tell, and that may be in a WAL not yet
-/// read, so the errors are deferred until all have been read.
+/// Such a WAL is harmless if its node was removed. Only the newest topology can tell, and that may
+/// be in a WAL not yet read, so the errors are deferred until all have been read.
 #[derive(Debug, Default)]
 pub struct IncompleteWals(Vec<(String, StorageError)>);
 
@@ -71,10 +77,12 @@ impl IncompleteWals {
         Ok(())
     }
 
-    /// Fails with the error of the first WAL that is needed, given the `members` of the newest topology.
+    /// Fails with the error of the first WAL that is needed, given the `members` of the newest
+    /// topology.
     pub fn refuse_needed(&self, members: &[&str]) -> Result<(), StorageError> {
         for (label, error) in &self.0 {
-            // A member's WAL would record any later join. With no members, this WAL may hold the newest topology.
+            // A member's WAL would record any later join. With no members, this WAL may hold the
+            // newest topology.
             if members.is_empty() || members.contains(&label.as_str()) {
                 return Err(error.clone());
             }
@@ -88,8 +96,12 @@ impl IncompleteWals {
     }
 }
 
-/// Fails with E102 if WALs were lost. Call it when no WAL has a topology, with the directories that are `without_wal`.
-pub fn expect_empty_cluster(directory: Option<&Directory>, without_wal: &[String]) -> Result<(), StorageError> {
+/// Fails with E102 if WALs were lost. Call it when no WAL has a topology, with the directories that
+/// are `without_wal`.
+pub fn expect_empty_cluster(
+    directory: Option<&Directory>,
+    without_wal: &[String],
+) -> Result<(), StorageError> {
     if let Some(directory) = directory {
         directory.expect_no_nodes()?;
     }
@@ -111,12 +123,17 @@ impl Directory {
         wal_identity(self.format.cluster_uid, label)
     }
 
-    /// Marks the missing WAL of a member as lost, durably. The node then starts empty, recovering and without its vote.
+    /// Marks the missing WAL of a member as lost, durably. The node then starts empty, recovering
+    /// and without its vote.
     ///
     /// # Errors
-    /// E102 without `recover_prefix`. The WAL may have held acknowledged writes, so only the operator can decide to
-    /// continue without it.
-    pub fn replace_missing_wal(&self, label: &str, recover_prefix: bool) -> Result<(), StorageError> {
+    /// E102 without `recover_prefix`. The WAL may have held acknowledged writes, so only the
+    /// operator can decide to continue without it.
+    pub fn replace_missing_wal(
+        &self,
+        label: &str,
+        recover_prefix: bool,
+    ) -> Result<(), StorageError> {
         if !recover_prefix {
             return Err(StorageError::missing_wal(label));
         }

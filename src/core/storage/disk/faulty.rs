@@ -1,11 +1,13 @@
-//! Disk fault injection: a full disk, read errors, failing or lying fsyncs, and a crash at a chosen step.
+//! Disk fault injection: a full disk, read errors, failing or lying fsyncs, and a crash at a chosen
+//! step.
 //!
-//! It wraps any disk. Every call that changes something is a numbered step. A test runs a scenario once to count its
-//! steps, and then once for each step with a crash there. The wrapper also tracks how much of each file was synced, so
-//! it can simulate a power loss by truncating the files, even real ones.
+//! It wraps any disk. Every call that changes something is a numbered step. A test runs a scenario
+//! once to count its steps, and then once for each step with a crash there. The wrapper also tracks
+//! how much of each file was synced, so it can simulate a power loss by truncating the files, even
+//! real ones.
 //!
-//! Bytes that a file had when the wrapper first opened it count as synced. Directory entries count as durable at once;
-//! [`MemoryDisk`] models their loss.
+//! Bytes that a file had when the wrapper first opened it count as synced. Directory entries count
+//! as durable at once; [`MemoryDisk`] models their loss.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -20,7 +22,8 @@ pub enum SyncFault {
     /// Fsyncs succeed.
     #[default]
     None,
-    /// The next fsync fails. Later fsyncs of that file report success and sync nothing, as Linux did ("fsyncgate").
+    /// The next fsync fails. Later fsyncs of that file report success and sync nothing, as Linux
+    /// did ("fsyncgate").
     OnceThenLie,
     /// Every fsync fails.
     Always,
@@ -64,7 +67,8 @@ impl FaultyDisk {
         FaultyDisk { inner, state: Arc::default() }
     }
 
-    /// Sets the free space, or removes the limit. An append that does not fit writes what fits and then fails.
+    /// Sets the free space, or removes the limit. An append that does not fit writes what fits and
+    /// then fails.
     pub fn set_room(&self, bytes: Option<u64>) {
         lock(&self.state).room = bytes;
     }
@@ -95,7 +99,8 @@ impl FaultyDisk {
         state.rot = state.files.get(name).map(|file| (Arc::clone(file), offset, bit));
     }
 
-    /// Clears the bit rot. Returns its file, offset and bit, unless the file has since been removed or replaced.
+    /// Clears the bit rot. Returns its file, offset and bit, unless the file has since been removed
+    /// or replaced.
     pub fn take_rot(&self) -> Option<(String, u64, u64)> {
         let mut state = lock(&self.state);
         let (rotten, offset, bit) = state.rot.take()?;
@@ -134,13 +139,14 @@ impl FaultyDisk {
         lock(&self.state).has_crashed
     }
 
-    /// Truncates every file to its synced length and ends all faults. Returns the number of unsynced bytes.
+    /// Truncates every file to its synced length and ends all faults. Returns the number of
+    /// unsynced bytes.
     pub fn power_loss(&self) -> io::Result<u64> {
         self.lose_unsynced(|_, _, _| Ok(Vec::new()))
     }
 
-    /// Like [`FaultyDisk::power_loss`], but leaves a torn write: a random prefix of the unsynced bytes, ending in
-    /// garbage.
+    /// Like [`FaultyDisk::power_loss`], but leaves a torn write: a random prefix of the unsynced
+    /// bytes, ending in garbage.
     pub fn power_loss_torn(&self, random: &mut dyn FnMut() -> u64) -> io::Result<u64> {
         self.lose_unsynced(|file, synced, unsynced| {
             let mut tail = file.read(synced, random() % (unsynced + 1))?;
@@ -167,7 +173,8 @@ impl FaultyDisk {
         Ok(())
     }
 
-    /// Returns a copy of the files in `dir` as a power loss would leave them now. It triggers no fault.
+    /// Returns a copy of the files in `dir` as a power loss would leave them now. It triggers no
+    /// fault.
     pub fn durable_image(&self, dir: &str) -> io::Result<MemoryDisk> {
         let image = MemoryDisk::new();
         for name in self.inner.list(dir)?.into_iter().filter(|name| !name.ends_with('/')) {
@@ -190,7 +197,10 @@ impl FaultyDisk {
     }
 
     /// Replaces the unsynced bytes of each file by `tail(file, synced length, unsynced length)`.
-    fn lose_unsynced(&self, mut tail: impl FnMut(&dyn DiskFile, u64, u64) -> io::Result<Vec<u8>>) -> io::Result<u64> {
+    fn lose_unsynced(
+        &self,
+        mut tail: impl FnMut(&dyn DiskFile, u64, u64) -> io::Result<Vec<u8>>,
+    ) -> io::Result<u64> {
         let mut total = 0;
         // Taking the whole state also ends all faults.
         for (name, synced) in std::mem::take(&mut *lock(&self.state)).files {
@@ -210,9 +220,13 @@ impl FaultyDisk {
 
     fn wrap(&self, name: &str, inner: Arc<dyn DiskFile>) -> io::Result<Arc<dyn DiskFile>> {
         let new = SyncState { bytes: inner.size()?, is_lying: false };
-        // A known file keeps its state. Otherwise opening it again would make its unsynced bytes durable.
-        let synced =
-            lock(&self.state).files.entry(name.to_owned()).or_insert_with(|| Arc::new(Mutex::new(new))).clone();
+        // A known file keeps its state. Otherwise opening it again would make its unsynced bytes
+        // durable.
+        let synced = lock(&self.state)
+            .files
+            .entry(name.to_owned())
+            .or_insert_with(|| Arc::new(Mutex::new(new)))
+            .clone();
         Ok(Arc::new(FaultyFile { inner, synced, state: Arc::clone(&self.state) }))
     }
 }
@@ -306,7 +320,8 @@ impl FaultState {
         Ok(effect)
     }
 
-    /// Counts an append of `length` bytes. Returns how many of them reach the disk, and the result to report.
+    /// Counts an append of `length` bytes. Returns how many of them reach the disk, and the result
+    /// to report.
     fn next_append(&mut self, length: usize) -> io::Result<(usize, io::Result<()>)> {
         let fits = self.room.map_or(length, |room| room.min(length as u64) as usize);
         match self.next_step()? {
@@ -315,7 +330,8 @@ impl FaultState {
             Some(CrashEffect::Whole) => Ok((length, Err(crash()))),
             None => {
                 self.room = self.room.map(|room| room - fits as u64);
-                let result = if fits < length { Err(ErrorKind::StorageFull.into()) } else { Ok(()) };
+                let result =
+                    if fits < length { Err(ErrorKind::StorageFull.into()) } else { Ok(()) };
                 Ok((fits, result))
             }
         }
@@ -369,8 +385,8 @@ fn step<T>(state: &Mutex<FaultState>, perform: impl FnOnce() -> io::Result<T>) -
 #[derive(Debug)]
 struct SyncState {
     bytes: u64,
-    /// Set when an fsync of the file fails. Later fsyncs report success and do nothing, until all unsynced bytes are
-    /// written again.
+    /// Set when an fsync of the file fails. Later fsyncs report success and do nothing, until all
+    /// unsynced bytes are written again.
     is_lying: bool,
 }
 
@@ -417,7 +433,8 @@ impl DiskFile for FaultyFile {
             ReadFault::None => {
                 self.inner.read_at(offset, buffer)?;
                 if let Some((at, bit)) = rot
-                    && let Some(byte) = at.checked_sub(offset).and_then(|index| buffer.get_mut(index as usize))
+                    && let Some(byte) =
+                        at.checked_sub(offset).and_then(|index| buffer.get_mut(index as usize))
                 {
                     *byte ^= 1 << bit;
                 }

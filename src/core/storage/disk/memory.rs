@@ -1,8 +1,9 @@
 //! An in-memory file system that models what survives a crash.
 //!
-//! The disk tracks what is durable: the bytes of each file at its last fsync, and the entries of each directory at its
-//! last `sync_dir`. As on a real disk, data survives a power loss only if both its bytes and its name were synced. The
-//! `after_*` methods return the disk that a machine would find on restart.
+//! The disk tracks what is durable: the bytes of each file at its last fsync, and the entries of
+//! each directory at its last `sync_dir`. As on a real disk, data survives a power loss only if
+//! both its bytes and its name were synced. The `after_*` methods return the disk that a machine
+//! would find on restart.
 //!
 //! Torn writes and garbage tails are modelled by [`FaultyDisk`](super::FaultyDisk).
 
@@ -23,7 +24,8 @@ impl MemoryDisk {
         MemoryDisk::default()
     }
 
-    /// Returns the disk after the process is killed: everything is there, but nothing has become more durable.
+    /// Returns the disk after the process is killed: everything is there, but nothing has become
+    /// more durable.
     #[must_use]
     pub fn after_kill(&self) -> MemoryDisk {
         let original = lock(&self.0);
@@ -34,30 +36,34 @@ impl MemoryDisk {
             _ => None,
         });
 
-        // All references to one file get the same copy. `original` keeps the files alive, so no address is reused.
+        // All references to one file get the same copy. `original` keeps the files alive, so no
+        // address is reused.
         let mut copies = BTreeMap::new();
         for file in entries.chain(pending).flatten() {
-            let copy = copies.entry(Arc::as_ptr(file)).or_insert_with(|| Arc::new(Mutex::new(lock(file).clone())));
+            let copy = copies
+                .entry(Arc::as_ptr(file))
+                .or_insert_with(|| Arc::new(Mutex::new(lock(file).clone())));
             *file = Arc::clone(copy);
         }
         MemoryDisk(Arc::new(Mutex::new(tree)))
     }
 
-    /// Returns the disk after a power loss: the synced bytes of the files whose names were synced too.
+    /// Returns the disk after a power loss: the synced bytes of the files whose names were synced
+    /// too.
     #[must_use]
     pub fn after_power_loss(&self) -> MemoryDisk {
         self.after_power_loss_choosing(&mut || false)
     }
 
-    /// Returns the disk after a power loss that keeps all names, but only the synced bytes. It exposes a rename that
-    /// comes before the fsync of its file.
+    /// Returns the disk after a power loss that keeps all names, but only the synced bytes. It
+    /// exposes a rename that comes before the fsync of its file.
     #[must_use]
     pub fn after_power_loss_keeping_names(&self) -> MemoryDisk {
         self.after_power_loss_choosing(&mut || true)
     }
 
-    /// Returns the disk after a power loss that keeps the synced bytes, and each unsynced change of a directory for
-    /// which `choose` returns `true`.
+    /// Returns the disk after a power loss that keeps the synced bytes, and each unsynced change of
+    /// a directory for which `choose` returns `true`.
     #[must_use]
     pub fn after_power_loss_choosing(&self, choose: &mut dyn FnMut() -> bool) -> MemoryDisk {
         let tree = lock(&self.0);
@@ -69,17 +75,21 @@ impl MemoryDisk {
         }
 
         let image = MemoryDisk::new();
-        // A directory sorts before its entries, so this drops everything below a directory that was lost.
+        // A directory sorts before its entries, so this drops everything below a directory that was
+        // lost.
         for (name, inode) in &entries.0 {
             if lock(&image.0).visible.check_dir(parent(name)).is_ok() {
-                image.insert_durable(name, inode.as_ref().map(|file| synced_file(lock(file).durable())));
+                image.insert_durable(
+                    name,
+                    inode.as_ref().map(|file| synced_file(lock(file).durable())),
+                );
             }
         }
         image
     }
 
-    /// Simulates a power loss in place, for the entries of `dir` only. Keeps each unsynced change for which `choose`
-    /// returns `true`, and returns the number lost.
+    /// Simulates a power loss in place, for the entries of `dir` only. Keeps each unsynced change
+    /// for which `choose` returns `true`, and returns the number lost.
     pub fn lose_unsynced_names(&self, dir: &str, choose: &mut dyn FnMut() -> bool) -> u64 {
         let DirTree { visible, durable, pending } = &mut *lock(&self.0);
         let mut lost = 0;
@@ -99,7 +109,9 @@ impl MemoryDisk {
 
     /// Returns the bytes of all files, by name.
     pub fn dump(&self) -> BTreeMap<String, Vec<u8>> {
-        let files = |(name, inode): (&String, &Inode)| Some((name.clone(), lock(inode.as_ref()?).bytes.clone()));
+        let files = |(name, inode): (&String, &Inode)| {
+            Some((name.clone(), lock(inode.as_ref()?).bytes.clone()))
+        };
         lock(&self.0).visible.0.iter().filter_map(files).collect()
     }
 
@@ -118,7 +130,12 @@ impl MemoryDisk {
     }
 
     /// Changes the entry `name`, if `check` passes.
-    fn change(&self, name: &str, change: DirChange, check: impl Fn(&DirEntries) -> io::Result<()>) -> io::Result<()> {
+    fn change(
+        &self,
+        name: &str,
+        change: DirChange,
+        check: impl Fn(&DirEntries) -> io::Result<()>,
+    ) -> io::Result<()> {
         let mut tree = lock(&self.0);
         check(&tree.visible)?;
         tree.visible.apply(name, &change);
@@ -130,7 +147,9 @@ impl MemoryDisk {
 impl Disk for MemoryDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let file = synced_file(Vec::new());
-        self.change(name, DirChange::Create(Some(Arc::clone(&file))), |entries| entries.check_free(name))?;
+        self.change(name, DirChange::Create(Some(Arc::clone(&file))), |entries| {
+            entries.check_free(name)
+        })?;
         Ok(file)
     }
 
@@ -152,7 +171,9 @@ impl Disk for MemoryDisk {
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.change(dir, DirChange::Create(None), |entries| entries.check_dir(dir).or_else(|_| entries.check_free(dir)))
+        self.change(dir, DirChange::Create(None), |entries| {
+            entries.check_dir(dir).or_else(|_| entries.check_free(dir))
+        })
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -186,7 +207,8 @@ impl Disk for MemoryDisk {
 struct DirTree {
     visible: DirEntries,
     durable: DirEntries,
-    /// The changes that lead from `durable` to `visible`. An fsync of the name's directory makes a change durable.
+    /// The changes that lead from `durable` to `visible`. An fsync of the name's directory makes a
+    /// change durable.
     pending: Vec<(String, DirChange)>,
 }
 
@@ -211,12 +233,20 @@ impl DirEntries {
     }
 
     fn check_dir(&self, dir: &str) -> io::Result<()> {
-        if dir.is_empty() || matches!(self.0.get(dir), Some(None)) { Ok(()) } else { Err(ErrorKind::NotFound.into()) }
+        if dir.is_empty() || matches!(self.0.get(dir), Some(None)) {
+            Ok(())
+        } else {
+            Err(ErrorKind::NotFound.into())
+        }
     }
 
     /// Checks that an entry `name` can be created.
     fn check_free(&self, name: &str) -> io::Result<()> {
-        if self.0.contains_key(name) { Err(ErrorKind::AlreadyExists.into()) } else { self.check_dir(parent(name)) }
+        if self.0.contains_key(name) {
+            Err(ErrorKind::AlreadyExists.into())
+        } else {
+            self.check_dir(parent(name))
+        }
     }
 
     /// Applies a change. A rename has no effect if its source did not survive a power loss.
@@ -226,8 +256,10 @@ impl DirEntries {
                 self.0.insert(name.to_owned(), inode.clone());
             }
             DirChange::RenameFrom(from) => {
-                // Entries are kept by their full names, so those inside a directory are renamed with it.
-                let inside: Vec<_> = self.0.extract_if(.., |other, _| is_inside(other, from)).collect();
+                // Entries are kept by their full names, so those inside a directory are renamed
+                // with it.
+                let inside: Vec<_> =
+                    self.0.extract_if(.., |other, _| is_inside(other, from)).collect();
                 for (old, inode) in inside {
                     self.0.insert(format!("{name}{}", &old[from.len()..]), inode);
                 }
@@ -276,13 +308,18 @@ impl DiskFile for Mutex<FileContent> {
 
     fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         // An fsync never fails on this disk, so there is nothing to rewrite.
-        assert!(lock(self).bytes[offset as usize..].starts_with(bytes), "a rewrite changes the file");
+        assert!(
+            lock(self).bytes[offset as usize..].starts_with(bytes),
+            "a rewrite changes the file"
+        );
         Ok(())
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let content = lock(self);
-        let bytes = usize::try_from(offset).ok().and_then(|start| content.bytes.get(start..)?.get(..buffer.len()));
+        let bytes = usize::try_from(offset)
+            .ok()
+            .and_then(|start| content.bytes.get(start..)?.get(..buffer.len()));
         buffer.copy_from_slice(bytes.ok_or(ErrorKind::UnexpectedEof)?);
         Ok(())
     }
@@ -298,7 +335,8 @@ impl DiskFile for Mutex<FileContent> {
         let mut content = lock(self);
         let size = usize::try_from(size).map_err(|_| ErrorKind::InvalidInput)?;
         if size < content.synced {
-            // The truncation is not durable before the next fsync, so the bytes are kept for a power loss.
+            // The truncation is not durable before the next fsync, so the bytes are kept for a
+            // power loss.
             content.cut = content.durable().split_off(size);
             content.synced = size;
         }

@@ -1,11 +1,12 @@
 //! The real file system.
 //!
-//! The data directory may be untrusted, so paths cannot escape it and symbolic links are not followed.
+//! The data directory may be untrusted, so paths cannot escape it and symbolic links are not
+//! followed.
 //!
 //! Files that the operating system puts into directories, such as `.DS_Store`, are not listed.
 //!
-//! Appends are positioned writes at an offset that the handle tracks, because Windows cannot truncate a file that was
-//! opened in append mode. So only one handle of a file may append.
+//! Appends are positioned writes at an offset that the handle tracks, because Windows cannot
+//! truncate a file that was opened in append mode. So only one handle of a file may append.
 
 use std::fs::File;
 use std::io;
@@ -64,7 +65,8 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        // This makes the length durable too: `fdatasync` writes the metadata that is needed to read the data back.
+        // This makes the length durable too: `fdatasync` writes the metadata that is needed to read
+        // the data back.
         self.file.sync_data()
     }
 
@@ -81,14 +83,19 @@ fn check_name(name: &str) -> io::Result<()> {
     // On Windows a backslash separates parts too, and a colon names a drive.
     let is_rooted = cfg!(windows) && name.contains(['\\', ':']);
     if is_rooted || name.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the path points outside the data directory"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "the path points outside the data directory",
+        ));
     }
     Ok(())
 }
 
-/// Returns `true` for an entry that a file system or a file manager creates by itself. A directory's name ends in `/`.
+/// Returns `true` for an entry that a file system or a file manager creates by itself. A
+/// directory's name ends in `/`.
 ///
-/// No node's directory can have such a name. `Thumbs.db` and `desktop.ini` could name a node, but match only files.
+/// No node's directory can have such a name. `Thumbs.db` and `desktop.ini` could name a node, but
+/// match only files.
 fn is_system_entry(name: &str) -> bool {
     const NAMES: [&str; 19] = [
         // macOS

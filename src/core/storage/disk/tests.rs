@@ -37,7 +37,10 @@ fn behaves(disk: &dyn Disk) {
     file.read_at(3, &mut middle).unwrap();
     assert_eq!(&middle, b"lo wo");
     assert_eq!(file.read_at(7, &mut middle).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
-    assert_eq!(file.read_at(1 << 40, &mut middle).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+    assert_eq!(
+        file.read_at(1 << 40, &mut middle).unwrap_err().kind(),
+        io::ErrorKind::UnexpectedEof
+    );
     file.truncate(5).unwrap();
     file.append(b"!").unwrap();
     file.sync().unwrap();
@@ -117,7 +120,11 @@ fn kill_keeps_unsynced_writes() {
     }
     append(&again, "a", b"!");
     again.open("a").unwrap().sync().unwrap();
-    assert_eq!(again.after_power_loss().dump(), dump(&[("a", "onetwo!"), ("b", "")]), "what is synced stays one file");
+    assert_eq!(
+        again.after_power_loss().dump(),
+        dump(&[("a", "onetwo!"), ("b", "")]),
+        "what is synced stays one file"
+    );
 }
 
 /// Data survives only if both the file and its directory entry were synced.
@@ -127,7 +134,11 @@ fn power_loss_keeps_only_synced_data() {
     let file = disk.create("a").unwrap();
     file.append(b"one").unwrap();
     file.sync().unwrap();
-    assert_eq!(disk.after_power_loss().dump(), dump(&[]), "a synced file without a durable name is gone");
+    assert_eq!(
+        disk.after_power_loss().dump(),
+        dump(&[]),
+        "a synced file without a durable name is gone"
+    );
     disk.sync_dir("").unwrap();
     file.append(b"two").unwrap();
     assert_eq!(disk.after_power_loss().dump(), dump(&[("a", "one")]));
@@ -135,7 +146,11 @@ fn power_loss_keeps_only_synced_data() {
     assert_eq!(disk.after_power_loss_keeping_names().dump(), dump(&[("a", "one"), ("b", "")]));
     assert_eq!(disk.after_power_loss().dump(), dump(&[("a", "one")]));
     disk.sync_dir("").unwrap();
-    assert_eq!(disk.after_power_loss().dump(), dump(&[("a", "one"), ("b", "")]), "a durable name without bytes");
+    assert_eq!(
+        disk.after_power_loss().dump(),
+        dump(&[("a", "one"), ("b", "")]),
+        "a durable name without bytes"
+    );
 }
 
 #[test]

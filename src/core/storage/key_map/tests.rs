@@ -15,7 +15,11 @@ fn twins() -> Vec<Key> {
 const KEYS: usize = 192;
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 64,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     /// The map grows, and shrinks again.
     #[test]
@@ -29,7 +33,10 @@ proptest! {
             if dice == 0 || step > 400 {
                 prop_assert_eq!(map.remove(key), found.map(|at| naive.swap_remove(at).1));
             } else {
-                prop_assert_eq!(*map.get_or_insert_with(key, || step), found.map_or(step, |at| naive[at].1));
+                prop_assert_eq!(
+                    *map.get_or_insert_with(key, || step),
+                    found.map_or(step, |at| naive[at].1)
+                );
                 naive.extend(found.is_none().then_some((key, step)));
             }
             prop_assert!(map.iter().map(|(key, value)| (key, *value)).eq(naive.iter().copied()));
@@ -53,6 +60,8 @@ fn extraction_leaves_the_other_entries() {
     let mut map = KeyMap::default();
     (0..300).for_each(|number| _ = map.get_or_insert_with(&key(number), || number));
     let extracted = map.extract_if(|_, number| number % 3 > 0);
-    assert!(extracted.len() == 200 && extracted.iter().all(|(found, number)| *found == key(*number)));
+    assert!(
+        extracted.len() == 200 && extracted.iter().all(|(found, number)| *found == key(*number))
+    );
     assert!((0..300).all(|number| map.get(&key(number)) == (number % 3 == 0).then_some(&number)));
 }

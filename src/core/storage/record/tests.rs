@@ -41,18 +41,64 @@ fn shown(body: &RecordBody) -> String {
 /// A change here is a change of the format: raise `FORMAT_VERSION`.
 #[test]
 fn record_encoding_is_pinned() {
-    insta::assert_snapshot!(shown(&entry_body(Some(b"red"), None)), @"224b166b7a5141a3 40000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a0000000105006170706c65726564");
-    insta::assert_snapshot!(shown(&entry_body(Some(b""), Some(Time(77)))), @"419c486d11c388a2 45000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a000000034d0000000000000005006170706c65");
-    insta::assert_snapshot!(shown(&entry_body(None, None)), @"419619926e5bee98 3d000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a0000000005006170706c65");
-    insta::assert_snapshot!(shown(&RecordBody::Discard { ranges: vec![range(1, 2), range(8, 9)], upto: version() }), @"dc8e8ca97338a23d 55000000 6500000000000000 6300000000000000 0500000000000000 02 0807060504030201090000000a0000000100000000000000020000000000000008000000000000000900000000000000");
-    insta::assert_snapshot!(shown(&RecordBody::Floor { range: range(3, 4), version: version() }), @"3f6793f78e1a8e8f 45000000 6500000000000000 6300000000000000 0500000000000000 03 030000000000000004000000000000000807060504030201090000000a000000");
-    insta::assert_snapshot!(shown(&RecordBody::Promise { range: range(3, 4), version: version() }), @"8fa90edef590aa8a 45000000 6500000000000000 6300000000000000 0500000000000000 0a 030000000000000004000000000000000807060504030201090000000a000000");
-    insta::assert_snapshot!(shown(&RecordBody::Topology { encoded: vec![1, 2, 3] }), @"921550cf2f1e0108 28000000 6500000000000000 6300000000000000 0500000000000000 04 010203");
-    insta::assert_snapshot!(shown(&RecordBody::Clock { time: Time(6) }), @"b15f1c720fe8523f 2d000000 6500000000000000 6300000000000000 0500000000000000 05 0600000000000000");
-    insta::assert_snapshot!(shown(&RecordBody::Recovering { lost: LostData::Unsynced }), @"ff05d68040d0edeb 26000000 6500000000000000 6300000000000000 0500000000000000 06 01");
-    insta::assert_snapshot!(shown(&RecordBody::Boot { boot: Some(0x0123) }), @"62a4eebbb3a23699 35000000 6500000000000000 6300000000000000 0500000000000000 07 23010000000000000000000000000000");
-    insta::assert_snapshot!(shown(&RecordBody::Ballot { encoded: vec![1, 2, 3] }), @"8773ef9b4e9904d9 28000000 6500000000000000 6300000000000000 0500000000000000 08 010203");
-    insta::assert_snapshot!(shown(&RecordBody::Incarnation { incarnation: 6 }), @"883874a97aa348d3 2d000000 6500000000000000 6300000000000000 0500000000000000 09 0600000000000000");
+    insta::assert_snapshot!(
+        shown(&entry_body(Some(b"red"), None)),
+        @"224b166b7a5141a3 40000000 6500000000000000 6300000000000000 0500000000000000 01 \
+          0807060504030201090000000a0000000105006170706c65726564"
+    );
+    insta::assert_snapshot!(
+        shown(&entry_body(Some(b""), Some(Time(77)))),
+        @"419c486d11c388a2 45000000 6500000000000000 6300000000000000 0500000000000000 01 \
+          0807060504030201090000000a000000034d0000000000000005006170706c65"
+    );
+    insta::assert_snapshot!(
+        shown(&entry_body(None, None)),
+        @"419619926e5bee98 3d000000 6500000000000000 6300000000000000 0500000000000000 01 \
+          0807060504030201090000000a0000000005006170706c65"
+    );
+    insta::assert_snapshot!(
+        shown(&RecordBody::Discard { ranges: vec![range(1, 2), range(8, 9)], upto: version() }),
+        @"dc8e8ca97338a23d 55000000 6500000000000000 6300000000000000 0500000000000000 02 \
+          0807060504030201090000000a000000\
+          0100000000000000020000000000000008000000000000000900000000000000"
+    );
+    insta::assert_snapshot!(
+        shown(&RecordBody::Floor { range: range(3, 4), version: version() }),
+        @"3f6793f78e1a8e8f 45000000 6500000000000000 6300000000000000 0500000000000000 03 \
+          030000000000000004000000000000000807060504030201090000000a000000"
+    );
+    insta::assert_snapshot!(
+        shown(&RecordBody::Promise { range: range(3, 4), version: version() }),
+        @"8fa90edef590aa8a 45000000 6500000000000000 6300000000000000 0500000000000000 0a \
+          030000000000000004000000000000000807060504030201090000000a000000"
+    );
+    insta::assert_snapshot!(
+        shown(&RecordBody::Topology { encoded: vec![1, 2, 3] }),
+        @"921550cf2f1e0108 28000000 6500000000000000 6300000000000000 0500000000000000 04 010203"
+    );
+    insta::assert_snapshot!(
+        shown(&RecordBody::Clock { time: Time(6) }),
+        @"b15f1c720fe8523f 2d000000 6500000000000000 6300000000000000 0500000000000000 05 \
+          0600000000000000"
+    );
+    insta::assert_snapshot!(
+        shown(&RecordBody::Recovering { lost: LostData::Unsynced }),
+        @"ff05d68040d0edeb 26000000 6500000000000000 6300000000000000 0500000000000000 06 01"
+    );
+    insta::assert_snapshot!(
+        shown(&RecordBody::Boot { boot: Some(0x0123) }),
+        @"62a4eebbb3a23699 35000000 6500000000000000 6300000000000000 0500000000000000 07 \
+          23010000000000000000000000000000"
+    );
+    insta::assert_snapshot!(
+        shown(&RecordBody::Ballot { encoded: vec![1, 2, 3] }),
+        @"8773ef9b4e9904d9 28000000 6500000000000000 6300000000000000 0500000000000000 08 010203"
+    );
+    insta::assert_snapshot!(
+        shown(&RecordBody::Incarnation { incarnation: 6 }),
+        @"883874a97aa348d3 2d000000 6500000000000000 6300000000000000 0500000000000000 09 \
+          0600000000000000"
+    );
 }
 
 #[test]
@@ -60,7 +106,8 @@ fn records_of_updates_are_pinned() {
     let key = Key::new("apple").unwrap();
     let entry = Entry::new(None, version(), None);
     let lineage = Some(Lineage::of(Version::ZERO).followed_by(version()));
-    let accepted = RecordBody::Version { key: key.clone(), entry: Entry { lineage, ..entry.clone() } };
+    let accepted =
+        RecordBody::Version { key: key.clone(), entry: Entry { lineage, ..entry.clone() } };
     let ballot = RecordBody::Version { key: key.ballot(), entry };
     assert!(shown(&ballot).ends_with(" 01 0807060504030201090000000a0000000805006170706c65"));
     let (newest, zero) = ("0807060504030201090000000a000000", "00".repeat(16));
@@ -79,12 +126,18 @@ fn records_of_transactions_are_pinned() {
     let intent = Intent { transaction, value: Some(b"red"[..].into()), expires: Some(Time(77)) };
     let entry = Entry::new(None, version(), None);
     let lineage = Some(Lineage::of(Version::ZERO).with_intent(Some(intent)));
-    let placed = RecordBody::Version { key: Key::new("apple").unwrap(), entry: Entry { lineage, ..entry.clone() } };
+    let placed = RecordBody::Version {
+        key: Key::new("apple").unwrap(),
+        entry: Entry { lineage, ..entry.clone() },
+    };
     let record = RecordBody::Version { key: Key::record(transaction), entry };
     let (newest, zero) = ("0807060504030201090000000a000000", "00".repeat(16));
     let intent = format!("{newest}ab00000000000000034d0000000000000003000000726564");
     assert!(shown(&placed).ends_with(&format!(" 01 {newest}0481{zero}{intent}05006170706c65")));
-    assert!(shown(&record).ends_with(&format!(" 01 {newest}101d00{}", hex(b"txn:72623859790382856.9.10@ab"))));
+    assert!(
+        shown(&record)
+            .ends_with(&format!(" 01 {newest}101d00{}", hex(b"txn:72623859790382856.9.10@ab")))
+    );
 
     for body in [placed, record] {
         let mut bytes = Vec::new();
@@ -102,12 +155,24 @@ fn header_encoding_and_hashes_are_pinned() {
         previous_last: 100,
         compacted_upto: None,
     };
-    insta::assert_snapshot!(hex(&header.encode()), @"6b7673696d6c6f67040000000000000088776655443322116500000000000000050000000000000064000000000000000000000000000000f6acc31d6fcbbafa");
+    insta::assert_snapshot!(
+        hex(&header.encode()),
+        @"6b7673696d6c6f67040000000000000088776655443322116500000000000000\
+          050000000000000064000000000000000000000000000000f6acc31d6fcbbafa"
+    );
     let compacted = SegmentHeader { compacted_upto: Some(250), ..header };
-    insta::assert_snapshot!(hex(&compacted.encode()), @"6b7673696d6c6f6705000000000000008877665544332211650000000000000005000000000000006400000000000000fa000000000000004801d3b438f9b6b3");
+    insta::assert_snapshot!(
+        hex(&compacted.encode()),
+        @"6b7673696d6c6f67050000000000000088776655443322116500000000000000\
+          05000000000000006400000000000000fa000000000000004801d3b438f9b6b3"
+    );
     insta::assert_snapshot!(hex(&trailer(seed(0, 1), 1_000)), @"7d9c8e214bb81f32");
-    insta::assert_snapshot!(format!("{:016x} {:016x}", seed(0, 1), seed(u64::MAX, 1)), @"2fbc593564db792e 7928e38151286e3c");
-    // Test vectors from the reference implementation: the empty input with seed 0, and with another seed.
+    insta::assert_snapshot!(
+        format!("{:016x} {:016x}", seed(0, 1), seed(u64::MAX, 1)),
+        @"2fbc593564db792e 7928e38151286e3c"
+    );
+    // Test vectors from the reference implementation: the empty input with seed 0, and with another
+    // seed.
     assert_eq!(xxh3_64_with_seed(b"", 0), 0x2d06_8005_38d3_94c2);
     assert_ne!(xxh3_64_with_seed(b"", 1), xxh3_64_with_seed(b"", 0));
 }
@@ -119,7 +184,11 @@ fn truncated_or_flipped_header_is_rejected() {
         let bytes = header.encode();
         assert_eq!(SegmentHeader::decode(&bytes), Ok(header));
         for cut in 0..HEADER_BYTES {
-            assert_eq!(SegmentHeader::decode(&bytes[..cut]), Err(HeaderError::Damaged), "cut at {cut}");
+            assert_eq!(
+                SegmentHeader::decode(&bytes[..cut]),
+                Err(HeaderError::Damaged),
+                "cut at {cut}"
+            );
         }
         for bit in 0..HEADER_BYTES * 8 {
             let mut flipped = bytes;
@@ -152,7 +221,10 @@ fn unknown_record_kind_is_implausible() {
     encode(&mut bytes, seed(7, 100), 101, 99, Epoch(5), &entry_body(None, None));
     let header = RecordHeader::read(&bytes).unwrap();
     let kinds = [KIND_VERSION - 1, KIND_VERSION, KIND_PROMISE, KIND_PROMISE + 1];
-    assert_eq!(kinds.map(|kind| RecordHeader { kind, ..header }.is_plausible()), [false, true, true, false]);
+    assert_eq!(
+        kinds.map(|kind| RecordHeader { kind, ..header }.is_plausible()),
+        [false, true, true, false]
+    );
 }
 
 #[test]
@@ -274,26 +346,40 @@ fn any_range() -> impl Strategy<Value = TokenRange> {
 }
 
 fn any_body() -> impl Strategy<Value = RecordBody> {
-    let entry = (proptest::option::of(vec(any::<u8>(), 0..300)), any_version(), proptest::option::of(any::<u64>()));
+    let entry = (
+        proptest::option::of(vec(any::<u8>(), 0..300)),
+        any_version(),
+        proptest::option::of(any::<u64>()),
+    );
     prop_oneof![
-        (vec(any::<u8>(), 1..=Key::MAX_LEN), entry).prop_map(|(key, (value, version, expires))| RecordBody::Version {
-            key: Key::new(key).unwrap(),
-            entry: Entry::new(value.map(Into::into), version, expires.map(Time)),
+        (vec(any::<u8>(), 1..=Key::MAX_LEN), entry).prop_map(|(key, (value, version, expires))| {
+            RecordBody::Version {
+                key: Key::new(key).unwrap(),
+                entry: Entry::new(value.map(Into::into), version, expires.map(Time)),
+            }
         }),
-        (vec(any_range(), 0..20), any_version()).prop_map(|(ranges, upto)| RecordBody::Discard { ranges, upto }),
-        (any_range(), any_version()).prop_map(|(range, version)| RecordBody::Floor { range, version }),
-        (any_range(), any_version()).prop_map(|(range, version)| RecordBody::Promise { range, version }),
+        (vec(any_range(), 0..20), any_version())
+            .prop_map(|(ranges, upto)| RecordBody::Discard { ranges, upto }),
+        (any_range(), any_version())
+            .prop_map(|(range, version)| RecordBody::Floor { range, version }),
+        (any_range(), any_version())
+            .prop_map(|(range, version)| RecordBody::Promise { range, version }),
         vec(any::<u8>(), 0..300).prop_map(|encoded| RecordBody::Topology { encoded }),
         any::<u64>().prop_map(|time| RecordBody::Clock { time: Time(time) }),
-        prop::sample::select(LostData::ALL.to_vec()).prop_map(|lost| RecordBody::Recovering { lost }),
-        any::<Option<std::num::NonZeroU128>>().prop_map(|boot| RecordBody::Boot { boot: boot.map(Into::into) }),
+        prop::sample::select(LostData::ALL.to_vec())
+            .prop_map(|lost| RecordBody::Recovering { lost }),
+        any::<Option<std::num::NonZeroU128>>()
+            .prop_map(|boot| RecordBody::Boot { boot: boot.map(Into::into) }),
         vec(any::<u8>(), 0..300).prop_map(|encoded| RecordBody::Ballot { encoded }),
         any::<u64>().prop_map(|incarnation| RecordBody::Incarnation { incarnation }),
     ]
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(512) })]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(512)
+    })]
 
     #[test]
     fn records_round_trip(
@@ -323,8 +409,8 @@ proptest! {
         prop_assert!(SegmentHeader::decode(&bytes).is_err());
     }
 
-    /// The checksum is valid, so the random bytes reach the body decoder. A body that decodes must encode to the same
-    /// bytes.
+    /// The checksum is valid, so the random bytes reach the body decoder. A body that decodes must
+    /// encode to the same bytes.
     #[test]
     fn checksummed_random_body_never_panics(kind in 0..11_u8, body in vec(any::<u8>(), 0..200)) {
         let mut bytes = Vec::new();

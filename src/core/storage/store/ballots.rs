@@ -1,28 +1,37 @@
-//! Stores the per-key Paxos ballots that updates use: see [`operation`](crate::protocol::operation).
+//! Stores the per-key Paxos ballots that updates use: see
+//! [`operation`](crate::protocol::operation).
 //!
-//! A ballot is stored as the version of a tombstone under a [hidden key](Key::ballot), so it is logged, copied,
-//! repaired and purged like any entry. Once it is purged, the floor rejects everything that the ballot would have.
+//! A ballot is stored as the version of a tombstone under a [hidden key](Key::ballot), so it is
+//! logged, copied, repaired and purged like any entry. Once it is purged, the floor rejects
+//! everything that the ballot would have.
 //!
 //! An entry with a lineage is not cached, because the cache holds only values.
 
 use super::*;
 
 impl Store {
-    /// Raises the ballot of `key` to `ballot`, and returns the key's entry. Fsync the WAL before replying.
+    /// Raises the ballot of `key` to `ballot`, and returns the key's entry. Fsync the WAL before
+    /// replying.
     ///
     /// # Errors
     /// As [`Store::put`] for a tombstone of that version.
-    pub(crate) fn prepare(&self, epoch: Epoch, key: &Key, ballot: Version) -> StoreResult<Lookup<Option<Entry>>> {
+    pub(crate) fn prepare(
+        &self,
+        epoch: Epoch,
+        key: &Key,
+        ballot: Version,
+    ) -> StoreResult<Lookup<Option<Entry>>> {
         // Store the ballot first, so that any put that this read misses will see it.
         self.put(epoch, &key.ballot(), &Entry::new(None, ballot, None))?;
         let floor = self.version(epoch, key)?.floor;
         Ok(Lookup { found: self.newest(key)?, staged: None, floor })
     }
 
-    /// Returns the highest ballot that was prepared or accepted for `key`, or [`Version::ZERO`]. Call it after the put
-    /// or the read that it belongs to.
+    /// Returns the highest ballot that was prepared or accepted for `key`, or [`Version::ZERO`].
+    /// Call it after the put or the read that it belongs to.
     ///
-    /// The accepted ballot matters once the prepared one is purged: a late put below it must not count.
+    /// The accepted ballot matters once the prepared one is purged: a late put below it must not
+    /// count.
     #[inline]
     pub fn key_ballot(&self, key: &Key) -> Version {
         if self.has_updates() { self.find_ballot(key) } else { Version::ZERO }
@@ -42,14 +51,21 @@ impl Store {
         }
         let hidden = key.ballot();
         let accepted = shard.current(key).filter(|slot| slot.has_lineage);
-        shard.current(&hidden).into_iter().chain(accepted).map(|slot| slot.version).max().unwrap_or(Version::ZERO)
+        shard
+            .current(&hidden)
+            .into_iter()
+            .chain(accepted)
+            .map(|slot| slot.version)
+            .max()
+            .unwrap_or(Version::ZERO)
     }
 
-    /// Deletes values first written at or before `cleared_before` that an update has since rewritten at a higher
-    /// version. O(keys) if the store has seen an update.
+    /// Deletes values first written at or before `cleared_before` that an update has since
+    /// rewritten at a higher version. O(keys) if the store has seen an update.
     ///
     /// # Errors
-    /// Any error stops the WAL, because the caller is partway through a topology change that only a restart can undo.
+    /// Any error stops the WAL, because the caller is partway through a topology change that only a
+    /// restart can undo.
     pub(crate) fn clear_rewritten(&self, cleared_before: Version) -> StoreResult<()> {
         if !self.has_updates() {
             return Ok(());
@@ -58,8 +74,13 @@ impl Store {
         // The keys are collected first, because the calls below lock their shards.
         let mut keys = Vec::new();
         for shard in self.table.lock_each() {
-            let updated = shard.current_within(TokenRange::ALL).filter(|(_, slot)| slot.has_lineage);
-            keys.extend(updated.filter(|(_, slot)| slot.version > cleared_before).map(|(key, _)| key.clone()));
+            let updated =
+                shard.current_within(TokenRange::ALL).filter(|(_, slot)| slot.has_lineage);
+            keys.extend(
+                updated
+                    .filter(|(_, slot)| slot.version > cleared_before)
+                    .map(|(key, _)| key.clone()),
+            );
         }
         // The WAL must not depend on the order of a hash table.
         keys.sort_unstable();

@@ -1,27 +1,35 @@
-//! Compaction: rewrites a *run* of adjacent closed segments without their obsolete records (Bitcask's "merge").
+//! Compaction: rewrites a *run* of adjacent closed segments without their obsolete records
+//! (Bitcask's "merge").
 //!
 //! Each call to [`Store::maintain`] runs one step in one of these states:
 //!
 //! ```text
-//!        run chosen                     all shards scanned                   all copied
-//! idle -------------> find live records ------------------> copy to new file ----------> fsync, rename
-//!   ^                                                              | error                    |
-//!   +--------------------------------------------------------------+--------------------------+
+//!       run                        all shards                     all
+//!       chosen                     scanned                        copied
+//! idle --------> find live records -----------> copy to new file --------> fsync, rename
+//!   ^                                                  | error                   |
+//!   +--------------------------------------------------+-------------------------+
 //! ```
 //!
-//! [`runs`] chooses the run. Records keep their order, and one is dropped only if a replay does not need it:
+//! [`runs`] chooses the run. Records keep their order, and one is dropped only if a replay does not
+//! need it:
 //!
-//! - **A hidden entry**, which a later record replaced or discarded. The later record is provably fsynced before the
-//!   run is removed. Otherwise a power loss or undetected corruption could lose both entries.
-//! - **A droppable entry** (a tombstone or expired value at or below its floor), but only if no older segment has a
-//!   hidden entry. That could be an older value of the same key, which a replay would resurrect.
-//! - **A discard of whole ranges**, but only if the run starts at the oldest segment, so that everything it discards is
-//!   dropped with it. Discards after a retained floor or promise are kept, because they may reset part of it.
-//! - **A floor, promise or clear** that is no longer the highest anywhere in its range. A floor subsumes a promise.
+//! - **A hidden entry**, which a later record replaced or discarded. The later record is provably
+//!   fsynced before the run is removed. Otherwise a power loss or undetected corruption could lose
+//!   both entries.
+//! - **A droppable entry** (a tombstone or expired value at or below its floor), but only if no
+//!   older segment has a hidden entry. That could be an older value of the same key, which a replay
+//!   would resurrect.
+//! - **A discard of whole ranges**, but only if the run starts at the oldest segment, so that
+//!   everything it discards is dropped with it. Discards after a retained floor or promise are
+//!   kept, because they may reset part of it.
+//! - **A floor, promise or clear** that is no longer the highest anywhere in its range. A floor
+//!   subsumes a promise.
 //! - **Any other control record** that is not the newest of its kind.
 //!
-//! Concurrent writes are safe: they never go into the run, so they can only make more of it obsolete. The table
-//! switches to the copies only once they are readable, so an abandoned compaction changes nothing.
+//! Concurrent writes are safe: they never go into the run, so they can only make more of it
+//! obsolete. The table switches to the copies only once they are readable, so an abandoned
+//! compaction changes nothing.
 //!
 //! Compaction scans the whole table, and holds the run's live keys in memory (about 40 bytes each).
 
@@ -39,10 +47,11 @@ pub struct CompactionState {
     pub running: Option<Compaction>,
     /// The record capacity of a segment, in bytes.
     room: u64,
-    /// The segments, [`ControlRecords::changes`] and the open segment's approximate size at the last search for a run.
-    /// Searching again is pointless until one of them changes.
+    /// The segments, [`ControlRecords::changes`] and the open segment's approximate size at the
+    /// last search for a run. Searching again is pointless until one of them changes.
     last_search: Option<(Vec<u32>, u64, u64)>,
-    /// The live entry bytes at the last search. This detects deletes, which free a lot but barely grow the WAL.
+    /// The live entry bytes at the last search. This detects deletes, which free a lot but barely
+    /// grow the WAL.
     last_live: u64,
 }
 
@@ -61,7 +70,8 @@ pub struct Compaction {
     run: RangeInclusive<u32>,
     /// `true` if droppable entries are dropped.
     drops_entries: bool,
-    /// `true` while discards can be dropped: the run begins the WAL, and no floor or promise was kept so far.
+    /// `true` while discards can be dropped: the run begins the WAL, and no floor or promise was
+    /// kept so far.
     drops_discards: bool,
     records: CompactionRecords,
 }
@@ -71,8 +81,8 @@ pub struct Compaction {
 struct CompactionRecords {
     /// The number of shards scanned so far.
     shards_scanned: usize,
-    /// The records left to copy, each with its key (`None` for a control record). Sorted in reverse WAL order once all
-    /// shards are scanned.
+    /// The records left to copy, each with its key (`None` for a control record). Sorted in reverse
+    /// WAL order once all shards are scanned.
     pending: Vec<(Location, Option<Key>)>,
     /// The copied records, in WAL order.
     copied: Vec<(Location, MovedRecord)>,
@@ -102,12 +112,14 @@ impl Store {
         self.wal.close_segment();
     }
 
-    /// Lets the next maintenance look for a run, even if the WAL has not changed since a compaction failed.
+    /// Lets the next maintenance look for a run, even if the WAL has not changed since a compaction
+    /// failed.
     pub(crate) fn retry_compaction(&self) {
         lock(&self.compacting).last_search = None;
     }
 
-    /// Returns `true` if a compaction is running, which further calls to [`Store::maintain`] will finish.
+    /// Returns `true` if a compaction is running, which further calls to [`Store::maintain`] will
+    /// finish.
     pub(crate) fn is_compacting(&self) -> bool {
         self.compacting.try_lock().is_ok_and(|compacting| compacting.running.is_some())
     }
@@ -138,19 +150,27 @@ impl Store {
         let Some(mut compaction) = compacting.running.take() else { return Ok(()) };
         if compaction.records.shards_scanned < self.table.shards() {
             self.find_live_records(&mut compaction);
-        } else if self.copy_records(&mut compaction).inspect_err(|error| self.wal.stop_if_damaged(error))? {
+        } else if self
+            .copy_records(&mut compaction)
+            .inspect_err(|error| self.wal.stop_if_damaged(error))?
+        {
             return self.finish_compaction(compaction);
         }
         compacting.running = Some(compaction);
         Ok(())
     }
 
-    fn start_compaction(&self, compacting: &mut CompactionState) -> Result<Option<Compaction>, StorageError> {
-        // Search again right after closing a segment, because an idle store may not be called again.
+    fn start_compaction(
+        &self,
+        compacting: &mut CompactionState,
+    ) -> Result<Option<Compaction>, StorageError> {
+        // Search again right after closing a segment, because an idle store may not be called
+        // again.
         for _ in 0..2 {
             let Some(segments) = self.segment_usage(compacting) else { break };
             let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
-            let is_cluttered = droppable > (entries - droppable) / CLUTTER_PARTS + compacting.room / CLUTTER_ROOM;
+            let is_cluttered =
+                droppable > (entries - droppable) / CLUTTER_PARTS + compacting.room / CLUTTER_ROOM;
 
             match choose(&segments, compacting.room, is_cluttered) {
                 CompactionChoice::Compaction { run, is_clean_before } => {
@@ -175,11 +195,14 @@ impl Store {
         Ok(None)
     }
 
-    /// Returns the usage of each segment, oldest first, or `None` if little has changed since the last call.
+    /// Returns the usage of each segment, oldest first, or `None` if little has changed since the
+    /// last call.
     fn segment_usage(&self, compacting: &mut CompactionState) -> Option<Vec<SegmentUsage>> {
         let segments = self.wal.segments();
         let changes = self.control().changes;
-        let grown = segments.last().map_or(0, |open| u64::from(open.bytes) / (compacting.room / SEARCHES).max(1));
+        let grown = segments
+            .last()
+            .map_or(0, |open| u64::from(open.bytes) / (compacting.room / SEARCHES).max(1));
         let ordinals = segments.iter().map(|info| info.segment).collect();
         let last = compacting.last_search.replace((ordinals, changes, grown));
         let live = self.table.kept_bytes();
@@ -202,7 +225,9 @@ impl Store {
             closed: info.closed,
             payload: u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64),
             kept: of_segment(&entries, info).kept
-                + of_segment(&controls, info).kept.saturating_sub(of_segment(&control.outdated, info)),
+                + of_segment(&controls, info)
+                    .kept
+                    .saturating_sub(of_segment(&control.outdated, info)),
             droppable: of_segment(&entries, info).droppable,
             discards: of_segment(&controls, info).droppable,
             hidden: control.hidden_bytes(info, &entries),
@@ -210,12 +235,17 @@ impl Store {
         Some(segments.iter().map(usage).collect())
     }
 
-    /// Scans the next shards for records in the run. After the last shard, adds the control records and sorts.
+    /// Scans the next shards for records in the run. After the last shard, adds the control records
+    /// and sorts.
     fn find_live_records(&self, Compaction { run, drops_entries, records, .. }: &mut Compaction) {
         let mut keys = 0;
-        while keys < KEYS_PER_RECORD * self.compaction_records && records.shards_scanned < self.table.shards() {
+        while keys < KEYS_PER_RECORD * self.compaction_records
+            && records.shards_scanned < self.table.shards()
+        {
             let shard = self.table.lock_shard(records.shards_scanned);
-            for (key, slot) in shard.within(TokenRange::ALL).filter(|(_, slot)| run.contains(&slot.at.segment)) {
+            for (key, slot) in
+                shard.within(TokenRange::ALL).filter(|(_, slot)| run.contains(&slot.at.segment))
+            {
                 if shard.is_droppable(key, &slot) && *drops_entries {
                     records.newest_dropped = records.newest_dropped.max(slot.version.time);
                     records.dropped_entries.push((slot.at, key.clone()));
@@ -249,20 +279,28 @@ impl Store {
             let record = match key {
                 Some(key) => MovedRecord::Entry(key),
                 None => match self.wal.read(at)?.body {
-                    body @ (RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. }) => {
-                        let is_needed =
-                            if is_full_discard(&body) { !*drops_discards } else { is_in_force(&self.table, &body) };
+                    body @ (RecordBody::Discard { .. }
+                    | RecordBody::Floor { .. }
+                    | RecordBody::Promise { .. }) => {
+                        let is_needed = if is_full_discard(&body) {
+                            !*drops_discards
+                        } else {
+                            is_in_force(&self.table, &body)
+                        };
                         if !is_needed {
                             records.dropped_controls.push((at, body));
                             continue;
                         }
-                        // A later discard may limit this floor or promise, so the discards stay from here on.
+                        // A later discard may limit this floor or promise, so the discards stay
+                        // from here on.
                         if is_floor(&body) {
                             *drops_discards = false;
                         }
                         MovedRecord::Control(Box::new(body))
                     }
-                    body if self.latest(body.kind()) == Some(at) => MovedRecord::Control(Box::new(body)),
+                    body if self.latest(body.kind()) == Some(at) => {
+                        MovedRecord::Control(Box::new(body))
+                    }
                     // A newer record has superseded it during the compaction.
                     _ => continue,
                 },
@@ -273,17 +311,23 @@ impl Store {
         Ok(false)
     }
 
-    fn finish_compaction(&self, Compaction { mut writer, run, records, .. }: Compaction) -> Result<(), StorageError> {
-        // Flush first, so that a full disk fails only the compaction. A failed append below would stop the WAL.
+    fn finish_compaction(
+        &self,
+        Compaction { mut writer, run, records, .. }: Compaction,
+    ) -> Result<(), StorageError> {
+        // Flush first, so that a full disk fails only the compaction. A failed append below would
+        // stop the WAL.
         writer.flush()?;
 
-        // After a restart the clock resumes from the newest time in the WAL, and must not reuse a dropped version.
+        // After a restart the clock resumes from the newest time in the WAL, and must not reuse a
+        // dropped version.
         let newest = records.newest_dropped.max(self.control().discarded_in(&run));
         self.log_time(newest)?;
         // The records that supersede the dropped ones may still be staged.
         self.wal.sync()?;
-        // The no-op proves that fsync. Without it, recovery could mistake corruption of those records for a torn write,
-        // and a key whose old entry was compacted away would silently appear deleted.
+        // The no-op proves that fsync. Without it, recovery could mistake corruption of those
+        // records for a torn write, and a key whose old entry was compacted away would silently
+        // appear deleted.
         self.log_noop()?;
         self.wal.sync()?;
 
@@ -291,9 +335,12 @@ impl Store {
         let mut output = None;
         self.wal.finish_compaction(writer, &mut |from, to| {
             output = Some(to.segment);
-            // The WAL reports the records in the order in which they were copied, so this finds the next one.
+            // The WAL reports the records in the order in which they were copied, so this finds the
+            // next one.
             match copied.find(|(at, _)| *at == from) {
-                Some((_, MovedRecord::Entry(key))) => self.table.lock(key.token()).relocate(&key, from, to),
+                Some((_, MovedRecord::Entry(key))) => {
+                    self.table.lock(key.token()).relocate(&key, from, to)
+                }
                 Some((_, MovedRecord::Control(body))) => self.control().relocate(from, to, &body),
                 None => unreachable!("the log moved a record at {from} that was not kept"),
             }
@@ -322,9 +369,12 @@ pub(super) fn is_in_force(table: &Table, body: &RecordBody) -> bool {
     match *body {
         RecordBody::Discard { ref ranges, upto } => {
             let mut parts = ranges.iter().flat_map(|range| table.lock_parts(*range));
-            parts.any(|(shard, part)| shard.cleared.pieces(part).any(|(_, cleared)| cleared == upto))
+            parts
+                .any(|(shard, part)| shard.cleared.pieces(part).any(|(_, cleared)| cleared == upto))
         }
-        RecordBody::Floor { range, version } => table.any_piece(range, |_, piece| piece.floor == version),
+        RecordBody::Floor { range, version } => {
+            table.any_piece(range, |_, piece| piece.floor == version)
+        }
         RecordBody::Promise { range, version } => {
             table.any_piece(range, |_, piece| piece.promised == version && piece.floor < version)
         }
@@ -340,7 +390,8 @@ const STEP_BYTES: u32 = 1 << 20;
 const SEARCHES: u64 = 16;
 /// Search again when the live bytes have shrunk by 1 / `SHRINK_PARTS`.
 const SHRINK_PARTS: u64 = 8;
-/// The table is *cluttered* if its droppable entries exceed 1 / `CLUTTER_PARTS` of the others, plus an allowance.
+/// The table is *cluttered* if its droppable entries exceed 1 / `CLUTTER_PARTS` of the others, plus
+/// an allowance.
 const CLUTTER_PARTS: u64 = 8;
 /// The allowance is one entry per this many segment bytes: about a thousand for 64 MiB segments.
 const CLUTTER_ROOM: u64 = 64 << 10;

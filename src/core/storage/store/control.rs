@@ -1,7 +1,7 @@
 //! Control records: every WAL record that is not a write to a key.
 //!
-//! They are appended under the [`ControlRecords`] lock. That struct also tracks their locations, so that compaction can
-//! keep the live ones.
+//! They are appended under the [`ControlRecords`] lock. That struct also tracks their locations, so
+//! that compaction can keep the live ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -22,7 +22,8 @@ pub struct LatestRecords {
     pub is_ballot_lost: bool,
 }
 
-/// The control records of one WAL. A record is *live* until a newer one supersedes it or a compaction drops it.
+/// The control records of one WAL. A record is *live* until a newer one supersedes it or a
+/// compaction drops it.
 #[derive(Debug, Default)]
 pub struct ControlRecords {
     pub latest: LatestRecords,
@@ -32,17 +33,21 @@ pub struct ControlRecords {
     usage: UsageBySegment,
     /// The bytes of superseded records, by segment.
     superseded: BTreeMap<u32, u64>,
-    /// The newest timestamp of a discarded entry, by segment. It may appear nowhere else in the WAL.
+    /// The newest timestamp of a discarded entry, by segment. It may appear nowhere else in the
+    /// WAL.
     discarded: BTreeMap<u32, Time>,
     /// The number of live floors and promises.
     pub floors: u64,
     /// The floors and promises that were still in force at the last check.
     floors_in_force: BTreeMap<Location, RecordBody>,
-    /// The bytes of outdated floors and promises, by segment. They count in `usage`, but compaction will drop them.
+    /// The bytes of outdated floors and promises, by segment. They count in `usage`, but compaction
+    /// will drop them.
     pub outdated: BTreeMap<u32, u64>,
-    /// The end of the newest record. A duplicate request logs nothing, but must still wait for this commit.
+    /// The end of the newest record. A duplicate request logs nothing, but must still wait for this
+    /// commit.
     pub position: WalPosition,
-    /// The number of discards, floors and promises so far. Each may have turned records into garbage.
+    /// The number of discards, floors and promises so far. Each may have turned records into
+    /// garbage.
     pub changes: u64,
 }
 
@@ -53,7 +58,8 @@ impl ControlRecords {
         self.count(at, body);
         match body {
             RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. } => {
-                // These apply to ranges, so a newer one of the same kind does not simply supersede them.
+                // These apply to ranges, so a newer one of the same kind does not simply supersede
+                // them.
                 self.changes += 1;
                 return;
             }
@@ -89,7 +95,9 @@ impl ControlRecords {
     /// Returns the kept and droppable bytes of live records, by segment.
     pub fn usage(&self) -> BTreeMap<u32, Usage> {
         // A compaction that keeps a floor keeps the discards after it too.
-        let adjust = |usage: Usage| if self.floors == 0 { usage } else { Usage { kept: usage.bytes(), droppable: 0 } };
+        let adjust = |usage: Usage| {
+            if self.floors == 0 { usage } else { Usage { kept: usage.bytes(), droppable: 0 } }
+        };
         self.usage.0.iter().map(|(segment, usage)| (*segment, adjust(*usage))).collect()
     }
 
@@ -100,13 +108,15 @@ impl ControlRecords {
         }
     }
 
-    /// Returns the bytes of hidden entries in a segment: all but control records and the table's `entries`.
+    /// Returns the bytes of hidden entries in a segment: all but control records and the table's
+    /// `entries`.
     pub fn hidden_bytes(&self, info: &SegmentInfo, entries: &BTreeMap<u32, Usage>) -> u64 {
         let found = self.usage.0.binary_search_by_key(&info.segment, |(segment, _)| *segment);
         let live_controls = found.map_or(0, |index| self.usage.0[index].1.bytes());
         let controls = live_controls + of_segment(&self.superseded, info);
         let live_entries = of_segment(entries, info).bytes();
-        // The table and the control records count staged records too, which the segment's length does not include.
+        // The table and the control records count staged records too, which the segment's length
+        // does not include.
         u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64 + live_entries + controls)
     }
 
@@ -127,16 +137,24 @@ impl ControlRecords {
         self.discarded.range(segments.clone()).map(|(_, newest)| *newest).max().unwrap_or_default()
     }
 
-    /// Records that these segments were compacted into `output`, which is `None` if no record was kept.
+    /// Records that these segments were compacted into `output`, which is `None` if no record was
+    /// kept.
     ///
-    /// `logged` is the newest timestamp among the dropped entries, which a clock record preserves. Entries discarded
-    /// since then were copied to the output.
-    pub fn finish_compaction(&mut self, segments: &RangeInclusive<u32>, output: Option<u32>, logged: Time) {
+    /// `logged` is the newest timestamp among the dropped entries, which a clock record preserves.
+    /// Entries discarded since then were copied to the output.
+    pub fn finish_compaction(
+        &mut self,
+        segments: &RangeInclusive<u32>,
+        output: Option<u32>,
+        logged: Time,
+    ) {
         let newest = self.discarded_in(segments);
         self.discarded.retain(|segment, _| !segments.contains(segment));
         self.outdated.retain(|segment, _| !segments.contains(segment));
-        // The output's ordinal may lie inside the range, and `relocate` may have counted bytes for it.
-        self.superseded.retain(|segment, _| Some(*segment) == output || !segments.contains(segment));
+        // The output's ordinal may lie inside the range, and `relocate` may have counted bytes for
+        // it.
+        self.superseded
+            .retain(|segment, _| Some(*segment) == output || !segments.contains(segment));
         if let Some(output) = output
             && newest > logged
         {
@@ -188,7 +206,9 @@ impl Store {
     /// Logs the node's recovering flag if it has changed. Fsync before replying.
     pub fn set_recovering(&self, recovering: bool) -> StoreResult<WalPosition> {
         let lost = if recovering { LostData::Unsynced } else { LostData::Nothing };
-        Ok(self.log_if(RecordBody::Recovering { lost }, |latest| (latest.lost != LostData::Nothing) != recovering)?)
+        Ok(self.log_if(RecordBody::Recovering { lost }, |latest| {
+            (latest.lost != LostData::Nothing) != recovering
+        })?)
     }
 
     /// Logs that the node is recovering because it has lost synced records. Fsync before replying.
@@ -203,12 +223,14 @@ impl Store {
         self.failure().is_none() && self.control().latest.lost == LostData::Unsynced
     }
 
-    /// Returns the id of the last boot that acknowledged unsynced writes, or `None` if no such write is at risk.
+    /// Returns the id of the last boot that acknowledged unsynced writes, or `None` if no such
+    /// write is at risk.
     pub fn boot(&self) -> Option<u128> {
         self.control().latest.boot
     }
 
-    /// Logs that unsynced writes are acknowledged during `boot` (never 0). `None` logs that the WAL has all of them.
+    /// Logs that unsynced writes are acknowledged during `boot` (never 0). `None` logs that the WAL
+    /// has all of them.
     ///
     /// Fsync before the next acknowledgement.
     pub fn log_boot(&self, boot: Option<u128>) -> StoreResult<WalPosition> {
@@ -227,7 +249,8 @@ impl Store {
         }
     }
 
-    /// Like [`Store::ballot`], but returns `None` while the ballot is only staged. It writes nothing. For checkers.
+    /// Like [`Store::ballot`], but returns `None` while the ballot is only staged. It writes
+    /// nothing. For checkers.
     pub fn written_ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
         // Reading a staged record would write it first.
         let is_staged = self.latest(KIND_BALLOT).is_some_and(|at| self.wal.is_staged(at));
@@ -272,9 +295,12 @@ impl Store {
         self.control().latest.incarnation
     }
 
-    /// Logs the node's incarnation, if it is higher than the last. Fsync, under every policy, before announcing it.
+    /// Logs the node's incarnation, if it is higher than the last. Fsync, under every policy,
+    /// before announcing it.
     pub fn log_incarnation(&self, incarnation: u64) -> StoreResult<WalPosition> {
-        Ok(self.log_if(RecordBody::Incarnation { incarnation }, |latest| latest.incarnation < incarnation)?)
+        Ok(self.log_if(RecordBody::Incarnation { incarnation }, |latest| {
+            latest.incarnation < incarnation
+        })?)
     }
 
     /// Logs the time, if it is later than the last.
@@ -284,8 +310,8 @@ impl Store {
 
     /// Logs a clock record at shutdown, even if the clock has not advanced or was set back.
     ///
-    /// Fsync before and after. The record then proves that all earlier records were fsynced, so recovery can
-    /// distinguish their corruption from a torn write.
+    /// Fsync before and after. The record then proves that all earlier records were fsynced, so
+    /// recovery can distinguish their corruption from a torn write.
     pub fn log_close(&self, time: Time) -> StoreResult<()> {
         let mut control = self.control();
         let record = RecordBody::Clock { time: time.max(control.latest.time) };
@@ -296,7 +322,8 @@ impl Store {
         self.log_if(RecordBody::Clock { time }, |latest| latest.time < time)
     }
 
-    /// Appends a record that changes no state. Its `synced` field still records how far the WAL is fsynced.
+    /// Appends a record that changes no state. Its `synced` field still records how far the WAL is
+    /// fsynced.
     pub(super) fn log_noop(&self) -> Result<(), StorageError> {
         let mut control = self.control();
         let unchanged = RecordBody::Clock { time: control.latest.time };
@@ -320,7 +347,11 @@ impl Store {
     }
 
     /// Appends `body` if it `is_new`. Either way, returns the position to commit.
-    fn log_if(&self, body: RecordBody, is_new: impl Fn(&LatestRecords) -> bool) -> Result<WalPosition, StorageError> {
+    fn log_if(
+        &self,
+        body: RecordBody,
+        is_new: impl Fn(&LatestRecords) -> bool,
+    ) -> Result<WalPosition, StorageError> {
         let mut control = self.control();
         if is_new(&control.latest) {
             self.append(&mut control, self.epoch(), body)?;

@@ -32,12 +32,19 @@ impl Store {
         self.wal.progress()
     }
 
-    /// Lets `follower` [read](WalFollower::read) this store's WAL from `disk`. Compaction must not run concurrently.
-    pub fn follow_wal(&self, follower: &mut WalFollower, disk: &dyn Disk, last: usize) -> NewRecords {
+    /// Lets `follower` [read](WalFollower::read) this store's WAL from `disk`. Compaction must not
+    /// run concurrently.
+    pub fn follow_wal(
+        &self,
+        follower: &mut WalFollower,
+        disk: &dyn Disk,
+        last: usize,
+    ) -> NewRecords {
         follower.read_open(disk, &self.wal, last)
     }
 
-    /// Returns the unwritten records in order. A stopped WAL returns none, because it will never write them.
+    /// Returns the unwritten records in order. A stopped WAL returns none, because it will never
+    /// write them.
     pub fn staged_records(&self) -> Vec<Record> {
         let mut records = Vec::new();
         let _ = self.wal.scan_staged(&mut |_, record| records.push(record));
@@ -45,11 +52,13 @@ impl Store {
     }
 }
 
-/// Finds the obsolete records of a WAL: those that a replay does not need, and that [compaction] can drop.
+/// Finds the obsolete records of a WAL: those that a replay does not need, and that [compaction]
+/// can drop.
 ///
-/// Replays the records into a private table, so the WAL need not be open. Only later records make a record obsolete, so
-/// a suffix of the WAL is enough, except for a tombstone that arrived below an earlier floor. A discard of whole ranges
-/// is never reported, because that depends on which segments are compacted.
+/// Replays the records into a private table, so the WAL need not be open. Only later records make a
+/// record obsolete, so a suffix of the WAL is enough, except for a tombstone that arrived below an
+/// earlier floor. A discard of whole ranges is never reported, because that depends on which
+/// segments are compacted.
 #[derive(Debug)]
 pub struct ObsoleteRecords {
     table: Table,
@@ -63,7 +72,12 @@ pub struct ObsoleteRecords {
 impl Default for ObsoleteRecords {
     fn default() -> ObsoleteRecords {
         let control = ControlRecords::default();
-        ObsoleteRecords { table: Table::new(1), control, of_ranges: Vec::new(), lengths: Vec::new() }
+        ObsoleteRecords {
+            table: Table::new(1),
+            control,
+            of_ranges: Vec::new(),
+            lengths: Vec::new(),
+        }
     }
 }
 
@@ -73,9 +87,17 @@ impl ObsoleteRecords {
         let index = self.lengths.len();
         let length = encoded_len(body) as u32;
         // Nothing reads this location, so its offset can be the record's index.
-        replay(&self.table, &mut self.control, Location { segment: 0, offset: index as u32, length }, body);
+        replay(
+            &self.table,
+            &mut self.control,
+            Location { segment: 0, offset: index as u32, length },
+            body,
+        );
         self.lengths.push(length);
-        if matches!(body, RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. }) {
+        if matches!(
+            body,
+            RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. }
+        ) {
             self.of_ranges.push((index, body.clone()));
         }
     }

@@ -1,7 +1,8 @@
-//! Finds the intents and transaction records of unfinished [transactions](crate::protocol::transaction).
+//! Finds the intents and transaction records of unfinished
+//! [transactions](crate::protocol::transaction).
 //!
-//! For a key with an intent, listings and counts describe the old value. Such an entry is never purged, even if the old
-//! value is deleted or expired.
+//! For a key with an intent, listings and counts describe the old value. Such an entry is never
+//! purged, even if the old value is deleted or expired.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,8 @@ impl Store {
         self.has_updates() && self.table.lock_each().any(|shard| shard.unfinished > 0)
     }
 
-    /// Returns the keys of the intents and records, with their versions. It walks only the shards that have any.
+    /// Returns the keys of the intents and records, with their versions. It walks only the shards
+    /// that have any.
     pub fn unfinished(&self) -> BTreeSet<(Key, Version)> {
         let mut found = BTreeSet::new();
         for shard in self.table.lock_each().filter(|shard| shard.unfinished > 0) {
@@ -24,7 +26,8 @@ impl Store {
         found
     }
 
-    /// Groups the intents under `keys` by transaction. A transaction record alone yields an empty group.
+    /// Groups the intents under `keys` by transaction. A transaction record alone yields an empty
+    /// group.
     ///
     /// # Errors
     /// An intent cannot be read from the WAL.

@@ -9,19 +9,31 @@ impl Store {
     /// Returns the versions of at most `limit` keys after the key `after`, and whether more follow.
     ///
     /// `ranges` must be ascending and disjoint. The keys are in (token, key) order.
-    pub fn versions(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Version)>, bool) {
+    pub fn versions(
+        &self,
+        ranges: &[TokenRange],
+        after: Option<&Key>,
+        limit: usize,
+    ) -> (Vec<(Key, Version)>, bool) {
         self.table.page_of(ranges, after, limit, |key, slot| Some((key.clone(), slot.version)))
     }
 
-    /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value, and omits hidden
-    /// keys.
-    pub fn list(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize, now: Time) -> (Vec<KeyListing>, bool) {
-        let listing = |key: &Key, slot| (!key.is_hidden()).then(|| KeyListing::of(key.clone(), slot, now));
+    /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value,
+    /// and omits hidden keys.
+    pub fn list(
+        &self,
+        ranges: &[TokenRange],
+        after: Option<&Key>,
+        limit: usize,
+        now: Time,
+    ) -> (Vec<KeyListing>, bool) {
+        let listing =
+            |key: &Key, slot| (!key.is_hidden()).then(|| KeyListing::of(key.clone(), slot, now));
         self.table.page_of(ranges, after, limit, listing)
     }
 
-    /// Like [`Store::list`], for the keys in `range` that `select` accepts, in arbitrary order. A sequential scan is
-    /// several times faster than key order. `visit` runs under a shard lock.
+    /// Like [`Store::list`], for the keys in `range` that `select` accepts, in arbitrary order. A
+    /// sequential scan is several times faster than key order. `visit` runs under a shard lock.
     pub fn list_unsorted(
         &self,
         range: TokenRange,
@@ -30,7 +42,8 @@ impl Store {
         mut visit: impl FnMut(KeyListing),
     ) {
         for (shard, part) in self.table.lock_parts(range) {
-            let keys = shard.current_within(part).filter(|(key, _)| select(key) && !key.is_hidden());
+            let keys =
+                shard.current_within(part).filter(|(key, _)| select(key) && !key.is_hidden());
             keys.for_each(|(key, slot)| visit(KeyListing::of(key.clone(), slot, now)));
         }
     }
@@ -40,14 +53,16 @@ impl Store {
         self.table.parts(TokenRange::ALL).map(|(_, range)| range)
     }
 
-    /// Returns a digest of the shard of `token` in O(1). Stores with equal digests have equal listings for that shard.
+    /// Returns a digest of the shard of `token` in O(1). Stores with equal digests have equal
+    /// listings for that shard.
     ///
     /// It is `None` if the shard has an entry with an expiry time or a lineage.
     pub fn shard_digest(&self, token: Token) -> Option<RangeDigest> {
         self.table.lock(token).plain_digest()
     }
 
-    /// Like [`Store::versions`], with whole entries: as many as fit in `bytes`, but at least one. Bypasses the cache.
+    /// Like [`Store::versions`], with whole entries: as many as fit in `bytes`, but at least one.
+    /// Bypasses the cache.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -67,12 +82,17 @@ impl Store {
     ///
     /// # Errors
     /// A record cannot be read.
-    pub(crate) fn entries_of(&self, keys: &[Key], bytes: usize) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
+    pub(crate) fn entries_of(
+        &self,
+        keys: &[Key],
+        bytes: usize,
+    ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
         let with_slot = |key: &Key| Some((key.clone(), self.table.lock(key.token()).current(key)?));
         self.read_page(keys.iter().filter_map(with_slot).collect(), bytes, |_, _| None)
     }
 
-    /// Reads as many entries of `page` as fit in `bytes`, but at least one. Also returns whether any remain.
+    /// Reads as many entries of `page` as fit in `bytes`, but at least one. Also returns whether
+    /// any remain.
     ///
     /// `was_read` supplies entries that were read ahead.
     pub(super) fn read_page(
@@ -89,14 +109,17 @@ impl Store {
                 return Ok((entries, true));
             }
             // A key that was discarded since the page was taken may be left out.
-            if let Some(entry) = was_read(&key, slot).map_or_else(|| self.newest(&key), |entry| Ok(Some(entry)))? {
+            if let Some(entry) =
+                was_read(&key, slot).map_or_else(|| self.newest(&key), |entry| Ok(Some(entry)))?
+            {
                 entries.push((key, entry));
             }
         }
         Ok((entries, false))
     }
 
-    /// Calls `visit` with every entry in WAL order, blocking compaction. Like [`Store::peek`], it has no side effects.
+    /// Calls `visit` with every entry in WAL order, blocking compaction. Like [`Store::peek`], it
+    /// has no side effects.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -104,8 +127,8 @@ impl Store {
         self.each_entry_except(|_, _| false, visit)
     }
 
-    /// Like [`Store::each_entry`], without the [plain values](Store::has_plain_value) that the caller knows already.
-    /// `is_known` runs under the lock of a shard.
+    /// Like [`Store::each_entry`], without the [plain values](Store::has_plain_value) that the
+    /// caller knows already. `is_known` runs under the lock of a shard.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -118,7 +141,8 @@ impl Store {
         let mut locations = Vec::new();
         for shard in self.table.lock_each() {
             let entries = shard.current_within(TokenRange::ALL);
-            let unknown = entries.filter(|(key, slot)| !(slot.is_plain_value() && is_known(key, slot.version)));
+            let unknown = entries
+                .filter(|(key, slot)| !(slot.is_plain_value() && is_known(key, slot.version)));
             locations.extend(unknown.map(|(_, slot)| slot.at));
         }
         locations.sort_unstable_by_key(|at| WalPosition::from(*at));
@@ -131,13 +155,22 @@ impl Store {
 
     /// Returns `true` if `key` holds a value at `version` without a lineage.
     pub fn has_plain_value(&self, key: &Key, version: Version) -> bool {
-        self.table.lock(key.token()).current(key).is_some_and(|slot| slot.is_plain_value() && slot.version == version)
+        self.table
+            .lock(key.token())
+            .current(key)
+            .is_some_and(|slot| slot.is_plain_value() && slot.version == version)
     }
 
-    /// Calls `visit` with each non-hidden key in `range`, its version, and whether it has a value at `now`.
+    /// Calls `visit` with each non-hidden key in `range`, its version, and whether it has a value
+    /// at `now`.
     ///
     /// The order is arbitrary, which is faster than paging. `visit` runs under a shard lock.
-    pub(crate) fn visit(&self, range: TokenRange, now: Time, mut visit: impl FnMut(&Key, Version, bool)) {
+    pub(crate) fn visit(
+        &self,
+        range: TokenRange,
+        now: Time,
+        mut visit: impl FnMut(&Key, Version, bool),
+    ) {
         for (shard, part) in self.table.lock_parts(range) {
             for (key, slot) in shard.current_within(part).filter(|(key, _)| !key.is_hidden()) {
                 visit(key, slot.version, !slot.is_dead(now));
@@ -152,9 +185,11 @@ impl Store {
         self.table.digests(groups, now)
     }
 
-    /// Adopts a topology, after which the store accepts only requests at `epoch`. Does nothing unless `epoch` is newer.
+    /// Adopts a topology, after which the store accepts only requests at `epoch`. Does nothing
+    /// unless `epoch` is newer.
     ///
-    /// It also discards the ranges `discard`, and all entries up to `cleared_before`. It locks all shards at once.
+    /// It also discards the ranges `discard`, and all entries up to `cleared_before`. It locks all
+    /// shards at once.
     pub fn raise_epoch(
         &self,
         epoch: Epoch,
@@ -170,37 +205,50 @@ impl Store {
             return Ok(control.position);
         }
 
-        // With all shards locked, no put that was checked against the old epoch can land after the new one.
+        // With all shards locked, no put that was checked against the old epoch can land after the
+        // new one.
         let mut shards: Vec<_> = self.table.lock_each().collect();
         for (ranges, upto) in [(discard, Version::MAX), (&[TokenRange::ALL], cleared_before)] {
             let parts = || ranges.iter().flat_map(|range| self.table.parts(*range));
             if parts().any(|(index, part)| shards[index].would_discard(part, upto)) {
-                self.append(&mut control, epoch, RecordBody::Discard { ranges: ranges.to_vec(), upto })?;
+                self.append(
+                    &mut control,
+                    epoch,
+                    RecordBody::Discard { ranges: ranges.to_vec(), upto },
+                )?;
                 for (index, part) in parts() {
                     self.forget(&mut control, shards[index].discard(part, upto));
                 }
             }
         }
 
-        // The topology comes last, because once it is logged the discards are never repeated. Discards without it are
-        // harmless: the node does not serve those ranges at the older epoch, or they are being cleared anyway.
+        // The topology comes last, because once it is logged the discards are never repeated.
+        // Discards without it are harmless: the node does not serve those ranges at the older
+        // epoch, or they are being cleared anyway.
         self.append(&mut control, epoch, RecordBody::Topology { encoded: topology.to_vec() })?;
         self.epoch.store(epoch.0, Ordering::Release);
         Ok(control.position)
     }
 
-    /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its ballot, on which a prepare
-    /// may rely.
+    /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its ballot,
+    /// on which a prepare may rely.
     pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> StoreResult<WalPosition> {
         self.discard_upto(epoch, ranges, Version::MAX)
     }
 
-    /// Drops the value of `key` if it is at or below `floor`: a replica with that floor lacks it, so it was deleted.
+    /// Drops the value of `key` if it is at or below `floor`: a replica with that floor lacks it,
+    /// so it was deleted.
     ///
     /// The floor becomes permanent at the key's token. Returns `None` if there was no such value.
-    pub(crate) fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> StoreResult<Option<WalPosition>> {
+    pub(crate) fn drop_deleted(
+        &self,
+        epoch: Epoch,
+        key: &Key,
+        floor: Version,
+    ) -> StoreResult<Option<WalPosition>> {
         let slot = self.table.lock(key.token()).current(key);
-        let is_deleted = slot.is_some_and(|slot| (!slot.tombstone || slot.has_intent) && slot.version <= floor);
+        let is_deleted =
+            slot.is_some_and(|slot| (!slot.tombstone || slot.has_intent) && slot.version <= floor);
         if !is_deleted {
             return Ok(None);
         }
@@ -208,8 +256,8 @@ impl Store {
         Ok(Some(position))
     }
 
-    /// Replaces each value that has expired `by` this time with a tombstone of its version, so that a compaction frees
-    /// its bytes. Digests do not change. O(keys).
+    /// Replaces each value that has expired `by` this time with a tombstone of its version, so that
+    /// a compaction frees its bytes. Digests do not change. O(keys).
     pub(crate) fn expire(&self, epoch: Epoch, by: Time) -> StoreResult<()> {
         // The keys are collected first, because `absorb` locks their shards itself.
         let mut expired = Vec::new();
@@ -223,7 +271,8 @@ impl Store {
             }
         }
 
-        // Compaction normally skips the last two segments. If a lot was freed, roll twice so that it can start now.
+        // Compaction normally skips the last two segments. If a lot was freed, roll twice so that
+        // it can start now.
         let is_much = freed > self.wal.bytes() / 2;
         if is_much {
             self.wal.close_segment();
@@ -238,7 +287,8 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the key, version and expiry time of each value with a TTL, in arbitrary order. O(keys).
+    /// Returns the key, version and expiry time of each value with a TTL, in arbitrary order.
+    /// O(keys).
     pub(crate) fn expiring(&self) -> Vec<(Key, Version, Time)> {
         let mut values = Vec::new();
         for shard in self.table.lock_each() {
@@ -258,28 +308,47 @@ impl Store {
         self.remove_value(self.epoch(), key, version)
     }
 
-    fn remove_value(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Option<WalPosition>> {
+    fn remove_value(
+        &self,
+        epoch: Epoch,
+        key: &Key,
+        version: Version,
+    ) -> StoreResult<Option<WalPosition>> {
         let slot = self.table.lock(key.token()).current(key);
         let Some(slot) = slot.filter(|slot| slot.version == version) else { return Ok(None) };
-        let lineage = if slot.has_lineage { self.newest(key)?.and_then(|entry| entry.lineage) } else { None };
+        let lineage =
+            if slot.has_lineage { self.newest(key)?.and_then(|entry| entry.lineage) } else { None };
         match self.absorb(epoch, key, &Entry { lineage, ..Entry::new(None, version, None) })? {
             PutResult::Applied { position, .. } => Ok(Some(position)),
             PutResult::Superseded { .. } => Ok(None),
         }
     }
 
-    fn discard_upto(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<WalPosition> {
+    fn discard_upto(
+        &self,
+        epoch: Epoch,
+        ranges: &[TokenRange],
+        upto: Version,
+    ) -> StoreResult<WalPosition> {
         let mut control = self.control_in(epoch)?;
         let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
         for shard_parts in parts.chunk_by(|(one, _), (other, _)| one == other) {
             let (index, _) = shard_parts[0];
             let mut shard = self.table.lock_shard(index);
-            let ranges: Vec<_> =
-                shard_parts.iter().map(|(_, part)| *part).filter(|part| shard.would_discard(*part, upto)).collect();
+            let ranges: Vec<_> = shard_parts
+                .iter()
+                .map(|(_, part)| *part)
+                .filter(|part| shard.would_discard(*part, upto))
+                .collect();
             if !ranges.is_empty() {
-                // One record for each shard, under its lock. A single record would precede puts that a later shard
-                // still accepts and then discards, and a replay would keep those.
-                self.append(&mut control, epoch, RecordBody::Discard { ranges: ranges.clone(), upto })?;
+                // One record for each shard, under its lock. A single record would precede puts
+                // that a later shard still accepts and then discards, and a replay would keep
+                // those.
+                self.append(
+                    &mut control,
+                    epoch,
+                    RecordBody::Discard { ranges: ranges.clone(), upto },
+                )?;
                 for range in ranges {
                     self.forget(&mut control, shard.discard(range, upto));
                 }
@@ -289,7 +358,12 @@ impl Store {
     }
 
     /// Raises the floor of `ranges` wherever it is lower.
-    pub fn raise_floor(&self, epoch: Epoch, ranges: &[TokenRange], floor: Version) -> StoreResult<WalPosition> {
+    pub fn raise_floor(
+        &self,
+        epoch: Epoch,
+        ranges: &[TokenRange],
+        floor: Version,
+    ) -> StoreResult<WalPosition> {
         let mut control = self.control_in(epoch)?;
         for &range in ranges {
             if self.table.any_piece(range, |_, piece| piece.floor < floor) {
@@ -304,7 +378,12 @@ impl Store {
     }
 
     /// Promises that [`Store::put`] will accept no new entry at or below `upto` in `ranges`.
-    pub fn promise(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<WalPosition> {
+    pub fn promise(
+        &self,
+        epoch: Epoch,
+        ranges: &[TokenRange],
+        upto: Version,
+    ) -> StoreResult<WalPosition> {
         let mut control = self.control_in(epoch)?;
         for &range in ranges {
             if self.table.any_piece(range, |shard, piece| shard.bound(piece.range.first) < upto) {
@@ -319,22 +398,27 @@ impl Store {
 
     /// Inherits the `floors` of a replica that is about to send its entries. Idempotent.
     ///
-    /// Adopts the sender's promises. Also drops entries received since the range began to move that the sender would
-    /// have rejected, because their keys are permanently deleted there.
+    /// Adopts the sender's promises. Also drops entries received since the range began to move that
+    /// the sender would have rejected, because their keys are permanently deleted there.
     pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<WalPosition> {
         for &RangeFloor { range, floor, promised } in floors {
             let mut refused = Vec::new();
             for (shard, part) in self.table.lock_parts(range) {
                 for (key, slot) in shard.within(part) {
-                    // Keep entries at or below our own promise, or a repeated call would drop entries that the sender
-                    // has transferred since the first call. Old ballots are harmless.
-                    if slot.version <= floor && shard.bound(key.token()) < slot.version && !key.is_ballot() {
+                    // Keep entries at or below our own promise, or a repeated call would drop
+                    // entries that the sender has transferred since the first call. Old ballots are
+                    // harmless.
+                    if slot.version <= floor
+                        && shard.bound(key.token()) < slot.version
+                        && !key.is_ballot()
+                    {
                         refused.push(TokenRange::single(key.token()));
                     }
                 }
             }
 
-            // A discard needs ascending, disjoint ranges. The keys came in arbitrary order, and may share a token.
+            // A discard needs ascending, disjoint ranges. The keys came in arbitrary order, and may
+            // share a token.
             refused.sort_unstable();
             refused.dedup();
             self.discard(epoch, &refused)?;
@@ -343,7 +427,8 @@ impl Store {
         Ok(self.control().position)
     }
 
-    /// Returns the floors and promises in `ranges`, ascending. Pieces that have neither are left out.
+    /// Returns the floors and promises in `ranges`, ascending. Pieces that have neither are left
+    /// out.
     pub fn floors(&self, ranges: &[TokenRange]) -> Vec<RangeFloor> {
         let parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
         parts.flat_map(|(shard, part)| shard.range_floors(part)).collect()
@@ -352,12 +437,15 @@ impl Store {
     /// Returns `true` if `select` accepts the tokens of some entry, floor or promise. O(keys).
     pub(crate) fn holds_any(&self, select: impl Fn(TokenRange) -> bool) -> bool {
         self.table.lock_parts(TokenRange::ALL).any(|(shard, all)| {
-            shard.within(all).any(|(key, _)| select(TokenRange { first: key.token(), last: key.token() }))
+            shard
+                .within(all)
+                .any(|(key, _)| select(TokenRange { first: key.token(), last: key.token() }))
                 || shard.range_floors(all).iter().any(|floor| select(floor.range))
         })
     }
 
-    /// Locks the control records if `epoch` is the store's. The epoch cannot change while they are locked.
+    /// Locks the control records if `epoch` is the store's. The epoch cannot change while they are
+    /// locked.
     fn control_in(&self, epoch: Epoch) -> StoreResult<MutexGuard<'_, ControlRecords>> {
         let control = self.control();
         if self.epoch() == epoch { Ok(control) } else { Err(StoreRefusal::Epoch(self.epoch())) }

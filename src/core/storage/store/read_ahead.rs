@@ -1,12 +1,14 @@
 //! Read-ahead for range transfers.
 //!
-//! Pages are in token order but the WAL is in write order, so each entry costs a system call, and a seek on a cold
-//! disk. The entries of a few hundred pages are dense enough to read in one pass over the WAL.
+//! Pages are in token order but the WAL is in write order, so each entry costs a system call, and a
+//! seek on a cold disk. The entries of a few hundred pages are dense enough to read in one pass
+//! over the WAL.
 //!
-//! The table still determines a page's contents. A buffered record is used only if the table still points to it, so
-//! writes, discards and compaction need not invalidate the buffer.
+//! The table still determines a page's contents. A buffered record is used only if the table still
+//! points to it, so writes, discards and compaction need not invalidate the buffer.
 //!
-//! Caveat: a store reads ahead for one stream at a time, which bounds the memory. The others read entry by entry.
+//! Caveat: a store reads ahead for one stream at a time, which bounds the memory. The others read
+//! entry by entry.
 
 use std::collections::VecDeque;
 
@@ -17,14 +19,16 @@ use crate::types::Token;
 /// The records that were read ahead for one stream.
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
-    /// The ranges of that stream, and the last key of its last page. Two streams may have the same ranges.
+    /// The ranges of that stream, and the last key of its last page. Two streams may have the same
+    /// ranges.
     ranges: Vec<TokenRange>,
     cursor: Option<Key>,
     /// The records that no page has taken yet, in key order.
     records: VecDeque<BufferedRecord>,
     /// The records' bytes in the same order, so that each page is contiguous.
     buffer: Vec<u8>,
-    /// The last location that was read and verified. After an error the buffer lacks the later ones.
+    /// The last location that was read and verified. After an error the buffer lacks the later
+    /// ones.
     read_upto: Option<Location>,
 }
 
@@ -49,11 +53,13 @@ impl ReadAhead {
         }
         self.buffer.resize(offset, 0);
 
-        let mut in_log = Vec::from_iter(self.records.iter().map(|record| (record.at, record.offset)));
+        let mut in_log =
+            Vec::from_iter(self.records.iter().map(|record| (record.at, record.offset)));
         in_log.sort_unstable_by_key(|(at, _)| WalPosition::from(*at));
         let (locations, offsets): (Vec<_>, Vec<_>) = in_log.into_iter().unzip();
         self.read_upto = None;
-        // An error only ends the read-ahead. If it persists, the page that needs the record reports it.
+        // An error only ends the read-ahead. If it persists, the page that needs the record reports
+        // it.
         let _ = wal.copy_each(&locations, &mut |nth, record| {
             self.buffer[offsets[nth]..][..record.len()].copy_from_slice(record);
             self.read_upto = Some(locations[nth]);
@@ -63,12 +69,15 @@ impl ReadAhead {
     /// Returns the entry in `slot` if it was read ahead. Forgets the records of lower tokens.
     fn take(&mut self, key: &Key, slot: Slot) -> Option<Entry> {
         while self.records.pop_front_if(|record| record.token < key.token()).is_some() {}
-        let BufferedRecord { at, offset, .. } = self.records.pop_front_if(|record| record.at == slot.at)?;
+        let BufferedRecord { at, offset, .. } =
+            self.records.pop_front_if(|record| record.at == slot.at)?;
         if Some(at) > self.read_upto {
             return None;
         }
         match record::decode_verified(&self.buffer[offset..][..at.length as usize]) {
-            Ok(RecordBody::Version { key: found, entry }) if found == *key && entry.version == slot.version => {
+            Ok(RecordBody::Version { key: found, entry })
+                if found == *key && entry.version == slot.version =>
+            {
                 Some(entry)
             }
             _ => None,
@@ -77,7 +86,8 @@ impl ReadAhead {
 }
 
 impl Store {
-    /// Like [`Store::entries`], but reads ahead for the stream's next pages. `limits` sets the sizes.
+    /// Like [`Store::entries`], but reads ahead for the stream's next pages. `limits` sets the
+    /// sizes.
     ///
     /// # Errors
     /// A record of this page cannot be read.
@@ -93,14 +103,16 @@ impl Store {
             // Estimate how many records fit from the sizes in this page.
             let page_bytes: usize = page.iter().map(|(_, slot)| slot.at.length as usize).sum();
             let count = limits.read_ahead_bytes.saturating_mul(page.len()) / page_bytes.max(1);
-            let (wanted, _) = self.table.page_of(ranges, after, count, |key, slot| Some((key.token(), slot.at)));
+            let (wanted, _) =
+                self.table.page_of(ranges, after, count, |key, slot| Some((key.token(), slot.at)));
             ahead.ranges = ranges.to_vec();
             ahead.cursor = after.cloned();
             ahead.fill(&self.wal, wanted, limits.read_ahead_bytes);
         }
 
         let mut own = (ahead.ranges == ranges && ahead.cursor.as_ref() == after).then_some(ahead);
-        let (entries, is_cut) = self.read_page(page, limits.page_bytes, |key, slot| own.as_mut()?.take(key, slot))?;
+        let (entries, is_cut) =
+            self.read_page(page, limits.page_bytes, |key, slot| own.as_mut()?.take(key, slot))?;
         let more = more || is_cut;
         match own {
             Some(mut ahead) if more => ahead.cursor = entries.last().map(|(key, _)| key.clone()),
@@ -110,7 +122,8 @@ impl Store {
         Ok((entries, more))
     }
 
-    /// Frees the read-ahead buffer, whose stream may never resume. The caller must hold no other store lock.
+    /// Frees the read-ahead buffer, whose stream may never resume. The caller must hold no other
+    /// store lock.
     pub(super) fn forget_read_ahead(&self) {
         *lock(&self.read_ahead) = ReadAhead::default();
     }

@@ -1,11 +1,13 @@
-//! The compaction policy: chooses which segments to compact, and when to close the open segment early.
+//! The compaction policy: chooses which segments to compact, and when to close the open segment
+//! early.
 //!
-//! Normally it picks the run that frees the most bytes among those that are at least half garbage. But droppable
-//! entries also use memory, and may be scattered among live ones. If there are too many, the segments that hold them or
-//! block their removal are compacted regardless, oldest first.
+//! Normally it picks the run that frees the most bytes among those that are at least half garbage.
+//! But droppable entries also use memory, and may be scattered among live ones. If there are too
+//! many, the segments that hold them or block their removal are compacted regardless, oldest first.
 //!
-//! The two newest segments are skipped unless the WAL is *wasteful*: several times the size of its live records. That
-//! happens after a clear or a mass delete, and further writes may never come to age those segments.
+//! The two newest segments are skipped unless the WAL is *wasteful*: several times the size of its
+//! live records. That happens after a clear or a mass delete, and further writes may never come to
+//! age those segments.
 
 use std::cmp::Reverse;
 
@@ -31,8 +33,8 @@ pub struct SegmentUsage {
 /// The next action of compaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CompactionChoice {
-    /// Compact the adjacent segments `run`, oldest first. `is_clean_before` is `true` if no older segment has a hidden
-    /// entry, so droppable entries can be purged.
+    /// Compact the adjacent segments `run`, oldest first. `is_clean_before` is `true` if no older
+    /// segment has a hidden entry, so droppable entries can be purged.
     Compaction { run: Vec<u32>, is_clean_before: bool },
     /// Close the open segment.
     Close,
@@ -40,7 +42,8 @@ pub enum CompactionChoice {
     Wait,
 }
 
-/// Chooses the next action. `room` is a segment's capacity in bytes; `is_cluttered` means too many droppable entries.
+/// Chooses the next action. `room` is a segment's capacity in bytes; `is_cluttered` means too many
+/// droppable entries.
 pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> CompactionChoice {
     let closed_count = segments.iter().take_while(|usage| usage.closed).count();
     let (closed, open) = segments.split_at(closed_count);
@@ -49,8 +52,8 @@ pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> Compa
     let payload: u64 = segments.iter().map(|usage| usage.payload).sum();
     let is_wasteful = payload > (room / SMALL_PARTS).max(live * WASTEFUL_TIMES_LIVE);
 
-    // The records of the youngest closed segment are often the next to be overwritten (Rosenblum and Ousterhout, "The
-    // Design and Implementation of a Log-Structured File System", 1992).
+    // The records of the youngest closed segment are often the next to be overwritten (Rosenblum
+    // and Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992).
     let settled = if is_wasteful { closed } else { &closed[..closed_count.saturating_sub(1)] };
     let mut chosen = most_garbage(settled, room);
     if chosen.is_none() && is_cluttered {
@@ -75,7 +78,8 @@ fn is_clean(older: &[SegmentUsage]) -> bool {
     older.iter().all(|usage| usage.hidden == 0)
 }
 
-/// Returns the run with the most garbage, among those that are half garbage and whose live records fit one segment.
+/// Returns the run with the most garbage, among those that are half garbage and whose live records
+/// fit one segment.
 ///
 /// Each such compaction at least halves its input, so repeated compaction terminates.
 fn most_garbage(settled: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
@@ -87,7 +91,8 @@ fn most_garbage(settled: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
         for (end, usage) in settled.iter().enumerate().skip(start).take(RUN_SEGMENTS) {
             payload += usage.payload;
             live += usage.kept;
-            // Without the droppable entries, a replay could bring back the older values that they hide.
+            // Without the droppable entries, a replay could bring back the older values that they
+            // hide.
             if !is_clean_before {
                 live += usage.droppable;
             }
@@ -109,7 +114,8 @@ fn most_garbage(settled: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
     best.map(|(_, _, length, Reverse(start))| (start, start + length))
 }
 
-/// Returns the oldest segment with hidden or droppable entries, plus as many successors as fit in one output segment.
+/// Returns the oldest segment with hidden or droppable entries, plus as many successors as fit in
+/// one output segment.
 ///
 /// Compaction leaves that segment with neither, so this terminates too.
 fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
@@ -134,8 +140,8 @@ fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> 
 const RUN_SEGMENTS: usize = 64;
 /// The largest run, in bytes of records. Even with headers, offsets then fit in a `u32`.
 const RUN_BYTES: u64 = 2 << 30;
-/// A WAL is wasteful if it holds this many times its live bytes, and more than 1 / `SMALL_PARTS` of a segment. So a
-/// small store has a small WAL.
+/// A WAL is wasteful if it holds this many times its live bytes, and more than 1 / `SMALL_PARTS` of
+/// a segment. So a small store has a small WAL.
 const WASTEFUL_TIMES_LIVE: u64 = 4;
 const SMALL_PARTS: u64 = 8;
 
@@ -143,17 +149,19 @@ const SMALL_PARTS: u64 = 8;
 mod tests {
     use super::*;
 
-    /// Builds closed segments from (total, kept, droppable) bytes, followed by an empty open segment.
+    /// Builds closed segments from (total, kept, droppable) bytes, followed by an empty open
+    /// segment.
     fn contents(closed: &[(u64, u64, u64)]) -> Vec<SegmentUsage> {
-        let content = |(index, (payload, kept, droppable)): (usize, &(u64, u64, u64))| SegmentUsage {
-            segment: index as u32,
-            closed: index != closed.len(),
-            payload: *payload,
-            kept: *kept,
-            droppable: *droppable,
-            hidden: payload - kept - droppable,
-            ..SegmentUsage::default()
-        };
+        let content =
+            |(index, (payload, kept, droppable)): (usize, &(u64, u64, u64))| SegmentUsage {
+                segment: index as u32,
+                closed: index != closed.len(),
+                payload: *payload,
+                kept: *kept,
+                droppable: *droppable,
+                hidden: payload - kept - droppable,
+                ..SegmentUsage::default()
+            };
         closed.iter().chain(&[(0, 0, 0)]).enumerate().map(content).collect()
     }
 
@@ -180,9 +188,16 @@ mod tests {
         assert_eq!(run(&[(1_000, 900, 0), (1_000, 400, 600), (9, 9, 0)]), None);
         // The live records must fit one segment, and the run must be contiguous.
         assert_eq!(run(&[(1_000, 500, 0), (1_000, 500, 0), (9, 9, 0)]), Some(vec![0, 1]));
-        assert_eq!(run(&[(1_000, 400, 0), (1_000, 400, 0), (1_000, 400, 0), (9, 9, 0)]), Some(vec![0, 1]));
-        assert_eq!(run(&[(1_000, 100, 0), (1_000, 999, 0), (1_000, 100, 0), (9, 9, 0)]), Some(vec![0]));
-        // Nothing is copied without need, and empty segments go with their neighbours, but never alone.
+        assert_eq!(
+            run(&[(1_000, 400, 0), (1_000, 400, 0), (1_000, 400, 0), (9, 9, 0)]),
+            Some(vec![0, 1])
+        );
+        assert_eq!(
+            run(&[(1_000, 100, 0), (1_000, 999, 0), (1_000, 100, 0), (9, 9, 0)]),
+            Some(vec![0])
+        );
+        // Nothing is copied without need, and empty segments go with their neighbours, but never
+        // alone.
         assert_eq!(run(&[(500, 500, 0), (1_000, 0, 0), (500, 500, 0), (9, 9, 0)]), Some(vec![1]));
         assert_eq!(run(&[(0, 0, 0), (1_000, 0, 0), (0, 0, 0), (900, 900, 0)]), Some(vec![0, 1, 2]));
         assert_eq!(run(&[(0, 0, 0), (0, 0, 0), (9, 9, 0)]), None);

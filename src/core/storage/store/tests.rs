@@ -45,7 +45,10 @@ fn identity() -> WalIdentity {
     WalIdentity { directory: "node1".to_owned(), uid: 7 }
 }
 
-fn open_on(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(Store, RecoveredState), StorageError> {
+fn open_on(
+    disk: Arc<dyn Disk>,
+    options: StoreOptions,
+) -> Result<(Store, RecoveredState), StorageError> {
     Store::open(disk, identity(), options)
 }
 
@@ -78,7 +81,8 @@ fn assert_sound(store: &Store) {
     assert_eq!(store.verify().unwrap(), []);
 }
 
-/// Runs all due compactions and returns how many finished. Time is frozen, so no periodic fsync runs.
+/// Runs all due compactions and returns how many finished. Time is frozen, so no periodic fsync
+/// runs.
 fn compact_all(store: &Store) -> usize {
     let mut compactions = 0;
     for _ in 0..10_000 {

@@ -1,8 +1,8 @@
-//! Checks that the table matches the WAL (WAL-3), the cache matches the table (CACHE-1), and the read counters add up
-//! (STAT-1).
+//! Checks that the table matches the WAL (WAL-3), the cache matches the table (CACHE-1), and the
+//! read counters add up (STAT-1).
 //!
-//! The WAL is replayed naively, independently of [`Store::open`], and compared with the in-memory state. This
-//! blocks the store and needs about as much memory as its table.
+//! The WAL is replayed naively, independently of [`Store::open`], and compared with the in-memory
+//! state. This blocks the store and needs about as much memory as its table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -15,8 +15,8 @@ use crate::storage::table::{Usage, digest_of, total_usage};
 use crate::types::{Invariant, Token, Violation};
 
 impl Store {
-    /// Rereads the whole WAL and compares it with the in-memory state, for checkers. Takes all locks and changes
-    /// nothing. No commit may run concurrently.
+    /// Rereads the whole WAL and compares it with the in-memory state, for checkers. Takes all
+    /// locks and changes nothing. No commit may run concurrently.
     ///
     /// Returns the first 100 differences.
     ///
@@ -27,8 +27,10 @@ impl Store {
         let control = self.control();
         let shards: Vec<_> = self.table.lock_each().collect();
 
-        let mut wal =
-            NaiveReplay { entries: shards.iter().map(|_| KeyMap::default()).collect(), ..NaiveReplay::default() };
+        let mut wal = NaiveReplay {
+            entries: shards.iter().map(|_| KeyMap::default()).collect(),
+            ..NaiveReplay::default()
+        };
         self.wal.scan(&mut |at, record| wal.apply(&self.table, at, record.epoch, record.body))?;
         // The table has the staged records already, but the files do not.
         let mut has_staged = false;
@@ -93,11 +95,14 @@ impl NaiveReplay {
             }
             RecordBody::Discard { ranges, upto } => {
                 let stays = |key: &Key| {
-                    upto == Version::MAX && key.is_ballot() && ranges.contains(&TokenRange::single(key.token()))
+                    upto == Version::MAX
+                        && key.is_ballot()
+                        && ranges.contains(&TokenRange::single(key.token()))
                 };
                 for (shard, part) in ranges.iter().flat_map(|range| table.parts(*range)) {
-                    let goes =
-                        |key: &Key, slot: &Slot| part.contains(key.token()) && slot.version <= upto && !stays(key);
+                    let goes = |key: &Key, slot: &Slot| {
+                        part.contains(key.token()) && slot.version <= upto && !stays(key)
+                    };
                     for (_, slot) in self.entries[shard].extract_if(goes) {
                         add_bytes(&mut self.hidden, slot.at);
                     }
@@ -139,8 +144,10 @@ impl NaiveReplay {
 
     /// Returns every token at which a floor or a promise may change.
     fn edges(&self) -> BTreeSet<Token> {
-        let ranges = self.floors.iter().chain(&self.promises).chain(&self.cleared).map(|(range, _)| range);
-        let edges = ranges.flat_map(|range| [range.first, range.last, Token(range.last.0.saturating_add(1))]);
+        let ranges =
+            self.floors.iter().chain(&self.promises).chain(&self.cleared).map(|(range, _)| range);
+        let edges = ranges
+            .flat_map(|range| [range.first, range.last, Token(range.last.0.saturating_add(1))]);
         edges.chain([Token(0), Token(u64::MAX)]).collect()
     }
 }
@@ -191,8 +198,11 @@ impl StoreCheck<'_> {
                 )),
                 Some(slot) if slot == *logged => {}
                 Some(slot) => {
-                    let how =
-                        if slot.version == logged.version { "another location or expiry" } else { "another version" };
+                    let how = if slot.version == logged.version {
+                        "another location or expiry"
+                    } else {
+                        "another version"
+                    };
                     report(Violation::new(
                         Invariant::Wal3,
                         format!("{name} in the table"),
@@ -222,7 +232,9 @@ impl StoreCheck<'_> {
             let shard = &self.shards[self.store.table.index(token)];
             let floor = self.wal.floor(token);
             let bound = floor.max(highest(&self.wal.promises, token));
-            for (what, held, logged) in [("floor", shard.floor(token), floor), ("promise", shard.bound(token), bound)] {
+            for (what, held, logged) in
+                [("floor", shard.floor(token), floor), ("promise", shard.bound(token), bound)]
+            {
                 if held != logged {
                     report(Violation::new(
                         Invariant::Wal3,
@@ -252,13 +264,24 @@ impl StoreCheck<'_> {
                 }
                 bytes.kept += u64::from(slot.at.length);
                 let sum = digest_of(key, slot.version);
-                digest.add(RangeDigest { versions: 1, tombstones: slot.tombstone.into(), sum, floors: 0 });
+                digest.add(RangeDigest {
+                    versions: 1,
+                    tombstones: slot.tombstone.into(),
+                    sum,
+                    floors: 0,
+                });
                 keys += u64::from(!slot.tombstone && !key.is_hidden());
                 expiring += u64::from(!slot.tombstone && slot.expires.is_some());
             }
 
             let shard = &self.shards[index];
-            let held = (shard.keys(), shard.expiring, shard.tombstones, shard.digest(Time(0)), shard.usage.0.clone());
+            let held = (
+                shard.keys(),
+                shard.expiring,
+                shard.tombstones,
+                shard.digest(Time(0)),
+                shard.usage.0.clone(),
+            );
             if held != (keys, expiring, tombstones, digest, Vec::from_iter(usage)) {
                 report(Violation::new(
                     Invariant::Wal3,
@@ -274,16 +297,33 @@ impl StoreCheck<'_> {
     fn totals(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
         let mut compare = |what: &str, held: u64, counted: usize| {
             if held != counted as u64 {
-                report(Violation::new(Invariant::Wal3, format!("the total of {what}"), held, counted));
+                report(Violation::new(
+                    Invariant::Wal3,
+                    format!("the total of {what}"),
+                    held,
+                    counted,
+                ));
             }
         };
         for shard in self.shards {
             let count = |select: &dyn Fn(&Key, &Slot) -> bool| {
                 shard.within(TokenRange::ALL).filter(|(key, slot)| select(key, slot)).count()
             };
-            compare("droppable entries", shard.droppable, count(&|key, slot| shard.is_droppable(key, slot)));
-            compare("updated keys", shard.updated, count(&|key, slot| key.is_hidden() || slot.has_lineage));
-            compare("intents and records", shard.unfinished, count(&|key, slot| slot.is_unfinished(key)));
+            compare(
+                "droppable entries",
+                shard.droppable,
+                count(&|key, slot| shard.is_droppable(key, slot)),
+            );
+            compare(
+                "updated keys",
+                shard.updated,
+                count(&|key, slot| key.is_hidden() || slot.has_lineage),
+            );
+            compare(
+                "intents and records",
+                shard.unfinished,
+                count(&|key, slot| slot.is_unfinished(key)),
+            );
         }
 
         let floors = self.wal.range_records.iter().filter(|(_, body)| is_floor(body));
@@ -305,13 +345,21 @@ impl StoreCheck<'_> {
             usage.entry(at.segment).or_default().kept += u64::from(at.length);
         }
         if control.usage() != usage {
-            report(Violation::new(Invariant::Wal3, "the control records", "another size", "that in the log"));
+            report(Violation::new(
+                Invariant::Wal3,
+                "the control records",
+                "another size",
+                "that in the log",
+            ));
         }
 
-        // If a compaction got the hidden bytes wrong, it could drop a tombstone before the value that it deletes.
+        // If a compaction got the hidden bytes wrong, it could drop a tombstone before the value
+        // that it deletes.
         let entries = total_usage(self.shards.iter().map(|shard| &**shard));
         // The count is exact only for a segment whose records are all written.
-        for info in self.store.wal.segments().into_iter().filter(|info| info.closed || !self.has_staged) {
+        for info in
+            self.store.wal.segments().into_iter().filter(|info| info.closed || !self.has_staged)
+        {
             let segment = info.segment;
             let held = control.hidden_bytes(&info, &entries);
             let logged = of_segment(&self.wal.hidden, &info);
@@ -326,12 +374,14 @@ impl StoreCheck<'_> {
         }
     }
 
-    /// Checks what every replay assumes: of two records with the same key and version, the later one wins.
+    /// Checks what every replay assumes: of two records with the same key and version, the later
+    /// one wins.
     fn ties(&self, report: &mut dyn FnMut(Violation)) -> Result<(), StorageError> {
         for (old, new) in &self.wal.ties {
             let old = self.store.wal.peek(*old)?.body;
             let new = self.store.wal.peek(*new)?.body;
-            if let (RecordBody::Version { entry: old, .. }, RecordBody::Version { key, entry: new }) = (old, new)
+            if let RecordBody::Version { entry: old, .. } = old
+                && let RecordBody::Version { key, entry: new } = new
                 && !new.supersedes(&old)
             {
                 let name = key.bytes().escape_ascii();
@@ -364,7 +414,9 @@ impl StoreCheck<'_> {
         for (key, cached) in cache.iter() {
             weight += limit.weight(cached);
             let logged = match self.logged(key) {
-                Some(logged) if !logged.tombstone => entry_in(key, *logged, |at| self.store.wal.peek(at))?.value,
+                Some(logged) if !logged.tombstone => {
+                    entry_in(key, *logged, |at| self.store.wal.peek(at))?.value
+                }
                 _ => None,
             };
             if logged.as_ref() != Some(cached) {
@@ -387,7 +439,12 @@ impl StoreCheck<'_> {
             ));
         }
         if total != weight {
-            report(Violation::new(Invariant::Cache1, "the total weight of the cache", total, weight));
+            report(Violation::new(
+                Invariant::Cache1,
+                "the total weight of the cache",
+                total,
+                weight,
+            ));
         }
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! The totals that a shard keeps up to date with every change: keys, tombstones, live bytes, and the digest.
+//! The totals that a shard keeps up to date with every change: keys, tombstones, live bytes, and
+//! the digest.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -65,8 +66,8 @@ pub fn total_usage(shards: impl Iterator<Item: Deref<Target = Shard>>) -> BTreeM
 impl Table {
     /// Returns the digest of each group of ranges at `now`. All ranges must be disjoint.
     ///
-    /// A shard that one range fully covers contributes its totals. Shards that are partly covered or have TTLs are
-    /// scanned.
+    /// A shard that one range fully covers contributes its totals. Shards that are partly covered
+    /// or have TTLs are scanned.
     pub fn digests(&self, groups: &[impl AsRef<[TokenRange]>], now: Time) -> Vec<RangeDigest> {
         let mut ranges: Vec<(TokenRange, usize)> = Vec::new();
         for (group, members) in groups.iter().enumerate() {
@@ -87,7 +88,8 @@ impl Table {
                 shard.add_digests(ranges, now, &mut digests);
             }
             for (range, group) in ranges {
-                digests[*group].floors += self.clip(*range, index).map_or(0, |part| shard.floors.area(part));
+                digests[*group].floors +=
+                    self.clip(*range, index).map_or(0, |part| shard.floors.area(part));
             }
         }
         digests
@@ -100,7 +102,8 @@ impl Shard {
         self.len() as u64 - self.tombstones - self.expired - self.records
     }
 
-    /// Returns the number of entries that a higher floor can make droppable: tombstones and values that expire.
+    /// Returns the number of entries that a higher floor can make droppable: tombstones and values
+    /// that expire.
     pub fn gc_candidates(&self) -> u64 {
         self.expiring + self.current_tombstones()
     }
@@ -108,16 +111,23 @@ impl Shard {
     /// Returns the digest of the whole shard at `now`, without its floors.
     pub fn digest(&self, now: Time) -> RangeDigest {
         let mut tombstones = self.current_tombstones();
-        // Expired values count as tombstones. They depend on `now`, so no running total can track them.
+        // Expired values count as tombstones. They depend on `now`, so no running total can track
+        // them.
         if self.slots.any_expires() {
             let current = self.current_within(TokenRange::ALL);
-            tombstones += current.filter(|(_, slot)| !slot.tombstone && slot.is_dead(now)).count() as u64;
+            tombstones +=
+                current.filter(|(_, slot)| !slot.tombstone && slot.is_dead(now)).count() as u64;
         }
-        RangeDigest { versions: self.len() as u64 - self.droppable, tombstones, sum: self.sum, floors: 0 }
+        RangeDigest {
+            versions: self.len() as u64 - self.droppable,
+            tombstones,
+            sum: self.sum,
+            floors: 0,
+        }
     }
 
-    /// Returns the digest in O(1), or `None` if any entry has a TTL or a lineage. Such an entry can change without a
-    /// new version, so equal digests would not imply equal entries.
+    /// Returns the digest in O(1), or `None` if any entry has a TTL or a lineage. Such an entry can
+    /// change without a new version, so equal digests would not imply equal entries.
     pub fn plain_digest(&self) -> Option<RangeDigest> {
         (self.updated == 0 && !self.slots.any_expires()).then(|| self.digest(Time(0)))
     }
@@ -145,9 +155,13 @@ impl Shard {
     #[inline]
     pub(super) fn count_replacement(&mut self, key: &Key, old: Option<Slot>, new: Slot) {
         let is_lasting = |slot: &Slot| slot.is_plain_value() && slot.expires.is_none();
-        // Fast path: most writes replace one plain value with another, which changes no entry count.
+        // Fast path: most writes replace one plain value with another, which changes no entry
+        // count.
         if let Some(old) = old.filter(|old| is_lasting(old) && is_lasting(&new)) {
-            self.sum = self.sum.wrapping_add(digest_of(key, new.version)).wrapping_sub(digest_of(key, old.version));
+            self.sum = self
+                .sum
+                .wrapping_add(digest_of(key, new.version))
+                .wrapping_sub(digest_of(key, old.version));
             self.usage.count(new.at, false, u64::wrapping_add);
             self.usage.count(old.at, false, u64::wrapping_sub);
             return;
@@ -159,7 +173,8 @@ impl Shard {
         }
     }
 
-    /// Adds an entry to all totals, or subtracts it: `apply` is `u64::wrapping_add` or `u64::wrapping_sub`.
+    /// Adds an entry to all totals, or subtracts it: `apply` is `u64::wrapping_add` or
+    /// `u64::wrapping_sub`.
     pub(super) fn count(&mut self, key: &Key, slot: Slot, apply: impl Fn(u64, u64) -> u64) {
         let is_droppable = self.is_droppable(key, &slot);
         if is_droppable {
@@ -188,7 +203,8 @@ impl Shard {
     }
 }
 
-/// Returns one entry's hash. A digest sums these, so it is order-independent and can be updated incrementally.
+/// Returns one entry's hash. A digest sums these, so it is order-independent and can be updated
+/// incrementally.
 pub fn digest_of(key: &Key, version: Version) -> u64 {
     let mut bytes = [0; 16];
     put_version(&mut bytes.as_mut_slice(), version);

@@ -6,7 +6,8 @@ use crate::types::{Token, TokenRange, Version};
 
 /// A version for each token. It is [`Version::ZERO`] until it is raised.
 ///
-/// A lookup takes O(log steps). A change takes O(steps), and happens once per range and repair pass.
+/// A lookup takes O(log steps). A change takes O(steps), and happens once per range and repair
+/// pass.
 #[derive(Debug, Default)]
 pub struct Floors {
     /// The tokens at which the version changes, ascending, each with the new version.
@@ -50,7 +51,8 @@ impl Floors {
     }
 
     fn change(&mut self, range: TokenRange, change: impl Fn(Version) -> Version) {
-        let mut steps: Vec<_> = self.steps.iter().copied().take_while(|(first, _)| *first < range.first).collect();
+        let mut steps: Vec<_> =
+            self.steps.iter().copied().take_while(|(first, _)| *first < range.first).collect();
         steps.extend(self.pieces(range).map(|(piece, floor)| (piece.first, change(floor))));
         // The old version must resume after the range, unless the range ends at the last token.
         if let Some(next) = range.last.0.checked_add(1).map(Token) {
@@ -58,7 +60,8 @@ impl Floors {
             steps.extend(&self.steps[self.steps_upto(next)..]);
         }
 
-        // Steps that change nothing are removed. Otherwise they would pile up, and split equal pieces.
+        // Steps that change nothing are removed. Otherwise they would pile up, and split equal
+        // pieces.
         let mut previous = Version::ZERO;
         steps.retain(|&(_, floor)| {
             let is_change = floor != previous;

@@ -1,7 +1,7 @@
 //! The key-to-slot map of one shard. A key (inline if short) and its packed slot take 64 bytes.
 //!
-//! An expiry time does not fit, and few values have one. So expiry times are in a second map, and a flag in the slot
-//! says when to look there.
+//! An expiry time does not fit, and few values have one. So expiry times are in a second map, and a
+//! flag in the slot says when to look there.
 
 use std::collections::HashMap;
 use std::mem;
@@ -16,10 +16,11 @@ use crate::types::{ByToken, Key, Time, Token, TokenRange, Version};
 #[derive(Debug, Default)]
 pub struct Slots {
     map: KeyMap<PackedSlot>,
-    /// The positions in `map` in key order, cached between pages. A length mismatch marks the cache as stale, so
-    /// removing a key must clear it.
+    /// The positions in `map` in key order, cached between pages. A length mismatch marks the cache
+    /// as stale, so removing a key must clear it.
     order: Vec<u32>,
-    /// The expiry times of the flagged slots. All tokens here have the same top bits, so the hash rotates them away.
+    /// The expiry times of the flagged slots. All tokens here have the same top bits, so the hash
+    /// rotates them away.
     expiries: HashMap<Key, Time, ByToken<32>>,
 }
 
@@ -64,10 +65,16 @@ impl Slots {
         entries.map(|(key, packed)| (key, self.unpack(key, *packed)))
     }
 
-    /// Returns the entries in `range` after the key `after`, in key order. Call [`Slots::sort`] first.
-    pub fn sorted(&self, range: TokenRange, after: Option<&Key>) -> impl Iterator<Item = (&Key, Slot)> {
+    /// Returns the entries in `range` after the key `after`, in key order. Call [`Slots::sort`]
+    /// first.
+    pub fn sorted(
+        &self,
+        range: TokenRange,
+        after: Option<&Key>,
+    ) -> impl Iterator<Item = (&Key, Slot)> {
         let entry = |position: &u32| self.map.at(*position as usize);
-        let is_before = |key: &Key| key.token() < range.first || after.is_some_and(|after| key <= after);
+        let is_before =
+            |key: &Key| key.token() < range.first || after.is_some_and(|after| key <= after);
         let start = self.order.partition_point(|position| is_before(&entry(position).0));
         let entries = self.order[start..].iter().map(entry);
         let entries = entries.take_while(move |(key, _)| key.token() <= range.last);
@@ -81,9 +88,11 @@ impl Slots {
         }
 
         // Tokens are almost always distinct, so sorting copies of them avoids touching the entries.
-        let mut order: Vec<(Token, u32)> = self.map.iter().map(|(key, _)| key.token()).zip(0..).collect();
+        let mut order: Vec<(Token, u32)> =
+            self.map.iter().map(|(key, _)| key.token()).zip(0..).collect();
         order.sort_unstable_by_key(|(token, _)| *token);
-        for ties in order.chunk_by_mut(|one, other| one.0 == other.0).filter(|ties| ties.len() > 1) {
+        for ties in order.chunk_by_mut(|one, other| one.0 == other.0).filter(|ties| ties.len() > 1)
+        {
             ties.sort_unstable_by_key(|(_, position)| &self.map.at(*position as usize).0);
         }
         self.order = order.iter().map(|(_, position)| *position).collect();
@@ -110,7 +119,8 @@ impl Slots {
 #[derive(Clone, Copy, Debug)]
 struct PackedSlot {
     version: Version,
-    /// The top four bits of its length are the flags [`TOMBSTONE`], [`EXPIRES`], [`HAS_LINEAGE`] and [`HAS_INTENT`].
+    /// The top four bits of its length are the flags [`TOMBSTONE`], [`EXPIRES`], [`HAS_LINEAGE`]
+    /// and [`HAS_INTENT`].
     at: Location,
 }
 
@@ -133,7 +143,14 @@ impl PackedSlot {
         let expires = if at.length & EXPIRES != 0 { expiry() } else { None };
         let has_lineage = at.length & HAS_LINEAGE != 0;
         let has_intent = at.length & HAS_INTENT != 0;
-        Slot { version, expires, tombstone, has_lineage, has_intent, at: Location { length: at.length & LENGTH, ..at } }
+        Slot {
+            version,
+            expires,
+            tombstone,
+            has_lineage,
+            has_intent,
+            at: Location { length: at.length & LENGTH, ..at },
+        }
     }
 }
 

@@ -24,7 +24,8 @@ fn slot(time: u64, tombstone: bool, segment: u32, offset: u32) -> Slot {
     }
 }
 
-/// Tokens near the ring's ends and shard boundaries, so that ranges overlap, touch and miss each other.
+/// Tokens near the ring's ends and shard boundaries, so that ranges overlap, touch and miss each
+/// other.
 fn token() -> impl Strategy<Value = Token> {
     let near = |to: u64| (0_u64..6).prop_map(move |by| Token(to.wrapping_add(by).wrapping_sub(3)));
     prop_oneof![near(0), near(1 << 60), near(1 << 63), any::<u64>().prop_map(Token)]
@@ -58,9 +59,10 @@ enum Action {
 fn action() -> impl Strategy<Value = Action> {
     let key = 0_u16..200;
     prop_oneof![
-        12 => (key.clone(), 0_u64..50, prop::option::of(0_u64..3), any::<bool>(), 0_u32..5).prop_map(
-            |(key, time, expires, tombstone, segment)| Action::Insert { key, time, expires, tombstone, segment }
-        ),
+        12 => (key.clone(), 0_u64..50, prop::option::of(0_u64..3), any::<bool>(), 0_u32..5)
+            .prop_map(|(key, time, expires, tombstone, segment)| {
+                Action::Insert { key, time, expires, tombstone, segment }
+            }),
         2 => key.clone().prop_map(Action::Remove),
         4 => (key, any::<bool>(), 0_u32..5).prop_map(|(k, held, s)| Action::Relocate(k, held, s)),
         1 => range().prop_map(Action::Discard),
@@ -79,7 +81,9 @@ struct Naive {
 impl Naive {
     fn raised(&self, token: Token) -> Version {
         let changes = self.floors.iter().filter(|(range, _)| range.contains(token));
-        changes.fold(Version::ZERO, |floor, (_, change)| change.map_or(Version::ZERO, |raised| floor.max(raised)))
+        changes.fold(Version::ZERO, |floor, (_, change)| {
+            change.map_or(Version::ZERO, |raised| floor.max(raised))
+        })
     }
 
     fn floor(&self, token: Token) -> Version {
@@ -93,11 +97,17 @@ impl Naive {
 
     /// Sums the floor's timestamp over all tokens in `range`.
     fn area(&self, range: TokenRange) -> u128 {
-        let ends = self.floors.iter().flat_map(|(range, _)| [u128::from(range.first.0), u128::from(range.last.0) + 1]);
+        let ends = self
+            .floors
+            .iter()
+            .flat_map(|(range, _)| [u128::from(range.first.0), u128::from(range.last.0) + 1]);
         let (first, end) = (u128::from(range.first.0), u128::from(range.last.0) + 1);
-        let mut cuts: Vec<u128> = ends.filter(|cut| (first..end).contains(cut)).chain([first, end]).collect();
+        let mut cuts: Vec<u128> =
+            ends.filter(|cut| (first..end).contains(cut)).chain([first, end]).collect();
         cuts.sort_unstable();
-        let of_piece = |pair: &[u128]| (pair[1] - pair[0]) * u128::from(self.raised(Token(pair[0] as u64)).time.0);
+        let of_piece = |pair: &[u128]| {
+            (pair[1] - pair[0]) * u128::from(self.raised(Token(pair[0] as u64)).time.0)
+        };
         cuts.windows(2).map(of_piece).sum()
     }
 
@@ -117,7 +127,8 @@ impl Naive {
         let mut usage = BTreeMap::<u32, Usage>::new();
         for (key, slot) in &self.slots {
             let of = usage.entry(slot.at.segment).or_default();
-            *(if self.is_droppable(key, slot) { &mut of.droppable } else { &mut of.kept }) += u64::from(slot.at.length);
+            *(if self.is_droppable(key, slot) { &mut of.droppable } else { &mut of.kept }) +=
+                u64::from(slot.at.length);
         }
         usage
     }
@@ -162,14 +173,19 @@ fn apply(table: &Table, naive: &mut Naive, step: u32, action: Action) {
 }
 
 fn discard(table: &Table, range: TokenRange, upto: Version) -> Vec<Key> {
-    let dropped = table.parts(range).flat_map(|(index, part)| table.lock_shard(index).discard(part, upto));
+    let dropped =
+        table.parts(range).flat_map(|(index, part)| table.lock_shard(index).discard(part, upto));
     let mut keys = Vec::from_iter(dropped.map(|(key, _)| key));
     keys.sort_unstable();
     keys
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 256,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn table_matches_model(
@@ -192,20 +208,43 @@ proptest! {
             prop_assert_eq!(shard.floor(key(k).token()), naive.floor(key(k).token()));
         }
         let knows = naive.slots.keys().any(|key| one.contains(key.token()))
-            || naive.floors.iter().flat_map(|(range, _)| [range.first, range.last, Token(range.last.0.wrapping_add(1))])
-                .chain([one.first]).any(|token| one.contains(token) && naive.raised(token) > Version::ZERO);
-        prop_assert_eq!(table.parts(one).any(|(index, part)| table.lock_shard(index).would_discard(part, Version::MAX)), knows);
+            || naive
+                .floors
+                .iter()
+                .flat_map(|(range, _)| {
+                    [range.first, range.last, Token(range.last.0.wrapping_add(1))]
+                })
+                .chain([one.first])
+                .any(|token| one.contains(token) && naive.raised(token) > Version::ZERO);
+        prop_assert_eq!(
+            table
+                .parts(one)
+                .any(|(index, part)| table.lock_shard(index).would_discard(part, Version::MAX)),
+            knows
+        );
         for (index, part) in table.parts(one) {
             let shard = table.lock_shard(index);
-            prop_assert!(shard.floors.pieces(part).all(|(piece, floor)| floor == naive.raised(piece.first)));
-            prop_assert!(shard.cleared.pieces(part).all(|(piece, upto)| upto == naive.cleared(piece.last)));
+            prop_assert!(
+                shard.floors.pieces(part).all(|(piece, floor)| floor == naive.raised(piece.first))
+            );
+            prop_assert!(
+                shard.cleared.pieces(part).all(|(piece, upto)| upto == naive.cleared(piece.last))
+            );
         }
         let all = table.lock_each().collect::<Vec<_>>();
         prop_assert!(all.iter().all(|shard| shard.slots.is_whole()));
-        prop_assert_eq!(all.iter().map(|shard| shard.tombstones).sum::<u64>(),
-            naive.slots.values().filter(|slot| slot.tombstone).count() as u64);
-        prop_assert_eq!(all.iter().map(|shard| shard.keys()).sum::<u64>(),
-            naive.slots.iter().filter(|(key, slot)| !slot.tombstone && !naive.is_droppable(key, slot)).count() as u64);
+        prop_assert_eq!(
+            all.iter().map(|shard| shard.tombstones).sum::<u64>(),
+            naive.slots.values().filter(|slot| slot.tombstone).count() as u64
+        );
+        prop_assert_eq!(
+            all.iter().map(|shard| shard.keys()).sum::<u64>(),
+            naive
+                .slots
+                .iter()
+                .filter(|(key, slot)| !slot.tombstone && !naive.is_droppable(key, slot))
+                .count() as u64
+        );
         drop(all);
         prop_assert_eq!(table.usage(), naive.usage());
 
@@ -215,7 +254,12 @@ proptest! {
             for (key, slot) in naive.slots.iter().filter(is_lasting) {
                 if ranges.iter().any(|range| range.contains(key.token())) {
                     let sum = digest_of(key, slot.version);
-                    digest.add(RangeDigest { versions: 1, tombstones: u64::from(is_dead(slot, now)), sum, floors: 0 });
+                    digest.add(RangeDigest {
+                        versions: 1,
+                        tombstones: u64::from(is_dead(slot, now)),
+                        sum,
+                        floors: 0,
+                    });
                 }
             }
             digest.floors = ranges.iter().map(|range| naive.area(*range)).sum();
@@ -224,12 +268,16 @@ proptest! {
         prop_assert_eq!(table.digests(&[[one]], now), [sum(&[one])]);
         prop_assert_eq!(table.digests(&[[TokenRange::ALL]], now), [sum(&[TokenRange::ALL])]);
         // The groups are interleaved.
-        let (even, odd): (Vec<_>, Vec<_>) = ranges.iter().enumerate().partition(|(index, _)| index % 2 == 0);
-        let groups = [even, odd].map(|group| group.into_iter().map(|(_, range)| *range).collect::<Vec<_>>());
+        let (even, odd): (Vec<_>, Vec<_>) =
+            ranges.iter().enumerate().partition(|(index, _)| index % 2 == 0);
+        let groups =
+            [even, odd].map(|group| group.into_iter().map(|(_, range)| *range).collect::<Vec<_>>());
         prop_assert_eq!(table.digests(&groups, now), [sum(&groups[0]), sum(&groups[1])]);
 
         let after = after.map(key);
-        let wanted: Vec<(Key, Slot)> = naive.slots.iter()
+        let wanted: Vec<(Key, Slot)> = naive
+            .slots
+            .iter()
             .filter(is_lasting)
             .filter(|(key, _)| ranges.iter().any(|range| range.contains(key.token())))
             .filter(|(key, _)| after.as_ref().is_none_or(|after| after < key))
@@ -299,7 +347,8 @@ fn digest_depends_on_key_and_version() {
     for number in 0..20 {
         for time in 0..20 {
             let base = version(time);
-            let versions = [base, Version { coordinator: NodeId(2), ..base }, Version { counter: 1, ..base }];
+            let versions =
+                [base, Version { coordinator: NodeId(2), ..base }, Version { counter: 1, ..base }];
             digests.extend(versions.map(|version| digest_of(&key(number), version)));
         }
     }

@@ -1,11 +1,11 @@
 //! Replaces closed segments with one compacted segment. The caller chooses the records to keep.
 //!
-//! The output is written to a temporary file, fsynced, and renamed over the first input. The rename is the commit
-//! point. The output's header gives the sequence range it covers, so recovery can remove inputs that a crash left
-//! behind. Its [trailer](record::trailer) detects truncation.
+//! The output is written to a temporary file, fsynced, and renamed over the first input. The rename
+//! is the commit point. The output's header gives the sequence range it covers, so recovery can
+//! remove inputs that a crash left behind. Its [trailer](record::trailer) detects truncation.
 //!
-//! The caller updates its table before the rename, while both inputs and output are readable. Only one compaction may
-//! run per WAL at a time.
+//! The caller updates its table before the rename, while both inputs and output are readable. Only
+//! one compaction may run per WAL at a time.
 
 use std::io;
 
@@ -19,7 +19,8 @@ use crate::types::sync::Arc;
 
 /// A compacted segment that is being written.
 ///
-/// Dropping the writer leaves a temporary file, which recovery or the next compaction of that segment removes.
+/// Dropping the writer leaves a temporary file, which recovery or the next compaction of that
+/// segment removes.
 #[derive(Debug)]
 pub struct CompactionWriter {
     disk: Arc<dyn Disk>,
@@ -41,14 +42,19 @@ impl Wal {
     /// Fails if the temporary file cannot be created. The WAL is unaffected.
     ///
     /// # Panics
-    /// Panics unless `ordinals` names one or more adjacent closed segments that total less than 4 GiB with a trailer.
+    /// Panics unless `ordinals` names one or more adjacent closed segments that total less than
+    /// 4 GiB with a trailer.
     pub fn start_compaction(&self, ordinals: &[u32]) -> Result<CompactionWriter, StorageError> {
         self.check()?;
         let [first, ..] = *ordinals else { panic!("nothing to compact") };
 
         // A closed segment has a successor, whose header gives its last sequence number.
-        let mut inputs: Vec<Segment> =
-            lock(&self.segments).all.range(first..).take(ordinals.len() + 1).map(|(_, input)| input.clone()).collect();
+        let mut inputs: Vec<Segment> = lock(&self.segments)
+            .all
+            .range(first..)
+            .take(ordinals.len() + 1)
+            .map(|(_, input)| input.clone())
+            .collect();
         let compacted_upto = inputs.pop().map(|next| next.header.previous_last);
         assert!(
             inputs.iter().map(|input| &input.ordinal).eq(ordinals),
@@ -64,7 +70,8 @@ impl Wal {
         let mut output = Segment::new(&self.identity.directory, next_generation(first), header);
         output.name = files::temporary_name(&self.identity.directory, header.first_sequence).into();
         // The file exists if this process has abandoned a compaction of the same segment.
-        let file = if_found(self.disk.remove(&output.name)).and_then(|_| self.disk.create(&output.name));
+        let file =
+            if_found(self.disk.remove(&output.name)).and_then(|_| self.disk.create(&output.name));
         let file = file.map_err(|error| StorageError::writing(&output.name, &error))?;
 
         let disk = Arc::clone(&self.disk);
@@ -77,7 +84,8 @@ impl Wal {
     /// `relocate` gets the old and the new location of each kept record, while both can be read.
     ///
     /// # Errors
-    /// Failing to write or fsync the output leaves the WAL unchanged. Any later failure stops it; recovery cleans up.
+    /// Failing to write or fsync the output leaves the WAL unchanged. Any later failure stops it;
+    /// recovery cleans up.
     pub fn finish_compaction(
         &self,
         mut compaction: CompactionWriter,
@@ -106,7 +114,8 @@ impl Wal {
         let directory = &self.identity.directory;
         let name = &inputs[0].name;
 
-        // Some file systems cannot rename or replace an open file. The lock keeps readers from opening one meanwhile.
+        // Some file systems cannot rename or replace an open file. The lock keeps readers from
+        // opening one meanwhile.
         let mut segments = lock(&self.segments);
         segments.close(output.ordinal);
         for input in inputs {
@@ -120,7 +129,8 @@ impl Wal {
         segments.keep_open(output.ordinal, &self.disk.open(name)?);
         drop(segments);
 
-        // If the removals reached the disk without the rename, the records of those inputs would be lost.
+        // If the removals reached the disk without the rename, the records of those inputs would be
+        // lost.
         self.disk.sync_dir(directory)?;
         for input in &inputs[1..] {
             self.disk.remove(&input.name)?;
@@ -130,7 +140,8 @@ impl Wal {
 }
 
 impl CompactionWriter {
-    /// Copies the record at `at` to the output, and verifies its checksum. Call it in WAL order, once for each record.
+    /// Copies the record at `at` to the output, and verifies its checksum. Call it in WAL order,
+    /// once for each record.
     ///
     /// # Panics
     /// If the record is in none of the inputs.
@@ -156,15 +167,19 @@ impl CompactionWriter {
 
     /// Writes the buffered records to the output.
     pub(crate) fn flush(&mut self) -> Result<(), StorageError> {
-        self.file.append(&self.buffer).map_err(|error| StorageError::writing(&self.output.name, &error))?;
+        self.file
+            .append(&self.buffer)
+            .map_err(|error| StorageError::writing(&self.output.name, &error))?;
         self.buffer.clear();
         Ok(())
     }
 }
 
-/// Returns the ordinal of the segment that replaces `ordinal`: the same position in the WAL, in the next generation.
+/// Returns the ordinal of the segment that replaces `ordinal`: the same position in the WAL, in the
+/// next generation.
 ///
-/// The generation wraps around, but only after so many compactions that no stale location is still in use.
+/// The generation wraps around, but only after so many compactions that no stale location is still
+/// in use.
 fn next_generation(ordinal: u32) -> u32 {
     let mask = (1 << GENERATION_BITS) - 1;
     (ordinal & !mask) | (ordinal.wrapping_add(1) & mask)

@@ -14,7 +14,8 @@ pub enum FileName {
     Segment(u64),
     /// An unfinished segment, which can be removed.
     Temporary,
-    /// An empty marker that names the newest segment. Without it, losing the newest segments would go unnoticed.
+    /// An empty marker that names the newest segment. Without it, losing the newest segments would
+    /// go unnoticed.
     Newest(u64),
     /// A corrupt file that `--recover prefix` has set aside.
     SetAside,
@@ -32,7 +33,8 @@ named_enum! {
     pub(crate) enum LossMarker {
         /// Unsynced writes, lost after a failed fsync.
         Writes = "RECOVERING",
-        /// The tail that `--recover prefix` dropped. It includes fsynced records, so votes may be lost too.
+        /// The tail that `--recover prefix` dropped. It includes fsynced records, so votes may be
+        /// lost too.
         Promises = "FORGETFUL",
     }
 }
@@ -40,15 +42,21 @@ named_enum! {
 impl FileName {
     /// Returns `None` if `name` is not a WAL file name.
     pub fn parse(name: &str) -> Option<FileName> {
-        let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        let Some((digits, suffix)) = name.split_at_checked(DIGITS).filter(|(digits, _)| is_number(digits)) else {
+        let is_number =
+            |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+        let Some((digits, suffix)) =
+            name.split_at_checked(DIGITS).filter(|(digits, _)| is_number(digits))
+        else {
             if name == REMOVED {
                 return Some(FileName::Removed);
             }
             if name == UNSYNCED {
                 return Some(FileName::Unsynced);
             }
-            return LossMarker::ALL.into_iter().find(|loss| loss.name() == name).map(FileName::Marker);
+            return LossMarker::ALL
+                .into_iter()
+                .find(|loss| loss.name() == name)
+                .map(FileName::Marker);
         };
 
         // Sequence numbers begin at 1.
@@ -79,9 +87,14 @@ pub fn newest_name(directory: &str, first: u64) -> String {
 
 /// Marks the durable segment `first` as the newest, in place of the `earlier` ones.
 ///
-/// Needs no fsync: a stale marker can only fail to detect a loss, and recovery updates it. The first segment has no
-/// marker, because a WAL without any segment is detected anyway.
-pub fn mark_newest(disk: &dyn Disk, directory: &str, first: u64, earlier: &[u64]) -> Result<(), StorageError> {
+/// Needs no fsync: a stale marker can only fail to detect a loss, and recovery updates it. The
+/// first segment has no marker, because a WAL without any segment is detected anyway.
+pub fn mark_newest(
+    disk: &dyn Disk,
+    directory: &str,
+    first: u64,
+    earlier: &[u64],
+) -> Result<(), StorageError> {
     let name = newest_name(directory, first);
     let mark = || -> io::Result<()> {
         if first > 1 && !earlier.contains(&first) {
@@ -140,7 +153,8 @@ pub struct WalFiles {
 impl WalFiles {
     /// Lists `directory`. A missing directory has no files.
     pub fn list(disk: &dyn Disk, directory: &str) -> Result<WalFiles, StorageError> {
-        let names = if_found(disk.list(directory)).map_err(|error| StorageError::reading(directory, 0, &error))?;
+        let names = if_found(disk.list(directory))
+            .map_err(|error| StorageError::reading(directory, 0, &error))?;
         let mut files = WalFiles::default();
         for name in names.unwrap_or_default() {
             match FileName::parse(&name) {
@@ -150,7 +164,9 @@ impl WalFiles {
                 Some(FileName::SetAside) => files.set_aside.push(format!("{directory}/{name}")),
                 Some(FileName::Marker(loss)) => files.loss = files.loss.max(Some(loss)),
                 Some(FileName::Unsynced) => files.is_unsynced = true,
-                Some(FileName::Removed) | None => files.unexpected.push(format!("{directory}/{name}")),
+                Some(FileName::Removed) | None => {
+                    files.unexpected.push(format!("{directory}/{name}"))
+                }
             }
         }
         Ok(files)
@@ -160,11 +176,13 @@ impl WalFiles {
 impl Wal {
     /// Returns `true` if `directory` holds a WAL, or other files that [`Wal::open`] must validate.
     ///
-    /// Temporary and set-aside files do not count; opening starts a new WAL beside them. The remains of an interrupted
-    /// removal do not count either, but must be moved aside before opening.
+    /// Temporary and set-aside files do not count; opening starts a new WAL beside them. The
+    /// remains of an interrupted removal do not count either, but must be moved aside before
+    /// opening.
     pub fn exists(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
         let WalFiles { segments, newest, loss, unexpected, .. } = WalFiles::list(disk, directory)?;
-        let is_empty = segments.is_empty() && newest.is_empty() && loss.is_none() && unexpected.is_empty();
+        let is_empty =
+            segments.is_empty() && newest.is_empty() && loss.is_none() && unexpected.is_empty();
         Ok(!is_empty && !unexpected.contains(&removal_name(directory)))
     }
 
@@ -186,8 +204,8 @@ impl Wal {
 
     /// Removes the WAL in `directory` and the directory itself, durably. Succeeds if there is none.
     ///
-    /// The WAL must be closed. A removal marker is made durable first and deleted last, so an interrupted removal is
-    /// not mistaken for a WAL with missing segments (E102).
+    /// The WAL must be closed. A removal marker is made durable first and deleted last, so an
+    /// interrupted removal is not mistaken for a WAL with missing segments (E102).
     pub fn remove(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
         remove(disk, directory).map_err(|error| StorageError::writing(directory, &error))
     }
@@ -204,7 +222,8 @@ fn remove(disk: &dyn Disk, directory: &str) -> io::Result<()> {
         for name in names.iter().filter(|name| *name != REMOVED) {
             disk.remove(&format!("{directory}/{name}"))?;
         }
-        // Make the deletions durable before the marker goes, or a power loss could restore part of the WAL.
+        // Make the deletions durable before the marker goes, or a power loss could restore part of
+        // the WAL.
         disk.sync_dir(directory)?;
         disk.remove_dir_all(directory)?;
     }

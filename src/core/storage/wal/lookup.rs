@@ -1,4 +1,5 @@
-//! The read path: fetches records by their [`Location`], from a segment file or from the staging buffer.
+//! The read path: fetches records by their [`Location`], from a segment file or from the staging
+//! buffer.
 
 use super::segments::Segment;
 use super::{Location, StagedBatch, Wal, WalPosition};
@@ -11,8 +12,8 @@ impl Wal {
     /// Reads a record and verifies its checksum. A staged record is written first.
     ///
     /// # Errors
-    /// [`StorageError::SegmentReplaced`] if compaction has moved the record since `at` was looked up; E101 if the
-    /// record is corrupt.
+    /// [`StorageError::SegmentReplaced`] if compaction has moved the record since `at` was looked
+    /// up; E101 if the record is corrupt.
     pub fn read(&self, at: Location) -> Result<Record, StorageError> {
         let length = at.length.min(record::MAX_RECORD_BYTES as u32);
         let mut bytes = vec![0; length as usize];
@@ -20,19 +21,28 @@ impl Wal {
         decode_whole(&bytes, &segment, at)
     }
 
-    /// Like [`Wal::read`], for ascending `locations`. Nearby records are fetched with one system call.
-    pub(crate) fn read_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
-        self.read_chunks(locations, |nth, segment, bytes| decode_whole(bytes, segment, locations[nth]).map(&mut *visit))
+    /// Like [`Wal::read`], for ascending `locations`. Nearby records are fetched with one system
+    /// call.
+    pub(crate) fn read_each(
+        &self,
+        locations: &[Location],
+        visit: &mut dyn FnMut(Record),
+    ) -> Result<(), StorageError> {
+        self.read_chunks(locations, |nth, segment, bytes| {
+            decode_whole(bytes, segment, locations[nth]).map(&mut *visit)
+        })
     }
 
-    /// Like [`Wal::read_each`], but `visit` gets the index of each location, and the verified bytes of its record.
+    /// Like [`Wal::read_each`], but `visit` gets the index of each location, and the verified bytes
+    /// of its record.
     pub(crate) fn copy_each(
         &self,
         locations: &[Location],
         visit: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<(), StorageError> {
         self.read_chunks(locations, |nth, segment, bytes| {
-            let damaged = |error| StorageError::damaged(&segment.name, locations[nth].offset, error);
+            let damaged =
+                |error| StorageError::damaged(&segment.name, locations[nth].offset, error);
             record::verify(bytes, segment.seed).map(|()| visit(nth, bytes)).map_err(damaged)
         })
     }
@@ -55,7 +65,11 @@ impl Wal {
             bytes.resize(length as usize, 0);
             let segment = self.read_bytes(Location { length, ..first }, &mut bytes)?;
             for (nth, at) in (done..).zip(&locations[done..=last]) {
-                visit(nth, &segment, &bytes[(at.offset - first.offset) as usize..][..at.length as usize])?;
+                visit(
+                    nth,
+                    &segment,
+                    &bytes[(at.offset - first.offset) as usize..][..at.length as usize],
+                )?;
             }
             done = last + 1;
         }
@@ -70,16 +84,19 @@ impl Wal {
         }
 
         // Compaction may rename the file just before we open it. The retry sees the new name.
-        let (segment, file) = self.open_segment(at.segment).or_else(|_| self.open_segment(at.segment))?;
+        let (segment, file) =
+            self.open_segment(at.segment).or_else(|_| self.open_segment(at.segment))?;
         let read = file.read_at(at.offset.into(), bytes);
         read.map_err(|error| StorageError::reading(&segment.name, at.offset, &error))?;
         Ok(segment)
     }
 
-    /// Like [`Wal::read`], but a staged record stays staged. Writing it early would change what a crash loses.
+    /// Like [`Wal::read`], but a staged record stays staged. Writing it early would change what a
+    /// crash loses.
     pub fn peek(&self, at: Location) -> Result<Record, StorageError> {
         let staged = self.with_staged(|parts| {
-            let (segment, bytes) = parts.iter().find(|(segment, _)| segment.ordinal == at.segment)?;
+            let (segment, bytes) =
+                parts.iter().find(|(segment, _)| segment.ordinal == at.segment)?;
             let start = at.offset.checked_sub(segment.bytes)?;
             Some(decode_whole(&bytes[start as usize..][..at.length as usize], segment, at))
         });
@@ -87,9 +104,14 @@ impl Wal {
     }
 
     /// Like [`Wal::read_each`], but staged records stay staged.
-    pub(crate) fn peek_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
+    pub(crate) fn peek_each(
+        &self,
+        locations: &[Location],
+        visit: &mut dyn FnMut(Record),
+    ) -> Result<(), StorageError> {
         let written = WalPosition(self.written.load(Ordering::Acquire));
-        let (written, staged) = locations.split_at(locations.partition_point(|at| WalPosition::from(*at) <= written));
+        let (written, staged) =
+            locations.split_at(locations.partition_point(|at| WalPosition::from(*at) <= written));
         self.read_each(written, visit)?;
         staged.iter().try_for_each(|at| self.peek(*at).map(&mut *visit))
     }
@@ -98,14 +120,18 @@ impl Wal {
     ///
     /// # Errors
     /// Fails if the WAL has stopped, because staged records may have been lost.
-    pub(crate) fn scan_staged(&self, visit: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
+    pub(crate) fn scan_staged(
+        &self,
+        visit: &mut dyn FnMut(Location, Record),
+    ) -> Result<(), StorageError> {
         self.check()?;
         self.with_staged(|parts| {
             for (mut segment, mut bytes) in parts.iter().cloned() {
                 while !bytes.is_empty() {
                     let decoded = record::decode(bytes, segment.seed);
-                    let (record, length) =
-                        decoded.map_err(|error| StorageError::damaged(&segment.name, segment.bytes, error))?;
+                    let (record, length) = decoded.map_err(|error| {
+                        StorageError::damaged(&segment.name, segment.bytes, error)
+                    })?;
                     visit(segment.allocate(length as u32), record);
                     bytes = &bytes[length..];
                 }
@@ -122,9 +148,11 @@ impl Wal {
         })
     }
 
-    /// Calls `look` with the staged bytes of each segment. The segment's length is the offset at which they begin.
+    /// Calls `look` with the staged bytes of each segment. The segment's length is the offset at
+    /// which they begin.
     fn with_staged<T>(&self, look: impl FnOnce(&[(Segment, &[u8])]) -> T) -> T {
-        // Holding the writer lock ensures that no batch is in flight between the buffer and the file.
+        // Holding the writer lock ensures that no batch is in flight between the buffer and the
+        // file.
         let writer = lock(&self.writer);
         let staging = lock(&self.staging);
         // After a failed write, the buffer no longer begins where the file ends.
@@ -133,9 +161,13 @@ impl Wal {
         }
 
         let StagedBatch { bytes, rolls } = &staging.batch;
-        let starts = [(0, &writer.end.segment)].into_iter().chain(rolls.iter().map(|(start, next)| (*start, next)));
+        let starts = [(0, &writer.end.segment)]
+            .into_iter()
+            .chain(rolls.iter().map(|(start, next)| (*start, next)));
         let ends = rolls.iter().map(|(start, _)| *start).chain([bytes.len()]);
-        look(&Vec::from_iter(starts.zip(ends).map(|((start, segment), end)| (segment.clone(), &bytes[start..end]))))
+        look(&Vec::from_iter(
+            starts.zip(ends).map(|((start, segment), end)| (segment.clone(), &bytes[start..end])),
+        ))
     }
 }
 

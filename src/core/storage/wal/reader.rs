@@ -1,4 +1,5 @@
-//! Reads one segment sequentially through a bounded buffer, for recovery, compaction and the checkers.
+//! Reads one segment sequentially through a bounded buffer, for recovery, compaction and the
+//! checkers.
 
 use std::collections::VecDeque;
 
@@ -35,7 +36,13 @@ impl SegmentReader {
     /// Opens the segment's file by its name, at the first record.
     pub fn open(disk: &dyn Disk, segment: Segment) -> Result<SegmentReader, StorageError> {
         let file = segment.open(disk)?;
-        Ok(SegmentReader { segment, offset: HEADER_BYTES as u32, file, buffer: Vec::new(), buffer_offset: 0 })
+        Ok(SegmentReader {
+            segment,
+            offset: HEADER_BYTES as u32,
+            file,
+            buffer: Vec::new(),
+            buffer_offset: 0,
+        })
     }
 
     /// Reads the next item. The reader does not move past invalid bytes.
@@ -58,7 +65,8 @@ impl SegmentReader {
         Ok(ScanItem::Record(Location { segment: self.segment.ordinal, offset, length }, record))
     }
 
-    /// Skips all but the `last` records, and returns how many it skipped. Reads only lengths; verifies no checksums.
+    /// Skips all but the `last` records, and returns how many it skipped. Reads only lengths;
+    /// verifies no checksums.
     pub fn skip_all_but(&mut self, last: usize) -> Result<usize, StorageError> {
         let mut starts = VecDeque::from([self.offset]);
         let mut end = self.offset;
@@ -95,8 +103,14 @@ impl SegmentReader {
         Ok(())
     }
 
-    /// Returns `length` bytes from `offset`, or fewer at the end of the segment. A refill reads `read_ahead` or more.
-    fn bytes(&mut self, offset: u32, length: usize, read_ahead: usize) -> Result<&[u8], StorageError> {
+    /// Returns `length` bytes from `offset`, or fewer at the end of the segment. A refill reads
+    /// `read_ahead` or more.
+    fn bytes(
+        &mut self,
+        offset: u32,
+        length: usize,
+        read_ahead: usize,
+    ) -> Result<&[u8], StorageError> {
         let remaining = self.segment.bytes.saturating_sub(offset) as usize;
         let length = length.min(remaining);
 
@@ -108,14 +122,18 @@ impl SegmentReader {
             self.buffer.resize(length.max(read_ahead).min(remaining), 0);
             self.buffer_offset = offset;
             start = 0;
-            let read = self.file.read_at(u64::from(offset) + buffered as u64, &mut self.buffer[buffered..]);
+            let read = self
+                .file
+                .read_at(u64::from(offset) + buffered as u64, &mut self.buffer[buffered..]);
             read.map_err(|error| StorageError::reading(&self.segment.name, offset, &error))?;
         }
         Ok(&self.buffer[start..start + length])
     }
 }
 
-/// The read-ahead of a scan: large enough to hide the cost of a read, and small enough for the processor's cache.
+/// The read-ahead of a scan: large enough to hide the cost of a read, and small enough for the
+/// processor's cache.
 const SCAN_BYTES: usize = 256 << 10;
-/// The read-ahead of compaction: a few dozen small records, so little is wasted when most records are skipped.
+/// The read-ahead of compaction: a few dozen small records, so little is wasted when most records
+/// are skipped.
 const COPY_BYTES: usize = 4 << 10;

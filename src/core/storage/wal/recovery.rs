@@ -1,26 +1,31 @@
 //! WAL recovery after a crash or restart.
 //!
-//! Recovery validates everything before it modifies any file, so a rejected WAL is left untouched. The rules are:
+//! Recovery validates everything before it modifies any file, so a rejected WAL is left untouched.
+//! The rules are:
 //!
-//! - Sequence numbers must be contiguous across segments. A compacted segment covers a range of them; leftover
-//!   compaction inputs within that range are removed.
+//! - Sequence numbers must be contiguous across segments. A compacted segment covers a range of
+//!   them; leftover compaction inputs within that range are removed.
 //! - The segment that the `.newest` marker names must exist.
-//! - An invalid header is corruption, because a header is fsynced before the file gets its final name. A file with no
-//!   trace of a segment is foreign, and is never touched.
-//! - An invalid record in a closed segment is corruption, because a segment is fsynced before the next is created.
+//! - An invalid header is corruption, because a header is fsynced before the file gets its final
+//!   name. A file with no trace of a segment is foreign, and is never touched.
+//! - An invalid record in a closed segment is corruption, because a segment is fsynced before the
+//!   next is created.
 //! - A compacted segment without its trailer is corrupt.
-//! - An invalid record in the last segment is a *hole*. It is corruption if a later valid record proves that it was
-//!   fsynced. Otherwise it is a torn write, and the WAL is truncated there.
-//! - Corruption is an error. `--recover prefix` instead sets the rest of the WAL aside, and logs the data loss.
-//! - An I/O error always fails recovery, even with `--recover prefix`. It is never treated as the end of the WAL.
+//! - An invalid record in the last segment is a *hole*. It is corruption if a later valid record
+//!   proves that it was fsynced. Otherwise it is a torn write, and the WAL is truncated there.
+//! - Corruption is an error. `--recover prefix` instead sets the rest of the WAL aside, and logs
+//!   the data loss.
+//! - An I/O error always fails recovery, even with `--recover prefix`. It is never treated as the
+//!   end of the WAL.
 //!
-//! Recovery fsyncs everything it keeps, so the replayed data is durable. Every step is idempotent, so a crash
-//! during recovery is safe.
+//! Recovery fsyncs everything it keeps, so the replayed data is durable. Every step is idempotent,
+//! so a crash during recovery is safe.
 //!
-//! After a failed fsync, Linux keeps the pages cached but never writes them (Rebello et al., "Can Applications Recover
-//! from fsync Failures?", 2020), and the process may die before it records the failure. Recovery therefore always
-//! rewrites the *unproven* records in place: those that no later record's `synced` field covers. If the pages were
-//! evicted in the meantime, the tail is torn, and the `UNSYNCED` marker distinguishes that from a process crash.
+//! After a failed fsync, Linux keeps the pages cached but never writes them (Rebello et al., "Can
+//! Applications Recover from fsync Failures?", 2020), and the process may die before it records the
+//! failure. Recovery therefore always rewrites the *unproven* records in place: those that no later
+//! record's `synced` field covers. If the pages were evicted in the meantime, the tail is torn, and
+//! the `UNSYNCED` marker distinguishes that from a process crash.
 
 mod prefix;
 mod scan;
@@ -79,7 +84,9 @@ impl WalRecovery {
 
         let TornTail { bytes, after, is_one_record } = self.torn?;
         let what = if is_one_record { "last record" } else { "end" };
-        Some(format!("{label}: dropped an incomplete {what} ({bytes} bytes after seq {after}). {kept}."))
+        Some(format!(
+            "{label}: dropped an incomplete {what} ({bytes} bytes after seq {after}). {kept}."
+        ))
     }
 }
 
@@ -105,12 +112,14 @@ pub(super) fn recover(
         })?;
 
     // If there is a loss marker, an interrupted `--recover prefix` moved the newest segments aside.
-    report.lacks_end = files.newest.last() > files.segments.last() && files.loss != Some(LossMarker::Promises);
+    report.lacks_end =
+        files.newest.last() > files.segments.last() && files.loss != Some(LossMarker::Promises);
     let error = match &damage {
         Some(damage) => Some(damage.error.clone()),
-        None if report.lacks_end => {
-            Some(StorageError::MissingSegment { directory: directory.clone(), after: report.last_sequence })
-        }
+        None if report.lacks_end => Some(StorageError::MissingSegment {
+            directory: directory.clone(),
+            after: report.last_sequence,
+        }),
         None => None,
     };
     let loss = match error {
@@ -118,8 +127,8 @@ pub(super) fn recover(
         Some(_) => Some(LossMarker::Promises),
         None => files.loss,
     };
-    // After a failed fsync the page cache can lose data without a reboot, so the boot id would not reveal the loss. The
-    // previous run may also have used a weaker sync policy than this one.
+    // After a failed fsync the page cache can lose data without a reboot, so the boot id would not
+    // reveal the loss. The previous run may also have used a weaker sync policy than this one.
     let may_be_acked = has_acked_unsynced || options.sync != SyncPolicy::Always;
     let is_dropped = files.is_unsynced && report.torn.is_some() && may_be_acked;
     // Do not overwrite the record of a worse loss.
@@ -139,13 +148,14 @@ pub(super) fn recover(
         disk.create(&name).map_err(|error| StorageError::creating(&name, &error))?;
     }
 
-    // Make the directory listing durable before acting on it: the crash may have happened between renaming a compacted
-    // segment and the directory fsync.
+    // Make the directory listing durable before acting on it: the crash may have happened between
+    // renaming a compacted segment and the directory fsync.
     disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
     remove(disk, &superseded)?;
 
     let last = segments.last_mut().zip(unproven);
-    let last_file = last.map(|(last, end)| make_durable(disk, last, &end, &mut report)).transpose()?;
+    let last_file =
+        last.map(|(last, end)| make_durable(disk, last, &end, &mut report)).transpose()?;
     if let Some(full) = report.failure.take_if(|_| loss.is_some()) {
         // The loss could not be logged.
         return Err(full);
@@ -166,7 +176,8 @@ pub(super) fn recover(
     let mut end = WrittenEnd { segment, file, last_sequence: report.last_sequence };
 
     match mark_newest(disk, directory, end.segment.header.first_sequence, &files.newest) {
-        // A node must be able to start on a full disk. A stale marker is safe; a crash can leave one too.
+        // A node must be able to start on a full disk. A stale marker is safe; a crash can leave
+        // one too.
         Err(StorageError::DiskFull { .. }) if loss.is_none() => {}
         marked => marked?,
     }
@@ -193,8 +204,13 @@ fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<WalFiles, Stora
     Ok(files)
 }
 
-/// Returns the offset and the bytes of the `unproven` records of a segment, with its trailer if it has one.
-fn read_end(disk: &dyn Disk, segment: &Segment, unproven: &VecDeque<u32>) -> Result<(u32, Vec<u8>), StorageError> {
+/// Returns the offset and the bytes of the `unproven` records of a segment, with its trailer if it
+/// has one.
+fn read_end(
+    disk: &dyn Disk,
+    segment: &Segment,
+    unproven: &VecDeque<u32>,
+) -> Result<(u32, Vec<u8>), StorageError> {
     let offset = unproven.front().copied().unwrap_or(segment.bytes);
     let end = segment.open(disk)?.read(offset.into(), (segment.bytes - offset).into());
     let mut end = end.map_err(|error| StorageError::reading(&segment.name, offset, &error))?;
@@ -203,7 +219,8 @@ fn read_end(disk: &dyn Disk, segment: &Segment, unproven: &VecDeque<u32>) -> Res
     let mut rest = &end[..];
     while !rest.is_empty() {
         let length = RecordHeader::read(rest).and_then(|header| header.verify(rest, segment.seed));
-        let damaged = |error| StorageError::damaged(&segment.name, segment.bytes - rest.len() as u32, error);
+        let damaged =
+            |error| StorageError::damaged(&segment.name, segment.bytes - rest.len() as u32, error);
         rest = &rest[length.map_err(damaged)?..];
     }
     if segment.header.has_trailer() {
@@ -222,11 +239,13 @@ fn make_durable(
     let file = truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error))?;
     let failed = |error| StorageError::writing(&last.name, &error);
     match file.rewrite((*offset).into(), end).map_err(failed) {
-        // A node must be able to start on a full disk. It is then read-only, as after any failed write.
+        // A node must be able to start on a full disk. It is then read-only, as after any failed
+        // write.
         Err(full @ StorageError::DiskFull { .. }) => report.failure = Some(full),
         rewritten => rewritten?,
     }
-    // Fsync even if nothing was truncated: after a process crash the tail may be only in the page cache.
+    // Fsync even if nothing was truncated: after a process crash the tail may be only in the page
+    // cache.
     file.sync().map_err(failed)?;
     Ok(file)
 }

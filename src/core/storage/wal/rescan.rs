@@ -11,17 +11,19 @@ use crate::storage::disk::Disk;
 use crate::storage::record::{HEADER_BYTES, Record};
 
 impl Wal {
-    /// Passes every written record to `visit`, in order. No commit or compaction may run concurrently.
+    /// Passes every written record to `visit`, in order. No commit or compaction may run
+    /// concurrently.
     ///
-    /// An open handle still reads a file that was removed or replaced. So this lists the directory, opens each segment
-    /// by its name, and compares its header and length with what was written.
+    /// An open handle still reads a file that was removed or replaced. So this lists the directory,
+    /// opens each segment by its name, and compares its header and length with what was written.
     ///
     /// # Errors
-    /// Reports the first file that is missing, foreign, unreadable or modified. Temporary files and loss markers are
-    /// allowed, because recovery accepts them.
+    /// Reports the first file that is missing, foreign, unreadable or modified. Temporary files and
+    /// loss markers are allowed, because recovery accepts them.
     pub fn scan(&self, visit: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
         let directory = &self.identity.directory;
-        let WalFiles { segments: mut unread, unexpected, .. } = WalFiles::list(&*self.disk, directory)?;
+        let WalFiles { segments: mut unread, unexpected, .. } =
+            WalFiles::list(&*self.disk, directory)?;
         if let Some(file) = unexpected.into_iter().next() {
             if file == files::removal_name(directory) {
                 return Err(StorageError::damaged(&file, 0, "it marks the log as removed"));
@@ -37,7 +39,8 @@ impl Wal {
             };
             unread.remove(index);
 
-            let found = Segment::load(&*self.disk, &self.identity, info.segment, header.first_sequence)??;
+            let found =
+                Segment::load(&*self.disk, &self.identity, info.segment, header.first_sequence)??;
             if found.header != header {
                 return Err(damaged(0, "the header is corrupt"));
             }
@@ -53,7 +56,9 @@ impl Wal {
             loop {
                 match reader.next()? {
                     ScanItem::Record(at, record) => visit(at, record),
-                    ScanItem::Invalid(error) => return Err(damaged(reader.offset, &error.to_string())),
+                    ScanItem::Invalid(error) => {
+                        return Err(damaged(reader.offset, &error.to_string()));
+                    }
                     ScanItem::End => break,
                 }
             }
@@ -67,10 +72,11 @@ impl Wal {
     }
 }
 
-/// Follows the files of a WAL from outside, like `tail -f`. It writes nothing, and the WAL need not be open.
+/// Follows the files of a WAL from outside, like `tail -f`. It writes nothing, and the WAL need not
+/// be open.
 ///
-/// A follower does not see staged records, and stops at a torn write. It misses changes to bytes that it has already
-/// read, so create a new one after a crash.
+/// A follower does not see staged records, and stops at a torn write. It misses changes to bytes
+/// that it has already read, so create a new one after a crash.
 #[derive(Debug, Default)]
 pub struct WalFollower {
     /// The segments, each with the length that was read.
@@ -93,7 +99,8 @@ pub struct WalSize {
 /// The records that a [`WalFollower`] has found.
 #[derive(Debug, Default)]
 pub struct NewRecords {
-    /// `false` if the follower started from the beginning of the WAL: on the first call, and after a compaction.
+    /// `false` if the follower started from the beginning of the WAL: on the first call, and after
+    /// a compaction.
     pub continues: bool,
     /// The number of new records.
     pub count: usize,
@@ -107,9 +114,17 @@ impl WalFollower {
         self.read_last(disk, segments_on(disk, identity), last)
     }
 
-    /// Like [`WalFollower::read`], for an open WAL. Using its segment list saves two thirds of the system calls.
-    pub(in crate::storage) fn read_open(&mut self, disk: &dyn Disk, wal: &Wal, last: usize) -> NewRecords {
-        let written = |info: &SegmentInfo| Some(Segment { bytes: info.bytes, ..wal.segment(info.segment).ok()? });
+    /// Like [`WalFollower::read`], for an open WAL. Using its segment list saves two thirds of the
+    /// system calls.
+    pub(in crate::storage) fn read_open(
+        &mut self,
+        disk: &dyn Disk,
+        wal: &Wal,
+        last: usize,
+    ) -> NewRecords {
+        let written = |info: &SegmentInfo| {
+            Some(Segment { bytes: info.bytes, ..wal.segment(info.segment).ok()? })
+        };
         self.read_last(disk, wal.segments().iter().map_while(written).collect(), last)
     }
 
@@ -123,8 +138,8 @@ impl WalFollower {
         NewRecords { continues, count, last: records }
     }
 
-    /// Like [`WalFollower::read`], but passes the `last` new records of each segment to `visit`, until that returns
-    /// `false`. Returns the fields `continues` and `count` of [`NewRecords`].
+    /// Like [`WalFollower::read`], but passes the `last` new records of each segment to `visit`,
+    /// until that returns `false`. Returns the fields `continues` and `count` of [`NewRecords`].
     pub fn read_each(
         &mut self,
         disk: &dyn Disk,
@@ -145,7 +160,10 @@ impl WalFollower {
         // The old offsets are valid only if appends were the only change. Compaction moves records.
         let known = std::mem::take(&mut self.read);
         let continues = (1..=segments.len()).contains(&known.len())
-            && known.iter().zip(&segments).all(|(old, new)| old.header == new.header && old.bytes <= new.bytes);
+            && known
+                .iter()
+                .zip(&segments)
+                .all(|(old, new)| old.header == new.header && old.bytes <= new.bytes);
 
         let mut count = 0;
         self.invalid_bytes = segments.iter().map(|segment| u64::from(segment.bytes)).sum();
@@ -178,16 +196,23 @@ impl WalFollower {
         WalSize { segments: self.read.len(), bytes, invalid_bytes: self.invalid_bytes }
     }
 
-    /// Returns the sequence number of the last record read that ends within the given `length` of its file. Only the
-    /// last segment is checked, because closed segments are fully fsynced.
+    /// Returns the sequence number of the last record read that ends within the given `length` of
+    /// its file. Only the last segment is checked, because closed segments are fully fsynced.
     pub fn last_within(&self, disk: &dyn Disk, length: impl Fn(&str) -> Option<u64>) -> u64 {
         let Some(last) = self.read.last() else { return 0 };
-        let bytes = length(&last.name).unwrap_or(u64::MAX).clamp(HEADER_BYTES as u64, last.bytes.into()) as u32;
-        let found = SegmentReader::open(disk, Segment { bytes, ..last.clone() }).and_then(|mut reader| {
-            reader.skip_all_but(1)?;
-            reader.next()
-        });
-        if let Ok(ScanItem::Record(_, record)) = found { record.sequence } else { last.header.previous_last }
+        let bytes = length(&last.name)
+            .unwrap_or(u64::MAX)
+            .clamp(HEADER_BYTES as u64, last.bytes.into()) as u32;
+        let found =
+            SegmentReader::open(disk, Segment { bytes, ..last.clone() }).and_then(|mut reader| {
+                reader.skip_all_but(1)?;
+                reader.next()
+            });
+        if let Ok(ScanItem::Record(_, record)) = found {
+            record.sequence
+        } else {
+            last.header.previous_last
+        }
     }
 }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::{Location, Wal, WalIdentity, WalPosition, files};
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{
-    self, FORMAT_VERSION, HEADER_BYTES, HeaderError, MAX_RECORD_BYTES, RecordHeader, SegmentHeader, TRAILER_BYTES,
+    self, FORMAT_VERSION, HEADER_BYTES, HeaderError, MAX_RECORD_BYTES, RecordHeader, SegmentHeader,
+    TRAILER_BYTES,
 };
 use crate::storage::{StorageError, lock};
 use crate::types::sync::Arc;
@@ -37,8 +38,8 @@ impl Segment {
     /// Reads the header and the length of the segment that begins with the sequence number `first`.
     ///
     /// # Errors
-    /// The inner error is corruption, which `--recover prefix` may set aside. After an outer error the file must not be
-    /// touched.
+    /// The inner error is corruption, which `--recover prefix` may set aside. After an outer error
+    /// the file must not be touched.
     pub fn load(
         disk: &dyn Disk,
         identity: &WalIdentity,
@@ -54,7 +55,8 @@ impl Segment {
 
         let why = match (SegmentHeader::decode(&bytes), u32::try_from(size)) {
             (Err(HeaderError::NoMagic), _) => {
-                let start = disk.open(&file).and_then(|opened| opened.read(0, size.min(SEARCHED_BYTES)));
+                let start =
+                    disk.open(&file).and_then(|opened| opened.read(0, size.min(SEARCHED_BYTES)));
                 let start = start.map_err(|error| StorageError::reading(&file, 0, &error))?;
                 if !is_overwritten_segment(&start, identity.uid, first) {
                     return Err(StorageError::Foreign { file });
@@ -69,11 +71,18 @@ impl Segment {
                 return Err(StorageError::OtherNode { file, found, expected: identity.uid });
             }
             (Err(HeaderError::Damaged), _) => "the header is corrupt",
-            (Ok(header), _) if header.first_sequence != first => "the header belongs to another segment",
+            (Ok(header), _) if header.first_sequence != first => {
+                "the header belongs to another segment"
+            }
             (Ok(_), Err(_)) => "the file is too long",
             (Ok(header), Ok(bytes)) => {
-                let segment = Segment { bytes, ..Segment::new(&identity.directory, ordinal, header) };
-                return if header.has_trailer() { segment.without_trailer(disk).map(Ok) } else { Ok(Ok(segment)) };
+                let segment =
+                    Segment { bytes, ..Segment::new(&identity.directory, ordinal, header) };
+                return if header.has_trailer() {
+                    segment.without_trailer(disk).map(Ok)
+                } else {
+                    Ok(Ok(segment))
+                };
             }
         };
         Ok(Err(StorageError::damaged(&file, 0, why)))
@@ -85,11 +94,20 @@ impl Segment {
         let last = self.open(disk)?.read(end.into(), TRAILER_BYTES as u64);
         let last = last.map_err(|error| StorageError::reading(&self.name, end, &error))?;
         let is_trailer = end >= HEADER_BYTES as u32 && last == record::trailer(self.seed, end);
-        Ok(if is_trailer { Segment { bytes: end, ..self } } else { Segment { lacks_trailer: true, ..self } })
+        Ok(if is_trailer {
+            Segment { bytes: end, ..self }
+        } else {
+            Segment { lacks_trailer: true, ..self }
+        })
     }
 
-    /// Creates the file. It is renamed into place after its header is fsynced, so a crash cannot leave a torn header.
-    pub fn create(&self, disk: &dyn Disk, directory: &str) -> Result<Arc<dyn DiskFile>, StorageError> {
+    /// Creates the file. It is renamed into place after its header is fsynced, so a crash cannot
+    /// leave a torn header.
+    pub fn create(
+        &self,
+        disk: &dyn Disk,
+        directory: &str,
+    ) -> Result<Arc<dyn DiskFile>, StorageError> {
         let temporary = files::temporary_name(directory, self.header.first_sequence);
         let created = disk.create(&temporary).and_then(|file| {
             file.append(&self.header.encode())?;
@@ -97,7 +115,8 @@ impl Segment {
             drop(file);
             disk.rename(&temporary, &self.name)?;
             let file = disk.open(&self.name)?;
-            // Without a directory fsync, a power loss could drop the whole file and its acknowledged records.
+            // Without a directory fsync, a power loss could drop the whole file and its
+            // acknowledged records.
             disk.sync_dir(directory)?;
             Ok(file)
         });
@@ -122,28 +141,34 @@ impl Segment {
     }
 }
 
-/// Returns `true` if a file without a header, which begins with `start`, was the segment `first` of the WAL `uid`.
+/// Returns `true` if a file without a header, which begins with `start`, was the segment `first` of
+/// the WAL `uid`.
 ///
 /// The file name proves nothing, because other programs use numbered `.wal` files too.
 fn is_overwritten_segment(start: &[u8], uid: u64, first: u64) -> bool {
     // A zeroed start is typical of a disk or file system fault, not of another program's file.
     let is_zeroed = start.iter().take(HEADER_BYTES).all(|byte| *byte == 0);
-    // One bad sector can destroy a short segment entirely, so a short file is certainly foreign only if it is text.
+    // One bad sector can destroy a short segment entirely, so a short file is certainly foreign
+    // only if it is text.
     let is_bad_sector = start.len() <= SECTOR_BYTES && !is_text(start);
     is_zeroed || is_bad_sector || has_record(start, uid, first)
 }
 
 fn is_text(bytes: &[u8]) -> bool {
-    str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|char| char.is_whitespace() || !char.is_control()))
+    str::from_utf8(bytes)
+        .is_ok_and(|text| text.chars().all(|char| char.is_whitespace() || !char.is_control()))
 }
 
-/// Returns `true` if a record of this segment starts at any offset. The checksum seed rules out other segments.
+/// Returns `true` if a record of this segment starts at any offset. The checksum seed rules out
+/// other segments.
 fn has_record(bytes: &[u8], uid: u64, first: u64) -> bool {
     let seed = record::seed(uid, first);
     let candidates = (0..bytes.len()).filter_map(|at| {
         let header = RecordHeader::read(&bytes[at..]).ok()?;
-        let is_near = header.sequence.checked_sub(first).is_some_and(|distance| distance <= u32::MAX.into());
-        (header.is_plausible() && is_near && header.checked_length().is_ok()).then_some((at, header))
+        let is_near =
+            header.sequence.checked_sub(first).is_some_and(|distance| distance <= u32::MAX.into());
+        (header.is_plausible() && is_near && header.checked_length().is_ok())
+            .then_some((at, header))
     });
     candidates.take(MAX_CANDIDATES).any(|(at, header)| header.verify(&bytes[at..], seed).is_ok())
 }
@@ -176,7 +201,8 @@ impl SegmentMap {
         self.files.last().map(|(_, file)| Arc::clone(file))
     }
 
-    /// Keeps `file` open, unless its segment is gone. Closes the least recently used file if there are too many.
+    /// Keeps `file` open, unless its segment is gone. Closes the least recently used file if there
+    /// are too many.
     pub fn keep_open(&mut self, ordinal: u32, file: &Arc<dyn DiskFile>) {
         if self.all.contains_key(&ordinal) && self.file(ordinal).is_none() {
             self.files.push((ordinal, Arc::clone(file)));
@@ -218,7 +244,8 @@ impl Wal {
         self.segments().iter().map(|segment| u64::from(segment.bytes)).sum()
     }
 
-    /// Returns the name of the file that holds the record at `at`, or `None` if a compaction has moved the record.
+    /// Returns the name of the file that holds the record at `at`, or `None` if a compaction has
+    /// moved the record.
     pub(crate) fn file_of(&self, at: Location) -> Option<Arc<str>> {
         Some(self.segment(at.segment).ok()?.name)
     }
@@ -228,7 +255,10 @@ impl Wal {
     }
 
     /// Returns a segment with its file, which is opened if necessary.
-    pub(super) fn open_segment(&self, ordinal: u32) -> Result<(Segment, Arc<dyn DiskFile>), StorageError> {
+    pub(super) fn open_segment(
+        &self,
+        ordinal: u32,
+    ) -> Result<(Segment, Arc<dyn DiskFile>), StorageError> {
         let mut segments = lock(&self.segments);
         let segment = segments.all.get(&ordinal).cloned().ok_or_else(|| self.replaced(ordinal))?;
         if let Some(file) = segments.file(ordinal) {
@@ -247,9 +277,11 @@ impl Wal {
     }
 }
 
-/// The open file limit per WAL: 4 GiB of full segments. A dozen nodes stay below the usual process limit of 1,024.
+/// The open file limit per WAL: 4 GiB of full segments. A dozen nodes stay below the usual process
+/// limit of 1,024.
 const MAX_OPEN_FILES: usize = 64;
-/// How much of a headerless file is searched for a record: enough for one corrupt and one intact record.
+/// How much of a headerless file is searched for a record: enough for one corrupt and one intact
+/// record.
 const SEARCHED_BYTES: u64 = 2 * MAX_RECORD_BYTES as u64;
 /// The maximum number of checksums in that search, so that a crafted file cannot make it quadratic.
 const MAX_CANDIDATES: usize = 256;

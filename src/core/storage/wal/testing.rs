@@ -11,8 +11,10 @@ use crate::types::rng::Rng;
 use crate::types::{Entry, Key, NodeId, Time, Token, TokenRange, Version};
 
 pub(in crate::storage) const UID: u64 = 0x0123_4567_89ab_cdef;
-pub(in crate::storage) const EFFECTS: [CrashEffect; 3] = [CrashEffect::Nothing, CrashEffect::Half, CrashEffect::Whole];
-pub(in crate::storage) const POLICIES: [SyncPolicy; 3] = [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never];
+pub(in crate::storage) const EFFECTS: [CrashEffect; 3] =
+    [CrashEffect::Nothing, CrashEffect::Half, CrashEffect::Whole];
+pub(in crate::storage) const POLICIES: [SyncPolicy; 3] =
+    [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never];
 
 /// A WAL that was opened, and what it replayed.
 pub(in crate::storage) type OpenedWal = (Wal, WalRecovery, Vec<(Location, Record)>);
@@ -41,8 +43,12 @@ pub(in crate::storage) fn body(number: u64) -> RecordBody {
         9 => RecordBody::Recovering { lost: LostData::ALL[number as usize % 3] },
         _ => {
             let key = Key::new(format!("key{}", number % 7).into_bytes()).unwrap();
-            let value = (!number.is_multiple_of(4)).then(|| vec![number as u8; number as usize % 41].into());
-            RecordBody::Version { key, entry: Entry::new(value, version, (number % 3 == 1).then_some(Time(number))) }
+            let value = (!number.is_multiple_of(4))
+                .then(|| vec![number as u8; number as usize % 41].into());
+            RecordBody::Version {
+                key,
+                entry: Entry::new(value, version, (number % 3 == 1).then_some(Time(number))),
+            }
         }
     }
 }
@@ -52,13 +58,20 @@ pub(in crate::storage) fn all_bodies(count: u64) -> Vec<RecordBody> {
 }
 
 /// Opens the WAL on `disk`.
-pub(in crate::storage) fn open(disk: &MemoryDisk, options: WalOptions) -> Result<OpenedWal, StorageError> {
+pub(in crate::storage) fn open(
+    disk: &MemoryDisk,
+    options: WalOptions,
+) -> Result<OpenedWal, StorageError> {
     open_on(Arc::new(disk.clone()), options)
 }
 
-pub(in crate::storage) fn open_on(disk: Arc<dyn Disk>, options: WalOptions) -> Result<OpenedWal, StorageError> {
+pub(in crate::storage) fn open_on(
+    disk: Arc<dyn Disk>,
+    options: WalOptions,
+) -> Result<OpenedWal, StorageError> {
     let mut replayed = Vec::new();
-    let (wal, recovered) = Wal::open(disk, identity(), options, &mut |at, record| replayed.push((at, record)))?;
+    let (wal, recovered) =
+        Wal::open(disk, identity(), options, &mut |at, record| replayed.push((at, record)))?;
     Ok((wal, recovered, replayed))
 }
 
@@ -66,7 +79,8 @@ pub(in crate::storage) fn bodies(records: &[(Location, Record)]) -> Vec<RecordBo
     records.iter().map(|(_, record)| record.body.clone()).collect()
 }
 
-/// Returns a disk whose WAL holds the bodies 1 to `count`, committed one by one and fsynced at the numbers in `syncs`.
+/// Returns a disk whose WAL holds the bodies 1 to `count`, committed one by one and fsynced at the
+/// numbers in `syncs`.
 pub(in crate::storage) fn written(count: u64, segment_bytes: u32, syncs: &[u64]) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let (wal, ..) = open(&disk, options(SyncPolicy::Never, segment_bytes)).unwrap();
@@ -90,7 +104,8 @@ pub(in crate::storage) fn images(disk: &MemoryDisk) -> Vec<(String, MemoryDisk)>
         false
     });
     assert!(changes <= 10, "{changes} changes of names without a sync have too many subsets");
-    let mut images = vec![("killed".to_owned(), disk.after_kill()), ("power lost".to_owned(), nothing_kept)];
+    let mut images =
+        vec![("killed".to_owned(), disk.after_kill()), ("power lost".to_owned(), nothing_kept)];
     for kept in 1..1_u32 << changes {
         let mut left = kept;
         let image = disk.after_power_loss_choosing(&mut || {
@@ -110,8 +125,8 @@ pub(in crate::storage) fn durable(disk: &MemoryDisk) -> MemoryDisk {
     copy
 }
 
-/// Runs `scenario` on a copy of `start`, crashing at each step with each effect. Passes the result and the underlying
-/// disk to `check`.
+/// Runs `scenario` on a copy of `start`, crashing at each step with each effect. Passes the result
+/// and the underlying disk to `check`.
 pub(in crate::storage) fn crash_everywhere<T>(
     start: &MemoryDisk,
     scenario: impl Fn(Arc<FaultyDisk>) -> T,
@@ -133,8 +148,8 @@ pub(in crate::storage) fn crash_everywhere<T>(
     }
 }
 
-/// Returns each distinct state reachable from `start` by crashing `scenario` and then `again`, `times` deep, with a
-/// description of how it arose.
+/// Returns each distinct state reachable from `start` by crashing `scenario` and then `again`,
+/// `times` deep, with a description of how it arose.
 pub(in crate::storage) fn crash_states<T, U>(
     start: &MemoryDisk,
     scenario: impl Fn(Arc<FaultyDisk>) -> T,
@@ -145,7 +160,8 @@ pub(in crate::storage) fn crash_states<T, U>(
     let mut states: Vec<(String, MemoryDisk)> = Vec::new();
     let mut note = |context: &str, below: &MemoryDisk, found: &mut Vec<(String, MemoryDisk)>| {
         for (name, image) in images(below) {
-            let lost = (image.after_power_loss().dump(), image.after_power_loss_keeping_names().dump());
+            let lost =
+                (image.after_power_loss().dump(), image.after_power_loss_keeping_names().dump());
             if known.insert((image.dump(), lost)) {
                 found.push((format!("{context}, {name}"), image));
             }

@@ -1,9 +1,10 @@
-//! Tests the WAL on in-memory disks: ordering, segment rolls, group commit, sync policies and failures.
+//! Tests the WAL on in-memory disks: ordering, segment rolls, group commit, sync policies and
+//! failures.
 
 use super::files::FileName;
 use super::testing::{
-    POLICIES, all_bodies, bodies, body, crash_everywhere, crash_states, durable, images, open, open_on, options,
-    random_stream, written,
+    POLICIES, all_bodies, bodies, body, crash_everywhere, crash_states, durable, images, open,
+    open_on, options, random_stream, written,
 };
 use super::*;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault, SyncFault};
@@ -42,7 +43,11 @@ fn committed_records_replay_in_order() {
     assert_eq!(bodies(&replayed), all_bodies(50));
     assert_eq!(recovered, WalRecovery { records: 50, last_sequence: 50, ..WalRecovery::default() });
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq(1..=50));
-    assert!(replayed.iter().all(|(_, record)| record.epoch == Epoch(3) && record.synced < record.sequence));
+    assert!(
+        replayed
+            .iter()
+            .all(|(_, record)| record.epoch == Epoch(3) && record.synced < record.sequence)
+    );
     for (at, record) in &replayed {
         assert_eq!(again.read(*at).unwrap(), *record);
     }
@@ -57,7 +62,10 @@ fn reopen_appends_to_last_segment() {
     let at = wal.append(Epoch(4), &body(4)).unwrap();
     wal.commit(at.into()).unwrap();
     assert_eq!(disk.list("node1").unwrap(), ["00000000000000000001.wal"]);
-    assert_eq!(bodies(&open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap().2), all_bodies(4));
+    assert_eq!(
+        bodies(&open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap().2),
+        all_bodies(4)
+    );
 }
 
 /// An append does no I/O. One commit writes and fsyncs all staged records.
@@ -65,7 +73,8 @@ fn reopen_appends_to_last_segment() {
 fn group_commit_writes_once() {
     let (wal, faulty) = open_faulty(MemoryDisk::new(), options(SyncPolicy::Always, 1 << 20));
     let before = faulty.steps();
-    let places: Vec<Location> = (1..=100).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
+    let places: Vec<Location> =
+        (1..=100).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
     assert_eq!(faulty.steps(), before);
     wal.commit(places[3].into()).unwrap();
     assert_eq!(faulty.steps(), before + 2, "one append, one sync");
@@ -85,12 +94,24 @@ fn syncs_follow_policy() {
         wal.commit(at.into()).unwrap();
         let kept = |disk: MemoryDisk| open(&disk, options(policy, 1 << 20)).unwrap().2.len();
         assert_eq!(kept(disk.after_kill()), 1, "{policy:?}");
-        assert_eq!(kept(disk.after_power_loss()), usize::from(policy == SyncPolicy::Always), "{policy:?}");
+        assert_eq!(
+            kept(disk.after_power_loss()),
+            usize::from(policy == SyncPolicy::Always),
+            "{policy:?}"
+        );
         assert_eq!(wal.synced_sequence(), u64::from(policy == SyncPolicy::Always));
         wal.maintain(Time(99_999)).unwrap();
-        assert_eq!(wal.synced_sequence(), u64::from(policy == SyncPolicy::Always), "{policy:?}: not due");
+        assert_eq!(
+            wal.synced_sequence(),
+            u64::from(policy == SyncPolicy::Always),
+            "{policy:?}: not due"
+        );
         wal.maintain(Time(100_000)).unwrap();
-        assert_eq!(kept(disk.after_power_loss()), usize::from(policy != SyncPolicy::Never), "{policy:?}");
+        assert_eq!(
+            kept(disk.after_power_loss()),
+            usize::from(policy != SyncPolicy::Never),
+            "{policy:?}"
+        );
         wal.sync().unwrap();
         assert_eq!(kept(disk.after_power_loss()), 1, "{policy:?}");
     }
@@ -145,7 +166,10 @@ fn read_does_not_commit_under_sync_always() {
     assert_eq!(wal.synced_sequence(), 0);
     wal.commit(at.into()).unwrap();
     assert!(!wal.is_staged(at));
-    assert_eq!(open(&disk.after_power_loss(), options(SyncPolicy::Always, 1 << 20)).unwrap().2.len(), 1);
+    assert_eq!(
+        open(&disk.after_power_loss(), options(SyncPolicy::Always, 1 << 20)).unwrap().2.len(),
+        1
+    );
 }
 
 #[test]
@@ -168,7 +192,8 @@ fn large_record_gets_own_segment() {
     let (wal, ..) = open(&disk, options(SyncPolicy::Interval, 300)).unwrap();
     let large = RecordBody::Topology { encoded: vec![7; 1_000] };
     let written: Vec<RecordBody> = vec![body(1), large.clone(), body(2), large.clone(), large];
-    let places: Vec<Location> = written.iter().map(|body| wal.append(Epoch(1), body).unwrap()).collect();
+    let places: Vec<Location> =
+        written.iter().map(|body| wal.append(Epoch(1), body).unwrap()).collect();
     wal.commit(places[4].into()).unwrap();
     let segments: std::collections::BTreeSet<u32> = places.iter().map(|at| at.segment).collect();
     assert_eq!(segments.len(), 5);
@@ -186,7 +211,8 @@ fn large_record_gets_own_segment() {
 #[test]
 fn record_over_size_limit_is_refused() {
     let (wal, ..) = open(&MemoryDisk::new(), options(SyncPolicy::Interval, 300)).unwrap();
-    let refused = wal.append(Epoch(1), &RecordBody::Topology { encoded: vec![0; record::MAX_RECORD_BYTES] });
+    let refused =
+        wal.append(Epoch(1), &RecordBody::Topology { encoded: vec![0; record::MAX_RECORD_BYTES] });
     assert_eq!(refused.unwrap_err().code(), "KV-E131");
     let at = wal.append(Epoch(1), &body(1)).unwrap();
     assert_eq!(wal.read(at).unwrap().sequence, 1);
@@ -205,7 +231,8 @@ fn open_file_count_is_bounded() {
     assert_eq!(lock(&wal.segments).files.len(), 64);
 }
 
-/// Reads use the handle that wrote the segment, because a compaction renames its output while other threads read it.
+/// Reads use the handle that wrote the segment, because a compaction renames its output while other
+/// threads read it.
 #[test]
 fn new_segment_is_readable_after_rename() {
     let disk = written(5, 100, &[]);
@@ -230,7 +257,10 @@ fn damaged_read_reports_file_and_offset() {
     file.append(&bytes).unwrap();
     let offset = u64::from(replayed[2].0.offset);
     let why = "the record's checksum does not match".to_owned();
-    assert_eq!(wal.read(replayed[2].0), Err(StorageError::Damaged { file: name.to_owned(), offset, why }));
+    assert_eq!(
+        wal.read(replayed[2].0),
+        Err(StorageError::Damaged { file: name.to_owned(), offset, why })
+    );
     assert!(wal.read(replayed[3].0).is_ok());
     assert_eq!(wal.failure(), None, "the log still writes");
     let longer = Location { length: replayed[3].0.length + replayed[4].0.length, ..replayed[3].0 };
@@ -241,7 +271,8 @@ fn damaged_read_reports_file_and_offset() {
 fn read_succeeds_after_transient_error() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(written(5, 1 << 20, &[]))));
     let (wal, _, replayed) =
-        open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Always, 1 << 20)).unwrap();
+        open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Always, 1 << 20))
+            .unwrap();
     for (fault, code) in [(ReadFault::Error, "KV-E123"), (ReadFault::Short, "KV-E101")] {
         faulty.fail_reads(fault);
         assert_eq!(wal.read(replayed[0].0).unwrap_err().code(), code);
@@ -266,11 +297,16 @@ fn full_disk_makes_log_read_only() {
         assert_eq!(wal.read(first).unwrap().body, body(1));
         assert_eq!(wal.read(second), Err(full));
         let (_, recovered, replayed) = open(&below, options(policy, 1 << 20)).unwrap();
-        assert_eq!((bodies(&replayed), recovered.torn), (all_bodies(1), None), "what did fit is cut off again");
+        assert_eq!(
+            (bodies(&replayed), recovered.torn),
+            (all_bodies(1), None),
+            "what did fit is cut off again"
+        );
     }
 }
 
-/// WAL-6: a second sync would succeed although data was lost. The WAL acknowledges nothing after the failure.
+/// WAL-6: a second sync would succeed although data was lost. The WAL acknowledges nothing after
+/// the failure.
 #[test]
 fn failed_sync_is_never_retried() {
     for policy in POLICIES {
@@ -283,20 +319,28 @@ fn failed_sync_is_never_retried() {
         faulty.fail_syncs(SyncFault::OnceThenLie);
         let failed = match policy {
             SyncPolicy::Always => wal.commit(second.into()),
-            SyncPolicy::Interval => {
-                wal.commit(second.into()).and_then(|()| wal.maintain(Time::after_start(Duration::SECOND)))
-            }
+            SyncPolicy::Interval => wal
+                .commit(second.into())
+                .and_then(|()| wal.maintain(Time::after_start(Duration::SECOND))),
             SyncPolicy::Never => wal.commit(second.into()).and_then(|()| wal.sync()),
         };
         let failure = failed.unwrap_err();
         assert_eq!(failure.code(), "KV-E121");
         let steps = faulty.steps();
         refuses_everything(&wal, first, &failure);
-        assert_eq!(wal.commit(second.into()), Err(failure.clone()), "{policy:?}: committed before, refused now");
+        assert_eq!(
+            wal.commit(second.into()),
+            Err(failure.clone()),
+            "{policy:?}: committed before, refused now"
+        );
         assert_eq!(faulty.steps(), steps, "{policy:?}: nothing was tried again");
         assert_eq!(wal.synced_sequence(), 1);
         let (_, _, replayed) = open(&below.after_power_loss(), options(policy, 1 << 20)).unwrap();
-        assert_eq!(bodies(&replayed), all_bodies(1), "{policy:?}: the lie would have cost a record");
+        assert_eq!(
+            bodies(&replayed),
+            all_bodies(1),
+            "{policy:?}: the lie would have cost a record"
+        );
     }
 }
 
@@ -312,7 +356,8 @@ fn after_failed_sync(first: &RecordBody) -> (MemoryDisk, Arc<FaultyDisk>) {
     (below, faulty)
 }
 
-/// The next process reads the second record from the cache, and an fsync of the same file would not write it.
+/// The next process reads the second record from the cache, and an fsync of the same file would not
+/// write it.
 #[test]
 fn restart_after_failed_sync_is_durable() {
     // Any fsync during startup may fail too.
@@ -323,14 +368,16 @@ fn restart_after_failed_sync_is_durable() {
             faulty.remove("node1/UNSYNCED").unwrap();
         }
         faulty.fail_syncs_after(good, SyncFault::OnceThenLie);
-        let start = || open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20));
+        let start =
+            || open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20));
         let (wal, ..) = start().or_else(|_| start()).unwrap();
         faulty.fail_syncs(SyncFault::None);
         wal.append(Epoch(1), &body(3)).unwrap();
         wal.sync().unwrap();
 
         assert!(!below.dump().contains_key("node1/UNSYNCED"));
-        let (_, _, replayed) = open(&below.after_power_loss(), options(SyncPolicy::Never, 1 << 20)).unwrap();
+        let (_, _, replayed) =
+            open(&below.after_power_loss(), options(SyncPolicy::Never, 1 << 20)).unwrap();
         assert_eq!(bodies(&replayed), all_bodies(3), "after {good} good syncs");
     }
 }
@@ -349,11 +396,16 @@ fn start_without_room_to_rewrite_takes_no_writes() {
 #[test]
 fn start_rewrites_only_unproven_records() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-    let start = || open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20)).unwrap().0;
+    let start = || {
+        open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20))
+            .unwrap()
+            .0
+    };
     let wal = start();
     wal.append(Epoch(1), &body(1)).unwrap();
     wal.sync().unwrap();
-    let unproven = [2, 3].map(|number| u64::from(wal.append(Epoch(1), &body(number)).unwrap().length));
+    let unproven =
+        [2, 3].map(|number| u64::from(wal.append(Epoch(1), &body(number)).unwrap().length));
     wal.write().unwrap();
     drop(wal);
 
@@ -394,7 +446,8 @@ fn sync_error_during_roll_fails_log() {
     for (fault, code) in [(SyncFault::Always, "KV-E121"), (SyncFault::OnceThenLie, "KV-E121")] {
         let (wal, faulty) = open_faulty(MemoryDisk::new(), options(SyncPolicy::Interval, 200));
         faulty.fail_syncs(fault);
-        let places: Vec<Location> = (1..=9).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
+        let places: Vec<Location> =
+            (1..=9).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
         let failure = wal.commit(places[8].into()).unwrap_err();
         assert_eq!(failure.code(), code);
         refuses_everything(&wal, places[0], &failure);
@@ -407,7 +460,8 @@ fn sync_error_during_roll_fails_log() {
 fn segment_creation_error_fails_log() {
     let below = MemoryDisk::new();
     let (wal, faulty) = open_faulty(below.clone(), options(SyncPolicy::Interval, 200));
-    let places: Vec<Location> = (1..=4).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
+    let places: Vec<Location> =
+        (1..=4).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
     let fitting: Vec<&Location> = places.iter().filter(|at| at.segment == 0).collect();
     faulty.set_room(Some(fitting.iter().map(|at| u64::from(at.length)).sum::<u64>() + 10));
     let failure = wal.commit(places[3].into()).unwrap_err();
@@ -432,11 +486,21 @@ fn recovery_note_reports_dropped_data() {
     let mut recovered = WalRecovery { records: 214, last_sequence: 214, ..WalRecovery::default() };
     assert_eq!(recovered.note("node1"), None);
     recovered.torn = Some(TornTail { bytes: 37, after: 214, is_one_record: true });
-    insta::assert_snapshot!(recovered.note("node1").unwrap(), @"node1: dropped an incomplete last record (37 bytes after seq 214). 214 records kept.");
+    insta::assert_snapshot!(
+        recovered.note("node1").unwrap(),
+        @"node1: dropped an incomplete last record (37 bytes after seq 214). 214 records kept."
+    );
     recovered.torn = Some(TornTail { bytes: 109_777, after: 214, is_one_record: false });
-    insta::assert_snapshot!(recovered.note("node1").unwrap(), @"node1: dropped an incomplete end (109777 bytes after seq 214). 214 records kept.");
+    insta::assert_snapshot!(
+        recovered.note("node1").unwrap(),
+        @"node1: dropped an incomplete end (109777 bytes after seq 214). 214 records kept."
+    );
     recovered.set_aside = Some("node1/00000000000000000001.wal.damaged-1".to_owned());
-    insta::assert_snapshot!(recovered.note("node1").unwrap(), @"node1: moved the damaged file to node1/00000000000000000001.wal.damaged-1. 214 records kept; the node recovers the rest from other replicas, if there are any.");
+    insta::assert_snapshot!(
+        recovered.note("node1").unwrap(),
+        @"node1: moved the damaged file to node1/00000000000000000001.wal.damaged-1. 214 records \
+          kept; the node recovers the rest from other replicas, if there are any."
+    );
 }
 
 #[test]
@@ -447,8 +511,10 @@ fn segment_name_allows_only_digits() {
 
 #[test]
 fn segment_fills_to_exact_size() {
-    let bytes = (record::HEADER_BYTES + all_bodies(2).iter().map(record::encoded_len).sum::<usize>()) as u32;
-    let segments = |bytes| written(2, bytes, &[]).dump().keys().filter(|name| name.ends_with(".wal")).count();
+    let bytes = (record::HEADER_BYTES
+        + all_bodies(2).iter().map(record::encoded_len).sum::<usize>()) as u32;
+    let segments =
+        |bytes| written(2, bytes, &[]).dump().keys().filter(|name| name.ends_with(".wal")).count();
     assert_eq!([bytes, bytes - 1].map(segments), [1, 2]);
 }
 
@@ -456,7 +522,8 @@ fn segment_fills_to_exact_size() {
 fn segment_larger_than_read_window_replays() {
     let disk = MemoryDisk::new();
     let (wal, ..) = open(&disk, WalOptions::default()).unwrap();
-    let large: Vec<RecordBody> = (0..8).map(|byte| RecordBody::Topology { encoded: vec![byte; 300_000] }).collect();
+    let large: Vec<RecordBody> =
+        (0..8).map(|byte| RecordBody::Topology { encoded: vec![byte; 300_000] }).collect();
     for body in &large {
         wal.commit(wal.append(Epoch(1), body).unwrap().into()).unwrap();
     }
@@ -468,16 +535,21 @@ fn scan_detects_replaced_header() {
     let disk = written(3, 1 << 20, &[]);
     let (wal, ..) = open(&disk, WalOptions::default()).unwrap();
     let (name, bytes) = disk.dump().pop_first().unwrap();
-    let header = record::SegmentHeader { epoch: Epoch(9), ..record::SegmentHeader::decode(&bytes).unwrap() };
+    let header =
+        record::SegmentHeader { epoch: Epoch(9), ..record::SegmentHeader::decode(&bytes).unwrap() };
     disk.plant(&name, &[&header.encode(), &bytes[record::HEADER_BYTES..]].concat());
     assert!(matches!(wal.scan(&mut |_, _| {}), Err(StorageError::Damaged { offset: 0, .. })));
 }
 
 #[test]
 fn log_removal_is_atomic_across_crashes() {
-    let (start, remove) = (durable(&written(2, 100, &[])), |disk: Arc<FaultyDisk>| Wal::remove(&*disk, "node1"));
+    let (start, remove) =
+        (durable(&written(2, 100, &[])), |disk: Arc<FaultyDisk>| Wal::remove(&*disk, "node1"));
     for (context, image) in crash_states(&start, remove, remove, 2) {
-        assert!(image.dump() == start.dump() || !Wal::exists(&image, "node1").unwrap(), "{context}");
+        assert!(
+            image.dump() == start.dump() || !Wal::exists(&image, "node1").unwrap(),
+            "{context}"
+        );
     }
 }
 

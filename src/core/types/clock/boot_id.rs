@@ -1,10 +1,12 @@
 //! Identifies the current boot of the machine.
 //!
-//! Unsynced writes survive a process crash but not a power loss. A WAL therefore records the boot in which it
-//! acknowledged unsynced writes. If it is reopened in another boot without a clean shutdown, some may be lost.
+//! Unsynced writes survive a process crash but not a power loss. A WAL therefore records the boot
+//! in which it acknowledged unsynced writes. If it is reopened in another boot without a clean
+//! shutdown, some may be lost.
 //!
-//! Only Linux provides a boot id. Elsewhere every open counts as a new boot, so a process crash looks like a power
-//! loss. That causes an unnecessary restore from the replicas and a notice, but no data loss.
+//! Only Linux provides a boot id. Elsewhere every open counts as a new boot, so a process crash
+//! looks like a power loss. That causes an unnecessary restore from the replicas and a notice, but
+//! no data loss.
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
@@ -15,7 +17,8 @@ pub fn id() -> u128 {
     text.ok().and_then(|text| parse(&text)).unwrap_or_else(unique)
 }
 
-/// Returns 64 random bits, from the keys that the standard library draws from the operating system for its hash maps.
+/// Returns 64 random bits, from the keys that the standard library draws from the operating system
+/// for its hash maps.
 pub fn random() -> u64 {
     RandomState::new().hash_one(())
 }
@@ -43,7 +46,13 @@ mod tests {
     #[test]
     fn parse_accepts_only_nonzero_uuids() {
         assert_eq!(parse("00000000-0000-0000-0000-00000000012c\n"), Some(300));
-        for other in ["", "\n", "12c", "00000000-0000-0000-0000-000000000000", "zz000000-0000-0000-0000-00000000012c"] {
+        for other in [
+            "",
+            "\n",
+            "12c",
+            "00000000-0000-0000-0000-000000000000",
+            "zz000000-0000-0000-0000-00000000012c",
+        ] {
             assert_eq!(parse(other), None, "{other}");
         }
     }

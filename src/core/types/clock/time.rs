@@ -1,18 +1,22 @@
-//! A wall clock that never runs backwards and assigns write versions, and a monotonic clock for timeouts.
+//! A wall clock that never runs backwards and assigns write versions, and a monotonic clock for
+//! timeouts.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::{Duration, NodeId, Time, Version};
 
-/// A lock-free, process-wide version of the hybrid logical clock in `protocol::hlc`, packed into one atomic word.
+/// A lock-free, process-wide version of the hybrid logical clock in `protocol::hlc`, packed into
+/// one atomic word.
 ///
-/// All coordinators in a process share it, so a write that starts after another completes has a higher version, on any
-/// thread. If the system clock is set back, this clock keeps advancing with the monotonic clock, so TTLs still expire
-/// on time. The word overflows in the year 2112, so system time is capped at 2100.
+/// All coordinators in a process share it, so a write that starts after another completes has a
+/// higher version, on any thread. If the system clock is set back, this clock keeps advancing with
+/// the monotonic clock, so TTLs still expire on time. The word overflows in the year 2112, so
+/// system time is capped at 2100.
 #[derive(Debug)]
 pub struct ProcessClock {
-    /// The last version assigned or observed: microseconds since 1970, then [`COUNTER_BITS`] of counter.
+    /// The last version assigned or observed: microseconds since 1970, then [`COUNTER_BITS`] of
+    /// counter.
     last: AtomicU64,
     monotonic: MonotonicClock,
     /// The highest estimate of when `monotonic` started, in microseconds since 1970.
@@ -34,7 +38,8 @@ impl ProcessClock {
         ProcessClock::default()
     }
 
-    /// Returns the system time, or a later time if the system clock was set back or lags an observed version.
+    /// Returns the system time, or a later time if the system clock was set back or lags an
+    /// observed version.
     pub fn now(&self) -> Time {
         self.now_at(wall_clock(), || self.elapsed())
     }
@@ -42,7 +47,8 @@ impl ProcessClock {
     /// Returns a version above every version given or observed before this call, on any thread.
     pub fn version(&self) -> Version {
         let wall = wall_clock();
-        // This runs for every write, so read the monotonic clock only if the wall clock was set back.
+        // This runs for every write, so read the monotonic clock only if the wall clock was set
+        // back.
         let is_set_back = self.last_time().since(wall) > JITTER;
         self.version_at(if is_set_back { self.now() } else { wall })
     }
@@ -53,27 +59,31 @@ impl ProcessClock {
         let seen = if counter <= COUNTER_MAX && version.coordinator <= COORDINATOR {
             version.time.0.min(TIME_MAX) << COUNTER_BITS | counter
         } else {
-            // The version is from another clock. Skip its microsecond, in which our versions could sort below it.
+            // The version is from another clock. Skip its microsecond, in which our versions could
+            // sort below it.
             version.time.0.saturating_add(1).min(TIME_MAX) << COUNTER_BITS
         };
         self.last.fetch_max(seen, Ordering::Relaxed);
-        // If the version is ahead, reading the clock advances `started` so that time continues from there.
+        // If the version is ahead, reading the clock advances `started` so that time continues from
+        // there.
         self.now();
     }
 
     fn now_at(&self, wall: Time, read_elapsed: impl FnOnce() -> Duration) -> Time {
         let wall = wall.min(LATEST);
         let known = wall.max(self.last_time());
-        // Read the monotonic clock last. Otherwise a thread descheduled between the reads would mistake its pause for a
-        // wall clock jump, and advance this clock permanently.
+        // Read the monotonic clock last. Otherwise a thread descheduled between the reads would
+        // mistake its pause for a wall clock jump, and advance this clock permanently.
         let elapsed = read_elapsed();
         let steady = Time(self.started.load(Ordering::Relaxed)).plus(elapsed);
 
-        // The wall clock has jumped ahead, or a version was ahead. Steady time continues from there.
+        // The wall clock has jumped ahead, or a version was ahead. Steady time continues from
+        // there.
         if known.since(steady) > JITTER {
             self.started.fetch_max(known.minus(elapsed).0, Ordering::Relaxed);
         }
-        // The wall clock is behind, for example after a step back. Only steady time keeps TTLs running then.
+        // The wall clock is behind, for example after a step back. Only steady time keeps TTLs
+        // running then.
         if steady.since(wall) > JITTER { known.max(steady) } else { known }
     }
 
@@ -89,13 +99,18 @@ impl ProcessClock {
     fn version_at(&self, wall: Time) -> Version {
         let wall = wall.min(LATEST).0 << COUNTER_BITS;
         let after = |last: u64| wall.max(last.saturating_add(1));
-        // Relaxed suffices: updates to one atomic are totally ordered, and a thread that learns of another's write has
-        // synchronised with it by other means.
-        let updated = self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(after(last)));
+        // Relaxed suffices: updates to one atomic are totally ordered, and a thread that learns of
+        // another's write has synchronised with it by other means.
+        let updated =
+            self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(after(last)));
         // The update never fails, and returns the previous value.
         let (Ok(last) | Err(last)) = updated;
         let word = after(last);
-        Version { time: Time(word >> COUNTER_BITS), coordinator: COORDINATOR, counter: (word & COUNTER_MAX) as u32 }
+        Version {
+            time: Time(word >> COUNTER_BITS),
+            coordinator: COORDINATOR,
+            counter: (word & COUNTER_MAX) as u32,
+        }
     }
 }
 
@@ -135,9 +150,12 @@ impl MonotonicClock {
     }
 }
 
-/// Returns the microseconds since 1970, or 0 if the system clock is earlier. Always 0 under shuttle, whose schedules
-/// must be reproducible.
-#[expect(clippy::disallowed_methods, reason = "the one place where a driver asks the machine for the time")]
+/// Returns the microseconds since 1970, or 0 if the system clock is earlier. Always 0 under
+/// shuttle, whose schedules must be reproducible.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the one place where a driver asks the machine for the time"
+)]
 pub fn wall_clock() -> Time {
     if cfg!(shuttle) {
         return Time(0);

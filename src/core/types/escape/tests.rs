@@ -7,7 +7,11 @@ fn unsafe_characters_are_escaped() {
     assert_eq!(escaped(b"plain text, \xc3\xa4\xc3\xb6"), "plain text, äö");
     assert_eq!(escaped(b"\x1b[2J\x07\x7f"), "\\x1b[2J\\x07\\x7f");
     assert_eq!(escaped(b"a\nb\tc\rd"), "a\\nb\\tc\\rd");
-    assert_eq!(escaped("\u{9b}31m".as_bytes()), "\\xc2\\x9b31m", "C1 controls are escape sequences too");
+    assert_eq!(
+        escaped("\u{9b}31m".as_bytes()),
+        "\\xc2\\x9b31m",
+        "C1 controls are escape sequences too"
+    );
     assert_eq!(escaped("ab\u{202e}dc".as_bytes()), "ab\\xe2\\x80\\xaedc");
     assert_eq!(escaped(b"\xff\xfe!"), "\\xff\\xfe!");
     assert_eq!(escaped("👩\u{200d}🚀".as_bytes()), "👩\u{200d}🚀", "joiners hold emoji together");
@@ -20,7 +24,11 @@ fn every_pair_of_ascii_bytes_is_judged_right_at_every_place() {
         for at in 0..9 {
             let mut bytes = *b"0123456789";
             (bytes[at], bytes[at + 1]) = (first, second);
-            assert_eq!(plain_text(&bytes, false).is_some(), !bytes.iter().any(u8::is_ascii_control), "{bytes:?}");
+            assert_eq!(
+                plain_text(&bytes, false).is_some(),
+                !bytes.iter().any(u8::is_ascii_control),
+                "{bytes:?}"
+            );
         }
     }
 }
@@ -57,13 +65,18 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn copying_plain_text_equals_escaping_it(text in "[a-c ~\n\t\u{7f}\u{9b}ä…\u{202e}]{0,3}[a-c]{0,40}[a…\u{202e}]{0,2}[a-c]{0,9}") {
+    fn copying_plain_text_equals_escaping_it(
+        text in "[a-c ~\n\t\u{7f}\u{9b}ä…\u{202e}]{0,3}[a-c]{0,40}[a…\u{202e}]{0,2}[a-c]{0,9}",
+    ) {
         prop_assert_eq!(escaped(text.as_bytes()), escape(text.as_bytes(), &[]));
         prop_assert_eq!(lines(text.as_bytes()), escape(text.as_bytes(), &[]).replace("\\n", "\n"));
     }
 
     #[test]
-    fn escaping_is_safe_and_idempotent(bytes in proptest::collection::vec(any::<u8>(), 0..100), text in "\\PC{0,5}.{0,30}") {
+    fn escaping_is_safe_and_idempotent(
+        bytes in proptest::collection::vec(any::<u8>(), 0..100),
+        text in "\\PC{0,5}.{0,30}",
+    ) {
         for text in [escaped(&bytes), word(&bytes), abbreviated(&bytes), escaped(text.as_bytes())] {
             prop_assert!(!text.chars().any(is_unsafe));
             prop_assert_eq!(escaped(text.as_bytes()), text, "escaping again changes nothing");

@@ -27,7 +27,8 @@ fn keys_up_to_short_len_are_inline() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Trailing zeros are part of a key. They must not be confused with the zero padding of a short key.
+    /// Trailing zeros are part of a key. They must not be confused with the zero padding of a short
+    /// key.
     #[test]
     fn keys_order_by_token_then_bytes(
         one in prop::collection::vec(0..2u8, 1..30),

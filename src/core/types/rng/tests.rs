@@ -1,12 +1,15 @@
 use super::*;
 
-/// The numbers follow from the two published algorithms. If a new version of the crate changed them, every seed would
-/// produce a different run.
+/// The numbers follow from the two published algorithms. If a new version of the crate changed
+/// them, every seed would produce a different run.
 #[test]
 fn seed_gives_fixed_numbers() {
     let mut rng = Rng::from_seed(1_234_567);
     let outputs: [u64; 4] = std::array::from_fn(|_| rng.next_u64());
-    assert_eq!(outputs, [437095814655224680, 8127161015984454572, 18128670339019551454, 254746599813523466]);
+    assert_eq!(
+        outputs,
+        [437095814655224680, 8127161015984454572, 18128670339019551454, 254746599813523466]
+    );
 }
 
 #[test]

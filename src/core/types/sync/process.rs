@@ -1,5 +1,5 @@
-//! Detects use from a forked child. A child inherits its parent's memory and open files but only the forking thread, so
-//! locks held by other threads are never released.
+//! Detects use from a forked child. A child inherits its parent's memory and open files but only
+//! the forking thread, so locks held by other threads are never released.
 //!
 //! A fork counter is used because calling `getpid` would slow down every cached read.
 

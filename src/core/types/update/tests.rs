@@ -10,7 +10,10 @@ fn value(text: &str) -> Value {
 
 /// Returns an entry that was written at 10, stored again at 20, and expires at 100.
 fn entry(text: &str) -> Entry {
-    Entry { lineage: Some(Lineage::of(version(10))), ..Entry::new(Some(value(text)), version(20), Some(Time(100))) }
+    Entry {
+        lineage: Some(Lineage::of(version(10))),
+        ..Entry::new(Some(value(text)), version(20), Some(Time(100)))
+    }
 }
 
 #[test]
@@ -24,7 +27,9 @@ fn conditions_see_only_visible_values() {
         Condition::Version(version(20)),
     ];
     let holding = |old: Option<&Entry>, now| {
-        conditions.clone().map(|condition| KeyChange::Write { value: None, condition }.apply(old, now, None).is_ok())
+        conditions.clone().map(|condition| {
+            KeyChange::Write { value: None, condition }.apply(old, now, None).is_ok()
+        })
     };
     assert_eq!(holding(Some(&entry("5")), Time(99)), [false, true, true, false, true, false]);
     assert_eq!(holding(Some(&entry("5")), Time(100)), [true, false, false, false, false, false]);
@@ -42,8 +47,12 @@ fn increment_keeps_a_running_ttl() {
 
 #[test]
 fn lineage_forgets_its_oldest_ids() {
-    let lineage = (2..=10).fold(Lineage::of(version(1)), |lineage, time| lineage.followed_by(version(time)));
+    let lineage =
+        (2..=10).fold(Lineage::of(version(1)), |lineage, time| lineage.followed_by(version(time)));
     assert_eq!(lineage.ids(), Vec::from_iter((3..=10).rev().map(version)));
     assert!(lineage.reaches(version(3)) && !lineage.reaches(version(2)));
-    assert!(Lineage::try_from((Vec::new(), None)).is_err() && Lineage::try_from((vec![version(1); 9], None)).is_err());
+    assert!(
+        Lineage::try_from((Vec::new(), None)).is_err()
+            && Lineage::try_from((vec![version(1); 9], None)).is_err()
+    );
 }

@@ -1,4 +1,5 @@
-//! The JSON is spelled out here, so that a renamed field fails a test: other programs read these names.
+//! The JSON is spelled out here, so that a renamed field fails a test: other programs read these
+//! names.
 
 use serde_json::{Value as Json, json};
 
@@ -6,25 +7,55 @@ use super::*;
 
 pub fn status() -> Json {
     json!({
-        "node": "a", "number": 1, "address": "127.0.0.1:1", "state": "serving", "outage": null,
-        "cluster": "00000000000000c1", "epoch": 3, "copies": 3, "ring_change": "reading both", "leader": "a", "term": 1,
-        "keys": 4, "tombstones": 5, "log_bytes": 6, "cache_hits": 7, "cache_misses": 8, "in_flight": 0, "hints": 0,
+        "node": "a",
+        "number": 1,
+        "address": "127.0.0.1:1",
+        "state": "serving",
+        "outage": null,
+        "cluster": "00000000000000c1",
+        "epoch": 3,
+        "copies": 3,
+        "ring_change": "reading both",
+        "leader": "a",
+        "term": 1,
+        "keys": 4,
+        "tombstones": 5,
+        "log_bytes": 6,
+        "cache_hits": 7,
+        "cache_misses": 8,
+        "in_flight": 0,
+        "hints": 0,
         "operations": { "ok": 7, "failed": 8, "indeterminate": 9 },
     })
 }
 
 pub fn ring() -> Json {
     json!({
-        "cluster": "00000000000000c1", "epoch": 5, "copies": 2, "ring_change": null,
-        "members": [{ "node": "a", "number": 1, "vnodes": 8, "address": "127.0.0.1:1", "share": 1.0 }],
+        "cluster": "00000000000000c1",
+        "epoch": 5,
+        "copies": 2,
+        "ring_change": null,
+        "members": [
+            { "node": "a", "number": 1, "vnodes": 8, "address": "127.0.0.1:1", "share": 1.0 },
+        ],
     })
 }
 
 pub fn members() -> Json {
-    json!({ "epoch": 5, "members": [{
-        "node": "a", "number": 1, "address": null, "standing": "suspect", "phi": 8.5, "incarnation": 2, "epoch": 4,
-        "in_ring": true, "voter": false,
-    }] })
+    json!({
+        "epoch": 5,
+        "members": [{
+            "node": "a",
+            "number": 1,
+            "address": null,
+            "standing": "suspect",
+            "phi": 8.5,
+            "incarnation": 2,
+            "epoch": 4,
+            "in_ring": true,
+            "voter": false,
+        }],
+    })
 }
 
 /// Returns the pointer of each object in `json`, with the name of each of its fields.
@@ -32,14 +63,20 @@ fn fields(json: &Json, pointer: &str) -> Vec<(String, String)> {
     match json {
         Json::Object(object) => {
             let own = object.keys().map(|name| (pointer.to_owned(), name.clone()));
-            own.chain(object.iter().flat_map(|(name, value)| fields(value, &format!("{pointer}/{name}")))).collect()
+            own.chain(
+                object.iter().flat_map(|(name, value)| fields(value, &format!("{pointer}/{name}"))),
+            )
+            .collect()
         }
-        Json::Array(items) => items.first().map_or(Vec::new(), |first| fields(first, &format!("{pointer}/0"))),
+        Json::Array(items) => {
+            items.first().map_or(Vec::new(), |first| fields(first, &format!("{pointer}/0")))
+        }
         _ => Vec::new(),
     }
 }
 
-/// Checks that `json` survives reading and writing, and that each of its fields is named if it is missing or mistyped.
+/// Checks that `json` survives reading and writing, and that each of its fields is named if it is
+/// missing or mistyped.
 #[track_caller]
 fn check<T: Serialize + DeserializeOwned>(json: &Json) {
     let read = |json: &Json| decode::<T>(json.to_string().as_bytes());
@@ -53,7 +90,8 @@ fn check<T: Serialize + DeserializeOwned>(json: &Json) {
                 Some(wrong) => object.insert(name.clone(), wrong),
                 None => object.shift_remove(&name),
             };
-            let problem = read(&json).err().unwrap_or_else(|| panic!("{json} is accepted")).to_string();
+            let problem =
+                read(&json).err().unwrap_or_else(|| panic!("{json} is accepted")).to_string();
             assert!(problem.contains(&format!("field `{name}`")), "{json}: {problem}");
         }
     }
@@ -67,7 +105,9 @@ fn every_bad_field_is_named() {
     check::<MembersPage>(&members());
     check::<WriteReply>(&json!({ "version": "1.1.0" }));
     check::<RemovalReply>(&json!({ "removed": "a,b", "pairs": pairs }));
-    check::<RepairReply>(&json!({ "pairs": pairs, "left_out": ["c"], "digests": 1, "tombstones": 2, "dropped": 3 }));
+    check::<RepairReply>(
+        &json!({ "pairs": pairs, "left_out": ["c"], "digests": 1, "tombstones": 2, "dropped": 3 }),
+    );
     check::<ClearReply>(&json!({ "cleared": true }));
     check::<JoinResponse>(&json!({
         "cluster": "00000000000000c1", "copies": 3, "vnodes": 8, "number": 2, "contact": 1,
@@ -88,10 +128,16 @@ fn key_listing_drops_nothing_silently() {
         (json!({ "keys": [] }), "next"),
         (json!({ "keys": [], "next_base64": "?" }), "next"),
         (json!({ "keys": [{ "version": "1.1.0", "value": true }], "next": null }), "key"),
-        (json!({ "keys": [{ "key": "a", "version": "1", "value": true }], "next": null }), "version"),
+        (
+            json!({ "keys": [{ "key": "a", "version": "1", "value": true }], "next": null }),
+            "version",
+        ),
         (json!({ "keys": [{ "key": "a", "version": "1.1.0" }], "next": null }), "value"),
     ] {
-        let problem = decode(page.to_string().as_bytes()).and_then(KeysPage::into_listing).unwrap_err().to_string();
+        let problem = decode(page.to_string().as_bytes())
+            .and_then(KeysPage::into_listing)
+            .unwrap_err()
+            .to_string();
         assert!(problem.contains(&format!("field `{field}`")), "{page}: {problem}");
     }
 }

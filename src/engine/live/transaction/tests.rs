@@ -8,9 +8,14 @@ fn key(bytes: &[u8]) -> Key {
 
 #[test]
 fn request_and_response_survive_encoding() {
-    let (binary, version) = (Value::from(&b"\xff\x00"[..]), Version { time: Time(7), ..Version::ZERO });
-    let conditions =
-        [Condition::Absent, Condition::Present, Condition::Value(binary.clone()), Condition::Version(version)];
+    let (binary, version) =
+        (Value::from(&b"\xff\x00"[..]), Version { time: Time(7), ..Version::ZERO });
+    let conditions = [
+        Condition::Absent,
+        Condition::Present,
+        Condition::Value(binary.clone()),
+        Condition::Version(version),
+    ];
     let transaction = Transaction {
         conditions: (b'a'..).map(|name| key(&[name])).zip(conditions).collect(),
         reads: vec![key(b"\xfe"), key(b"a")],
@@ -31,7 +36,8 @@ fn request_and_response_survive_encoding() {
 fn request_takes_the_shorter_encoding() {
     for (byte, most) in [(b'a', 3_000), (b'"', 4_000), (b'\n', 4_000), (0, 4_000), (0xff, 4_000)] {
         let write = KeyWrite::put(vec![byte; 2_250].into(), None);
-        let transaction = Transaction { writes: [(key(&[byte; 750]), write)].into(), ..Transaction::default() };
+        let transaction =
+            Transaction { writes: [(key(&[byte; 750]), write)].into(), ..Transaction::default() };
         let body = encode_request(&transaction).unwrap();
         assert!(body.len() < most + 100, "{} bytes for {byte:#x}", body.len());
         assert_eq!(decode_request(&body).unwrap(), transaction);
@@ -44,12 +50,18 @@ fn malformed_request_names_its_problem() {
         (r#"{"iff": []}"#, "unknown field `iff`"),
         (r#"{"if": [{"key": "a"}]}"#, "exactly one of"),
         (r#"{"if": [{"key": "a", "value": "1", "exists": true}]}"#, "exactly one of"),
-        (r#"{"if": [{"key": "a", "exists": true}, {"key": "a", "value": "1"}]}"#, "'a' has two conditions"),
+        (
+            r#"{"if": [{"key": "a", "exists": true}, {"key": "a", "value": "1"}]}"#,
+            "'a' has two conditions",
+        ),
         (r#"{"put": [{"key": "a"}]}"#, "has no value"),
         (r#"{"put": [{"key": "a", "value": "1", "exists": false}]}"#, "put has an extra field"),
         (r#"{"put": [{"key": "a", "value": "1"}], "del": [{"key": "a"}]}"#, "'a' has two writes"),
         (r#"{"get": [{"key_base64": "?"}]}"#, "bad Base64"),
-        (r#"{"put": [{"key": "a", "value": "1", "ttl_us": 1, "expires_us": 1}]}"#, "both ttl_us and expires_us"),
+        (
+            r#"{"put": [{"key": "a", "value": "1", "ttl_us": 1, "expires_us": 1}]}"#,
+            "both ttl_us and expires_us",
+        ),
         (r#"{"del": [{}]}"#, "has no key"),
     ];
     for (body, problem) in cases {

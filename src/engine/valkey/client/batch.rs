@@ -30,9 +30,12 @@ pub fn write(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
 
     let access = Arc::clone(&client.access);
     for pipeline in &pipelines {
-        let sent =
-            client.with(&pipeline.node, |connection| send(connection, &access, pipeline, requests, &mut results));
-        if sent.is_err() || pipeline.indices.iter().any(|index| !matches!(results[*index], Some(Ok(_)))) {
+        let sent = client.with(&pipeline.node, |connection| {
+            send(connection, &access, pipeline, requests, &mut results)
+        });
+        if sent.is_err()
+            || pipeline.indices.iter().any(|index| !matches!(results[*index], Some(Ok(_))))
+        {
             client.map = None;
             break;
         }
@@ -45,22 +48,33 @@ fn pipelines(client: &mut ValkeyClient, requests: &[Request]) -> Result<Vec<Pipe
     for (index, request) in requests.iter().enumerate() {
         let (node, routed) = client.route(request)?;
         let name = node.name.clone();
-        let pipeline = pipelines.entry(name).or_insert(Pipeline { node, routed, indices: vec![], commands: vec![] });
+        let pipeline = pipelines.entry(name).or_insert(Pipeline {
+            node,
+            routed,
+            indices: vec![],
+            commands: vec![],
+        });
         pipeline.indices.push(index);
         pipeline.commands.push(command(request)?);
     }
     Ok(pipelines.into_values().collect())
 }
 
-/// Returns true if all `only_if_absent` keys are absent. `SET NX` protects keys created after this check.
+/// Returns true if all `only_if_absent` keys are absent. `SET NX` protects keys created after this
+/// check.
 fn are_absent(client: &mut ValkeyClient, pipeline: &Pipeline, requests: &[Request]) -> bool {
-    let guarded = pipeline.indices.iter().map(|index| &requests[*index]).filter(|request| request.only_if_absent);
+    let guarded = pipeline
+        .indices
+        .iter()
+        .map(|index| &requests[*index])
+        .filter(|request| request.only_if_absent);
     let commands = Vec::from_iter(guarded.map(|request| [b"EXISTS", request.key.bytes()]));
     if commands.is_empty() {
         return true;
     }
     let mut replies = Vec::new();
-    let asked = client.with(&pipeline.node, |connection| connection.pipeline(&commands, false, &mut replies));
+    let asked = client
+        .with(&pipeline.node, |connection| connection.pipeline(&commands, false, &mut replies));
     asked.is_ok() && replies.iter().all(|reply| *reply == Reply::Integer(0))
 }
 
@@ -85,11 +99,17 @@ fn send(
             (Some(Reply::Error(why)), _) if is_redirection(why) => None,
             (Some(Reply::Error(why)), _) => Some(Err(connection.refusal(why))),
             // The reply is missing, or WAIT did not confirm the write.
-            (reply, Err(error)) if reply.is_none() || needed > 1 => Some(Err(Error::Relayed(error.diagnostic()))),
+            (reply, Err(error)) if reply.is_none() || needed > 1 => {
+                Some(Err(Error::Relayed(error.diagnostic())))
+            }
             (reply, _) => {
                 let was_kept = requests[index].only_if_absent && reply == Some(&Reply::Null);
                 let existed = was_kept || reply == Some(&Reply::Integer(1));
-                Some(Ok(Answer { existed, acks: vec![connection.node.name.clone()], ..pipeline.routed.clone() }))
+                Some(Ok(Answer {
+                    existed,
+                    acks: vec![connection.node.name.clone()],
+                    ..pipeline.routed.clone()
+                }))
             }
         };
     }

@@ -32,7 +32,8 @@ pub struct Arcs {
 
 impl Dial {
     pub fn new(members: &[RingMember], replicas: u8) -> Dial {
-        let ring = Ring::of_members(&Vec::from_iter(members.iter().map(|it| it.member.clone())), replicas);
+        let ring =
+            Ring::of_members(&Vec::from_iter(members.iter().map(|it| it.member.clone())), replicas);
         let members = members.iter().map(|it| (it.member.id, it.clone())).collect();
         Dial { tokens: ring.tokens().collect(), ring, members }
     }
@@ -71,15 +72,23 @@ impl Dial {
         if self.has_beads() {
             let turns = Vec::from_iter(self.tokens.iter().map(|(token, _)| turn(*token)));
             for ((token, node), place) in self.tokens.iter().zip(bead_places(&turns)) {
-                let cut = [RADIUS - WIDTH / 2.0, RADIUS + WIDTH / 2.0].map(|radius| polar(turn(*token), radius));
+                let cut = [RADIUS - WIDTH / 2.0, RADIUS + WIDTH / 2.0]
+                    .map(|radius| polar(turn(*token), radius));
                 drawing.stroke("sheet", 1.5, &line(&cut));
-                bead_on_stalk(&mut drawing, (turn(*token), place), self.name(*node), self.hue(*node), false);
+                bead_on_stalk(
+                    &mut drawing,
+                    (turn(*token), place),
+                    self.name(*node),
+                    self.hue(*node),
+                    false,
+                );
             }
         } else {
             drawing.text((203.0, 196.0), "minor right dim", "an arc is a virtual node");
         }
-        let shares =
-            primary_shares(&self.ring).into_iter().map(|(node, share)| (self.name(node).into(), percent(share)));
+        let shares = primary_shares(&self.ring)
+            .into_iter()
+            .map(|(node, share)| (self.name(node).into(), percent(share)));
         Arcs { svg: drawing.0, shares: shares.collect() }
     }
 
@@ -93,7 +102,8 @@ impl Dial {
         }
 
         let mut paths: BTreeMap<NodeId, String> = BTreeMap::new();
-        let mut add = |node, (from, to)| paths.entry(node).or_default().push_str(&arc(from, to, RADIUS));
+        let mut add =
+            |node, (from, to)| paths.entry(node).or_default().push_str(&arc(from, to, RADIUS));
         if self.tokens.len() <= MAX_ARCS {
             (0..self.tokens.len()).for_each(|index| add(self.tokens[index].1, self.range(index)));
         } else {
@@ -106,11 +116,16 @@ impl Dial {
         }
         for (node, data) in paths {
             // Without hues, three shades of grey show most of the borders.
-            let shade =
-                if is_grey { ["h0", "h0 faint", "dim faint"][node.0 as usize % 3] } else { &hue_class(self.hue(node)) };
+            let shade = if is_grey {
+                ["h0", "h0 faint", "dim faint"][node.0 as usize % 3]
+            } else {
+                &hue_class(self.hue(node))
+            };
             let class = format!(r#"class="stroke range {shade}""#);
-            drawing
-                .add(&format!(r#"<path {class} data-node="{}" stroke-width="{WIDTH}" d="{data}"/>"#, self.name(node)));
+            drawing.add(&format!(
+                r#"<path {class} data-node="{}" stroke-width="{WIDTH}" d="{data}"/>"#,
+                self.name(node)
+            ));
         }
         drawing
     }
@@ -122,7 +137,11 @@ impl Dial {
         let mut paths: BTreeMap<Option<u8>, String> = BTreeMap::new();
         for token in keys.iter().map(Key::token) {
             let hue = self.primary(token).and_then(|node| self.hue(node));
-            paths.entry(hue).or_default().push_str(&if has_names { dot_at(token, OUTER_DOTS) } else { dot(token) });
+            paths.entry(hue).or_default().push_str(&if has_names {
+                dot_at(token, OUTER_DOTS)
+            } else {
+                dot(token)
+            });
         }
         for (hue, data) in paths {
             drawing.stroke(&format!("round keys {}", hue_class(hue)), dot_size(keys.len()), &data);
@@ -145,14 +164,18 @@ fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
     for key in keys {
         let (name, at) = (short(key.bytes(), 12), turn(key.token()));
         let half = (4.0 * name.chars().count() as f64 + 4.0) / (TAU * INNER_DOTS);
-        let overlaps =
-            |(_, other, other_half): &(f64, f64, f64)| 0.5 - ((at - other).abs() - 0.5).abs() < half + other_half;
+        let overlaps = |(_, other, other_half): &(f64, f64, f64)| {
+            0.5 - ((at - other).abs() - 0.5).abs() < half + other_half
+        };
         let is_free = |radius: &f64| !taken.iter().any(|name| name.0 == *radius && overlaps(name));
-        let Some(radius) = [OUTER_DOTS - 14.0, OUTER_DOTS - 29.0].into_iter().find(is_free) else { continue };
+        let Some(radius) = [OUTER_DOTS - 14.0, OUTER_DOTS - 29.0].into_iter().find(is_free) else {
+            continue;
+        };
         taken.push((radius, at, half));
 
         // Flip text in the lower half, where it would be upside down.
-        let (angle, y) = if (0.25..0.75).contains(&at) { (at - 0.5, radius) } else { (at, -radius) };
+        let (angle, y) =
+            if (0.25..0.75).contains(&at) { (at - 0.5, radius) } else { (at, -radius) };
         drawing.add(&format!(r#"<g transform="rotate({:.1})">"#, 360.0 * angle));
         drawing.text((0.0, y), "minor centred dim", &name);
         drawing.add("</g>");
@@ -161,11 +184,16 @@ fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
 
 /// Draws the legend that says how many keys a dot represents.
 pub(super) fn dot_legend(drawing: &mut Drawing, zeros: u32) {
-    let text = if zeros == 0 { "a dot is a key".to_owned() } else { format!("1 dot for {} keys", grouped(1 << zeros)) };
+    let text = if zeros == 0 {
+        "a dot is a key".to_owned()
+    } else {
+        format!("1 dot for {} keys", grouped(1 << zeros))
+    };
     drawing.text((-203.0, 196.0), "minor dim", &text);
 }
 
-/// Returns the path data of a key's dot. Other bits of the token jitter the radius, to spread the dots.
+/// Returns the path data of a key's dot. Other bits of the token jitter the radius, to spread the
+/// dots.
 pub(super) fn dot(token: Token) -> String {
     dot_at(token, INNER_DOTS + (OUTER_DOTS - INNER_DOTS) * f64::from((token.0 >> 24) as u8) / 255.0)
 }
@@ -182,14 +210,22 @@ pub(super) fn dot_size(dots: usize) -> f64 {
     }
 }
 
-/// Returns the turns of the beads for tokens at ascending `turns`. Crowded beads move apart, and keep their order.
+/// Returns the turns of the beads for tokens at ascending `turns`. Crowded beads move apart, and
+/// keep their order.
 pub(super) fn bead_places(turns: &[f64]) -> Vec<f64> {
     // Unroll the circle at its widest gap.
-    let gap_before = |index: &usize| (turns[*index] - turns[(index + turns.len() - 1) % turns.len()]).rem_euclid(1.0);
-    let Some(first) = (0..turns.len()).max_by(|a, b| gap_before(a).total_cmp(&gap_before(b))) else {
+    let gap_before = |index: &usize| {
+        (turns[*index] - turns[(index + turns.len() - 1) % turns.len()]).rem_euclid(1.0)
+    };
+    let Some(first) = (0..turns.len()).max_by(|a, b| gap_before(a).total_cmp(&gap_before(b)))
+    else {
         return Vec::new();
     };
-    let opened: Vec<f64> = turns[first..].iter().copied().chain(turns[..first].iter().map(|turn| turn + 1.0)).collect();
+    let opened: Vec<f64> = turns[first..]
+        .iter()
+        .copied()
+        .chain(turns[..first].iter().map(|turn| turn + 1.0))
+        .collect();
 
     let gap = BEAD_GAP / (TAU * BEAD_ORBIT);
     let cut = (opened[0] + opened[opened.len() - 1] - 1.0) / 2.0;

@@ -1,4 +1,5 @@
-//! Shapes and text. A position on the ring is a *turn*: a fraction of the circle, clockwise from the top.
+//! Shapes and text. A position on the ring is a *turn*: a fraction of the circle, clockwise from
+//! the top.
 
 use std::f64::consts::TAU;
 
@@ -16,13 +17,18 @@ impl Drawing {
     }
 
     pub fn text(&mut self, (x, y): Point, class: &str, text: &str) {
-        self.add(&format!(r#"<text x="{x:.1}" y="{y:.1}" dy=".35em" class="{class}">{}</text>"#, xml(text)));
+        self.add(&format!(
+            r#"<text x="{x:.1}" y="{y:.1}" dy=".35em" class="{class}">{}</text>"#,
+            xml(text)
+        ));
     }
 
     /// Strokes the path `data`, unless it is empty.
     pub fn stroke(&mut self, class: &str, width: f64, data: &str) {
         if !data.is_empty() {
-            self.add(&format!(r#"<path class="stroke {class}" stroke-width="{width}" d="{data}"/>"#));
+            self.add(&format!(
+                r#"<path class="stroke {class}" stroke-width="{width}" d="{data}"/>"#
+            ));
         }
     }
 
@@ -31,7 +37,9 @@ impl Drawing {
     }
 
     pub fn circle(&mut self, (x, y): Point, radius: f64, class: &str) {
-        self.add(&format!(r#"<circle cx="{x:.1}" cy="{y:.1}" r="{radius}" class="{class}" stroke-width="1.5"/>"#));
+        self.add(&format!(
+            r#"<circle cx="{x:.1}" cy="{y:.1}" r="{radius}" class="{class}" stroke-width="1.5"/>"#
+        ));
     }
 
     pub fn rectangle(&mut self, (x, y): Point, (width, height): Point, radius: f64, class: &str) {
@@ -42,7 +50,8 @@ impl Drawing {
     /// Draws the disc that stands for a node or for one of its tokens: its hue, with its number.
     pub fn bead(&mut self, at: Point, node: &str, hue: Option<u8>, is_hollow: bool) {
         let hue = hue_class(hue);
-        let (disc, ink) = if is_hollow { ("outline", "ink".to_owned()) } else { ("fill", format!("on-{hue}")) };
+        let (disc, ink) =
+            if is_hollow { ("outline", "ink".to_owned()) } else { ("fill", format!("on-{hue}")) };
         self.circle(at, BEAD_RADIUS, &format!("{disc} {hue}"));
         let size = if initials(node).len() > 2 { "tiny" } else { "minor" };
         self.text(at, &format!("{size} bold centred {ink}"), initials(node));
@@ -95,10 +104,11 @@ pub fn arc(from: f64, to: f64, radius: f64) -> String {
     line(&[polar(from, radius)]) + &String::from_iter((1..=parts as u8).map(part))
 }
 
-/// Moves ascending `places` as little as possible, so that they are `gap` apart and between `low` and `high`.
+/// Moves ascending `places` as little as possible, so that they are `gap` apart and between `low`
+/// and `high`.
 ///
-/// Subtracting the gaps reduces this to isotonic regression, so descending runs are replaced with their mean (pool
-/// adjacent violators: Ayer et al., 1955).
+/// Subtracting the gaps reduces this to isotonic regression, so descending runs are replaced with
+/// their mean (pool adjacent violators: Ayer et al., 1955).
 pub fn spread(places: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
     // The sum and the length of each run.
     let mut runs: Vec<(f64, usize)> = Vec::new();
@@ -112,7 +122,9 @@ pub fn spread(places: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
     }
 
     let highest = high - gap * places.len().saturating_sub(1) as f64;
-    let means = runs.into_iter().flat_map(|run| std::iter::repeat_n(mean(run).min(highest).max(low), run.1));
+    let means = runs
+        .into_iter()
+        .flat_map(|run| std::iter::repeat_n(mean(run).min(highest).max(low), run.1));
     means.enumerate().map(|(nth, mean)| mean + gap * nth as f64).collect()
 }
 

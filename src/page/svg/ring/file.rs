@@ -12,7 +12,8 @@ use super::walk::{self, ordinal};
 use crate::command::numbers::counted;
 use crate::page::svg::{Point, short, xml};
 
-/// Draws the ring, and a card for each node. With a key, it also shows the walk, and the value on each replica.
+/// Draws the ring, and a card for each node. With a key, it also shows the walk, and the value on
+/// each replica.
 pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let world = cluster.world_view();
     let members = RingMember::all(world.ring_members(), world.ring_members());
@@ -21,8 +22,11 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let walk = key.as_ref().map(|key| walk::draw(&dial, key));
     let replicas = walk.as_ref().map_or(&[][..], |walk| &walk.replicas);
 
-    let size =
-        format!("{}, {}", counted(members.len() as u64, "node"), counted(dial.tokens.len() as u64, "virtual node"));
+    let size = format!(
+        "{}, {}",
+        counted(members.len() as u64, "node"),
+        counted(dial.tokens.len() as u64, "virtual node")
+    );
     let rule = "A key belongs to the next different nodes clockwise.";
     let (title, subtitle) = match &key {
         Some(key) => {
@@ -50,21 +54,37 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
             continue;
         }
         let value = key.as_ref().and_then(|key| cluster.peek(&node.id, key.bytes()).flatten());
-        let card = card(node, rank.map(|rank| replicas[rank].1).or(*hue), rank, value.as_deref(), most);
+        let card =
+            card(node, rank.map(|rank| replicas[rank].1).or(*hue), rank, value.as_deref(), most);
         place(&mut drawing, (500.0, y), 1.0, &card.0);
         y += 62.0;
     }
     if hidden > 0 {
         let others = if replicas.is_empty() { "node" } else { "other node" };
-        drawing.text((500.0, y + 14.0), "dim", &format!("{} without a card", counted(hidden, others)));
+        drawing.text(
+            (500.0, y + 14.0),
+            "dim",
+            &format!("{} without a card", counted(hidden, others)),
+        );
     }
     sheet((840.0, f64::max(530.0, y + 20.0)), &title, &drawing)
 }
 
 /// Draws a node's card with its copy count. A full bar represents `most` copies.
-fn card(node: &NodeReport, hue: Option<u8>, rank: Option<usize>, value: Option<&[u8]>, most: u64) -> Drawing {
+fn card(
+    node: &NodeReport,
+    hue: Option<u8>,
+    rank: Option<usize>,
+    value: Option<&[u8]>,
+    most: u64,
+) -> Drawing {
     let mut card = Drawing::default();
-    card.rectangle((0.0, 0.0), (310.0, 54.0), 8.0, if rank.is_some() { "outline ink" } else { "outline rule" });
+    card.rectangle(
+        (0.0, 0.0),
+        (310.0, 54.0),
+        8.0,
+        if rank.is_some() { "outline ink" } else { "outline rule" },
+    );
     card.bead((20.0, 18.0), &node.id, hue, false);
     card.text((38.0, 18.0), "bold ink", &short(node.id.as_bytes(), 13));
     if let Some(rank) = rank {
@@ -87,11 +107,13 @@ fn card(node: &NodeReport, hue: Option<u8>, rank: Option<usize>, value: Option<&
     card
 }
 
-/// Draws the last join or removal of a recording, beside `hash mod N`. Returns `None` if it had only a few keys.
+/// Draws the last join or removal of a recording, beside `hash mod N`. Returns `None` if it had
+/// only a few keys.
 pub fn last_movement(recording: &Recording) -> Option<String> {
     let events = recording.events.iter().rev().map(|timed| &timed.event);
     // This mark is the start of a change.
-    let mut last_change = events.take_while(|event| !matches!(event, RecordedEvent::Mark { kind: MarkKind::Ring, .. }));
+    let mut last_change = events
+        .take_while(|event| !matches!(event, RecordedEvent::Mark { kind: MarkKind::Ring, .. }));
     let panels = last_change.find_map(|event| match event {
         RecordedEvent::Moved { movement, .. } => Some(panels(movement)),
         _ => None,
@@ -104,9 +126,19 @@ pub fn last_movement(recording: &Recording) -> Option<String> {
         let left = PANEL_WIDTH * nth as f64;
         heading(&mut drawing, left, &panel.title, &panel.subtitle);
         place(&mut drawing, (left + PANEL_WIDTH / 2.0, 270.0), 0.9, &panel.dial);
-        place(&mut drawing, (left + (PANEL_WIDTH - panel.flow_size.0) / 2.0 + 15.0, 470.0), 1.0, &panel.flow);
+        place(
+            &mut drawing,
+            (left + (PANEL_WIDTH - panel.flow_size.0) / 2.0 + 15.0, 470.0),
+            1.0,
+            &panel.flow,
+        );
         drawing.text((left + PANEL_WIDTH / 2.0, strip_top), "centred ink", panel.reason);
-        place(&mut drawing, (left + (PANEL_WIDTH - panel.strip_size.0) / 2.0, strip_top + 18.0), 1.0, &panel.strip);
+        place(
+            &mut drawing,
+            (left + (PANEL_WIDTH - panel.strip_size.0) / 2.0, strip_top + 18.0),
+            1.0,
+            &panel.strip,
+        );
         if nth > 0 {
             drawing.stroke("rule", 1.0, &format!("M{left} 24V{}", height - 24.0));
         }
@@ -117,7 +149,9 @@ pub fn last_movement(recording: &Recording) -> Option<String> {
 fn heading(drawing: &mut Drawing, left: f64, title: &str, subtitle: &str) {
     // Shrink long lines, because SVG does not wrap text.
     let scale = |text: &str, most: f64| (most / text.chars().count() as f64).min(1.0);
-    for (y, class, text, most) in [(34.0, "major bold ink", title, 37.0), (60.0, "dim", subtitle, 62.0)] {
+    for (y, class, text, most) in
+        [(34.0, "major bold ink", title, 37.0), (60.0, "dim", subtitle, 62.0)]
+    {
         let mut line = Drawing::default();
         line.text((0.0, 0.0), class, text);
         place(drawing, (left + 24.0, y), scale(text, most), &line.0);
@@ -130,13 +164,13 @@ fn place(drawing: &mut Drawing, (x, y): Point, scale: f64, elements: &str) {
 
 fn sheet((width, height): Point, title: &str, Drawing(elements): &Drawing) -> String {
     format!(
-        r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" role="img" class="figure">
-<title>{}</title>
-<style>
-{}</style>
-<rect width="100%" height="100%" rx="12" class="fill sheet"/>
-{elements}</svg>
-"#,
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" \
+         width=\"{width}\" role=\"img\" class=\"figure\">\n\
+         <title>{}</title>\n\
+         <style>\n\
+         {}</style>\n\
+         <rect width=\"100%\" height=\"100%\" rx=\"12\" class=\"fill sheet\"/>\n\
+         {elements}</svg>\n",
         xml(title),
         // A Windows checkout may have CRLF line endings.
         include_str!("ring.css").replace('\r', "")

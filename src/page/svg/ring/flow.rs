@@ -35,7 +35,11 @@ impl<'a> Flow<'a> {
         let mut flow = Flow { cards, stayed: vec![0; cards.len()], ribbons: BTreeMap::new() };
         for ((old, new), keys) in pairs {
             let Some((from, to)) = card_of.get(old).zip(card_of.get(new)) else { continue };
-            *if old == new { &mut flow.stayed[*from] } else { flow.ribbons.entry((*from, *to)).or_default() } += keys;
+            *if old == new {
+                &mut flow.stayed[*from]
+            } else {
+                flow.ribbons.entry((*from, *to)).or_default()
+            } += keys;
         }
         flow
     }
@@ -60,25 +64,39 @@ impl<'a> Flow<'a> {
         (sum(|pair| pair.0), sum(|pair| pair.1))
     }
 
-    /// Draws the cards and the ribbons, at a scale that fits `all` flows. With one replica, primaries are just keys.
+    /// Draws the cards and the ribbons, at a scale that fits `all` flows. With one replica,
+    /// primaries are just keys.
     pub fn draw(&self, all: &[Flow], has_one_replica: bool) -> Drawing {
         let most = |keys: fn(u64, (u64, u64)) -> u64| {
-            let cards = all.iter().flat_map(|flow| (0..flow.cards.len()).map(move |card| (flow, card)));
-            cards.map(|(flow, card)| keys(flow.stayed[card], flow.traffic(card))).max().unwrap_or(0).max(1) as f64
+            let cards =
+                all.iter().flat_map(|flow| (0..flow.cards.len()).map(move |card| (flow, card)));
+            cards
+                .map(|(flow, card)| keys(flow.stayed[card], flow.traffic(card)))
+                .max()
+                .unwrap_or(0)
+                .max(1) as f64
         };
         let mut drawing = Drawing::default();
         self.draw_ribbons(&mut drawing, (CARD_HEIGHT - 8.0) / most(|_, (gone, come)| gone + come));
         // The bars use the width left by the longest count label.
         let fullest = most(|stayed, (gone, come)| gone + stayed + come);
-        let bar_scale = (CARD_WIDTH - 52.0 - 20.0 * grouped(fullest as u64).len() as f64).max(40.0) / fullest;
+        let bar_scale =
+            (CARD_WIDTH - 52.0 - 20.0 * grouped(fullest as u64).len() as f64).max(40.0) / fullest;
         for card in 0..self.cards.len() {
-            self.draw_card(&mut drawing, card, bar_scale, if has_one_replica { "keys" } else { "primaries" });
+            self.draw_card(
+                &mut drawing,
+                card,
+                bar_scale,
+                if has_one_replica { "keys" } else { "primaries" },
+            );
         }
 
         let y = PITCH * self.cards.len() as f64 + LEGEND / 2.0;
-        for (x, class, word) in
-            [(10.0, "outline dim", "leave"), (90.0, "fill h0", "stay"), (165.0, "fill ink", "arrive")]
-        {
+        for (x, class, word) in [
+            (10.0, "outline dim", "leave"),
+            (90.0, "fill h0", "stay"),
+            (165.0, "fill ink", "arrive"),
+        ] {
             drawing.rectangle((x, y - 5.0), (16.0, 10.0), 0.0, class);
             drawing.text((x + 21.0, y), "minor dim", word);
         }
@@ -93,7 +111,11 @@ impl<'a> Flow<'a> {
         let Card { name, hue, is_node, is_changed } = &self.cards[index];
         let (stayed, (gone, come)) = (self.stayed[index], self.traffic(index));
         let top = middle(index) - CARD_HEIGHT / 2.0;
-        drawing.add(&if *is_node { format!(r#"<g data-node="{name}">"#) } else { "<g>".to_owned() });
+        drawing.add(&if *is_node {
+            format!(r#"<g data-node="{name}">"#)
+        } else {
+            "<g>".to_owned()
+        });
         let border = if *is_changed { "outline ink" } else { "outline rule" };
         drawing.rectangle((1.0, top), (CARD_WIDTH - 1.0, CARD_HEIGHT), 8.0, border);
         drawing.bead((19.0, top + 18.0), if *is_node { name } else { "" }, *hue, false);
@@ -117,10 +139,9 @@ impl<'a> Flow<'a> {
     fn ends(&self, scale: f64) -> BTreeMap<(usize, usize), [f64; 2]> {
         let mut ends: BTreeMap<(usize, usize), [f64; 2]> = BTreeMap::new();
         for card in 0..self.cards.len() {
-            let own = self
-                .ribbons
-                .iter()
-                .flat_map(|(&(from, to), keys)| [(from, to, 0), (to, from, 1)].map(|end| (end, (from, to), *keys)));
+            let own = self.ribbons.iter().flat_map(|(&(from, to), keys)| {
+                [(from, to, 0), (to, from, 1)].map(|end| (end, (from, to), *keys))
+            });
             let mut own: Vec<_> = own.filter(|((at, ..), ..)| *at == card).collect();
             // Ribbons to the cards above come first, nearest on top. Opposite ribbons are nested.
             own.sort_by_key(|&((_, other, end), ..)| (other > card, usize::MAX - other, end));
@@ -145,19 +166,31 @@ impl<'a> Flow<'a> {
             let height = (end - start).abs();
             let bulge = (MAX_BULGE * (height / tallest).min(1.0)).max(height.min(24.0) / 2.0);
             let (edge, x, sweep) = (CARD_WIDTH, CARD_WIDTH + TIP, u8::from(end > start));
-            let data = format!("M{edge} {start:.1}H{x}A{bulge:.1} {:.1} 0 0 {sweep} {x} {end:.1}", height / 2.0);
+            let data = format!(
+                "M{edge} {start:.1}H{x}A{bulge:.1} {:.1} 0 0 {sweep} {x} {end:.1}",
+                height / 2.0
+            );
 
             let (giver, taker) = (&self.cards[from], &self.cards[to]);
             drawing.add(&format!(r#"<g class="{}">"#, hue_class(taker.hue)));
-            drawing.add(&format!("<title>{} → {}: {}</title>", giver.name, taker.name, counted(keys, "key")));
-            drawing.add(&format!(r#"<path class="stroke ribbon" pathLength="1" stroke-width="{width}" d="{data}"/>"#));
+            drawing.add(&format!(
+                "<title>{} → {}: {}</title>",
+                giver.name,
+                taker.name,
+                counted(keys, "key")
+            ));
+            drawing.add(&format!(
+                r#"<path class="stroke ribbon" pathLength="1" stroke-width="{width}" d="{data}"/>"#
+            ));
             let half = (width / 2.0).max(2.5);
             drawing.polygon("tip", &[(edge, end), (x + 0.3, end - half), (x + 0.3, end + half)]);
             // The page animates these dots along the ribbon. They are invisible otherwise.
             let dots = (width / 1.5).ceil() as usize;
             let dashes = format!("0 {:.3} ", 0.6 / dots as f64).repeat(dots) + "0 9";
             let style = format!(r#"stroke-width="7" stroke-dasharray="{dashes}" opacity="0""#);
-            drawing.add(&format!(r#"<path class="stroke round travels" pathLength="1" {style} d="{data}"/></g>"#));
+            drawing.add(&format!(
+                r#"<path class="stroke round travels" pathLength="1" {style} d="{data}"/></g>"#
+            ));
 
             if self.ribbons.len() < self.cards.len() {
                 labels.text(

@@ -1,7 +1,8 @@
-//! Draws a join or a removal: the keys that get a new primary on the ring, compared with `hash mod N`.
+//! Draws a join or a removal: the keys that get a new primary on the ring, compared with
+//! `hash mod N`.
 //!
-//! All dots, bars and ribbons count primaries. Copies would hide the difference: when a fourth node joins three that
-//! hold all keys, it gets three quarters of the keys under any placement.
+//! All dots, bars and ribbons count primaries. Copies would hide the difference: when a fourth node
+//! joins three that hold all keys, it gets three quarters of the keys under any placement.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,9 @@ use kvsim_core::types::NodeId;
 use kvsim_sim::api::recording::{Movement, RingMember};
 use serde::Serialize;
 
-use super::dial::{Dial, MAX_ARCS, MAX_BEADS, RADIUS, WIDTH, bead_on_stalk, bead_places, dot, dot_legend, dot_size};
+use super::dial::{
+    Dial, MAX_ARCS, MAX_BEADS, RADIUS, WIDTH, bead_on_stalk, bead_places, dot, dot_legend, dot_size,
+};
 use super::drawing::{Drawing, arc, hue_class, listed, turn};
 use super::flow::{Card, Flow};
 use super::strip::{STRIP_SIZE, Strip};
@@ -38,14 +41,19 @@ pub fn panels(movement: &Movement) -> Vec<Panel> {
     let change = Change::of(movement);
     let primaries = &movement.primaries;
     let (cards, card_of) = change.cards();
-    let flows = [&primaries.on_ring, &primaries.by_modulo].map(|pairs| Flow::new(&cards, &card_of, pairs));
+    let flows =
+        [&primaries.on_ring, &primaries.by_modulo].map(|pairs| Flow::new(&cards, &card_of, pairs));
     let flows = &flows[..1 + usize::from(movement.is_comparable)];
 
     let panel = |(nth, flow): (usize, &Flow)| {
         let Parts { title, subtitle, reason, strip, mut dial } =
             if nth == 0 { change.on_ring(flow) } else { change.by_modulo(flow) };
         change.dots(&mut dial, nth);
-        dial.text((0.0, -10.0), "huge bold centred ink", &percent(flow.moved() as f64 / flow.keys() as f64));
+        dial.text(
+            (0.0, -10.0),
+            "huge bold centred ink",
+            &percent(flow.moved() as f64 / flow.keys() as f64),
+        );
         let what = if movement.replicas == 1 { "of the keys move" } else { "get a new primary" };
         dial.text((0.0, 28.0), "centred dim", what);
         Panel {
@@ -108,7 +116,8 @@ impl Change<'_> {
         own.or(Some(if self.has_changed(node) { 5 } else { 1 }))
     }
 
-    /// Returns the cards and each node's card index. A large cluster has two: unchanged and changed nodes.
+    /// Returns the cards and each node's card index. A large cluster has two: unchanged and changed
+    /// nodes.
     fn cards(&self) -> (Vec<Card>, BTreeMap<NodeId, usize>) {
         let groups: Vec<Vec<&RingMember>> = if self.is_large() {
             let others = self.everyone.iter().copied().filter(|it| !self.has_changed(it.member.id));
@@ -127,8 +136,10 @@ impl Change<'_> {
             };
             Card { name, hue: self.hue(first.id), is_node: group.len() == 1, is_changed }
         };
-        let card_of =
-            groups.iter().enumerate().flat_map(|(nth, group)| group.iter().map(move |it| (it.member.id, nth)));
+        let card_of = groups
+            .iter()
+            .enumerate()
+            .flat_map(|(nth, group)| group.iter().map(move |it| (it.member.id, nth)));
         (groups.iter().map(card).collect(), card_of.collect())
     }
 
@@ -147,14 +158,21 @@ impl Change<'_> {
             (false, true) => "gets a new primary",
             (false, false) => "get a new primary",
         };
-        let title = format!("{who} {verb}: {} of {} {what}", grouped(flow.moved()), counted(flow.keys(), "key"));
+        let title = format!(
+            "{who} {verb}: {} of {} {what}",
+            grouped(flow.moved()),
+            counted(flow.keys(), "key")
+        );
 
         let mut subtitle = format!("On the ring, keys move only {direction} {who}.");
         if replicas > 1 {
             subtitle += &format!(" Of {}, {} moved.", counted(copies, "copy"), grouped(copied));
         }
         if self.movement.lost_keys > 0 {
-            subtitle = format!("Lost with {who}: the newest version of {}.", counted(self.movement.lost_keys, "key"));
+            subtitle = format!(
+                "Lost with {who}: the newest version of {}.",
+                counted(self.movement.lost_keys, "key")
+            );
         }
         let reason = if self.is_join {
             "A new virtual node takes over only the arc before it."
@@ -171,8 +189,14 @@ impl Change<'_> {
         let mut dial = Drawing::default();
         dial.stroke("rule", 1.5, &arc(0.0, 1.0, RADIUS));
         Parts {
-            title: format!("With hash mod N: {} of {}", grouped(flow.moved()), counted(flow.keys(), "key")),
-            subtitle: format!("From mod {old} to mod {new}, keys also move between the other nodes."),
+            title: format!(
+                "With hash mod N: {} of {}",
+                grouped(flow.moved()),
+                counted(flow.keys(), "key")
+            ),
+            subtitle: format!(
+                "From mod {old} to mod {new}, keys also move between the other nodes."
+            ),
             reason: "The nodes take the hashes in turn, so most get another node.",
             strip: if self.is_large() { None } else { Strip::by_modulo([before, after]) },
             dial,
@@ -194,7 +218,9 @@ impl Change<'_> {
             let (from, to) = larger.range(*index);
             // Widen tiny ranges to keep them visible.
             let from = from.min(to - 0.0006);
-            for ((dial, radius), paths) in [(old, RADIUS - 6.0), (new, RADIUS + 4.0)].into_iter().zip(&mut paths) {
+            for ((dial, radius), paths) in
+                [(old, RADIUS - 6.0), (new, RADIUS + 4.0)].into_iter().zip(&mut paths)
+            {
                 let hue = dial.primary(larger.tokens[*index].0).and_then(|node| self.hue(node));
                 paths.entry(hue).or_default().push_str(&arc(from, to, radius));
             }
@@ -209,21 +235,31 @@ impl Change<'_> {
             let turns = Vec::from_iter(indices.iter().map(|index| turn(larger.tokens[*index].0)));
             for ((index, token), place) in indices.iter().zip(&turns).zip(bead_places(&turns)) {
                 let node = larger.tokens[*index].1;
-                bead_on_stalk(&mut drawing, (*token, place), larger.name(node), self.hue(node), !self.is_join);
+                bead_on_stalk(
+                    &mut drawing,
+                    (*token, place),
+                    larger.name(node),
+                    self.hue(node),
+                    !self.is_join,
+                );
             }
         }
         drawing
     }
 
-    /// Draws the keys under one `placement`: grey if they stay, and else in the hue of their new primary.
+    /// Draws the keys under one `placement`: grey if they stay, and else in the hue of their new
+    /// primary.
     fn dots(&self, drawing: &mut Drawing, placement: usize) {
         let Movement { dots, zeros, .. } = self.movement;
         let mut staying = String::new();
         let mut moving: BTreeMap<[Option<u8>; 2], String> = BTreeMap::new();
         for (token, primaries) in dots {
             let (old, new) = primaries[placement];
-            let path =
-                if old == new { &mut staying } else { moving.entry([self.hue(old), self.hue(new)]).or_default() };
+            let path = if old == new {
+                &mut staying
+            } else {
+                moving.entry([self.hue(old), self.hue(new)]).or_default()
+            };
             path.push_str(&dot(*token));
         }
 
@@ -231,7 +267,11 @@ impl Change<'_> {
         for ([old, new], data) in moving {
             // The page uses the group's (old) hue until the animation ends.
             drawing.add(&format!(r#"<g class="{}">"#, hue_class(old)));
-            drawing.stroke(&format!("round keys moves {}", hue_class(new)), dot_size(dots.len()) + 0.9, &data);
+            drawing.stroke(
+                &format!("round keys moves {}", hue_class(new)),
+                dot_size(dots.len()) + 0.9,
+                &data,
+            );
             drawing.add("</g>");
         }
         dot_legend(drawing, *zeros);

@@ -1,4 +1,5 @@
-//! Illustrates why a placement moves few keys or many: a strip of hashes, with their owners before and after a change.
+//! Illustrates why a placement moves few keys or many: a strip of hashes, with their owners before
+//! and after a change.
 
 use std::collections::BTreeSet;
 
@@ -28,22 +29,30 @@ impl Strip {
         let larger = dials.iter().max_by_key(|dial| dial.tokens.len())?;
         let count = larger.tokens.len();
         let column = |index: usize| {
-            let ((from, to), (token, _)) = (larger.range(index % count), larger.tokens[index % count]);
-            Some(Column { size: to - from, nodes: [dials[0].primary(token)?, dials[1].primary(token)?] })
+            let ((from, to), (token, _)) =
+                (larger.range(index % count), larger.tokens[index % count]);
+            Some(Column {
+                size: to - from,
+                nodes: [dials[0].primary(token)?, dials[1].primary(token)?],
+            })
         };
-        let part = |first: usize| (first..first + count.min(RANGES)).map(column).collect::<Option<Vec<Column>>>();
+        let part = |first: usize| {
+            (first..first + count.min(RANGES)).map(column).collect::<Option<Vec<Column>>>()
+        };
         let moves = |column: &Column| column.nodes[0] != column.nodes[1];
         // The best part has one range that moves, no narrow one, and many nodes.
         let legibility = |columns: &Vec<Column>| {
             let sizes = || columns.iter().map(|column| column.size);
             let narrowest = sizes().fold(f64::MAX, f64::min) / sizes().sum::<f64>();
             let nodes = BTreeSet::from_iter(columns.iter().flat_map(|column| column.nodes));
-            narrowest + 0.1 * nodes.len() as f64 - columns.iter().filter(|column| moves(column)).count() as f64
+            narrowest + 0.1 * nodes.len() as f64
+                - columns.iter().filter(|column| moves(column)).count() as f64
         };
 
         let parts = (0..count).filter_map(part).filter(|columns| columns.get(1).is_some_and(moves));
         let columns = parts.max_by(|one, other| legibility(one).total_cmp(&legibility(other)))?;
-        let caption = if count <= RANGES { "the ring, unrolled" } else { "a part of the ring, unrolled" };
+        let caption =
+            if count <= RANGES { "the ring, unrolled" } else { "a part of the ring, unrolled" };
         Some(Strip { caption: caption.to_owned(), columns })
     }
 
@@ -55,8 +64,12 @@ impl Strip {
             members.sort_by_key(|member| &member.label);
             members
         });
-        let period = (1..=old.len() * new.len()).find(|hash| hash % old.len() == 0 && hash % new.len() == 0)?;
-        let column = |hash: usize| Column { size: 1.0, nodes: [old[hash % old.len()].id, new[hash % new.len()].id] };
+        let period = (1..=old.len() * new.len())
+            .find(|hash| hash % old.len() == 0 && hash % new.len() == 0)?;
+        let column = |hash: usize| Column {
+            size: 1.0,
+            nodes: [old[hash % old.len()].id, new[hash % new.len()].id],
+        };
         let caption = format!("the hashes 0 to {}; then it repeats", period - 1);
         Some(Strip { caption, columns: (0..period).map(column).collect() })
     }
@@ -66,7 +79,11 @@ impl Strip {
         let mut drawing = Drawing::default();
         drawing.text((0.0, 8.0), "minor dim", &self.caption);
         for (dial, (y, when)) in dials.iter().zip([(28.0, "before"), (106.0, "after")]) {
-            drawing.text((0.0, y), "minor bold ink", &format!("{when}: {}", counted(dial.size() as u64, "node")));
+            drawing.text(
+                (0.0, y),
+                "minor bold ink",
+                &format!("{when}: {}", counted(dial.size() as u64, "node")),
+            );
         }
 
         let scale = STRIP_SIZE.0 / self.columns.iter().map(|column| column.size).sum::<f64>();
@@ -76,7 +93,11 @@ impl Strip {
             let middle = left + width / 2.0;
             for ((dial, node), top) in dials.iter().zip(nodes).zip([38.0, 74.0]) {
                 let hue = hue_class(dial.hue(*node));
-                let (fill, ink) = if stays { ("fill faint", "ink".to_owned()) } else { ("fill", format!("on-{hue}")) };
+                let (fill, ink) = if stays {
+                    ("fill faint", "ink".to_owned())
+                } else {
+                    ("fill", format!("on-{hue}"))
+                };
                 drawing.rectangle(
                     (left, top),
                     (width - f64::min(1.0, width / 2.0), 22.0),
@@ -85,12 +106,19 @@ impl Strip {
                 );
                 let name = initials(dial.name(*node));
                 if width > 3.0 + 8.0 * name.len() as f64 {
-                    drawing.text((middle - 0.5, top + 11.0), &format!("minor bold centred {ink}"), name);
+                    drawing.text(
+                        (middle - 0.5, top + 11.0),
+                        &format!("minor bold centred {ink}"),
+                        name,
+                    );
                 }
             }
             if !stays {
                 let half = f64::min(4.5, width * 0.4);
-                drawing.polygon("ink", &[(middle - half, 63.0), (middle + half, 63.0), (middle, 71.0)]);
+                drawing.polygon(
+                    "ink",
+                    &[(middle - half, 63.0), (middle + half, 63.0), (middle, 71.0)],
+                );
             }
             left += width;
         }

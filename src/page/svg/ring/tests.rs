@@ -9,7 +9,8 @@ use super::strip::Strip;
 use super::walk;
 
 fn members(nodes: impl IntoIterator<Item = (u32, u16)>) -> Vec<RingMember> {
-    let member = |(id, vnodes)| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes };
+    let member =
+        |(id, vnodes)| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes };
     let members = Vec::from_iter(nodes.into_iter().map(member));
     RingMember::all(&members, &members)
 }
@@ -20,12 +21,17 @@ fn keys(count: usize) -> Vec<Key> {
 
 #[test]
 fn only_crowded_places_move() {
-    assert_eq!(spread(&[0.0, 10.0, 10.0, 10.0, 30.0], 2.0, -1.0, 29.0), [0.0, 8.0, 10.0, 12.0, 29.0]);
+    assert_eq!(
+        spread(&[0.0, 10.0, 10.0, 10.0, 30.0], 2.0, -1.0, 29.0),
+        [0.0, 8.0, 10.0, 12.0, 29.0]
+    );
 }
 
 #[test]
 fn nodes_keep_their_hues() {
-    let hues = |ids: &[u32]| Vec::from_iter(members(ids.iter().map(|id| (*id, 1))).iter().map(|it| it.hue));
+    let hues = |ids: &[u32]| {
+        Vec::from_iter(members(ids.iter().map(|id| (*id, 1))).iter().map(|it| it.hue))
+    };
     assert_eq!(hues(&[1, 3, 9, 12]), [1, 3, 2, 4].map(Some));
     assert_eq!(hues(&Vec::from_iter(1..=9)), [None; 9]);
 }
@@ -41,8 +47,12 @@ fn larger_sample_drops_no_key_by_chance() {
 fn walk_skips_nodes_that_it_has_met() {
     let dial = Dial::new(&members((1..=5).map(|id| (id, 3))), 3);
     let walk = walk::draw(&dial, &Key::new("apple").unwrap());
-    assert_eq!(walk.replicas, [("node5".to_owned(), 5), ("node1".to_owned(), 1), ("node2".to_owned(), 2)]);
-    let labels = walk.svg.split(['<', '>']).filter(|text| ["1st", "2nd", "3rd", "skip"].contains(text));
+    assert_eq!(
+        walk.replicas,
+        [("node5".to_owned(), 5), ("node1".to_owned(), 1), ("node2".to_owned(), 2)]
+    );
+    let labels =
+        walk.svg.split(['<', '>']).filter(|text| ["1st", "2nd", "3rd", "skip"].contains(text));
     assert_eq!(Vec::from_iter(labels), ["1st", "2nd", "skip", "3rd"]);
 }
 
@@ -51,23 +61,37 @@ fn strips_show_the_hashes_that_move() {
     let [three, four] = [3, 4].map(|nodes| members((1..=nodes).map(|id| (id, 128))));
     let rows = |strip: Option<Strip>| {
         let columns = strip.unwrap().columns;
-        [0, 1].map(|row| String::from_iter(columns.iter().map(|column| column.nodes[row].0.to_string())))
+        [0, 1].map(|row| {
+            String::from_iter(columns.iter().map(|column| column.nodes[row].0.to_string()))
+        })
     };
     assert_eq!(rows(Strip::by_modulo([&three, &four])), ["123123123123", "123412341234"]);
 
-    let [before, after] = rows(Strip::on_ring(&[&three, &four].map(|members| Dial::new(members, 1))));
+    let [before, after] =
+        rows(Strip::on_ring(&[&three, &four].map(|members| Dial::new(members, 1))));
     assert_eq!(after, format!("{}4{}", &before[..1], &before[2..]));
     assert_eq!(before[1..2], before[2..3], "the new arc was a part of the next one");
 }
 
 proptest! {
     #[test]
-    fn beads_never_touch(mut turns in prop::collection::vec(prop_oneof![0.0..1.0, 0.0..0.01, 0.99..1.0], 2..=24)) {
+    fn beads_never_touch(
+        mut turns in prop::collection::vec(prop_oneof![0.0..1.0, 0.0..0.01, 0.99..1.0], 2..=24),
+    ) {
         turns.sort_by(f64::total_cmp);
         let places = bead_places(&turns);
-        let gaps = Vec::from_iter((0..places.len()).map(|at| (places[(at + 1) % places.len()] - places[at]).rem_euclid(1.0)));
-        prop_assert!(gaps.iter().all(|gap| gap * std::f64::consts::TAU * BEAD_ORBIT > BEAD_GAP - 1e-6), "{gaps:?}");
-        prop_assert!((gaps.iter().sum::<f64>() - 1.0).abs() < 1e-6, "the beads go around once, in their order");
+        let gaps = Vec::from_iter(
+            (0..places.len())
+                .map(|at| (places[(at + 1) % places.len()] - places[at]).rem_euclid(1.0)),
+        );
+        prop_assert!(
+            gaps.iter().all(|gap| gap * std::f64::consts::TAU * BEAD_ORBIT > BEAD_GAP - 1e-6),
+            "{gaps:?}"
+        );
+        prop_assert!(
+            (gaps.iter().sum::<f64>() - 1.0).abs() < 1e-6,
+            "the beads go around once, in their order"
+        );
     }
 
     #[test]
@@ -80,6 +104,10 @@ proptest! {
         let walk = walk::draw(&dial, &Key::new(key).unwrap());
         prop_assert_eq!(walk.replicas.len(), vnodes.len().min(replicas.into()));
         let all = [dial.arcs().svg, dial.dots(&KeySample::of(&keys(12))), walk.svg].concat();
-        prop_assert!(all.len() < 100_000 && !all.contains("NaN") && !all.contains("\"inf"), "{}", all.len());
+        prop_assert!(
+            all.len() < 100_000 && !all.contains("NaN") && !all.contains("\"inf"),
+            "{}",
+            all.len()
+        );
     }
 }

@@ -17,7 +17,8 @@ pub struct Walk {
     pub svg: String,
     /// The key's token, in 16 hexadecimal digits.
     hash: String,
-    /// The replicas in preference order, each with its hue. In a large cluster, only replicas are coloured.
+    /// The replicas in preference order, each with its hue. In a large cluster, only replicas are
+    /// coloured.
     pub replicas: Vec<(String, u8)>,
 }
 
@@ -75,7 +76,12 @@ fn stops(dial: &Dial, start: Token, replicas: &[NodeId]) -> Vec<Stop> {
         let (token, node) = dial.tokens[index];
         let rank = (node == *next).then_some(found);
         found += usize::from(rank.is_some());
-        stops.push(Stop { index, node, distance: turn(Token(token.0.wrapping_sub(start.0))), rank });
+        stops.push(Stop {
+            index,
+            node,
+            distance: turn(Token(token.0.wrapping_sub(start.0))),
+            rank,
+        });
     }
     stops
 }
@@ -87,7 +93,8 @@ pub(super) fn ordinal(rank: usize) -> String {
 
 impl Walker<'_> {
     fn hue(&self, node: NodeId) -> Option<u8> {
-        let by_rank = || self.replicas.iter().position(|replica| *replica == node).map(|rank| rank as u8 + 1);
+        let by_rank =
+            || self.replicas.iter().position(|replica| *replica == node).map(|rank| rank as u8 + 1);
         self.dial.hue(node).or_else(by_rank)
     }
 
@@ -103,7 +110,8 @@ impl Walker<'_> {
         let stops = std::mem::take(&mut self.stops);
         // If every token has a bead, draw the walk's beads on top of them.
         let places = if dial.has_beads() {
-            let all = bead_places(&Vec::from_iter(dial.tokens.iter().map(|(token, _)| turn(*token))));
+            let all =
+                bead_places(&Vec::from_iter(dial.tokens.iter().map(|(token, _)| turn(*token))));
             stops.iter().map(|stop| all[stop.index]).collect()
         } else {
             bead_places(&Vec::from_iter(stops.iter().map(|stop| start + stop.distance)))
@@ -111,15 +119,24 @@ impl Walker<'_> {
         for (stop, place) in stops.iter().zip(places) {
             let (hue, (from, to)) = (self.hue(stop.node), dial.range(stop.index));
             self.drawing.stroke(&hue_class(hue), WIDTH, &arc(from, to, RADIUS));
-            bead_on_stalk(&mut self.drawing, (to, place), dial.name(stop.node), hue, stop.rank.is_none());
+            bead_on_stalk(
+                &mut self.drawing,
+                (to, place),
+                dial.name(stop.node),
+                hue,
+                stop.rank.is_none(),
+            );
             // A label is wider than it is high.
             let (x, y) = polar(place, BEAD_ORBIT + 20.0);
             self.label((x * 1.035, y), stop.rank);
         }
 
         let (end, tip) = (start + self.length, 9.0 / (TAU * ARROW_RADIUS));
-        let head =
-            [polar(end, ARROW_RADIUS), polar(end - tip, ARROW_RADIUS - 4.5), polar(end - tip, ARROW_RADIUS + 4.5)];
+        let head = [
+            polar(end, ARROW_RADIUS),
+            polar(end - tip, ARROW_RADIUS - 4.5),
+            polar(end - tip, ARROW_RADIUS + 4.5),
+        ];
         self.drawing.stroke("ink", 2.0, &arc(start, (end - tip).max(start), ARROW_RADIUS));
         self.drawing.polygon("ink", &head);
         self.drawing.stroke("ink", 1.0, &line(&[polar(start, 74.0), polar(start, 100.0)]));
@@ -150,28 +167,42 @@ impl Walker<'_> {
         self.band(scale);
 
         let stops = std::mem::take(&mut self.stops);
-        let tokens: Vec<f64> = stops.iter().map(|stop| LENS_START + stop.distance * scale).collect();
+        let tokens: Vec<f64> =
+            stops.iter().map(|stop| LENS_START + stop.distance * scale).collect();
         let gap = BEAD_GAP.min(2.0 * LENS_BEADS / (stops.len() - 1) as f64);
-        for ((stop, token), x) in stops.iter().zip(&tokens).zip(spread(&tokens, gap, -LENS_BEADS, LENS_BEADS)) {
+        for ((stop, token), x) in
+            stops.iter().zip(&tokens).zip(spread(&tokens, gap, -LENS_BEADS, LENS_BEADS))
+        {
             let hue = self.hue(stop.node);
-            self.drawing.stroke(&hue_class(hue), 1.5, &line(&[(*token, 6.0), (*token, 2.0), (x, -22.0 + BEAD_RADIUS)]));
+            self.drawing.stroke(
+                &hue_class(hue),
+                1.5,
+                &line(&[(*token, 6.0), (*token, 2.0), (x, -22.0 + BEAD_RADIUS)]),
+            );
             self.drawing.bead((x, -22.0), self.dial.name(stop.node), hue, stop.rank.is_none());
             self.label((x, -43.0), stop.rank);
         }
 
         self.drawing.stroke("ink", 2.0, &line(&[(LENS_START, 32.0), (LENS_END - 8.0, 32.0)]));
-        self.drawing.polygon("ink", &[(LENS_END, 32.0), (LENS_END - 9.0, 27.5), (LENS_END - 9.0, 36.5)]);
+        self.drawing
+            .polygon("ink", &[(LENS_END, 32.0), (LENS_END - 9.0, 27.5), (LENS_END - 9.0, 36.5)]);
         self.drawing.diamond((LENS_START, 32.0));
         self.drawing.text((LENS_START - 4.0, 52.0), "bold ink", &short(self.key.bytes(), 14));
         self.drawing.text((LENS_START + 8.0, 69.0), "minor dim", &self.hash());
         let times = (scale / (TAU * RADIUS)).round() as u64;
-        self.drawing.text((0.0, -68.0), "minor centred dim", &format!("magnified {}×", grouped(times)));
+        self.drawing.text(
+            (0.0, -68.0),
+            "minor centred dim",
+            &format!("magnified {}×", grouped(times)),
+        );
     }
 
     /// Draws the ranges that the lens shows. `scale` is in units per turn.
     fn band(&mut self, scale: f64) {
         let (tokens, edge) = (&self.dial.tokens, LENS - 3.0);
-        let left = Token(self.key.token().0.wrapping_sub(((LENS_START + edge) / scale * u64::MAX as f64) as u64));
+        let left = Token(
+            self.key.token().0.wrapping_sub(((LENS_START + edge) / scale * u64::MAX as f64) as u64),
+        );
         let first = tokens.partition_point(|(token, _)| *token < left);
         let mut from = -edge;
         // The ring may have only one token, whose range then comes twice.
@@ -179,7 +210,11 @@ impl Walker<'_> {
             let x = -edge + turn(Token(token.0.wrapping_sub(left.0))) * scale;
             let to = if x > from { x.min(edge) } else { edge };
             let hue = hue_class(self.hue(*node));
-            self.drawing.stroke(&hue, WIDTH, &line(&[(from, 13.0), (f64::max(to - 1.0, (from + to) / 2.0), 13.0)]));
+            self.drawing.stroke(
+                &hue,
+                WIDTH,
+                &line(&[(from, 13.0), (f64::max(to - 1.0, (from + to) / 2.0), 13.0)]),
+            );
             from = to;
             if to == edge {
                 break;

@@ -36,11 +36,18 @@ fn faults_and_requests_lie_at_their_times() {
     let svg = drawn(operations, vec![fault("n2 <down>", 2_000, 4_000)]);
     let x = |second: f64| LEFT + (RIGHT - LEFT) * second / 8.0;
     let begins_at = |color: &str, second: f64| {
-        svg.lines().any(|line| line.contains(color) && line.starts_with(&format!("<path d=\"M{:.1} ", x(second))))
+        svg.lines().any(|line| {
+            line.contains(color) && line.starts_with(&format!("<path d=\"M{:.1} ", x(second)))
+        })
     };
     assert!(begins_at(DONE, 0.0) && begins_at(SHADE, 2.0) && begins_at(FAILED, 3.0), "{svg}");
     assert!(begins_at(INDETERMINATE, 6.0) && svg.contains(&format!("H{:.1}V", x(4.0))), "{svg}");
-    for text in ["n2 &lt;down&gt;", "n2: 0 done, 1 failed, 1 indeterminate", "operations of the proof", ">seconds<"] {
+    for text in [
+        "n2 &lt;down&gt;",
+        "n2: 0 done, 1 failed, 1 indeterminate",
+        "operations of the proof",
+        ">seconds<",
+    ] {
         assert!(svg.contains(text), "{text}: {svg}");
     }
 }
@@ -55,7 +62,8 @@ fn initial_value_is_no_request() {
 #[test]
 fn long_history_gives_small_picture() {
     let writes = (0..2_000).map(|number| write(number * 10, &format!("n{number}"), OpStatus::Ok));
-    let faults = (0..2_000).map(|number| fault(&format!("n{number}"), number * 10, number * 10 + 2));
+    let faults =
+        (0..2_000).map(|number| fault(&format!("n{number}"), number * 10, number * 10 + 2));
     let svg = drawn(writes.collect(), faults.collect());
     assert!(svg.len() < 30_000, "{} bytes", svg.len());
     assert!(svg.contains("1,984 other faults") && svg.contains("other nodes: 1,988 done"), "{svg}");
@@ -65,7 +73,8 @@ fn long_history_gives_small_picture() {
 fn any_times_give_an_axis() {
     let late = drawn(vec![write(86_400_123, "n1", OpStatus::Ok)], Vec::new());
     assert!(late.contains("seconds after 86,400 s") && late.contains(">0.123"), "{late}");
-    let instant = drawn(vec![RecordedOp { end: at(7), ..write(7, "n1", OpStatus::Ok) }], Vec::new());
+    let instant =
+        drawn(vec![RecordedOp { end: at(7), ..write(7, "n1", OpStatus::Ok) }], Vec::new());
     assert!([late, instant].iter().all(|svg| !svg.contains("NaN") && !svg.contains("inf")));
     assert!(timeline(&RecordedHistory::default(), &[]).is_none());
 }

@@ -10,7 +10,8 @@ use tempfile::tempdir;
 
 use super::*;
 
-/// A disk that panics if an open file is renamed, replaced or removed. FUSE, NFS and Windows handle that badly.
+/// A disk that panics if an open file is renamed, replaced or removed. FUSE, NFS and Windows handle
+/// that badly.
 #[derive(Debug)]
 struct StrictDisk {
     faults: FaultyDisk,
@@ -28,7 +29,10 @@ impl StrictDisk {
     fn assert_closed(&self, path: &str) {
         let mut handles = self.handles.lock().unwrap();
         handles.retain(|(_, handle)| handle.strong_count() > 0);
-        assert!(!handles.iter().any(|(name, _)| name == path || is_inside(name, path)), "{path} is open");
+        assert!(
+            !handles.iter().any(|(name, _)| name == path || is_inside(name, path)),
+            "{path} is open"
+        );
     }
 }
 
@@ -52,7 +56,8 @@ impl Disk for StrictDisk {
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.assert_closed(from);
         self.assert_closed(to);
-        self.compactions.fetch_add((to.ends_with(".wal") && self.faults.open(to).is_ok()).into(), Relaxed);
+        self.compactions
+            .fetch_add((to.ends_with(".wal") && self.faults.open(to).is_ok()).into(), Relaxed);
         self.faults.rename(from, to)
     }
 
@@ -88,7 +93,11 @@ fn open(path: &Path) -> (World, Arc<StrictDisk>) {
 }
 
 fn contents(disk: &dyn Disk, path: &Path) -> Vec<(Vec<u8>, String)> {
-    rewrite::files(disk).unwrap().into_iter().map(|name| (fs::read(path.join(&name)).unwrap(), name)).collect()
+    rewrite::files(disk)
+        .unwrap()
+        .into_iter()
+        .map(|name| (fs::read(path.join(&name)).unwrap(), name))
+        .collect()
 }
 
 #[test]
@@ -97,7 +106,9 @@ fn back_and_redo_restore_every_byte() {
     open(folder.path()).0.run_all(&["put yesterday 1", "advance 1s", "kill node1 --power-loss"]);
     let (mut world, disk) = open(folder.path());
     let mut earlier = Vec::new();
-    let changes = LINES.iter().filter(|line| !["get", "clients", "nobody"].iter().any(|word| line.contains(word)));
+    let changes = LINES
+        .iter()
+        .filter(|line| !["get", "clients", "nobody"].iter().any(|word| line.contains(word)));
     for line in changes.chain(&["config sync always"]) {
         earlier.push(contents(&*disk, folder.path()));
         drop(world.run(line));
@@ -184,7 +195,12 @@ fn rewrite_keeps_other_files() {
     let folder = tempdir().unwrap();
     let (mut world, _) = open(folder.path());
     world.run("put apple 1").unwrap();
-    for name in ["node1.bak/00000000000000000001.wal", "node1/homework.txt", "_UNDO/homework.txt", "homework.txt"] {
+    for name in [
+        "node1.bak/00000000000000000001.wal",
+        "node1/homework.txt",
+        "_UNDO/homework.txt",
+        "homework.txt",
+    ] {
         let file = folder.path().join(name);
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, "mine").unwrap();
@@ -218,7 +234,10 @@ fn crash_at_any_step_leaves_the_old_state_or_the_new() {
 
             let (mut world, _) = open(folder.path());
             let state = (world.cluster().inspect().count(), world.cluster().config().sync);
-            assert!(world.run("check").unwrap().ok() && (state == new || !is_acknowledged), "{line}: step {step}");
+            assert!(
+                world.run("check").unwrap().ok() && (state == new || !is_acknowledged),
+                "{line}: step {step}"
+            );
             states.push(state);
             if !disk.faults.crashed() {
                 break;

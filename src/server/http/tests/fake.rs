@@ -1,4 +1,5 @@
-//! A node that is a map, an endpoint in front of it, and a client that says exactly what it is describe to.
+//! A node that is a map, an endpoint in front of it, and a client that says exactly what it is
+//! describe to.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -8,7 +9,9 @@ use std::thread::JoinHandle;
 
 use kvsim_core::types::{Duration, Entry, Epoch, Key, NodeId, Time, Value, Version};
 use kvsim_sim::api::recording::Recording;
-use kvsim_sim::api::{AdminCommand, Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
+use kvsim_sim::api::{
+    AdminCommand, Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport,
+};
 use tokio::sync::{oneshot, watch};
 
 use super::super::counters::HostileKind;
@@ -66,7 +69,11 @@ impl Service for Fake {
         timeout: Option<Duration>,
         _: ClientConnection,
     ) -> Result<OpReport, Error> {
-        let asked = format!("{:?}{}", options.level, timeout.map_or(String::new(), |timeout| format!(" {timeout:?}")));
+        let asked = format!(
+            "{:?}{}",
+            options.level,
+            timeout.map_or(String::new(), |timeout| format!(" {timeout:?}"))
+        );
         let replicas = vec!["a".into(), "b".into()];
         let acks = vec!["b".into()];
         let (version, existed) = match action {
@@ -111,9 +118,12 @@ impl Service for Fake {
             }
             KeyAction::Change(change) => {
                 let mut held = self.held.lock().unwrap();
-                let old = held.get(&key).map(|(value, version)| Entry::new(Some(value.clone()), *version, None));
-                let (value, _) =
-                    change.apply(old.as_ref(), Time(0), None).map_err(|why| Error::unchanged(&key, why))?;
+                let old = held
+                    .get(&key)
+                    .map(|(value, version)| Entry::new(Some(value.clone()), *version, None));
+                let (value, _) = change
+                    .apply(old.as_ref(), Time(0), None)
+                    .map_err(|why| Error::unchanged(&key, why))?;
                 let version = self.note(format!("change {asked}"));
                 let existed = held.remove(&key).is_some();
                 held.extend(value.map(|value| (key.clone(), (value, version))));
@@ -121,15 +131,28 @@ impl Service for Fake {
             }
             KeyAction::Transaction(transaction) => {
                 self.note(format!("transaction {asked}"));
-                let values = transaction.reads.iter().map(|key| self.held.lock().unwrap().get(key).cloned()).collect();
-                return Ok(OpReport::Committed(kvsim_sim::api::TransactionReport { values, ..Default::default() }));
+                let values = transaction
+                    .reads
+                    .iter()
+                    .map(|key| self.held.lock().unwrap().get(key).cloned())
+                    .collect();
+                return Ok(OpReport::Committed(kvsim_sim::api::TransactionReport {
+                    values,
+                    ..Default::default()
+                }));
             }
             KeyAction::Delete => {
                 let existed = self.held.lock().unwrap().remove(&key).is_some();
                 (self.note(format!("delete {asked}")), existed)
             }
         };
-        Ok(OpReport::Written(WriteReport { replicas, acks, needed: 1, existed, ..WriteReport::new(&key, version) }))
+        Ok(OpReport::Written(WriteReport {
+            replicas,
+            acks,
+            needed: 1,
+            existed,
+            ..WriteReport::new(&key, version)
+        }))
     }
 
     async fn status(&self) -> Result<StatusPage, Error> {
@@ -156,10 +179,15 @@ impl Service for Fake {
         if *self.ready.borrow() { Ok(()) } else { Err(Error::NoNodes) }
     }
 
-    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {
+    async fn keys(
+        &self,
+        after: Option<Key>,
+        limit: usize,
+    ) -> Result<(Vec<KeyListing>, bool), Error> {
         self.note(format!("keys {after:?} {limit}"));
         let held = self.held.lock().unwrap();
-        let mut rest = held.iter().filter(|(key, _)| after.as_ref().is_none_or(|after| after < key));
+        let mut rest =
+            held.iter().filter(|(key, _)| after.as_ref().is_none_or(|after| after < key));
         let listed = |(key, read): (&Key, &(Value, Version))| KeyListing {
             key: key.clone(),
             version: read.1,
@@ -170,7 +198,11 @@ impl Service for Fake {
         Ok((page, rest.next().is_some()))
     }
 
-    async fn change(&self, change: AdminCommand, _: ClientConnection) -> Result<RpcResponse, Error> {
+    async fn change(
+        &self,
+        change: AdminCommand,
+        _: ClientConnection,
+    ) -> Result<RpcResponse, Error> {
         self.note(format!("{change:?}"));
         let AdminCommand::RemoveNodes { labels, .. } = change else {
             return Ok(RpcResponse::Cleared(ClearReply { cleared: true }));
@@ -178,7 +210,11 @@ impl Service for Fake {
         let label = labels[0].clone();
         match label.as_str() {
             "busy" => Err(Error::ChangeInProgress { percent: 3 }),
-            "node1" => Ok(RpcResponse::Removed(RemovalReply { removed: label, pairs: Vec::new(), notes: Vec::new() })),
+            "node1" => Ok(RpcResponse::Removed(RemovalReply {
+                removed: label,
+                pairs: Vec::new(),
+                notes: Vec::new(),
+            })),
             _ => Err(Error::UnknownNode { label, known: vec!["node1".to_owned()] }),
         }
     }
@@ -193,7 +229,11 @@ impl Service for Fake {
     }
 
     async fn admit(&self, joiner: Vec<u8>, _: ClientConnection) -> Result<Vec<u8>, Error> {
-        if joiner.is_empty() { Err(Error::NoNodes) } else { Ok([b"welcome ", joiner.as_slice()].concat()) }
+        if joiner.is_empty() {
+            Err(Error::NoNodes)
+        } else {
+            Ok([b"welcome ", joiner.as_slice()].concat())
+        }
     }
 }
 
@@ -216,7 +256,8 @@ impl Server {
         let port = listener.local_addr().unwrap().port();
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            let runtime =
+                tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async {
                 let stopped = async { _ = stopped.await };
                 endpoint.serve(TcpListener::from_std(listener).unwrap(), stopped).await
@@ -315,10 +356,19 @@ impl Client {
         _ = self.stream.shutdown(Shutdown::Write);
     }
 
-    pub(super) fn ask(&mut self, method: &str, target: &str, fields: &str, body: impl AsRef<[u8]>) -> Reply {
+    pub(super) fn ask(
+        &mut self,
+        method: &str,
+        target: &str,
+        fields: &str,
+        body: impl AsRef<[u8]>,
+    ) -> Reply {
         let body = body.as_ref();
         let length = body.len();
-        let head = format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n{fields}\r\n");
+        let head = format!(
+            "{method} {target} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\
+             {fields}\r\n"
+        );
         self.send([head.as_bytes(), body].concat());
         self.reply(method == "HEAD").expect("an answer")
     }
@@ -339,10 +389,15 @@ impl Client {
         if status == 100 {
             return self.reply(is_bodiless);
         }
-        let field =
-            |line: &str| line.split_once(": ").map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned()));
+        let field = |line: &str| {
+            line.split_once(": ").map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned()))
+        };
         let fields: BTreeMap<_, _> = rest.split("\r\n").filter_map(field).collect();
-        let length = if is_bodiless { 0 } else { fields.get("content-length").map_or(0, |text| text.parse().unwrap()) };
+        let length = if is_bodiless {
+            0
+        } else {
+            fields.get("content-length").map_or(0, |text| text.parse().unwrap())
+        };
         while self.unread.len() < length {
             assert!(self.fill(), "an answer without its end");
         }
@@ -359,7 +414,9 @@ impl Client {
         self.stream.set_read_timeout(Some(span)).unwrap();
         let answer = self.stream.peek(&mut [0]);
         self.stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        !answer.is_err_and(|error| matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut))
+        !answer.is_err_and(|error| {
+            matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
+        })
     }
 
     fn fill(&mut self) -> bool {
@@ -369,7 +426,9 @@ impl Client {
                 self.unread.extend_from_slice(&chunk[..count]);
                 count > 0
             }
-            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
+            Err(error)
+                if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) =>
+            {
                 panic!("neither an answer nor an end in {TIMEOUT:?}")
             }
             Err(_) => false,

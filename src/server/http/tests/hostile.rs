@@ -1,4 +1,5 @@
-//! Tests malicious and malformed requests. The server rejects and counts each one, and keeps serving other clients.
+//! Tests malicious and malformed requests. The server rejects and counts each one, and keeps
+//! serving other clients.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,13 @@ use super::testing::wait_until;
 /// Times that a test can wait for, and that an honest request on a busy machine still keeps.
 fn quick() -> Server {
     let span = Duration::from_millis(400);
-    Server::start(HttpLimits { max_value: 1000, head: span, body: span, answer: span, ..HttpLimits::default() })
+    Server::start(HttpLimits {
+        max_value: 1000,
+        head: span,
+        body: span,
+        answer: span,
+        ..HttpLimits::default()
+    })
 }
 
 struct Attack {
@@ -38,9 +45,14 @@ fn attack(server: &Server, kind: HostileKind, Attack { bytes, ends, status, has_
     if *has_json {
         assert_eq!(reply.code().as_deref(), Some(code), "{shown:?}");
     }
-    assert_eq!(reply.field("connection"), if reply.status == 403 { "" } else { "close" }, "{shown:?}");
+    assert_eq!(
+        reply.field("connection"),
+        if reply.status == 403 { "" } else { "close" },
+        "{shown:?}"
+    );
     if !has_json {
-        // The server learns of hyper's own response only once it is sent, and counts it before it closes.
+        // The server learns of hyper's own response only once it is sent, and counts it before it
+        // closes.
         assert!(client.is_closed(), "{shown:?}");
     }
     assert_eq!(server.counters.hostile(kind), before + 1, "{shown:?} is {kind:?}");
@@ -49,7 +61,8 @@ fn attack(server: &Server, kind: HostileKind, Attack { bytes, ends, status, has_
 
 /// A request with these fields besides `Host`, and this body.
 fn request(line: &str, fields: &str, body: impl AsRef<[u8]>) -> Vec<u8> {
-    [format!("{line} HTTP/1.1\r\nHost: localhost\r\n{fields}\r\n").as_bytes(), body.as_ref()].concat()
+    [format!("{line} HTTP/1.1\r\nHost: localhost\r\n{fields}\r\n").as_bytes(), body.as_ref()]
+        .concat()
 }
 
 fn put(fields: &str, body: impl AsRef<[u8]>) -> Vec<u8> {
@@ -106,7 +119,8 @@ fn too_large() -> Vec<Attack> {
             put("Content-Length: 18446744073709551615\r\n", "v"),
         ],
     );
-    let chunks = |size: usize, count: usize| format!("{size:x}\r\n{}\r\n", "v".repeat(size)).repeat(count);
+    let chunks =
+        |size: usize, count: usize| format!("{size:x}\r\n{}\r\n", "v".repeat(size)).repeat(count);
     attacks.extend(stays(
         413,
         vec![
@@ -118,7 +132,10 @@ fn too_large() -> Vec<Attack> {
             put("Transfer-Encoding: chunked\r\n", chunks(1001, 1)),
             put("Transfer-Encoding: chunked\r\n", chunks(1, 1001)),
             put("Transfer-Encoding: chunked\r\n", chunks(100_000, 30)),
-            put("Transfer-Encoding: chunked\r\n", "7fffffffffffffff\r\n".to_owned() + &"v".repeat(2000)),
+            put(
+                "Transfer-Encoding: chunked\r\n",
+                "7fffffffffffffff\r\n".to_owned() + &"v".repeat(2000),
+            ),
             request("POST /peer/frames", &peer, ""),
             request("POST /peer/join", &peer, "x"),
         ],
@@ -148,7 +165,8 @@ fn unparsable_heads() -> Vec<Attack> {
         "GET /\0 HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "GET /\x1b[2J HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "GET kv/k HTTP/1.1\r\nHost: localhost\r\n\r\n",
-        "POST /peer/join HTTP/1.0\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+        "POST /peer/join HTTP/1.0\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n\
+         0\r\n\r\n",
     ]
     .map(|text| text.as_bytes().to_vec())
     .into();
@@ -199,8 +217,15 @@ fn malformed_heads() -> Vec<Attack> {
 
 fn malformed_bodies() -> Vec<Attack> {
     let chunked = |body: &str| put("Transfer-Encoding: chunked\r\n", body);
-    let bodies =
-        ["zz\r\n", "-1\r\n", " \r\n", "ffffffffffffffffff\r\n", "1\r\nab\r\n0\r\n\r\n", "1\nv\n0\n\n", "1;\n\r\nv\r\n"];
+    let bodies = [
+        "zz\r\n",
+        "-1\r\n",
+        " \r\n",
+        "ffffffffffffffffff\r\n",
+        "1\r\nab\r\n0\r\n\r\n",
+        "1\nv\n0\n\n",
+        "1;\n\r\nv\r\n",
+    ];
     let mut all = bodies.map(chunked).to_vec();
     all.push(put("Content-Length: 1\r\nTransfer-Encoding: chunked\r\n", "v"));
     all.push(put("Transfer-Encoding: chunked\r\nContent-Length: 1\r\n", "v"));
@@ -266,13 +291,28 @@ fn foreign_origins() -> Vec<Attack> {
         "http://127.0.0.1",
         "http://localhost\r\nOrigin: http://evil.example",
     ];
-    let mut all: Vec<Vec<u8>> = origins.map(|origin| put(&format!("Origin: {origin}\r\n"), "")).into();
-    for line in ["DELETE /kv/k", "POST /kv/k", "OPTIONS /kv/k", "POST /members/node1/remove", "POST /peer/join"] {
+    let mut all: Vec<Vec<u8>> =
+        origins.map(|origin| put(&format!("Origin: {origin}\r\n"), "")).into();
+    for line in [
+        "DELETE /kv/k",
+        "POST /kv/k",
+        "OPTIONS /kv/k",
+        "POST /members/node1/remove",
+        "POST /peer/join",
+    ] {
         all.push(request(line, "Origin: http://evil.example\r\n", ""));
     }
     for path in ["/kv/k", "/keys", "/status", "/updates", "/metrics", "/healthz", "/"] {
-        for fields in ["Origin: http://localhost:3000", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site"] {
-            all.push(request(&format!("GET {path}"), &format!("{fields}\r\nSec-Fetch-Dest: iframe\r\n"), ""));
+        for fields in [
+            "Origin: http://localhost:3000",
+            "Sec-Fetch-Site: cross-site",
+            "Sec-Fetch-Site: same-site",
+        ] {
+            all.push(request(
+                &format!("GET {path}"),
+                &format!("{fields}\r\nSec-Fetch-Dest: iframe\r\n"),
+                "",
+            ));
         }
     }
     all.push(request("GET /kv/k", LINK, ""));
@@ -287,14 +327,16 @@ fn own_origin_and_links_are_served() {
     let mut client = server.connect();
     assert_eq!(client.ask("GET", "/", LINK, "").status, 200);
     assert_eq!(
-        client.ask("PUT", "/kv/k", "Origin: http://localhost\r\nSec-Fetch-Site: same-origin\r\n", "v").status,
+        client
+            .ask("PUT", "/kv/k", "Origin: http://localhost\r\nSec-Fetch-Site: same-origin\r\n", "v")
+            .status,
         200
     );
     assert_eq!(client.ask("GET", "/kv/k", "Sec-Fetch-Site: none\r\n", "").status, 200);
 }
 
-/// Older browsers do not send `Sec-Fetch-Site`. A script tag on another site must fail to load a key whether or not the
-/// key exists.
+/// Older browsers do not send `Sec-Fetch-Site`. A script tag on another site must fail to load a
+/// key whether or not the key exists.
 #[test]
 fn no_response_can_be_embedded() {
     let server = Server::start(HttpLimits::default());
@@ -302,7 +344,11 @@ fn no_response_can_be_embedded() {
     for target in ["/kv/k", "/kv/none", "/", "/nowhere", "http://evil.example/"] {
         let reply = server.ask("GET", target, "");
         let fields = ["cross-origin-resource-policy", "x-content-type-options", "x-frame-options"];
-        assert_eq!(fields.map(|name| reply.field(name)), ["same-origin", "nosniff", "DENY"], "{target}");
+        assert_eq!(
+            fields.map(|name| reply.field(name)),
+            ["same-origin", "nosniff", "DENY"],
+            "{target}"
+        );
     }
 }
 
@@ -336,12 +382,14 @@ fn hostile_requests_are_rejected_and_counted() {
     let metrics = String::from_utf8(server.ask("GET", "/metrics", "").body).unwrap();
     for kind in HostileKind::ALL {
         let count = expected.get(&kind).copied().unwrap_or(0);
-        let line = format!("kvsim_http_hostile_requests_total{{kind=\"{}\"}} {count}\n", kind.name());
+        let line =
+            format!("kvsim_http_hostile_requests_total{{kind=\"{}\"}} {count}\n", kind.name());
         assert!(metrics.contains(&line), "{line}{metrics}");
     }
 }
 
-/// RFC 9112 lets a server accept these forms. Each has one meaning, and nothing behind it is taken for a part of it.
+/// RFC 9112 lets a server accept these forms. Each has one meaning, and nothing behind it is taken
+/// for a part of it.
 #[test]
 fn tolerated_heads_have_one_meaning() {
     let server = quick();
@@ -411,7 +459,10 @@ fn trickled_request_times_out() {
             client.send(next.copied().as_slice());
         }
         let reply = client.reply(false).unwrap();
-        assert_eq!((reply.status, server.counters.hostile(kind)), (408, server.counters.hostile(kind).max(1)));
+        assert_eq!(
+            (reply.status, server.counters.hostile(kind)),
+            (408, server.counters.hostile(kind).max(1))
+        );
         assert_eq!(server.ask("GET", "/healthz", "").status, 200);
     }
     assert_eq!(server.counters.hostile(HostileKind::SlowHead), 1);
@@ -433,7 +484,8 @@ fn slow_reader_is_disconnected() {
     });
     assert_eq!(server.counters.hostile(HostileKind::SlowReader), 1);
     // It gets what was on the way, and then the end.
-    let is_cut = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| client.reply(false))).is_err();
+    let is_cut =
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| client.reply(false))).is_err();
     assert!(is_cut, "an answer without its end");
     // On a busy machine, reading it takes longer than the quick server allows.
     let server = Server::start(HttpLimits::default());
@@ -444,7 +496,12 @@ fn slow_reader_is_disconnected() {
 #[test]
 fn bodies_share_memory_budget() {
     let forever = Duration::from_secs(3_600);
-    let server = Server::start(HttpLimits { memory: 150_000, body: forever, answer: forever, ..HttpLimits::default() });
+    let server = Server::start(HttpLimits {
+        memory: 150_000,
+        body: forever,
+        answer: forever,
+        ..HttpLimits::default()
+    });
     let value = vec![1; 100_000];
     server.fake.hold("medium", value.clone());
     let refused_while = |first: Vec<u8>| {
@@ -457,9 +514,16 @@ fn bodies_share_memory_budget() {
             assert_eq!((reply.status, reply.code().as_deref()), (503, Some("KV-E203")), "{method}");
         }
         assert_eq!(server.ask("PUT", "/kv/small", "v").status, 200);
-        assert_ne!(server.ask("POST", "/peer/join", &value).status, 503, "nodes have memory of their own");
+        assert_ne!(
+            server.ask("POST", "/peer/join", &value).status,
+            503,
+            "nodes have memory of their own"
+        );
         drop(holder);
-        assert!((0..100_000).any(|_| server.ask("GET", "/kv/medium", "").status == 200), "the memory is free again");
+        assert!(
+            (0..100_000).any(|_| server.ask("GET", "/kv/medium", "").status == 200),
+            "the memory is free again"
+        );
     };
     refused_while(put("Content-Length: 100000\r\nExpect: 100-continue\r\n", ""));
     server.fake.hold("large", vec![1; 64 << 20]);

@@ -7,7 +7,15 @@ use crate::page::Update;
 
 #[test]
 fn page_types_are_up_to_date() {
-    typescript::assert_up_to_date::<(PageData, Update, Preview, Completion, ErrorReply, PastMoment, OtherRing)>(
+    typescript::assert_up_to_date::<(
+        PageData,
+        Update,
+        Preview,
+        Completion,
+        ErrorReply,
+        PastMoment,
+        OtherRing,
+    )>(
         concat!(env!("CARGO_MANIFEST_DIR"), "/src/page/web/src/messages.ts"),
         "import type { PlotImage, Recording, TimedEvent } from \"./events\";\n",
     );

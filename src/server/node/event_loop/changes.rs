@@ -1,7 +1,8 @@
-//! Handles RPCs. Joins and admin commands go to [`Node::administer`](kvsim_core::node::Node::administer).
+//! Handles RPCs. Joins and admin commands go to
+//! [`Node::administer`](kvsim_core::node::Node::administer).
 //!
-//! The node makes the decisions. This module queues RPCs, redirects them to the leader, and responds when a change
-//! ends.
+//! The node makes the decisions. This module queues RPCs, redirects them to the leader, and
+//! responds when a change ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +34,8 @@ type RpcResponder = oneshot::Sender<Result<RpcReply, Error>>;
 /// The RPCs awaiting a response.
 #[derive(Default)]
 pub struct PendingChanges {
-    /// The RPCs with a running change. One change may start before the previous one's end event is handled.
+    /// The RPCs with a running change. One change may start before the previous one's end event is
+    /// handled.
     running: BTreeMap<ChangeId, RunningRpc>,
     /// The RPCs that wait for an election, or for the leader to finish a task of its own.
     pub queued: Vec<QueuedRpc>,
@@ -87,27 +89,36 @@ impl NodeLoop {
                 let member = members.iter().find(|member| *member.label == **label);
                 Ok(member.map_or(RpcResponse::Joined(None), |member| self.join_response(member.id)))
             }
-            RpcRequest::Join { address, .. } if !is_node_address(address) => Err(Error::NoNodeAddress),
-            // A repeated join must wait for the first to end. The process may have lost its state, including promises
-            // made under its old ID.
+            RpcRequest::Join { address, .. } if !is_node_address(address) => {
+                Err(Error::NoNodeAddress)
+            }
+            // A repeated join must wait for the first to end. The process may have lost its state,
+            // including promises made under its old ID.
             RpcRequest::Join { label, .. } => {
-                return self.administer(AdminCommand::AddNode { label: label.clone(), weight: 1.0, via: None }, rpc);
+                return self.administer(
+                    AdminCommand::AddNode { label: label.clone(), weight: 1.0, via: None },
+                    rpc,
+                );
             }
             RpcRequest::Change(command) => return self.administer(command.clone(), rpc),
         };
         _ = rpc.reply.send(answer.map(RpcReply::Done));
     }
 
-    /// Begins the command of an RPC. If the node rejects it, the RPC is queued, redirected or answered.
+    /// Begins the command of an RPC. If the node rejects it, the RPC is queued, redirected or
+    /// answered.
     fn administer(&mut self, mut command: AdminCommand, rpc: QueuedRpc) {
         if rpc.has_waited && command.drop_removed(self.node.agent().election().committed()) {
             let RpcRequest::Change(asked) = &rpc.request else { return };
-            return drop(rpc.reply.send(Ok(RpcReply::Done(self.report(asked, &TransferStats::default())))));
+            return drop(
+                rpc.reply.send(Ok(RpcReply::Done(self.report(asked, &TransferStats::default())))),
+            );
         }
 
         let now = self.now();
         let changes = &self.changes;
-        // The leader's own tasks end soon, so it is worth waiting for them. A forced removal may end any change.
+        // The leader's own tasks end soon, so it is worth waiting for them. A forced removal may
+        // end any change.
         let is_forced = matches!(command, AdminCommand::RemoveNodes { force: true, .. });
         let may_wait = (changes.running.is_empty() || is_forced)
             && changes.queued.len() < MAX_QUEUED
@@ -115,31 +126,49 @@ impl NodeLoop {
         let has_begun = is_forced && rpc.has_waited;
         let reword = |error: Error| if has_begun { error.after_giving_up() } else { error };
         // A forced removal that cannot wait for an election must not appoint voters.
-        if !may_wait && (self.node.view().leader().is_none() || !self.node.view().missing_voters().is_empty()) {
+        if !may_wait
+            && (self.node.view().leader().is_none()
+                || !self.node.view().missing_voters().is_empty())
+        {
             return drop(rpc.reply.send(Err(reword(self.leaderless()))));
         }
 
         let admitted = self.node.administer(&now, &command);
-        let has_unblocked = matches!(admitted, Ok(Admitted::VotersAppointed | Admitted::GaveUp { .. }));
-        let is_too_early = matches!(admitted, Err(Rejection::Electing | Rejection::ChangeInProgress { .. }));
+        let has_unblocked =
+            matches!(admitted, Ok(Admitted::VotersAppointed | Admitted::GaveUp { .. }));
+        let is_too_early =
+            matches!(admitted, Err(Rejection::Electing | Rejection::ChangeInProgress { .. }));
         if may_wait && (has_unblocked || is_too_early) {
             return self.changes.queued.push(QueuedRpc { has_waited: true, ..rpc });
         }
 
         match admitted.and_then(Admitted::started) {
             Ok((id, change)) => {
-                if let (Change::Add(member), RpcRequest::Join { label, address }) = (&change, rpc.request) {
-                    // Peers contact the joiner as soon as they learn of it, so publish its address first.
-                    self.merge_addresses(&[PeerAddr { node: member.id, label, address, since: now.wall }]);
-                    self.changes.last_join = Some((id, JoinStatus { number: member.id, pairs: None }));
+                if let (Change::Add(member), RpcRequest::Join { label, address }) =
+                    (&change, rpc.request)
+                {
+                    // Peers contact the joiner as soon as they learn of it, so publish its address
+                    // first.
+                    self.merge_addresses(&[PeerAddr {
+                        node: member.id,
+                        label,
+                        address,
+                        since: now.wall,
+                    }]);
+                    self.changes.last_join =
+                        Some((id, JoinStatus { number: member.id, pairs: None }));
                 }
                 self.changes.running.insert(id, RunningRpc { command, change, reply: rpc.reply });
             }
             Err(Rejection::NotLeader(leader)) => {
                 let leader = leader.and_then(|leader| self.addresses.get(leader)).cloned();
-                _ = rpc.reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| reword(self.leaderless())));
+                _ = rpc
+                    .reply
+                    .send(leader.map(RpcReply::Redirect).ok_or_else(|| reword(self.leaderless())));
             }
-            Err(rejection) if has_unblocked => _ = rpc.reply.send(Err(self.rejected(rejection).after_giving_up())),
+            Err(rejection) if has_unblocked => {
+                _ = rpc.reply.send(Err(self.rejected(rejection).after_giving_up()))
+            }
             Err(rejection) => _ = rpc.reply.send(Err(reword(self.rejected(rejection)))),
         }
     }
@@ -149,10 +178,14 @@ impl NodeLoop {
         let topology = self.topology();
         let missing = self.node.view().missing_voters();
         let members = topology.record().survivors(&BTreeSet::new());
-        let mut down = Vec::from_iter(members.iter().map(|member| member.id).filter(|node| !self.is_alive(*node)));
+        let mut down = Vec::from_iter(
+            members.iter().map(|member| member.id).filter(|node| !self.is_alive(*node)),
+        );
         down.sort_by_key(|node| !missing.contains(node));
 
-        let names = |nodes: &mut dyn Iterator<Item = &NodeId>| Vec::from_iter(nodes.map(|node| self.name(*node)));
+        let names = |nodes: &mut dyn Iterator<Item = &NodeId>| {
+            Vec::from_iter(nodes.map(|node| self.name(*node)))
+        };
         let lost = LostMajority {
             down: names(&mut down.iter()),
             without_vote: names(&mut missing.iter().filter(|node| self.is_alive(**node))),
@@ -161,7 +194,10 @@ impl NodeLoop {
         match lost.remedy().filter(|_| !missing.is_empty()) {
             Some(remedy) => {
                 let missing = names(&mut missing.iter()).join(", ");
-                no_leader(&format!("{missing} cannot vote, and the other voters are not a majority"), &remedy)
+                no_leader(
+                    &format!("{missing} cannot vote, and the other voters are not a majority"),
+                    &remedy,
+                )
             }
             None => self.rejected(Rejection::Electing),
         }
@@ -171,13 +207,16 @@ impl NodeLoop {
         let is_busy = matches!(rejection, Rejection::ChangeInProgress { .. });
         let error = outcome::rejected(rejection, &|node| self.name(node));
 
-        let awaited = self.node.agent().change().map(|(_, running)| running.waits_for()).unwrap_or_default();
-        let down: Vec<String> = awaited.into_iter().filter(|id| !self.is_alive(*id)).map(|id| self.name(id)).collect();
+        let awaited =
+            self.node.agent().change().map(|(_, running)| running.waits_for()).unwrap_or_default();
+        let down: Vec<String> =
+            awaited.into_iter().filter(|id| !self.is_alive(*id)).map(|id| self.name(id)).collect();
         if !is_busy || down.is_empty() {
             return error;
         }
         Error::Relayed(error.diagnostic().hint(format!(
-            "it waits for {}: restart the nodes that are down, or remove nodes that are permanently lost: removenode {} --force",
+            "it waits for {}: restart the nodes that are down, or remove nodes that are \
+             permanently lost: removenode {} --force",
             down.join(", "),
             down.join(" ")
         )))
@@ -204,10 +243,15 @@ impl NodeLoop {
     fn record_join(&mut self, event: &AgentEvent) {
         let Some((id, JoinStatus { number, .. })) = self.changes.last_join else { return };
         match event {
-            AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(moved) } if *change == id => {
-                self.changes.last_join = Some((id, JoinStatus { number, pairs: Some(self.pairs(moved)) }));
+            AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(moved) }
+                if *change == id =>
+            {
+                self.changes.last_join =
+                    Some((id, JoinStatus { number, pairs: Some(self.pairs(moved)) }));
             }
-            AgentEvent::ChangeEnded { change, .. } | AgentEvent::ChangeAbandoned { change, .. } if *change == id => {
+            AgentEvent::ChangeEnded { change, .. } | AgentEvent::ChangeAbandoned { change, .. }
+                if *change == id =>
+            {
                 self.changes.last_join = None;
             }
             _ => {}
@@ -220,32 +264,48 @@ impl NodeLoop {
             (&AgentEvent::ChangeBegun { change, task: LeaderTask::Restore(node) }, _) => {
                 self.changes.restore = Some((change, node));
             }
-            (AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(moved) }, Some((restore, node)))
-                if *change == restore && moved.possible_loss =>
-            {
+            (
+                AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(moved) },
+                Some((restore, node)),
+            ) if *change == restore && moved.possible_loss => {
                 let loss = if self.topology().has_single_copies() {
                     "no other node has a copy of its keys: writes that its log has lost are gone"
                 } else {
                     "too few other replicas were intact: writes that none of them kept are gone"
                 };
-                (self.dir.settings.print)(&format!("note: {} is restored, but {loss}", self.name(node)));
+                (self.dir.settings.print)(&format!(
+                    "note: {} is restored, but {loss}",
+                    self.name(node)
+                ));
             }
             _ => {}
         }
     }
 
     /// Returns the response to the RPC for change `id`, if `event` completes it.
-    fn answer(&self, event: &AgentEvent, id: ChangeId, rpc: &RunningRpc) -> Option<Result<RpcResponse, Error>> {
+    fn answer(
+        &self,
+        event: &AgentEvent,
+        id: ChangeId,
+        rpc: &RunningRpc,
+    ) -> Option<Result<RpcResponse, Error>> {
         match (event, &rpc.change) {
-            // A joining node starts only after this answer, so the answer cannot wait for the end of the change.
-            (AgentEvent::Committed(topology), Change::Add(member)) if topology.label(member.id).is_some() => {
+            // A joining node starts only after this answer, so the answer cannot wait for the end
+            // of the change.
+            (AgentEvent::Committed(topology), Change::Add(member))
+                if topology.label(member.id).is_some() =>
+            {
                 Some(Ok(self.join_response(member.id)))
             }
-            (AgentEvent::ChangeEnded { change, ended }, _) if *change == id => Some(self.final_answer(ended, rpc)),
+            (AgentEvent::ChangeEnded { change, ended }, _) if *change == id => {
+                Some(self.final_answer(ended, rpc))
+            }
             (AgentEvent::ChangeAbandoned { change, .. }, Change::Clear(_)) if *change == id => {
                 Some(Err(Error::ClearUnconfirmed { label: self.name(self.me()) }))
             }
-            (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == id => Some(Err(Error::LeaderSteppedDown)),
+            (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == id => {
+                Some(Err(Error::LeaderSteppedDown))
+            }
             _ => None,
         }
     }
@@ -274,7 +334,9 @@ impl NodeLoop {
             is_overloaded: false,
             keys: if id == self.me() { self.node.replica().store().stats().keys } else { 0 },
         };
-        outcome::aborted(change, &silent, &self.topology().record().members, &|node| self.name(node))
+        outcome::aborted(change, &silent, &self.topology().record().members, &|node| {
+            self.name(node)
+        })
     }
 
     fn join_response(&self, number: NodeId) -> RpcResponse {
@@ -292,12 +354,15 @@ impl NodeLoop {
 
     /// Lists the data that each donor sent to each receiver.
     fn pairs(&self, moved: &TransferStats) -> Vec<PairReport> {
-        let pairs = moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(|((from, to), pair)| PairReport {
-            from: self.name(*from),
-            to: self.name(*to),
-            keys: pair.keys,
-            bytes: pair.bytes,
-        });
+        let pairs =
+            moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(|((from, to), pair)| {
+                PairReport {
+                    from: self.name(*from),
+                    to: self.name(*to),
+                    keys: pair.keys,
+                    bytes: pair.bytes,
+                }
+            });
         pairs.collect()
     }
 
@@ -309,14 +374,25 @@ impl NodeLoop {
 
         match command {
             AdminCommand::RemoveNodes { labels, force } => {
-                let notes = if *force { FORCED_REMOVAL_NOTES.map(str::to_owned).into() } else { Vec::new() };
+                let notes = if *force {
+                    FORCED_REMOVAL_NOTES.map(str::to_owned).into()
+                } else {
+                    Vec::new()
+                };
                 RpcResponse::Removed(RemovalReply { removed: labels.join(","), pairs, notes })
             }
-            AdminCommand::Repair => {
-                RpcResponse::Repaired(RepairReply { pairs, left_out, digests, tombstones, dropped, error: None })
-            }
+            AdminCommand::Repair => RpcResponse::Repaired(RepairReply {
+                pairs,
+                left_out,
+                digests,
+                tombstones,
+                dropped,
+                error: None,
+            }),
             AdminCommand::ClearData => RpcResponse::Cleared(ClearReply { cleared: true }),
-            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => unreachable!("no RPC carries {command:?}"),
+            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => {
+                unreachable!("no RPC carries {command:?}")
+            }
         }
     }
 }
@@ -329,7 +405,8 @@ pub fn no_leader(why: &str, remedy: &str) -> Error {
 /// The warnings in the answer to a forced removal.
 const FORCED_REMOVAL_NOTES: [&str; 2] = [
     "writes that only a dead node still had are lost; no other node can list them",
-    "never start a removed node again: until it reaches a member, it may acknowledge writes that are then lost",
+    "never start a removed node again: until it reaches a member, it may acknowledge writes that \
+     are then lost",
 ];
 /// How long an RPC may wait for an election or for the leader's own task.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);

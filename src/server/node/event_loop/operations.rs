@@ -1,4 +1,5 @@
-//! Runs client requests as [`Node`](kvsim_core::node::Node) operations, and responds when they finish.
+//! Runs client requests as [`Node`](kvsim_core::node::Node) operations, and responds when they
+//! finish.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,9 @@ use kvsim_core::protocol::operation::Outcome;
 use kvsim_core::protocol::transaction::Conclusion;
 use kvsim_core::types::{Duration, Entry, NodeId};
 use kvsim_sim::api::stats::OpStatus;
-use kvsim_sim::api::{ClusterSettings, Error, KeyRequest, OpReport, ReadReport, TransactionReport, WriteReport};
+use kvsim_sim::api::{
+    ClusterSettings, Error, KeyRequest, OpReport, ReadReport, TransactionReport, WriteReport,
+};
 use tokio::sync::oneshot;
 
 use super::NodeLoop;
@@ -38,8 +41,9 @@ pub struct PendingOperations {
 
 impl NodeLoop {
     pub fn on_request(&mut self, QueuedRequest { request, timeout, client, reply }: QueuedRequest) {
-        // Read the clock before checking the connection. Wherever the process pauses, a put's version then predates the
-        // client's next request, and the deadline is at most one timeout after the client gave up.
+        // Read the clock before checking the connection. Wherever the process pauses, a put's
+        // version then predates the client's next request, and the deadline is at most one timeout
+        // after the client gave up.
         let now = self.now();
         if request.action.is_write()
             && let Err(error) = client.check_open()
@@ -58,14 +62,19 @@ impl NodeLoop {
 
         let KeyRequest { key, action, options } = request;
         let ClusterSettings { levels, timeout: default_timeout, .. } = self.dir.settings.config;
-        let level = options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
+        let level =
+            options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
         let op = action.into_op(options.ttl.map(|ttl| now.wall.plus(ttl.into())));
         let deadline = now.monotonic.plus(op.timeout(timeout.unwrap_or(default_timeout)));
 
         let operation = OperationId(self.operations.next);
         self.operations.next += 1;
         self.operations.waiting.insert(operation, reply);
-        self.node.request(&now, operation, ClientRequest { key, op, level, cache: options.cache, deadline });
+        self.node.request(
+            &now,
+            operation,
+            ClientRequest { key, op, level, cache: options.cache, deadline },
+        );
     }
 
     pub fn on_answer(&mut self, answer: ClientAnswer) {
@@ -75,9 +84,13 @@ impl NodeLoop {
     }
 
     pub fn on_conclusion(&mut self, operation: OperationId, conclusion: Conclusion) {
-        let report =
-            conclusion.map(|values| OpReport::Committed(TransactionReport { values, ..TransactionReport::default() }));
-        self.finish(operation, report.map_err(|error| outcome::transaction_error(error, self.me(), self)));
+        let report = conclusion.map(|values| {
+            OpReport::Committed(TransactionReport { values, ..TransactionReport::default() })
+        });
+        self.finish(
+            operation,
+            report.map_err(|error| outcome::transaction_error(error, self.me(), self)),
+        );
     }
 
     fn finish(&mut self, operation: OperationId, result: Result<OpReport, Error>) {
@@ -102,7 +115,14 @@ impl NodeLoop {
         match outcome {
             Ok(Outcome::Stored { version, acks, newer }) => {
                 let acks = names(acks.as_slice());
-                let report = WriteReport { replicas, acks, needed, newer, existed, ..WriteReport::new(&key, version) };
+                let report = WriteReport {
+                    replicas,
+                    acks,
+                    needed,
+                    newer,
+                    existed,
+                    ..WriteReport::new(&key, version)
+                };
                 report.with_effect(&key, effect).map(OpReport::Written)
             }
             Ok(Outcome::Found { entry, acks, repaired }) => Ok(OpReport::Read(ReadReport {

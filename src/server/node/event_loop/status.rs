@@ -11,7 +11,9 @@ use kvsim_sim::api::recording::{RecordedEvent, Recording, figures_event, view_of
 use kvsim_sim::api::summary::primary_shares;
 
 use super::NodeLoop;
-use crate::engine::live::messages::{EndedOperations, GossipMember, MembersPage, RingMember, RingPage, StatusPage};
+use crate::engine::live::messages::{
+    EndedOperations, GossipMember, MembersPage, RingMember, RingPage, StatusPage,
+};
 use crate::server::prometheus::{family, figure};
 
 impl NodeLoop {
@@ -39,7 +41,11 @@ impl NodeLoop {
             cache_misses: stats.misses,
             in_flight: self.node.tasks().count() as u64,
             hints: self.node.hints().counts().pending,
-            operations: EndedOperations { ok: counts.ok, failed: counts.failed, indeterminate: counts.indeterminate },
+            operations: EndedOperations {
+                ok: counts.ok,
+                failed: counts.failed,
+                indeterminate: counts.indeterminate,
+            },
             last_join: self.changes.last_join.as_ref().map(|(_, join)| join.clone()),
         }
     }
@@ -78,7 +84,8 @@ impl NodeLoop {
             in_ring: record.members.iter().any(|member| member.id == node),
             voter: record.voters.contains(&node),
         };
-        let members = self.node.agent().view(self.now().monotonic).into_iter().map(member).collect();
+        let members =
+            self.node.agent().view(self.now().monotonic).into_iter().map(member).collect();
         MembersPage { epoch: record.epoch, members }
     }
 
@@ -132,7 +139,13 @@ impl NodeLoop {
             Some(NodeOutage::Removed) => NodeState::Leaving,
             Some(NodeOutage::ShuttingDown) => NodeState::Stopping,
             // A node serves while it hands over its keys.
-            None if self.topology().record().next_members().iter().all(|member| member.id != self.me()) => {
+            None if self
+                .topology()
+                .record()
+                .next_members()
+                .iter()
+                .all(|member| member.id != self.me()) =>
+            {
                 NodeState::Leaving
             }
             None => NodeState::Up,
@@ -146,25 +159,42 @@ impl NodeLoop {
         let stats = self.node.replica().store().stats();
         let hints = self.node.hints().counts();
 
-        let ended = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
+        let ended =
+            [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
         let ended = ended.map(|(ending, count)| (format!("{{ending=\"{ending}\"}}"), count));
         let reads = [("{from=\"cache\"}", stats.hits), ("{from=\"log\"}", stats.misses)];
         let late = self.node.late_answers();
-        let up = agent.view(self.now().monotonic).iter().filter(|member| member.state <= MemberState::Suspect).count();
+        let up = agent
+            .view(self.now().monotonic)
+            .iter()
+            .filter(|member| member.state <= MemberState::Suspect)
+            .count();
 
         [
             family("operations_total", "Operations that this node coordinated, by outcome.", ended),
-            figure("operations_in_flight", "Operations in flight.", self.node.tasks().count() as u64),
+            figure(
+                "operations_in_flight",
+                "Operations in flight.",
+                self.node.tasks().count() as u64,
+            ),
             figure("keys", "Keys with a value in this node's table.", stats.keys),
             figure("tombstones", "Keys with a tombstone in this node's table.", stats.tombstones),
             figure("log_bytes", "Size of this node's log in bytes.", stats.log_bytes),
             family("replica_reads_total", "Values read from this replica, by source.", reads),
-            figure("late_answers_total", "Dropped replies to an earlier process of this node.", late),
+            figure(
+                "late_answers_total",
+                "Dropped replies to an earlier process of this node.",
+                late,
+            ),
             figure("hints_pending", "Hints waiting for unreachable replicas.", hints.pending),
             figure("hints_created_total", "Hints created for unreachable replicas.", hints.created),
             figure("epoch", "The current ring epoch on this node.", self.topology().epoch().0),
             figure("members_up", "Nodes believed alive, including this one.", up as u64),
-            figure("is_leader", "1 if this node is the leader, else 0.", u64::from(agent.election().is_leader())),
+            figure(
+                "is_leader",
+                "1 if this node is the leader, else 0.",
+                u64::from(agent.election().is_leader()),
+            ),
         ]
         .concat()
     }

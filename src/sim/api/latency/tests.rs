@@ -11,13 +11,18 @@ fn mean(latency: &Latency) -> f64 {
 
 #[test]
 fn tailed_mean_is_minimum_plus_tail() {
-    for (latency, mean) in [(Latency::NETWORK, 500.0), (Latency::WRITE, 75.0), (Latency::SYNC, 1_000.0)] {
+    for (latency, mean) in
+        [(Latency::NETWORK, 500.0), (Latency::WRITE, 75.0), (Latency::SYNC, 1_000.0)]
+    {
         let Latency::Tailed { least, tail_us } = latency else { panic!("{latency}") };
         let times = samples(&latency, 20_000);
         let average = times.iter().sum::<u64>() as f64 / times.len() as f64;
         assert!((average - mean).abs() < mean * 0.02, "{average} for {mean}");
         assert!(times.iter().all(|time| *time >= least.as_micros()));
-        let slow = times.iter().filter(|time| **time as f64 > least.as_micros() as f64 + 4.0 * tail_us).count();
+        let slow = times
+            .iter()
+            .filter(|time| **time as f64 > least.as_micros() as f64 + 4.0 * tail_us)
+            .count();
         assert!((200..600).contains(&slow), "e^-4 is 1.8 % of 20,000: {slow}");
     }
 }
@@ -45,18 +50,25 @@ fn parsed_distributions_have_expected_means() {
 fn samples_are_clamped() {
     assert_eq!(samples(&Latency::parse("const:0").unwrap(), 1), [1]);
     let heavy = samples(&Latency::parse("pareto:1,0.000001").unwrap(), 100);
-    assert!(heavy.iter().all(|time| *time <= MAX_LATENCY.as_micros()) && heavy.contains(&MAX_LATENCY.as_micros()));
+    assert!(
+        heavy.iter().all(|time| *time <= MAX_LATENCY.as_micros())
+            && heavy.contains(&MAX_LATENCY.as_micros())
+    );
 }
 
 #[test]
 fn measured_latency_samples_file_values() {
-    let latency = Latency::measured("times.txt", "# of a Tuesday\n1\n\n2.5 # a slow one\n").unwrap();
+    let latency =
+        Latency::measured("times.txt", "# of a Tuesday\n1\n\n2.5 # a slow one\n").unwrap();
     let mut times = samples(&latency, 100);
     times.sort_unstable();
     times.dedup();
     assert_eq!((times, latency.to_string()), (vec![1_000, 2_500], "file:times.txt".to_owned()));
     let error = |text| Latency::measured("x", text).unwrap_err();
-    assert_eq!(error("1\nfast\n"), LatencyParseError { at: 2, expected: "a number of milliseconds up to 3600000" });
+    assert_eq!(
+        error("1\nfast\n"),
+        LatencyParseError { at: 2, expected: "a number of milliseconds up to 3600000" }
+    );
     assert_eq!(error("\n# nothing\n").expected, "at least one line with a number of milliseconds");
 }
 

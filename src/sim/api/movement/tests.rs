@@ -5,8 +5,11 @@ use kvsim_core::types::{Entry, Version};
 use super::*;
 
 fn members(labels: &[&str]) -> Vec<Member> {
-    let member =
-        |label: &&str| Member { id: NodeId(u32::from(label.as_bytes()[0])), label: Arc::from(*label), vnodes: 16 };
+    let member = |label: &&str| Member {
+        id: NodeId(u32::from(label.as_bytes()[0])),
+        label: Arc::from(*label),
+        vnodes: 16,
+    };
     labels.iter().map(member).collect()
 }
 
@@ -19,7 +22,12 @@ fn keys(count: u32) -> Vec<Key> {
 }
 
 fn track(before: &[Member], after: &[Member], copies: u8, keys: &[Key]) -> MoveTracker {
-    MoveTracker::new(before, after, copies, &StoredKeys { keys: keys.to_vec(), ..StoredKeys::default() })
+    MoveTracker::new(
+        before,
+        after,
+        copies,
+        &StoredKeys { keys: keys.to_vec(), ..StoredKeys::default() },
+    )
 }
 
 fn absorb(keys: &[Key], value: Option<&[u8]>) -> Request {
@@ -40,7 +48,10 @@ fn join_flags_unneeded_transfers() {
     let ring = NaiveRing::new(&new, 3);
     let (gained, rest): (Vec<Key>, Vec<Key>) =
         keys.into_iter().partition(|key| ring.owners(key.token()).contains(id("e")));
-    assert_eq!((tracker.expected.minimum, tracker.expected.moved_keys), (gained.len() as u64, gained.len() as u64));
+    assert_eq!(
+        (tracker.expected.minimum, tracker.expected.moved_keys),
+        (gained.len() as u64, gained.len() as u64)
+    );
     assert!(tracker.expected.modulo_moved > tracker.expected.minimum);
     tracker.on_request(id("e"), &absorb(&gained, Some(b"v")), Time(0));
     tracker.on_request(id("e"), &absorb(&gained, Some(b"v")), Time(0));
@@ -75,7 +86,10 @@ fn removal_flags_unneeded_transfers() {
         let gained = after.owners(key.token()).without(&before.owners(key.token()));
         gained.as_slice().first().copied()
     };
-    assert_eq!(tracker.expected.minimum, keys.iter().filter(|key| heir_of(key).is_some()).count() as u64);
+    assert_eq!(
+        tracker.expected.minimum,
+        keys.iter().filter(|key| heir_of(key).is_some()).count() as u64
+    );
     for key in &keys {
         if let Some(heir) = heir_of(key) {
             tracker.on_request(heir, &absorb(std::slice::from_ref(key), Some(b"v")), Time(0));
@@ -84,7 +98,8 @@ fn removal_flags_unneeded_transfers() {
     assert_eq!((tracker.between_others.len(), tracker.caught_up.len()), (0, 0));
     let unmoved = keys.iter().find(|key| heir_of(key).is_none()).unwrap();
     let owners = before.owners(unmoved.token());
-    let stranger = ["a", "b", "c"].map(id).into_iter().find(|node| !owners.contains(*node)).unwrap();
+    let stranger =
+        ["a", "b", "c"].map(id).into_iter().find(|node| !owners.contains(*node)).unwrap();
     tracker.on_request(stranger, &absorb(std::slice::from_ref(unmoved), Some(b"v")), Time(0));
     assert_eq!(tracker.between_others.len(), 1);
 }
@@ -96,17 +111,22 @@ fn new_primaries_match_naive_count() {
     for (old, new) in [(&five[..4], &five[..]), (&five[..], &five[1..]), (&five[..], &five[3..])] {
         let [before, after] = [old, new].map(|labels| NaiveRing::new(&members(labels), 1));
         let is_moved = |key: &&Key| before.owners(key.token()) != after.owners(key.token());
-        let by_modulo = |labels: &[&str], key: &Key| id(labels[(key.token().0 % labels.len() as u64) as usize]);
+        let by_modulo =
+            |labels: &[&str], key: &Key| id(labels[(key.token().0 % labels.len() as u64) as usize]);
         let would_move = |key: &&Key| by_modulo(old, key) != by_modulo(new, key);
         let expected = NewPrimaries {
             keys: 5_000,
             on_ring: keys.iter().filter(is_moved).count() as u64,
             by_modulo: keys.iter().filter(would_move).count() as u64,
         };
-        assert_eq!(track(&members(old), &members(new), 3, &keys).expected.new_primaries, Some(expected));
+        assert_eq!(
+            track(&members(old), &members(new), 3, &keys).expected.new_primaries,
+            Some(expected)
+        );
     }
     // As in every textbook: of 4 to 5 nodes four keys of five, where a ring moves one.
-    let grown = track(&members(&five[..4]), &members(&five), 3, &keys).expected.new_primaries.unwrap();
+    let grown =
+        track(&members(&five[..4]), &members(&five), 3, &keys).expected.new_primaries.unwrap();
     assert!((3_900..4_100).contains(&grown.by_modulo) && grown.on_ring < 1_500, "{grown:?}");
 }
 
@@ -114,7 +134,9 @@ fn new_primaries_match_naive_count() {
 fn grouped_counts_match_count_by_key() {
     let labels = ["a", "b", "c", "d", "e", "f"];
     let keys = keys(2_000);
-    for (old, new, copies) in [(0, 1, 3), (1, 0, 3), (2, 3, 3), (3, 2, 3), (4, 5, 3), (6, 4, 2), (6, 3, 1)] {
+    for (old, new, copies) in
+        [(0, 1, 3), (1, 0, 3), (2, 3, 3), (3, 2, 3), (4, 5, 3), (6, 4, 2), (6, 3, 1)]
+    {
         let [old, new] = [old, new].map(|nodes| MemberSet::new(&members(&labels[..nodes]), copies));
         let (mut moved_keys, mut minimum, mut modulo_moved) = (0, 0, 0);
         for key in &keys {
@@ -124,7 +146,10 @@ fn grouped_counts_match_count_by_key() {
             modulo_moved += gained(old.by_modulo(key), new.by_modulo(key));
         }
         let moves = old.moves_to(&new, &keys);
-        assert_eq!((moves.moved_keys, moves.minimum, moves.modulo_moved), (moved_keys, minimum, modulo_moved));
+        assert_eq!(
+            (moves.moved_keys, moves.minimum, moves.modulo_moved),
+            (moved_keys, minimum, modulo_moved)
+        );
     }
 }
 
@@ -145,7 +170,8 @@ fn modulo_placement_follows_label_order() {
     let modulo = MemberSet::new(&members(&["c", "a", "b"]), 2);
     for key in keys(20) {
         let first = (key.token().0 % 3) as usize;
-        let expected: Replicas = [["a", "b"], ["b", "c"], ["c", "a"]][first].map(id).into_iter().collect();
+        let expected: Replicas =
+            [["a", "b"], ["b", "c"], ["c", "a"]][first].map(id).into_iter().collect();
         assert_eq!(modulo.by_modulo(&key), expected);
     }
     assert!(MemberSet::new(&[], 2).by_modulo(&keys(1)[0]).is_empty());

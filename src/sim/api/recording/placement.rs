@@ -1,4 +1,5 @@
-//! The data for drawing the ring: its members, a sample of its keys, and the keys that a change moved.
+//! The data for drawing the ring: its members, a sample of its keys, and the keys that a change
+//! moved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -13,7 +14,11 @@ use crate::api::movement::{MoveTracker, PrimaryMoves};
 
 /// A member with its colour. In JSON it is `[name, vnodes, hue]`.
 #[derive(Clone, PartialEq, Debug)]
-#[cfg_attr(test, derive(ts_rs::TS), ts(type = "[name: string, vnodes: number, hue: number | null]"))]
+#[cfg_attr(
+    test,
+    derive(ts_rs::TS),
+    ts(type = "[name: string, vnodes: number, hue: number | null]")
+)]
 pub struct RingMember {
     pub member: Member,
     /// From 1 to 8. With more nodes than that, none has a colour of its own.
@@ -21,17 +26,23 @@ pub struct RingMember {
 }
 
 impl RingMember {
-    /// Gives each of `members` a hue that nobody else among `everyone` has. The first eight nodes never change theirs.
+    /// Gives each of `members` a hue that nobody else among `everyone` has. The first eight nodes
+    /// never change theirs.
     pub fn all(members: &[Member], everyone: &[Member]) -> Vec<RingMember> {
         let mut hues: BTreeMap<NodeId, u8> = BTreeMap::new();
         if everyone.len() <= usize::from(HUES) {
             for id in BTreeSet::from_iter(everyone.iter().map(|member| member.id)) {
                 let usual = (id.0.saturating_sub(1) % u32::from(HUES)) as u8 + 1;
-                let free = std::iter::once(usual).chain(1..=HUES).find(|hue| hues.values().all(|taken| taken != hue));
+                let free = std::iter::once(usual)
+                    .chain(1..=HUES)
+                    .find(|hue| hues.values().all(|taken| taken != hue));
                 hues.extend(free.map(|hue| (id, hue)));
             }
         }
-        members.iter().map(|member| RingMember { member: member.clone(), hue: hues.get(&member.id).copied() }).collect()
+        members
+            .iter()
+            .map(|member| RingMember { member: member.clone(), hue: hues.get(&member.id).copied() })
+            .collect()
     }
 }
 
@@ -41,7 +52,8 @@ impl Serialize for RingMember {
     }
 }
 
-/// The keys that are drawn: all of them up to 2,000, and else those whose token ends in `zeros` zero bits.
+/// The keys that are drawn: all of them up to 2,000, and else those whose token ends in `zeros`
+/// zero bits.
 ///
 /// This keeps the sample stable as other keys come and go, and independent of ring position.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -63,7 +75,8 @@ impl KeySample {
     /// Adds a key if it belongs to the sample. Returns true if the sample has changed.
     pub(crate) fn offer(&mut self, key: &Key) -> bool {
         let belongs = |key: &Key, zeros| key.token().0.trailing_zeros() >= zeros;
-        let is_new = belongs(key, self.zeros) && !self.keys.contains(key) && self.keys.insert(key.clone());
+        let is_new =
+            belongs(key, self.zeros) && !self.keys.contains(key) && self.keys.insert(key.clone());
         while self.keys.len() > MAX_DOTS {
             self.zeros += 1;
             self.keys.retain(|key| belongs(key, self.zeros));
@@ -105,20 +118,23 @@ pub struct Movement {
     pub replicas: u8,
     /// The counts of all keys.
     pub primaries: PrimaryMoves,
-    /// False if the comparison with `hash mod N` [would be meaningless](RingChangeReport::new_primaries).
+    /// False if the comparison with `hash mod N`
+    /// [would be meaningless](RingChangeReport::new_primaries).
     pub is_comparable: bool,
     /// The number of copies that were sent, and of all copies.
     pub copies: (u64, u64),
     /// The number of keys whose newest version was lost with nodes that were removed by force.
     pub lost_keys: u64,
-    /// The keys of the sample, with their old and new primary: first on the ring, then with `hash mod N` placement.
+    /// The keys of the sample, with their old and new primary: first on the ring, then with
+    /// `hash mod N` placement.
     pub dots: Vec<(Token, [(NodeId, NodeId); 2])>,
     /// The [`KeySample::zeros`] of these.
     pub zeros: u32,
 }
 
 impl Movement {
-    /// Describes a completed change, with a `sample` of the keys after it. Returns `None` for a few keys.
+    /// Describes a completed change, with a `sample` of the keys after it. Returns `None` for a few
+    /// keys.
     pub(crate) fn of(
         tracker: &MoveTracker,
         report: &RingChangeReport,
@@ -139,7 +155,11 @@ impl Movement {
             is_comparable: report.new_primaries.is_some(),
             copies: (report.copied, report.copies),
             lost_keys: report.lost_keys.unwrap_or(0),
-            dots: sample.keys.iter().filter_map(|key| Some((key.token(), tracker.primaries_of(key)?))).collect(),
+            dots: sample
+                .keys
+                .iter()
+                .filter_map(|key| Some((key.token(), tracker.primaries_of(key)?)))
+                .collect(),
             zeros: sample.zeros,
         })
     }

@@ -23,22 +23,26 @@ pub struct ClientsOptions {
     pub duration: Duration,
     /// The number of keys, at least 1.
     pub keys: u64,
-    /// True if the user has set `keys`. Otherwise simulated clients that only read use all keys that exist.
+    /// True if the user has set `keys`. Otherwise simulated clients that only read use all keys
+    /// that exist.
     pub limits_keys: bool,
-    /// Key number i gets a share of 1/i^`zipf` of the requests. With 0, all keys are equally popular.
+    /// Key number i gets a share of 1/i^`zipf` of the requests. With 0, all keys are equally
+    /// popular.
     pub zipf: f64,
     /// The value size in bytes. Values are longer if needed to stay unique.
     pub value_size: usize,
     /// The maximum number of retries per request.
     pub retries: usize,
-    /// The maximum delay before the first retry. It doubles with each retry, up to a minute, with full jitter.
+    /// The maximum delay before the first retry. It doubles with each retry, up to a minute, with
+    /// full jitter.
     pub backoff: Duration,
     /// The retries that each success earns, from 0 to 1; `None` for no limit.
     pub retry_budget: Option<f64>,
     /// The reporting interval, if any.
     pub every: Option<Duration>,
-    /// True if some writes are probes, whose loss no later write can hide: one in 8 goes to a key that is written only
-    /// once, as in Jepsen's set workload, and one in 16 is an increment of a counter.
+    /// True if some writes are probes, whose loss no later write can hide: one in 8 goes to a key
+    /// that is written only once, as in Jepsen's set workload, and one in 16 is an increment of a
+    /// counter.
     pub has_probes: bool,
 }
 
@@ -46,15 +50,17 @@ pub struct ClientsOptions {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Load {
-    /// A closed loop with this many clients. Each sends its next request when the previous one finishes.
+    /// A closed loop with this many clients. Each sends its next request when the previous one
+    /// finishes.
     Clients(usize),
-    /// An open loop with this many requests per second. Arrivals are a Poisson process, independent of responses.
+    /// An open loop with this many requests per second. Arrivals are a Poisson process, independent
+    /// of responses.
     Rate(usize),
 }
 
 named_enum! {
-    /// A core workload of YCSB (Cooper et al., "Benchmarking Cloud Serving Systems with YCSB", 2010). Workload E is
-    /// missing, because it scans ranges of keys.
+    /// A core workload of YCSB (Cooper et al., "Benchmarking Cloud Serving Systems with YCSB",
+    /// 2010). Workload E is missing, because it scans ranges of keys.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Ycsb {
         /// Writes each key once, and ends.
@@ -67,7 +73,8 @@ named_enum! {
         C = "ycsb-c",
         /// 95 % reads, mostly of the latest keys; 5 % inserts.
         D = "ycsb-d",
-        /// Half reads; half a read and then an update of the same key, which together are not atomic.
+        /// Half reads; half a read and then an update of the same key, which together are not
+        /// atomic.
         F = "ycsb-f",
     }
 }
@@ -93,7 +100,8 @@ impl ClientsOptions {
         }
     }
 
-    /// Returns the defaults of a YCSB workload. A YCSB record, ten fields of 100 bytes, is one value here.
+    /// Returns the defaults of a YCSB workload. A YCSB record, ten fields of 100 bytes, is one
+    /// value here.
     pub fn of_ycsb(load: Load, ycsb: Ycsb) -> ClientsOptions {
         let reads = match ycsb {
             Ycsb::Load => 0.0,
@@ -118,8 +126,8 @@ pub struct ClientsReport {
     pub operations: Vec<OperationMetrics>,
     /// The requests of a closed loop that took far longer than the median, if there were any.
     pub stall: Option<Stall>,
-    /// The number of reads that missed a write which was acknowledged before they began. Only a simulated
-    /// cluster knows it at once.
+    /// The number of reads that missed a write which was acknowledged before they began. Only a
+    /// simulated cluster knows it at once.
     pub stale: Option<u64>,
     /// The number of read repair write-backs, if simulated nodes have a capacity.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -132,10 +140,11 @@ pub struct ClientsReport {
     pub took: Duration,
     /// The number of reads that found no value.
     pub empty_reads: u64,
-    /// The number of requests that timed out unsent, waiting for a free connection to a real engine.
+    /// The number of requests that timed out unsent, waiting for a free connection to a real
+    /// engine.
     pub unsent: u64,
-    /// The totals of all requests. The interval is the arrival period under [`Load::Rate`], and otherwise
-    /// [`ClientsReport::took`].
+    /// The totals of all requests. The interval is the arrival period under [`Load::Rate`], and
+    /// otherwise [`ClientsReport::took`].
     pub total: LoadInterval,
     /// The number of successes after that interval.
     pub late_successes: u64,
@@ -159,8 +168,8 @@ impl ClientsReport {
         self.total.failures > 0 && self.total.successes == 0
     }
 
-    /// Returns the total without late successes. Otherwise, queues draining at the end would push goodput above
-    /// capacity.
+    /// Returns the total without late successes. Otherwise, queues draining at the end would push
+    /// goodput above capacity.
     pub fn without_late_successes(&self) -> LoadInterval {
         LoadInterval { successes: self.total.successes - self.late_successes, ..self.total.clone() }
     }
@@ -206,7 +215,8 @@ pub struct LoadInterval {
 impl LoadInterval {
     /// Turns one of its counts into a rate per second.
     pub fn per_second(&self, count: u64) -> f64 {
-        count as f64 * Duration::SECOND.as_micros() as f64 / self.to.minus(self.from).as_micros().max(1) as f64
+        count as f64 * Duration::SECOND.as_micros() as f64
+            / self.to.minus(self.from).as_micros().max(1) as f64
     }
 
     /// Returns the successes per second.

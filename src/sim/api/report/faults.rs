@@ -144,7 +144,8 @@ pub struct FaultReport {
     pub is_on: bool,
     /// For a partition, the nodes that are on no side.
     pub bystanders: Vec<String>,
-    /// For a pause that has ended, the number of messages that were waiting, if the backend knows it.
+    /// For a pause that has ended, the number of messages that were waiting, if the backend knows
+    /// it.
     pub waited: Option<u64>,
     /// Sentences about effects that outlast the fault.
     pub notes: Vec<String>,
@@ -169,9 +170,10 @@ impl Fault {
     /// Returns true if healing `scope` ends this fault.
     pub fn is_in(&self, scope: HealScope) -> bool {
         let own = match self {
-            Self::Partition { .. } | Self::Drop { .. } | Self::Duplicate { .. } | Self::Latency(_) => {
-                HealScope::Network
-            }
+            Self::Partition { .. }
+            | Self::Drop { .. }
+            | Self::Duplicate { .. }
+            | Self::Latency(_) => HealScope::Network,
             Self::Skew { .. } => HealScope::Clock,
             Self::Disk { .. } => HealScope::Disk,
             Self::Slow { .. } | Self::Pause { .. } | Self::ScheduledKill { .. } => HealScope::All,
@@ -194,9 +196,14 @@ impl Fault {
     /// Returns the affected node, or `None` for a network fault.
     pub fn node(&self) -> Option<&str> {
         match self {
-            Self::Slow { node, .. } | Self::Skew { node, .. } | Self::Disk { node, .. } => Some(node),
+            Self::Slow { node, .. } | Self::Skew { node, .. } | Self::Disk { node, .. } => {
+                Some(node)
+            }
             Self::Pause { node } | Self::ScheduledKill { node, .. } => Some(node),
-            Self::Partition { .. } | Self::Drop { .. } | Self::Duplicate { .. } | Self::Latency(_) => None,
+            Self::Partition { .. }
+            | Self::Drop { .. }
+            | Self::Duplicate { .. }
+            | Self::Latency(_) => None,
         }
     }
 }
@@ -215,9 +222,16 @@ impl fmt::Display for Fault {
             Fault::Skew { node, us } => write!(f, "skew {node} {}", signed(*us)),
             Fault::Pause { node } => write!(f, "pause {node}"),
             Fault::ScheduledKill { node, at, power_loss } => {
-                write!(f, "kill {node} --at {}{}", at.name(), if *power_loss { " --power-loss" } else { "" })
+                write!(
+                    f,
+                    "kill {node} --at {}{}",
+                    at.name(),
+                    if *power_loss { " --power-loss" } else { "" }
+                )
             }
-            Fault::Disk { node, fault } => write!(f, "disk {node} {}", fault.map_or("ok", DiskFault::name)),
+            Fault::Disk { node, fault } => {
+                write!(f, "disk {node} {}", fault.map_or("ok", DiskFault::name))
+            }
         }
     }
 }
@@ -229,10 +243,17 @@ fn disk_state<S: Serializer>(fault: &Option<DiskFault>, serializer: S) -> Result
 impl KillStage {
     /// Returns the description shown in the trace and by `nodes`.
     pub(crate) fn description(self) -> &'static str {
-        ["dies at fencing", "dies at copying", "dies at reading", "dies at retiring", "dies at settled"][self as usize]
+        [
+            "dies at fencing",
+            "dies at copying",
+            "dies at reading",
+            "dies at retiring",
+            "dies at settled",
+        ][self as usize]
     }
 
-    /// Returns the stage of the topology, or `None` for `Settled`. Both enums list the stages in the same order.
+    /// Returns the stage of the topology, or `None` for `Settled`. Both enums list the stages in
+    /// the same order.
     pub(crate) fn stage(self) -> Option<Stage> {
         Stage::ALL.get(self as usize).copied()
     }

@@ -1,5 +1,5 @@
-//! Field serializers for `#[serde(serialize_with)]`. [`key`] and [`value`] also choose the field's name, so they need
-//! `#[serde(flatten)]`.
+//! Field serializers for `#[serde(serialize_with)]`. [`key`] and [`value`] also choose the field's
+//! name, so they need `#[serde(flatten)]`.
 
 use std::fmt::Display;
 
@@ -13,7 +13,8 @@ use serde::{Serialize, Serializer};
 
 use super::node_state::stage_name;
 
-/// Serializes (name, bytes) as a one-field object with a string or null. Non-UTF-8 bytes go into `NAME_base64`.
+/// Serializes (name, bytes) as a one-field object with a string or null. Non-UTF-8 bytes go into
+/// `NAME_base64`.
 pub struct NamedBytes<'a>(pub &'a str, pub Option<&'a [u8]>);
 
 impl Serialize for NamedBytes<'_> {
@@ -21,7 +22,10 @@ impl Serialize for NamedBytes<'_> {
         let NamedBytes(name, bytes) = *self;
         match bytes.map(str::from_utf8).transpose() {
             Ok(text) => serializer.collect_map([(name, text)]),
-            Err(_) => serializer.collect_map([(format!("{name}_base64"), bytes.map(|bytes| STANDARD.encode(bytes)))]),
+            Err(_) => serializer.collect_map([(
+                format!("{name}_base64"),
+                bytes.map(|bytes| STANDARD.encode(bytes)),
+            )]),
         }
     }
 }
@@ -39,7 +43,10 @@ pub fn key<S: Serializer>(key: &[u8], serializer: S) -> Result<S::Ok, S::Error> 
     NamedBytes("key", Some(key)).serialize(serializer)
 }
 
-pub fn value<S: Serializer>(value: &Option<impl AsRef<[u8]>>, serializer: S) -> Result<S::Ok, S::Error> {
+pub fn value<S: Serializer>(
+    value: &Option<impl AsRef<[u8]>>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     NamedBytes("value", value.as_ref().map(AsRef::as_ref)).serialize(serializer)
 }
 
@@ -59,15 +66,24 @@ pub(crate) fn text<S: Serializer>(shown: &impl Display, serializer: S) -> Result
     serializer.collect_str(shown)
 }
 
-pub(crate) fn text_or_null<S: Serializer>(shown: &Option<impl Display>, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn text_or_null<S: Serializer>(
+    shown: &Option<impl Display>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     shown.as_ref().map(ToString::to_string).serialize(serializer)
 }
 
-pub(crate) fn texts<S: Serializer>(shown: &[impl Display], serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn texts<S: Serializer>(
+    shown: &[impl Display],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(shown.iter().map(ToString::to_string))
 }
 
-pub(crate) fn latency<S: Serializer>(latency: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn latency<S: Serializer>(
+    latency: &impl Display,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.collect_map([("latency", latency.to_string())])
 }
 
@@ -81,7 +97,9 @@ pub(crate) fn sync<S: Serializer>(policy: &SyncPolicy, serializer: S) -> Result<
 
 pub(crate) fn hints<S: Serializer>(hints: &HintCounts, serializer: S) -> Result<S::Ok, S::Error> {
     let mut counts = vec![("created".to_owned(), hints.created)];
-    counts.extend(HintOutcome::ALL.map(|outcome| (outcome.name().replace(' ', "_"), hints.ended(outcome))));
+    counts.extend(
+        HintOutcome::ALL.map(|outcome| (outcome.name().replace(' ', "_"), hints.ended(outcome))),
+    );
     counts.push(("pending".to_owned(), hints.pending));
     serializer.collect_map(counts)
 }
@@ -90,7 +108,10 @@ pub fn stage<S: Serializer>(stage: &Option<Stage>, serializer: S) -> Result<S::O
     serializer.serialize_str(stage_name(*stage))
 }
 
-pub(crate) fn micros<S: Serializer>(duration: &std::time::Duration, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn micros<S: Serializer>(
+    duration: &std::time::Duration,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     Duration::from(*duration).serialize(serializer)
 }
 

@@ -86,7 +86,8 @@ pub struct MemberViewReport {
     pub id: String,
     /// The state that the observer believes it to be in.
     pub state: MemberState,
-    /// The suspicion level of the failure detector. At 8 the member is suspected. It is 0 for the observer itself.
+    /// The suspicion level of the failure detector. At 8 the member is suspected. It is 0 for the
+    /// observer itself.
     #[serde(serialize_with = "fields::one_decimal")]
     pub phi: f64,
     /// The member's incarnation; 0 if the observer has not heard from it yet.

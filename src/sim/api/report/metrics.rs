@@ -44,7 +44,8 @@ pub struct MetricsReport {
     pub queues: Option<QueueCounts>,
 }
 
-/// The requests that have reached the queues of simulated nodes. `arrived` is the sum of all other fields (STAT-1).
+/// The requests that have reached the queues of simulated nodes. `arrived` is the sum of all other
+/// fields (STAT-1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct QueueCounts {
     /// All requests.
@@ -81,7 +82,12 @@ impl LossesReport {
         self.serialize_as("lost_to_conflict", "conflicts", serializer)
     }
 
-    fn serialize_as<S: Serializer>(&self, count: &str, newest: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    fn serialize_as<S: Serializer>(
+        &self,
+        count: &str,
+        newest: &str,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(Some(2))?;
         map.serialize_entry(count, &self.count)?;
         map.serialize_entry(newest, &self.newest)?;
@@ -99,7 +105,8 @@ pub struct LostWrite {
     pub lost: WriteSummary,
     /// The write that hides it.
     pub winner: WriteSummary,
-    /// The time from the winner's acknowledgement to the start of the lost write; zero if they overlapped.
+    /// The time from the winner's acknowledgement to the start of the lost write; zero if they
+    /// overlapped.
     #[serde(rename = "before_us", serialize_with = "fields::micros")]
     pub before: std::time::Duration,
     /// How far the winner's timestamp is ahead.

@@ -49,7 +49,11 @@ serde_by_name!(NodeState);
 impl NodeState {
     /// Returns the state of a node whose WAL has failed with `failure`.
     pub fn of_failed_log(failure: &StorageError) -> NodeState {
-        if matches!(failure, StorageError::DiskFull { .. }) { NodeState::ReadOnly } else { NodeState::Stopped }
+        if matches!(failure, StorageError::DiskFull { .. }) {
+            NodeState::ReadOnly
+        } else {
+            NodeState::Stopped
+        }
     }
 
     /// Returns true if the node is running, but its WAL rejects writes until a restart.

@@ -1,4 +1,5 @@
-//! Reports on the servers of a real store. A number that the store does not report is `None`, never 0.
+//! Reports on the servers of a real store. A number that the store does not report is `None`,
+//! never 0.
 
 use kvsim_core::types::{Duration, named_enum};
 

@@ -18,7 +18,8 @@ pub struct LogReport {
     pub size: WalSize,
     /// The last sequence numbers that are appended, written and synced.
     pub progress: WalProgress,
-    /// The number of records, including buffered ones. After compaction it is less than the last sequence number.
+    /// The number of records, including buffered ones. After compaction it is less than the last
+    /// sequence number.
     pub records: u64,
     /// The number of obsolete records.
     pub obsolete: u64,
@@ -57,7 +58,8 @@ pub struct LogLoss {
 #[serde(untagged)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub enum LogRecord {
-    /// The sequence number, `put`, `delete`, `prepare` or `intent`, the value, the key and the version.
+    /// The sequence number, `put`, `delete`, `prepare` or `intent`, the value, the key and the
+    /// version.
     Write(u64, &'static str, String, String, String),
     /// The sequence number, the kind and the content of any other record.
     Control(u64, &'static str, String),
@@ -91,7 +93,8 @@ pub struct CachedValue {
     pub key: Key,
     /// The value.
     pub value: Value,
-    /// True if its TTL has run out. It stays cached until it is evicted or purged, but no get returns it.
+    /// True if its TTL has run out. It stays cached until it is evicted or purged, but no get
+    /// returns it.
     pub is_expired: bool,
 }
 
@@ -127,7 +130,8 @@ named_enum! {
         Miss = "miss",
         /// The value was read from the WAL, because the cache is disabled.
         Disabled = "disabled",
-        /// The value was read from the WAL, because an update wrote it and the cache holds no update metadata.
+        /// The value was read from the WAL, because an update wrote it and the cache holds no
+        /// update metadata.
         Uncacheable = "uncacheable",
         /// The replica has no value.
         NoValue = "no value",

@@ -20,7 +20,11 @@ struct ErrorKind {
 
 impl ErrorTally {
     pub(super) fn add(&mut self, error: &Error) {
-        let kind = ErrorKind { variant: discriminant(error), code: error.code(), absence: first_absence(error) };
+        let kind = ErrorKind {
+            variant: discriminant(error),
+            code: error.code(),
+            absence: first_absence(error),
+        };
         match self.0.iter_mut().find(|(known, _)| *known == kind) {
             Some((_, first)) => first.count += 1,
             None => self.0.push((kind, FrequentError { error: error.diagnostic(), count: 1 })),
@@ -34,9 +38,9 @@ impl ErrorTally {
 
 fn first_absence(error: &Error) -> Option<Discriminant<Absence>> {
     match error {
-        Error::NoQuorum { missing, .. } | Error::WriteTimeout { missing, .. } | Error::ReadTimeout { missing, .. } => {
-            missing.first().map(|(_, why)| discriminant(why))
-        }
+        Error::NoQuorum { missing, .. }
+        | Error::WriteTimeout { missing, .. }
+        | Error::ReadTimeout { missing, .. } => missing.first().map(|(_, why)| discriminant(why)),
         _ => None,
     }
 }
@@ -50,7 +54,10 @@ mod tests {
     fn relayed_errors_count_by_code() {
         let mut tally = ErrorTally::default();
         for key in ["a", "b", "c"] {
-            tally.add(&Error::Relayed(Diagnostic::new(ErrorCode::AccessDenied, format!("no rights for {key}"))));
+            tally.add(&Error::Relayed(Diagnostic::new(
+                ErrorCode::AccessDenied,
+                format!("no rights for {key}"),
+            )));
         }
         for _ in 0..2 {
             tally.add(&Error::Relayed(Diagnostic::new(ErrorCode::Unavailable, "LOADING")));

@@ -28,8 +28,8 @@ impl KeyChooser {
             None if self.zipf == 0.0 => rng.below(self.count),
             None => zipf_rank(self.count, self.zipf, rng) - 1,
             Some(Ycsb::D) => self.count - zipf_rank(self.count, self.zipf, rng),
-            // YCSB hashes a fixed number of ranks to the keys, so its hottest key gets at least 3.8 % of the requests,
-            // however many keys there are.
+            // YCSB hashes a fixed number of ranks to the keys, so its hottest key gets at least 3.8
+            // % of the requests, however many keys there are.
             Some(_) => xxh3_64(&zipf_rank(YCSB_RANKS, self.zipf, rng).to_le_bytes()) % self.count,
         }
     }
@@ -52,19 +52,24 @@ impl KeyChooser {
 
 /// Draws a rank from 1 to `ranks`, where rank i has a weight of 1/i^`exponent`.
 ///
-/// Uses rejection sampling, which needs no table (Devroye, "Non-Uniform Random Variate Generation", 1986, chapter 2).
-/// The envelope is 1 up to x = 1, and 1/x^`exponent` from there.
+/// Uses rejection sampling, which needs no table (Devroye, "Non-Uniform Random Variate Generation",
+/// 1986, chapter 2). The envelope is 1 up to x = 1, and 1/x^`exponent` from there.
 fn zipf_rank(ranks: u64, exponent: f64, rng: &mut Rng) -> u64 {
     let power = 1.0 - exponent;
     // The general formulas divide by `power`. Near 0 they tend to the logarithm and its inverse.
     let is_harmonic = power.abs() < 1e-9;
-    let tail = if is_harmonic { libm::log(ranks as f64) } else { (libm::pow(ranks as f64, power) - 1.0) / power };
+    let tail = if is_harmonic {
+        libm::log(ranks as f64)
+    } else {
+        (libm::pow(ranks as f64, power) - 1.0) / power
+    };
     loop {
         let area = rng.unit() * (1.0 + tail) - 1.0;
         if area < 0.0 {
             return 1;
         }
-        let x = if is_harmonic { libm::exp(area) } else { libm::pow(1.0 + area * power, 1.0 / power) };
+        let x =
+            if is_harmonic { libm::exp(area) } else { libm::pow(1.0 + area * power, 1.0 / power) };
         let rank = (x as u64).saturating_add(1).min(ranks);
         if rng.unit() < libm::pow(x / rank as f64, exponent) {
             return rank;

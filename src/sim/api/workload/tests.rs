@@ -13,7 +13,8 @@ fn open_loop() -> ClientsOptions {
     ClientsOptions::new(Load::Rate(1_000))
 }
 
-/// Plays requests that all succeed. Returns the attempts of each: the number of the key, and the size of a put's value.
+/// Plays requests that all succeed. Returns the attempts of each: the number of the key, and the
+/// size of a put's value.
 fn play(options: ClientsOptions, requests: u64) -> Vec<Vec<(u64, Option<usize>)>> {
     let mut workload = Workload::new(options, Time(0));
     let rng = &mut Rng::from_seed(1);
@@ -23,7 +24,10 @@ fn play(options: ClientsOptions, requests: u64) -> Vec<Vec<(u64, Option<usize>)>
         let mut next = Some((workload.begin(Duration::ZERO, rng), Duration::ZERO));
         while let Some((request, _)) = next {
             let (key, action) = workload.attempt(&request);
-            attempts.push((key["kvsim:client:".len()..].parse().unwrap(), action.value().map(|value| value.len())));
+            attempts.push((
+                key["kvsim:client:".len()..].parse().unwrap(),
+                action.value().map(|value| value.len()),
+            ));
             next = workload.on_answer(request, Ok(&success()), Duration::ZERO, rng);
         }
         played.push(attempts);
@@ -48,7 +52,9 @@ fn assert_share(found: f64, expected: f64) {
 
 #[test]
 fn zipf_matches_its_definition() {
-    for (keys, zipf) in [(1, 0.99), (10, 0.0), (10, 0.5), (10, 1.0), (1_000, 0.99), (10, 1.5), (10, 5.0)] {
+    for (keys, zipf) in
+        [(1, 0.99), (10, 0.0), (10, 0.5), (10, 1.0), (1_000, 0.99), (10, 1.5), (10, 5.0)]
+    {
         let played = play(ClientsOptions { keys, zipf, ..open_loop() }, DRAWS);
         let shares = shares(played.iter().map(|attempts| attempts[0].0));
         let weight = |key: u64| ((key + 1) as f64).powf(-zipf);
@@ -63,15 +69,20 @@ fn zipf_matches_its_definition() {
 /// The sum of all weights is the constant `ZETAN` of YCSB's `ScrambledZipfianGenerator`.
 #[test]
 fn ycsb_has_its_hottest_keys() {
-    let played = play(ClientsOptions { keys: 1_000_000, ..ClientsOptions::of_ycsb(Load::Rate(1), Ycsb::C) }, DRAWS);
-    let mut shares: Vec<f64> = shares(played.iter().map(|attempts| attempts[0].0)).into_values().collect();
+    let played = play(
+        ClientsOptions { keys: 1_000_000, ..ClientsOptions::of_ycsb(Load::Rate(1), Ycsb::C) },
+        DRAWS,
+    );
+    let mut shares: Vec<f64> =
+        shares(played.iter().map(|attempts| attempts[0].0)).into_values().collect();
     shares.sort_by(|a, b| b.total_cmp(a));
     for (rank, share) in (1..=4).zip(shares) {
         assert_share(share, f64::from(rank).powf(-0.99) / 26.469_028_201_783_02);
     }
 }
 
-/// Compares with the files of YCSB, if `KVSIM_TEST_DATA` has them, and else with the table in its paper.
+/// Compares with the files of YCSB, if `KVSIM_TEST_DATA` has them, and else with the table in its
+/// paper.
 #[test]
 fn ycsb_mixes_match_its_files() {
     let in_paper = [
@@ -86,10 +97,13 @@ fn ycsb_mixes_match_its_files() {
             Ok(data) => ["workload_template", &ycsb.name().replace("ycsb-", "workload")]
                 .map(|name| std::fs::read_to_string(format!("{data}/ycsb/{name}")).unwrap())
                 .join("\n"),
-            Err(_) => format!("recordcount=1000 fieldcount=10 fieldlength=100 {mix}").replace(' ', "\n"),
+            Err(_) => {
+                format!("recordcount=1000 fieldcount=10 fieldlength=100 {mix}").replace(' ', "\n")
+            }
         };
         // A workload's own lines come later, and replace those of the template.
-        let properties: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.trim().split_once('=')).collect();
+        let properties: BTreeMap<&str, &str> =
+            text.lines().filter_map(|line| line.trim().split_once('=')).collect();
         let number = |name| properties.get(name).map_or(0.0, |text| text.parse::<f64>().unwrap());
 
         let options = ClientsOptions::of_ycsb(Load::Rate(1), ycsb);
@@ -111,12 +125,19 @@ fn ycsb_mixes_match_its_files() {
         }
 
         let shares = shares(kinds.into_iter());
-        for (kind, name) in
-            (0..).zip(["readproportion", "updateproportion", "insertproportion", "readmodifywriteproportion"])
-        {
+        for (kind, name) in (0..).zip([
+            "readproportion",
+            "updateproportion",
+            "insertproportion",
+            "readmodifywriteproportion",
+        ]) {
             assert_share(shares.get(&kind).copied().unwrap_or(0.0), number(name));
         }
-        assert_eq!(reads_of_newest > DRAWS / 12, properties["requestdistribution"] == "latest", "{ycsb:?}");
+        assert_eq!(
+            reads_of_newest > DRAWS / 12,
+            properties["requestdistribution"] == "latest",
+            "{ycsb:?}"
+        );
     }
 }
 
@@ -130,7 +151,9 @@ fn ycsb_load_writes_each_key_once() {
 fn fail(workload: &mut Workload, rng: &mut Rng) -> Vec<Duration> {
     let mut waits = Vec::new();
     let mut request = workload.begin(Duration::ZERO, rng);
-    while let Some((next, wait)) = workload.on_answer(request, Err(&Error::NoNodes), Duration::ZERO, rng) {
+    while let Some((next, wait)) =
+        workload.on_answer(request, Err(&Error::NoNodes), Duration::ZERO, rng)
+    {
         request = next;
         waits.push(wait);
     }
@@ -146,7 +169,10 @@ fn backoff_doubles_with_full_jitter() {
     assert!(waits.iter().all(|waits| waits.len() == 3));
     for (retry, limit) in [1_000, 2_000, 4_000].into_iter().enumerate() {
         let all = || waits.iter().map(|waits| waits[retry].as_micros());
-        assert!(all().min() < Some(limit / 50) && (limit * 49 / 50..limit).contains(&all().max().unwrap()));
+        assert!(
+            all().min() < Some(limit / 50)
+                && (limit * 49 / 50..limit).contains(&all().max().unwrap())
+        );
     }
 }
 
@@ -169,19 +195,28 @@ fn retried_request_counts_once() {
     let options = ClientsOptions { reads: 0.0, retries: 1, ..open_loop() };
     let mut workload = Workload::new(options, Time(0));
     let rng = &mut Rng::from_seed(1);
-    let timeout = Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), remedy: None };
+    let timeout =
+        Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), remedy: None };
     for second in [Ok(&success()), Err(&Error::NoNodes)] {
         let request = workload.begin(Duration::from_micros(100), rng);
         let (_, first_try) = workload.attempt(&request);
-        let (request, _) = workload.on_answer(request, Err(&timeout), Duration::from_micros(500), rng).unwrap();
-        assert_ne!(workload.attempt(&request).1.value(), first_try.value(), "a history needs unique values");
+        let (request, _) =
+            workload.on_answer(request, Err(&timeout), Duration::from_micros(500), rng).unwrap();
+        assert_ne!(
+            workload.attempt(&request).1.value(),
+            first_try.value(),
+            "a history needs unique values"
+        );
         assert!(workload.on_answer(request, second, Duration::from_micros(900), rng).is_none());
     }
     workload.end_interval(Duration::SECOND, None);
 
     let ClientsReport { operations, total, .. } = workload.report(Duration::SECOND);
     let put = operations[0];
-    assert_eq!((put.ok, put.failed, put.indeterminate, put.max), (1, 0, 1, Duration::from_micros(800)));
+    assert_eq!(
+        (put.ok, put.failed, put.indeterminate, put.max),
+        (1, 0, 1, Duration::from_micros(800))
+    );
     assert_eq!((total.offered, total.attempts, total.successes, total.failures), (2, 4, 1, 1));
 }
 
@@ -214,12 +249,16 @@ fn fault_log_cuts_spans_to_the_run() {
         from: Duration::from_micros(from),
         to: Duration::from_micros(to),
     };
-    assert_eq!(log.until(Duration::from_micros(50)), [span("a", 0, 20), span("b", 10, 50), span("a", 30, 50)]);
+    assert_eq!(
+        log.until(Duration::from_micros(50)),
+        [span("a", 0, 20), span("b", 10, 50), span("a", 30, 50)]
+    );
 }
 
 #[test]
 fn probes_are_never_overwritten() {
-    let mut workload = Workload::new(ClientsOptions { reads: 0.0, has_probes: true, ..open_loop() }, Time(0));
+    let mut workload =
+        Workload::new(ClientsOptions { reads: 0.0, has_probes: true, ..open_loop() }, Time(0));
     let rng = &mut Rng::from_seed(1);
     let mut new_keys = std::collections::BTreeSet::new();
     for _ in 0..DRAWS {
@@ -232,5 +271,8 @@ fn probes_are_never_overwritten() {
         workload.on_answer(request, Ok(&success()), Duration::ZERO, rng);
     }
     assert_share(new_keys.len() as f64 / DRAWS as f64, 1.0 / 8.0);
-    assert_share(workload.report(Duration::SECOND).operations[1].ok as f64 / DRAWS as f64, 1.0 / 16.0);
+    assert_share(
+        workload.report(Duration::SECOND).operations[1].ok as f64 / DRAWS as f64,
+        1.0 / 16.0,
+    );
 }

@@ -1,4 +1,5 @@
-//! A run's timeline: its load per interval, and its active faults. Times are relative to the start of the run.
+//! A run's timeline: its load per interval, and its active faults. Times are relative to the start
+//! of the run.
 
 use kvsim_core::types::{Duration, Time};
 
@@ -30,7 +31,8 @@ impl Timeline {
         }
     }
 
-    /// Counts a request in its arrival interval, which may have ended if the driver had no free connection.
+    /// Counts a request in its arrival interval, which may have ended if the driver had no free
+    /// connection.
     pub fn on_arrival(&mut self, at: Duration) {
         let index = self.ended.partition_point(|interval| interval.to <= at);
         self.ended.get_mut(index).unwrap_or(&mut self.current).offered += 1;
@@ -61,7 +63,10 @@ impl Timeline {
     }
 
     pub fn end_interval(&mut self, now: Duration, busiest: Option<NodeUtilisation>) {
-        let counts = std::mem::replace(&mut self.current, LoadInterval { from: now, ..LoadInterval::default() });
+        let counts = std::mem::replace(
+            &mut self.current,
+            LoadInterval { from: now, ..LoadInterval::default() },
+        );
         let successes = std::mem::take(&mut self.successes);
         self.ended.push(with_latencies(LoadInterval { to: now, busiest, ..counts }, &successes));
         self.earlier_successes = OpStats::sum([&self.earlier_successes, &successes]);
@@ -71,7 +76,8 @@ impl Timeline {
         &self.ended
     }
 
-    /// Returns the totals of all requests, over the span of the ended intervals. `busiest` is unset.
+    /// Returns the totals of all requests, over the span of the ended intervals. `busiest` is
+    /// unset.
     pub fn total(&self) -> LoadInterval {
         let mut total = LoadInterval { to: self.current.from, ..LoadInterval::default() };
         for interval in self.ended.iter().chain([&self.current]) {
@@ -134,7 +140,8 @@ pub struct FaultPeriod<T> {
 }
 
 impl<T: Copy> FaultPeriod<T> {
-    /// Closes and opens `periods`, so that exactly `faults` are active from `now`. Returns true if anything changed.
+    /// Closes and opens `periods`, so that exactly `faults` are active from `now`. Returns true if
+    /// anything changed.
     pub(crate) fn update(periods: &mut Vec<Self>, now: T, mut faults: Vec<String>) -> bool {
         let mut has_ended_one = false;
         for period in periods.iter_mut().filter(|period| period.to.is_none()) {

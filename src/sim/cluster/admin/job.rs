@@ -1,11 +1,13 @@
-//! An admin command in progress: it waits for an idle leader, gives the command to it, and waits for the change to end.
+//! An admin command in progress: it waits for an idle leader, gives the command to it, and waits
+//! for the change to end.
 //!
 //! ```text
-//! [Stuck --dead nodes are given up-->] Queued --an idle leader gets the command--> Running --> result
+//! [Stuck --dead nodes are given up-->] Queued --sent to an idle leader--> Running --> result
 //! ```
 //!
-//! This is the simulated operator. It sees the true state of every node, but acts only as a real one can: it starts and
-//! stops processes, and calls [`Node::administer`](kvsim_core::node::Node::administer).
+//! This is the simulated operator. It sees the true state of every node, but acts only as a real
+//! one can: it starts and stops processes, and calls
+//! [`Node::administer`](kvsim_core::node::Node::administer).
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, channel};
@@ -16,7 +18,9 @@ use kvsim_core::ring::Member;
 use kvsim_core::types::{NodeId, Time};
 
 use super::settle::poll_settled;
-use super::validate::{check_none_given_up, check_ready, check_restart, joiner, nodes_named, removal};
+use super::validate::{
+    check_none_given_up, check_ready, check_restart, joiner, nodes_named, removal,
+};
 use super::voters::{follow_only_node, is_stuck_without, poll_unstuck};
 use super::wait::{WaitTimer, poll_change, poll_gossip, poll_idle_leader};
 use crate::api::{AdminCommand, AdminResult, Error, RestartReport, RingChangeReport};
@@ -36,7 +40,8 @@ pub struct AdminJob {
     started: Time,
     /// The member through which a new node joins, if the command names one.
     contact: Option<NodeId>,
-    /// Present if the job has restarted a node. It submits no change then, and waits for the node to settle.
+    /// Present if the job has restarted a node. It submits no change then, and waits for the node
+    /// to settle.
     restarted: Option<(NodeId, RestartReport)>,
     /// Receives the result of the change that the job has submitted.
     submitted: Option<Receiver<Result<AdminResult, Error>>>,
@@ -46,7 +51,8 @@ pub struct AdminJob {
 /// The states of a job, in order. A job may skip the first ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum AdminState {
-    /// Waiting for the survivors to replace these dead voters, or to finish a change without these nodes.
+    /// Waiting for the survivors to replace these dead voters, or to finish a change without these
+    /// nodes.
     Stuck(BTreeSet<NodeId>),
     /// Waiting for an idle leader.
     Queued,
@@ -57,7 +63,8 @@ enum AdminState {
 impl AdminJob {
     /// Validates a command and runs the steps that take no virtual time.
     pub(super) fn start(cluster: &mut Cluster, command: AdminCommand) -> Result<AdminJob, Error> {
-        // A restart stays possible on full disks, because only a restart makes a stopped WAL accept writes again.
+        // A restart stays possible on full disks, because only a restart makes a stopped WAL accept
+        // writes again.
         if !matches!(command, AdminCommand::Restart { .. }) {
             cluster.world.check_room()?;
             check_none_given_up(&cluster.world, &command)?;
@@ -126,7 +133,8 @@ impl AdminJob {
         let mut job = AdminJob::start(cluster, command)?;
         cluster.run_until(|cluster| job.poll_running(cluster))?;
 
-        // The job is dropped here. If its change has ended already, the result is left for `take_ring_change`.
+        // The job is dropped here. If its change has ended already, the result is left for
+        // `take_ring_change`.
         if job.has_ended()
             && let Some(result) = job.result
         {
@@ -148,13 +156,18 @@ impl AdminJob {
             return Poll::Ready(Ok(AdminResult::Restarted(report.clone())));
         }
 
-        // A job also waits for the tasks that its change has caused, but not for the change of the next job.
-        let is_over = self.has_ended() && !cluster.changes.running_origin().is_some_and(ChangeOrigin::is_task);
+        // A job also waits for the tasks that its change has caused, but not for the change of the
+        // next job.
+        let is_over = self.has_ended()
+            && !cluster.changes.running_origin().is_some_and(ChangeOrigin::is_task);
         let waited = ready!(poll_change(cluster, &mut self.timer, is_over));
 
-        // If the job's own change has ended, its result counts, even if the wait for the tasks has failed.
+        // If the job's own change has ended, its result counts, even if the wait for the tasks has
+        // failed.
         let Some(mut result) = self.result.take() else {
-            return Poll::Ready(Err(waited.err().unwrap_or_else(|| cluster.changes.no_leader(&cluster.world))));
+            return Poll::Ready(Err(waited
+                .err()
+                .unwrap_or_else(|| cluster.changes.no_leader(&cluster.world))));
         };
         if let Ok(AdminResult::Repaired(report)) = &mut result {
             // Each new leader restarts a repair, so only the job knows the total duration.
@@ -172,10 +185,14 @@ impl AdminJob {
             self.timer = WaitTimer::new(cluster.world.now);
 
             if self.command.drop_removed(&cluster.world.topology) {
-                let notes = vec![format!("the change that was in progress has ended without {}", nodes.join(" and "))];
+                let notes = vec![format!(
+                    "the change that was in progress has ended without {}",
+                    nodes.join(" and ")
+                )];
                 let took = cluster.world.now.duration_since(self.started);
                 let epoch = cluster.world.topology.epoch();
-                let report = RingChangeReport { nodes, epoch, notes, took, ..RingChangeReport::default() };
+                let report =
+                    RingChangeReport { nodes, epoch, notes, took, ..RingChangeReport::default() };
                 self.result = Some(Ok(AdminResult::Removed(report)));
                 self.state = AdminState::Running;
             }
@@ -190,7 +207,8 @@ impl AdminJob {
         Poll::Ready(Ok(()))
     }
 
-    /// Gives the command to an idle leader. Another job may have changed the ring meanwhile, so it is validated again.
+    /// Gives the command to an idle leader. Another job may have changed the ring meanwhile, so it
+    /// is validated again.
     fn submit(&mut self, cluster: &mut Cluster, leader: NodeId) -> Poll<Result<(), Error>> {
         let mut command = self.command.clone();
         match &mut command {
@@ -202,7 +220,8 @@ impl AdminJob {
             AdminCommand::RemoveNodes { labels, force } => {
                 let (nodes, change) = removal(&cluster.world, &cluster.changes, labels, *force)?;
                 ready!(poll_gossip(cluster, leader, &nodes, self.timer.since))?;
-                // Force only the removal of stopped nodes: the leader would mistake a partitioned node for dead.
+                // Force only the removal of stopped nodes: the leader would mistake a partitioned
+                // node for dead.
                 *force = matches!(change, Change::ForceRemove(_));
             }
             AdminCommand::ClearData | AdminCommand::Repair | AdminCommand::Restart { .. } => {}
@@ -210,7 +229,8 @@ impl AdminJob {
 
         let (reply, submitted) = channel();
         self.submitted = Some(submitted);
-        let cleared_keys = if matches!(command, AdminCommand::ClearData) { cluster.world.count() } else { 0 };
+        let cleared_keys =
+            if matches!(command, AdminCommand::ClearData) { cluster.world.count() } else { 0 };
         let waiter = ChangeWaiter { command, cleared_keys, reply };
         cluster.changes.begin(&mut cluster.world, &mut cluster.observers, leader, waiter);
         cluster.handle_outputs(leader);
@@ -219,14 +239,17 @@ impl AdminJob {
 
     /// Returns true if the job's own change has ended.
     fn has_ended(&mut self) -> bool {
-        if let Some(result) = self.submitted.as_ref().and_then(|submitted| submitted.try_recv().ok()) {
+        if let Some(result) =
+            self.submitted.as_ref().and_then(|submitted| submitted.try_recv().ok())
+        {
             self.result = Some(result);
         }
         self.result.is_some()
     }
 }
 
-/// Returns the member through which a new node joins: the `named` one unless that has left, or else one that serves.
+/// Returns the member through which a new node joins: the `named` one unless that has left, or else
+/// one that serves.
 fn choose_contact(world: &World, named: Option<NodeId>) -> Option<NodeId> {
     let serving = world.ids_where(|_, host| host.is_serving());
     let named = named.filter(|contact| world.nodes.contains_key(contact));
@@ -238,13 +261,20 @@ fn add_first_node(cluster: &mut Cluster, member: Member) -> Result<RingChangeRep
     let tracker = track(&cluster.world, &Change::Add(member.clone()));
     create_founders(cluster, std::slice::from_ref(&member))?;
 
-    // Terms restart at 1. Without this reset, new leaders would look deposed and their changes would be ignored.
+    // Terms restart at 1. Without this reset, new leaders would look deposed and their changes
+    // would be ignored.
     cluster.world.ready_term = 0;
     cluster.observers.observe(&cluster.world, Observation::Founded);
     hurry_election(cluster);
     cluster.world.remove_former_members(&mut cluster.observers);
 
     let mut tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));
-    let report = move_report(&cluster.world, &mut tracker, &TransferStats::default(), &[], cluster.world.now);
+    let report = move_report(
+        &cluster.world,
+        &mut tracker,
+        &TransferStats::default(),
+        &[],
+        cluster.world.now,
+    );
     Ok(report)
 }

@@ -1,7 +1,8 @@
 //! Waits for started nodes to settle, and explains why one has not.
 //!
-//! A node is settled when it has the current topology, has handed over the ranges that it no longer owns, and has
-//! restored the data that it lost. The node and the leader do this by themselves; the operator only waits.
+//! A node is settled when it has the current topology, has handed over the ranges that it no longer
+//! owns, and has restored the data that it lost. The node and the leader do this by themselves; the
+//! operator only waits.
 
 use std::task::{Poll, ready};
 
@@ -15,8 +16,8 @@ use crate::cluster::Cluster;
 use crate::cluster::change::ChangeLog;
 use crate::cluster::world::World;
 
-/// Waits until the `started` nodes have settled as far as they can now. Returns notes for the operator, also on
-/// the tasks that the leader has ended meanwhile.
+/// Waits until the `started` nodes have settled as far as they can now. Returns notes for the
+/// operator, also on the tasks that the leader has ended meanwhile.
 ///
 /// A missing leader or a blocked change is not an error here: the leader tries again later.
 pub(in crate::cluster) fn poll_settled(
@@ -25,13 +26,15 @@ pub(in crate::cluster) fn poll_settled(
     timer: &mut WaitTimer,
 ) -> Poll<Result<Vec<String>, Error>> {
     let world = &cluster.world;
-    // The leader may never hear of a node, for example behind a partition, so that part of the wait has a timeout.
+    // The leader may never hear of a node, for example behind a partition, so that part of the wait
+    // has a timeout.
     let may_hear = world.now.since(timer.since) < LEADER_TIMEOUT;
     let is_over = !is_settling(world, &cluster.changes, started, may_hear);
     let result = ready!(poll_change(cluster, timer, is_over));
 
     let tasks = cluster.changes.take_tasks();
-    let mut notes: Vec<_> = tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
+    let mut notes: Vec<_> =
+        tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
 
     let unsettled = started.iter().copied().filter(|id| !world.is_settled(*id));
     let blocker = match result {
@@ -45,8 +48,12 @@ pub(in crate::cluster) fn poll_settled(
             notes.extend(started.iter().map(|id| waiting_note(world, *id)));
             None
         }
-        Err(Error::ChangeBlocked { label, percent }) => Some((percent, format!("{label}: restart {label}"))),
-        Err(Error::ChangePaused { label, percent }) => Some((percent, format!("{label}: resume {label}"))),
+        Err(Error::ChangeBlocked { label, percent }) => {
+            Some((percent, format!("{label}: restart {label}")))
+        }
+        Err(Error::ChangePaused { label, percent }) => {
+            Some((percent, format!("{label}: resume {label}")))
+        }
         Err(Error::ChangeNeeds { nodes, percent, remedy }) => {
             let nodes: Vec<String> = nodes.into_iter().map(|(label, _)| label).collect();
             Some((percent, format!("{}: {remedy}", nodes.join(" and "))))
@@ -55,13 +62,15 @@ pub(in crate::cluster) fn poll_settled(
     };
 
     if let Some((percent, needs)) = blocker {
-        let behind = format!("its recovery waits for a ring change ({percent} %) that needs {needs}");
+        let behind =
+            format!("its recovery waits for a ring change ({percent} %) that needs {needs}");
         notes.extend(unsettled.map(|id| format!("{} is serving; {behind}", world.label(id))));
     }
     Poll::Ready(Ok(notes))
 }
 
-/// Returns true if the leader has work left, or if it `may_hear` of a started node that it has not heard yet.
+/// Returns true if the leader has work left, or if it `may_hear` of a started node that it has not
+/// heard yet.
 fn is_settling(world: &World, changes: &ChangeLog, started: &[NodeId], may_hear: bool) -> bool {
     let has_work = |leader: &Agent| {
         let is_unheard = started.iter().any(|id| !is_heard_by(world, leader, *id));
@@ -72,17 +81,25 @@ fn is_settling(world: &World, changes: &ChangeLog, started: &[NodeId], may_hear:
         return true;
     }
     // Without a leader the wait continues, and `poll_change` ends it if none is elected.
-    world.processes().any(|(id, _)| !world.is_settled(id)) && world.leader_agent().is_none_or(has_work)
+    world.processes().any(|(id, _)| !world.is_settled(id))
+        && world.leader_agent().is_none_or(has_work)
 }
 
-/// Returns true if gossip has brought the node's own report to the leader, and the node has the current topology.
+/// Returns true if gossip has brought the node's own report to the leader, and the node has the
+/// current topology.
 fn is_heard_by(world: &World, leader: &Agent, id: NodeId) -> bool {
     let own = world.agent(id).map(|agent| agent.membership().self_report(id));
-    own.is_some_and(|own| own == leader.membership().self_report(id) && own.epoch == world.topology.epoch())
+    own.is_some_and(|own| {
+        own == leader.membership().self_report(id) && own.epoch == world.topology.epoch()
+    })
 }
 
 /// Describes the outcome of a leader's task, if the operator should know it.
-pub(in crate::cluster) fn task_note(world: &World, task: LeaderTask, outcome: &ChangeOutcome) -> Option<String> {
+pub(in crate::cluster) fn task_note(
+    world: &World,
+    task: LeaderTask,
+    outcome: &ChangeOutcome,
+) -> Option<String> {
     let (LeaderTask::HandOff(id) | LeaderTask::Restore(id)) = task else { return None };
     let label = world.label(id);
     let is_restore = matches!(task, LeaderTask::Restore(_));
@@ -90,12 +107,16 @@ pub(in crate::cluster) fn task_note(world: &World, task: LeaderTask, outcome: &C
 
     Some(match *outcome {
         ChangeOutcome::Complete(_) if !is_restore => return None,
-        ChangeOutcome::Complete(ref moved) if moved.possible_loss && world.topology.has_single_copies() => {
-            format!("{label} cannot tell whether it lost data, and no other node has a copy of its keys")
+        ChangeOutcome::Complete(ref moved)
+            if moved.possible_loss && world.topology.has_single_copies() =>
+        {
+            format!(
+                "{label} cannot tell whether it lost data, and no other node has a copy of its keys"
+            )
         }
         ChangeOutcome::Complete(ref moved) if moved.possible_loss => format!(
-            "{label} cannot tell whether it lost data, and too few other replicas are intact to be sure of a full \
-             restore"
+            "{label} cannot tell whether it lost data, and too few other replicas are intact to be \
+             sure of a full restore"
         ),
         ChangeOutcome::Complete(_) => {
             format!("{label} may have lost data, so it was restored from the other replicas")
@@ -104,7 +125,9 @@ pub(in crate::cluster) fn task_note(world: &World, task: LeaderTask, outcome: &C
             if is_restore {
                 format!("{label} {limited}: it does not answer the leader")
             } else {
-                format!("{label} does not answer the leader: it has not received the current ring yet")
+                format!(
+                    "{label} does not answer the leader: it has not received the current ring yet"
+                )
             }
         }
         ChangeOutcome::Aborted { silent } => {

@@ -7,7 +7,8 @@ use super::job::AdminJob;
 use crate::api::{AdminCommand, AdminResult, Error, ErrorCode};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 
-/// The second job starts after the change of the first has ended, but before the first is polled again.
+/// The second job starts after the change of the first has ended, but before the first is polled
+/// again.
 #[test]
 fn overlapping_jobs_get_their_own_results() {
     let pairs = [
@@ -32,7 +33,10 @@ fn queued_removal_is_revalidated() {
     let mut cluster = cluster(5, 3);
     // Both are valid when they start, because neither has reached the leader.
     let jobs = [(); 2].map(|()| cluster.start_admin(remove("node5", false)).unwrap());
-    assert_eq!(finish(&mut cluster, jobs.into()), ["removed node5", &ErrorCode::UnknownNode.to_string()]);
+    assert_eq!(
+        finish(&mut cluster, jobs.into()),
+        ["removed node5", &ErrorCode::UnknownNode.to_string()]
+    );
 }
 
 #[test]
@@ -84,7 +88,9 @@ fn finish(cluster: &mut Cluster, mut jobs: Vec<AdminJob>) -> Vec<String> {
     let deadline = cluster.now().plus(Duration::from_secs(3_600));
     let mut results = vec![None; jobs.len()];
     loop {
-        for (job, result) in jobs.iter_mut().zip(&mut results).filter(|(_, result)| result.is_none()) {
+        for (job, result) in
+            jobs.iter_mut().zip(&mut results).filter(|(_, result)| result.is_none())
+        {
             if let std::task::Poll::Ready(ended) = job.poll(cluster) {
                 *result = Some(describe(ended));
             }

@@ -29,7 +29,8 @@ pub(in crate::cluster) fn joiner(
     Ok(member)
 }
 
-/// Returns the named nodes and the change that removes them, or the reason why they cannot leave now.
+/// Returns the named nodes and the change that removes them, or the reason why they cannot leave
+/// now.
 pub(in crate::cluster) fn removal(
     world: &World,
     changes: &ChangeLog,
@@ -42,19 +43,27 @@ pub(in crate::cluster) fn removal(
     Ok((nodes, change))
 }
 
-pub(super) fn nodes_named(world: &World, labels: &[impl AsRef<str>]) -> Result<BTreeSet<NodeId>, Error> {
+pub(super) fn nodes_named(
+    world: &World,
+    labels: &[impl AsRef<str>],
+) -> Result<BTreeSet<NodeId>, Error> {
     labels.iter().map(|label| world.find(label.as_ref())).collect()
 }
 
 /// Returns the change that removes `nodes`, whether or not another change is in progress.
-pub(super) fn removal_of(world: &World, nodes: &BTreeSet<NodeId>, force: bool) -> Result<Change, Error> {
+pub(super) fn removal_of(
+    world: &World,
+    nodes: &BTreeSet<NodeId>,
+    force: bool,
+) -> Result<Change, Error> {
     let first = *nodes.first().ok_or(Error::NoNodes)?;
     let health = |id| world.health_of(id);
     node::removal(&world.topology, nodes, force, &health, || world.live_keys(first).len() as u64)
         .map_err(|why| world.rejected(why))
 }
 
-/// Checks that no change is in progress, and that not all nodes are down: then no log could record the command.
+/// Checks that no change is in progress, and that not all nodes are down: then no log could record
+/// the command.
 pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Error> {
     changes.check_no_change(world)?;
 
@@ -65,7 +74,8 @@ pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Erro
     Ok(())
 }
 
-/// Checks that a node may be started again. One that has been removed or replaced could elect itself with an old log.
+/// Checks that a node may be started again. One that has been removed or replaced could elect
+/// itself with an old log.
 pub(super) fn check_restart(world: &World, label: &str) -> Result<(), Error> {
     let host = world.nodes.get(&world.find(label)?);
     let leavers = match host {
@@ -76,11 +86,16 @@ pub(super) fn check_restart(world: &World, label: &str) -> Result<(), Error> {
     Err(Error::NodeGivenUp { label: label.to_owned(), leavers })
 }
 
-/// Checks that no node was given up, unless `command` removes all that were. Other commands would ask for their restart.
+/// Checks that no node was given up, unless `command` removes all that were. Other commands would
+/// ask for their restart.
 pub(super) fn check_none_given_up(world: &World, command: &AdminCommand) -> Result<(), Error> {
     let leavers = world.given_up();
-    let is_removed =
-        |label| matches!(command, AdminCommand::RemoveNodes { labels, force: true } if labels.contains(label));
+    let is_removed = |label| {
+        matches!(
+            command,
+            AdminCommand::RemoveNodes { labels, force: true } if labels.contains(label)
+        )
+    };
     match leavers.iter().find(|label| !is_removed(label)) {
         Some(label) => Err(Error::NodeGivenUp { label: label.clone(), leavers: leavers.clone() }),
         None => Ok(()),

@@ -1,11 +1,12 @@
-//! Operator intervention for a stuck cluster: a majority of the voters is permanently lost, a ring change waits for
-//! lost nodes, or the only node has lost its vote.
+//! Operator intervention for a stuck cluster: a majority of the voters is permanently lost, a ring
+//! change waits for lost nodes, or the only node has lost its vote.
 //!
-//! The nodes do the work. No protocol can make it safe by itself, so `guide membership` gives the operator rules, and the
-//! simulated operator follows them here:
+//! The nodes do the work. No protocol can make it safe by itself, so `guide membership` gives the
+//! operator rules, and the simulated operator follows them here:
 //! 1. The nodes to remove are stopped, and never start again.
 //! 2. All other nodes run, and reach each other.
-//! 3. At least one of them knows the last join, removal and clear. Otherwise that command would be undone.
+//! 3. At least one of them knows the last join, removal and clear. Otherwise that command would be
+//!    undone.
 
 use std::collections::BTreeSet;
 use std::task::Poll;
@@ -23,7 +24,8 @@ use crate::cluster::Cluster;
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{Observation, Sink};
 
-/// Returns true if the `nodes` are down, and the cluster cannot begin their removal until it has given them up.
+/// Returns true if the `nodes` are down, and the cluster cannot begin their removal until it has
+/// given them up.
 ///
 /// # Errors
 /// The reason why it cannot give them up.
@@ -45,17 +47,20 @@ pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> R
     Ok(is_late)
 }
 
-/// Returns true if only an appointment can give the cluster a leader that is able to remove the nodes that are `gone`.
+/// Returns true if only an appointment can give the cluster a leader that is able to remove the
+/// nodes that are `gone`.
 fn needs_voters(world: &World, gone: &BTreeSet<NodeId>) -> bool {
     // A node that has accepted a proposal needs a majority of its voters too.
-    let accepted = world.agents().filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
+    let accepted =
+        world.agents().filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
     let mut open = accepted.filter(|topology| topology.epoch() > world.topology.epoch());
     !world.missing_voters().is_empty()
         || world.topology.record().loses_next_ring(gone)
         || open.any(|topology| !world.missing_of(&topology.record().voters).is_empty())
 }
 
-/// Resubmits the forced removal of the `gone` nodes until a majority of voters is up and the running change has ended.
+/// Resubmits the forced removal of the `gone` nodes until a majority of voters is up and the
+/// running change has ended.
 pub(super) fn poll_unstuck(
     cluster: &mut Cluster,
     gone: &BTreeSet<NodeId>,
@@ -95,13 +100,17 @@ pub(super) fn poll_unstuck(
     }
 }
 
-/// Asks `survivor` to remove the `gone` nodes, once it considers them dead. Returns true if it appointed voters.
+/// Asks `survivor` to remove the `gone` nodes, once it considers them dead. Returns true if it
+/// appointed voters.
 fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeId>) -> bool {
     let world = &cluster.world;
     // A leader without a majority is about to step down. It would begin a change that cannot end.
     let leads = world.agent(survivor).is_some_and(|agent| agent.election().is_leader())
         && !world.topology.record().loses_next_ring(gone);
-    if leads || gone.iter().any(|id| world.is_believed_alive(survivor, *id)) || !knows_last_change(world, survivor) {
+    if leads
+        || gone.iter().any(|id| world.is_believed_alive(survivor, *id))
+        || !knows_last_change(world, survivor)
+    {
         return false;
     }
 
@@ -110,22 +119,25 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeI
         // It may not have heard of a joiner.
         command.drop_removed(agent.election().committed());
     }
-    // The operator's rules were checked above, so a rejection only means that it is too early, or already done.
+    // The operator's rules were checked above, so a rejection only means that it is too early, or
+    // already done.
     let admitted = cluster.with_node(survivor, |node, now| node.administer(now, &command));
     if !matches!(admitted, Some(Ok(Admitted::VotersAppointed))) {
         return false;
     }
 
     give_up(&mut cluster.world, gone);
-    // A sole node that lost its WAL took a high term from its clock, which the survivors may never have seen. Without
-    // this reset, the next leader would look deposed and its changes would be ignored.
+    // A sole node that lost its WAL took a high term from its clock, which the survivors may never
+    // have seen. Without this reset, the next leader would look deposed and its changes would be
+    // ignored.
     cluster.world.ready_term = cluster.world.ready_term.min(cluster.world.term_of(survivor));
     cluster.world.faults.last_disruption = cluster.world.now;
     cluster.observers.observe(&cluster.world, Observation::VotersAppointed(survivor));
     true
 }
 
-/// Asks the leader to remove the nodes that are `gone`, if its change can no longer abort and waits for one of them.
+/// Asks the leader to remove the nodes that are `gone`, if its change can no longer abort and waits
+/// for one of them.
 fn ask_to_give_up(cluster: &mut Cluster, gone: &BTreeSet<NodeId>) {
     let Some(leader) = cluster.world.ready_leader() else { return };
     let Some((_, change)) = cluster.world.agent(leader).and_then(Agent::change) else { return };
@@ -150,10 +162,13 @@ fn give_up(world: &mut World, nodes: &BTreeSet<NodeId>) {
     }
 }
 
-/// Checks the operator's rules for the members outside `gone`. Returns the one that will appoint voters.
+/// Checks the operator's rules for the members outside `gone`. Returns the one that will appoint
+/// voters.
 fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Error> {
-    let appointment =
-        |topology| node::appointment(topology, gone, &|id| world.health_of(id)).map_err(|why| world.rejected(why));
+    let appointment = |topology| {
+        node::appointment(topology, gone, &|id| world.health_of(id))
+            .map_err(|why| world.rejected(why))
+    };
     appointment(&world.topology)?;
 
     let members = world.topology.record().survivors(gone);
@@ -163,14 +178,17 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
         if world.faults.is_paused(id) {
             return Err(Error::NodePaused { label });
         }
-        if world.wal_error(id).is_some() || survivors().any(|other| world.network.is_cut(other, id)) {
+        if world.wal_error(id).is_some() || survivors().any(|other| world.network.is_cut(other, id))
+        {
             return Err(Error::ChangeAborted { label });
         }
     }
 
     // The survivors choose the voters by the newest topology that one of them knows.
-    let informed = survivors().filter(|id| knows_last_change(world, *id)).filter_map(|id| world.agent(id));
-    if let Some(known) = informed.map(|agent| agent.election().committed()).max_by_key(|known| known.epoch())
+    let informed =
+        survivors().filter(|id| knows_last_change(world, *id)).filter_map(|id| world.agent(id));
+    if let Some(known) =
+        informed.map(|agent| agent.election().committed()).max_by_key(|known| known.epoch())
         && let Some(first) = appointment(known)?.first()
     {
         return Ok(*first);
@@ -182,8 +200,8 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
     Err(Error::ChangeForgotten { gone: if others.is_empty() { given_up } else { others } })
 }
 
-/// Records the topology with which the only node has started. If its WAL has lost the newest topology, the cluster
-/// continues from the older one.
+/// Records the topology with which the only node has started. If its WAL has lost the newest
+/// topology, the cluster continues from the older one.
 ///
 /// # Errors
 /// [`Error::ChangeForgotten`] if that would undo a command. The node is stopped again then.
@@ -194,11 +212,14 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
 
     // An accepted topology is not lost, because the node commits it again.
     let accepted = election.uncommitted().map(|open| &open.topology);
-    let has_newest = accepted.into_iter().chain([&own]).any(|known| known.record() == world.topology.record());
+    let has_newest =
+        accepted.into_iter().chain([&own]).any(|known| known.record() == world.topology.record());
     if has_newest && world.term_of(id) >= world.ready_term {
         return Ok(());
     }
-    if !has_newest && (own.stage().or(world.topology.stage()).is_some() || !knows_last_change(world, id)) {
+    if !has_newest
+        && (own.stage().or(world.topology.stage()).is_some() || !knows_last_change(world, id))
+    {
         cluster.kill(&world.label(id))?;
         return Err(Error::ChangeForgotten { gone: Vec::new() });
     }
@@ -212,13 +233,16 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
     Ok(())
 }
 
-/// Returns true if a node's topology has the true members and the last clear. Its epoch and its voters may be older, and
-/// it may have missed the end of a change that was aborted.
+/// Returns true if a node's topology has the true members and the last clear. Its epoch and its
+/// voters may be older, and it may have missed the end of a change that was aborted.
 ///
-/// The node may have missed stages of a running change. The cluster can return to the old ring, which gets every write
-/// before [`Stage::Retiring`], or continue to the new ring, which has all data from [`Stage::ReadBoth`] on.
+/// The node may have missed stages of a running change. The cluster can return to the old ring,
+/// which gets every write before [`Stage::Retiring`], or continue to the new ring, which has all
+/// data from [`Stage::ReadBoth`] on.
 fn knows_last_change(world: &World, id: NodeId) -> bool {
-    let Some(own) = world.agent(id).map(|agent| agent.election().committed().record()) else { return false };
+    let Some(own) = world.agent(id).map(|agent| agent.election().committed().record()) else {
+        return false;
+    };
     let newest = world.topology.record();
     let can_go_on = if own.can_abort() {
         world.topology.stage() != Some(Stage::Retiring)

@@ -1,4 +1,5 @@
-//! Waiting for a leader, or for a change to finish. Each wait is polled between events and has a timeout.
+//! Waiting for a leader, or for a change to finish. Each wait is polled between events and has a
+//! timeout.
 
 use std::collections::BTreeSet;
 use std::task::{Poll, ready};
@@ -11,7 +12,8 @@ use crate::cluster::Cluster;
 use crate::cluster::world::host::Host;
 use crate::cluster::world::observation::ChangeOrigin;
 
-/// The longest wait for a change: enough virtual time to copy any amount of data that fits into memory.
+/// The longest wait for a change: enough virtual time to copy any amount of data that fits into
+/// memory.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The longest wait for a leader: twice the time that a connected majority needs to elect one.
 pub(in crate::cluster) const LEADER_TIMEOUT: Duration = ELECTION_BOUND.times(2);
@@ -45,7 +47,8 @@ impl WaitTimer {
     }
 }
 
-/// Runs events until a leader can propose. Returns E204 if none is elected, and E120 as soon as a disk is full.
+/// Runs events until a leader can propose. Returns E204 if none is elected, and E120 as soon as a
+/// disk is full.
 pub(in crate::cluster) fn await_leader(cluster: &mut Cluster) -> Result<NodeId, Error> {
     let since = cluster.world.now;
     cluster.run_until(|cluster| match cluster.world.nodes.values().find_map(Host::full_disk) {
@@ -65,7 +68,10 @@ fn poll_leader(cluster: &Cluster, since: Time) -> Poll<Result<NodeId, Error>> {
 }
 
 /// Waits for a leader that runs no change. Returns E301 if the running change does not end in time.
-pub(super) fn poll_idle_leader(cluster: &mut Cluster, timer: &mut WaitTimer) -> Poll<Result<NodeId, Error>> {
+pub(super) fn poll_idle_leader(
+    cluster: &mut Cluster,
+    timer: &mut WaitTimer,
+) -> Poll<Result<NodeId, Error>> {
     if cluster.world.nodes.is_empty() {
         return Poll::Ready(Err(Error::NoNodes));
     }
@@ -87,7 +93,8 @@ pub(super) fn poll_idle_leader(cluster: &mut Cluster, timer: &mut WaitTimer) -> 
     }
 }
 
-/// Waits until `leader` has heard which of the `leavers` are up, because it judges their removal by its gossip.
+/// Waits until `leader` has heard which of the `leavers` are up, because it judges their removal by
+/// its gossip.
 pub(super) fn poll_gossip(
     cluster: &Cluster,
     leader: NodeId,
@@ -104,7 +111,9 @@ pub(super) fn poll_gossip(
     match leavers.iter().copied().find(is_misjudged) {
         None => Poll::Ready(Ok(())),
         Some(_) if may_wait(cluster, since) => Poll::Pending,
-        Some(id) if world.is_down(id) => Poll::Ready(Err(Error::LeavingNodeSuspect { label: world.label(id) })),
+        Some(id) if world.is_down(id) => {
+            Poll::Ready(Err(Error::LeavingNodeSuspect { label: world.label(id) }))
+        }
         Some(id) => Poll::Ready(Err(Error::LeavingNodeUnheard { label: world.label(id) })),
     }
 }
@@ -118,7 +127,8 @@ pub(super) fn may_wait(cluster: &Cluster, since: Time) -> bool {
 
 /// Waits until the leader's work `is_over`, or returns the reason why it will not be.
 ///
-/// After an error the change stays in progress. An interrupt does not end the wait for a clear, which is short.
+/// After an error the change stays in progress. An interrupt does not end the wait for a clear,
+/// which is short.
 pub(in crate::cluster) fn poll_change(
     cluster: &Cluster,
     timer: &mut WaitTimer,
@@ -136,13 +146,16 @@ pub(in crate::cluster) fn poll_change(
     // Otherwise a long change would time out as soon as it lost its leader.
     if world.ready_leader().is_some() && cluster.changes.progress(world).is_some() {
         timer.last_led = world.now;
-    } else if world.now.since(timer.last_led) > LEADER_TIMEOUT || !world.missing_voters().is_empty() {
+    } else if world.now.since(timer.last_led) > LEADER_TIMEOUT || !world.missing_voters().is_empty()
+    {
         return Poll::Ready(Err(cluster.changes.no_leader(world)));
     }
 
     let is_clear = cluster.changes.running_origin().is_some_and(ChangeOrigin::is_clear);
     if world.now.since(timer.since) > CHANGE_TIMEOUT || (cluster.is_interrupted() && !is_clear) {
-        return Poll::Ready(Err(Error::ChangeUnfinished { percent: cluster.changes.percent(world) }));
+        return Poll::Ready(Err(Error::ChangeUnfinished {
+            percent: cluster.changes.percent(world),
+        }));
     }
     Poll::Pending
 }

@@ -1,13 +1,15 @@
-//! The history of writes and acknowledgements that the cluster is checked against. It never affects the run.
+//! The history of writes and acknowledgements that the cluster is checked against. It never affects
+//! the run.
 //!
-//! To check that acknowledged writes survive (KV-1), it keeps each key's newest acknowledged version and the nodes that
-//! confirmed it. To check that nodes hold only what clients wrote (KV-4), it keeps a hash of every entry. It also
-//! detects [writes lost](lost_writes) to clock skew or conflicts, and tracks the versions destroyed by power losses: a
-//! write may be missing once every node that confirmed it has lost it.
+//! To check that acknowledged writes survive (KV-1), it keeps each key's newest acknowledged
+//! version and the nodes that confirmed it. To check that nodes hold only what clients wrote
+//! (KV-4), it keeps a hash of every entry. It also detects [writes lost](lost_writes) to clock skew
+//! or conflicts, and tracks the versions destroyed by power losses: a write may be missing once
+//! every node that confirmed it has lost it.
 //!
 //! Caveats: a key takes about 160 bytes, and each overwrite some 15 more up to [`MAX_OVERWRITES`].
-//! A node that confirms a version again after losing it still counts as having lost it. After a reopening, the newest
-//! recovered version of each key counts as acknowledged.
+//! A node that confirms a version again after losing it still counts as having lost it. After a
+//! reopening, the newest recovered version of each key counts as acknowledged.
 
 mod lost_writes;
 
@@ -20,7 +22,8 @@ use kvsim_core::protocol::operation::NodeList;
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::storage::key_map::KeyMap;
 use kvsim_core::types::{
-    ByToken, Entry, Epoch, Invariant, Key, Level, NodeId, Replicas, Time, Value, Version, Violation, scatter,
+    ByToken, Entry, Epoch, Invariant, Key, Level, NodeId, Replicas, Time, Value, Version,
+    Violation, scatter,
 };
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -28,7 +31,9 @@ use super::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use super::rules::{Holds, shown};
 use crate::cluster::world::World;
 
-pub(in crate::cluster) use lost_writes::{HiddenWrites, TimedWrite, WriteStart, loss_reports, write_summary};
+pub(in crate::cluster) use lost_writes::{
+    HiddenWrites, TimedWrite, WriteStart, loss_reports, write_summary,
+};
 
 /// The history of all keys.
 #[derive(Debug, Default)]
@@ -36,8 +41,8 @@ pub struct AckHistory {
     keys: KeyMap<KeyHistory>,
     /// The [`hash`] of every entry that was written before the last one of its key.
     overwritten: HashSet<u64, ByToken<0>>,
-    /// True if the hashes are no longer kept, which disables the check that nodes hold only what clients wrote (KV-4).
-    /// Set automatically after many overwrites.
+    /// True if the hashes are no longer kept, which disables the check that nodes hold only what
+    /// clients wrote (KV-4). Set automatically after many overwrites.
     pub(in crate::cluster) forgets_entries: bool,
     holders: SharedHolders,
     /// The number of reads checked.
@@ -49,15 +54,18 @@ pub struct AckHistory {
     /// The number of acknowledged writes.
     pub(in crate::cluster) writes: u64,
     power_losses: HashMap<Key, Vec<UnsyncedLoss>, ByToken<0>>,
-    /// The topology, and the versions on each node, when the node lost power. Kept until its next start.
-    pub(in crate::cluster) held_at_power_loss: BTreeMap<NodeId, (Arc<Topology>, BTreeMap<Key, Version>)>,
+    /// The topology, and the versions on each node, when the node lost power. Kept until its next
+    /// start.
+    pub(in crate::cluster) held_at_power_loss:
+        BTreeMap<NodeId, (Arc<Topology>, BTreeMap<Key, Version>)>,
     /// True if the history began with data found on disk.
     pub(in crate::cluster) is_recovered: bool,
     pub(in crate::cluster) lost_to_skew: HiddenWrites,
     pub(in crate::cluster) lost_to_conflict: HiddenWrites,
 }
 
-/// The effect of a power loss on one key: `node` had the version `had` before, and only `kept` after it.
+/// The effect of a power loss on one key: `node` had the version `had` before, and only `kept`
+/// after it.
 #[derive(Clone, Copy, Debug)]
 pub struct UnsyncedLoss {
     pub node: NodeId,
@@ -91,7 +99,8 @@ struct SpecialWrites {
     deleting: BTreeSet<Version>,
     /// The versions that expire, and when.
     expiring: Vec<(Version, Time)>,
-    /// The values that an update has stored again: each new version, and the id of the write. A clear goes by the id.
+    /// The values that an update has stored again: each new version, and the id of the write. A
+    /// clear goes by the id.
     rewritten: Vec<(Version, Version)>,
     /// The newest write that may or may not have taken effect.
     indeterminate: Option<TimedWrite>,
@@ -108,7 +117,8 @@ pub struct AckedWrite {
     value_hash: u64,
     short_value: Option<Value>,
     began: Time,
-    /// The virtual time of the acknowledgement. For a recovered version it is the time in that version.
+    /// The virtual time of the acknowledgement. For a recovered version it is the time in that
+    /// version.
     pub(in crate::cluster) acknowledged: Time,
     /// The epoch and the level of the write. They are unknown for a recovered version.
     pub guarantee: Option<(Epoch, Level)>,
@@ -135,7 +145,8 @@ impl Hash for Holders {
     }
 }
 
-/// All distinct [`Holders`]. They are large, and the keys of one range have only a few different ones.
+/// All distinct [`Holders`]. They are large, and the keys of one range have only a few different
+/// ones.
 #[derive(Debug, Default)]
 struct SharedHolders(HashSet<Arc<Holders>, ByToken<0>>);
 
@@ -153,13 +164,18 @@ impl SharedHolders {
 
     fn unconfirm(&mut self, write: &mut AckedWrite, node: NodeId) {
         self.change(write, |Holders { confirmed, .. }| {
-            *confirmed = confirmed.as_slice().iter().copied().filter(|holder| *holder != node).collect();
+            *confirmed =
+                confirmed.as_slice().iter().copied().filter(|holder| *holder != node).collect();
         });
     }
 }
 
 impl AckedWrite {
-    pub(in crate::cluster) fn new(entry: &Entry, confirmed: NodeList, targets: NodeList) -> AckedWrite {
+    pub(in crate::cluster) fn new(
+        entry: &Entry,
+        confirmed: NodeList,
+        targets: NodeList,
+    ) -> AckedWrite {
         let TimedWrite { version, hash, value, began, acknowledged } = TimedWrite::new(entry);
         AckedWrite {
             version,
@@ -186,14 +202,21 @@ impl AckedWrite {
         TimedWrite { version, hash, value: self.short_value.clone(), began, acknowledged }
     }
 
-    /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node that has lost it.
+    /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node
+    /// that has lost it.
     ///
-    /// If all targets confirmed and keep it, every replica must. Otherwise only those that confirmed it and stayed owners.
+    /// If all targets confirmed and keep it, every replica must. Otherwise only those that
+    /// confirmed it and stayed owners.
     pub(in crate::cluster) fn copies_due(&self, replicas: &Replicas, keeps: impl Holds) -> usize {
         let Holders { confirmed, targets, former_owners } = &*self.holders;
-        let was_everywhere = targets.as_slice().iter().all(|node| confirmed.contains(*node) && keeps(*node));
+        let was_everywhere =
+            targets.as_slice().iter().all(|node| confirmed.contains(*node) && keeps(*node));
         let has_stayed = |node| confirmed.contains(node) && !former_owners.contains(node);
-        replicas.as_slice().iter().filter(|node| keeps(**node) && (was_everywhere || has_stayed(**node))).count()
+        replicas
+            .as_slice()
+            .iter()
+            .filter(|node| keeps(**node) && (was_everywhere || has_stayed(**node)))
+            .count()
     }
 
     /// Returns the time of the acknowledgement.
@@ -208,16 +231,22 @@ impl AckedWrite {
 }
 
 impl KeyHistory {
-    /// Returns true if the acknowledged write need not be found: it is a delete, has expired, or may have been deleted.
+    /// Returns true if the acknowledged write need not be found: it is a delete, has expired, or
+    /// may have been deleted.
     pub(in crate::cluster) fn may_be_gone(&self, now: Time) -> bool {
-        self.acked.as_ref().is_some_and(|write| write.is_gone(now) || self.may_be_deleted_since(write.version, now))
+        self.acked.as_ref().is_some_and(|write| {
+            write.is_gone(now) || self.may_be_deleted_since(write.version, now)
+        })
     }
 
-    /// Returns true if a write at or above `version` is a delete that may take effect, or has expired.
+    /// Returns true if a write at or above `version` is a delete that may take effect, or has
+    /// expired.
     ///
-    /// A delete can reuse the version if its coordinator's clock was set back and its WAL lost the earlier write.
+    /// A delete can reuse the version if its coordinator's clock was set back and its WAL lost the
+    /// earlier write.
     pub fn may_be_deleted_since(&self, version: Version, now: Time) -> bool {
-        let has_expired = |(written, expires): &(Version, Time)| *written >= version && *expires <= now;
+        let has_expired =
+            |(written, expires): &(Version, Time)| *written >= version && *expires <= now;
         self.special.as_ref().is_some_and(|special| {
             let newest_delete = special.deleted.max(special.deleting.last().copied());
             newest_delete >= Some(version) || special.expiring.iter().any(has_expired)
@@ -228,7 +257,8 @@ impl KeyHistory {
         self.special.get_or_insert_default()
     }
 
-    /// Notes that the write of `version`, if it is a delete, has an outcome by which it may take effect.
+    /// Notes that the write of `version`, if it is a delete, has an outcome by which it may take
+    /// effect.
     fn settle_delete(&mut self, version: Version) {
         if let Some(special) = &mut self.special {
             special.deleted = special.deleted.max(special.deleting.take(&version));
@@ -244,9 +274,12 @@ impl KeyHistory {
     }
 }
 
-/// Replaces the versions, each with the point from which it may be gone, by one pair that excuses all of them.
+/// Replaces the versions, each with the point from which it may be gone, by one pair that excuses
+/// all of them.
 fn summarize<T: Ord + Copy>(versions: &mut Vec<(Version, T)>) {
-    let widest = versions.drain(..).reduce(|(one, from), (other, other_from)| (one.max(other), from.min(other_from)));
+    let widest = versions
+        .drain(..)
+        .reduce(|(one, from), (other, other_from)| (one.max(other), from.min(other_from)));
     versions.extend(widest);
 }
 
@@ -254,7 +287,8 @@ fn summarize<T: Ord + Copy>(versions: &mut Vec<(Version, T)>) {
 fn hash(key: &Key, entry: &Entry) -> u64 {
     let Version { time, coordinator, counter } = entry.version;
     let expires = entry.expires.unwrap_or(Time::NEVER);
-    let fields = [key.token().0, key.kind().into(), time.0, coordinator.0.into(), counter.into(), expires.0];
+    let fields =
+        [key.token().0, key.kind().into(), time.0, coordinator.0.into(), counter.into(), expires.0];
     let seed = xxh3_64(fields.map(u64::to_le_bytes).as_flattened());
     entry.value.as_ref().map_or(seed, |value| xxh3_64_with_seed(value, seed))
 }
@@ -337,12 +371,17 @@ impl AckHistory {
         self.reads += 1;
         if !self.is_written(key, entry, now) && self.unwritten_reads.len() < MAX_FINDINGS {
             let subject = format!("a read of {} returned version {}", shown(key), entry.version);
-            self.unwritten_reads.push(Violation::new(Invariant::Kv4, subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY));
+            self.unwritten_reads.push(Violation::new(
+                Invariant::Kv4,
+                subject,
+                UNWRITTEN_ENTRY,
+                WRITTEN_ENTRY,
+            ));
         }
     }
 
-    /// Notes an entry that recovery has found at the nodes `holders`. It counts as acknowledged by them, unless one of the
-    /// key's `owners` knows that it `is_deleted`.
+    /// Notes an entry that recovery has found at the nodes `holders`. It counts as acknowledged by
+    /// them, unless one of the key's `owners` knows that it `is_deleted`.
     pub(in crate::cluster) fn on_recovered(
         &mut self,
         key: &Key,
@@ -357,7 +396,10 @@ impl AckHistory {
         }
         self.on_write(key, entry);
         if !is_deleted && !key.is_hidden() {
-            self.acknowledged(key, AckedWrite::new(entry, holders, owners.iter().copied().collect()));
+            self.acknowledged(
+                key,
+                AckedWrite::new(entry, holders, owners.iter().copied().collect()),
+            );
             // The version may be known from other nodes.
             holders.as_slice().iter().for_each(|node| self.on_confirmed(key, entry.version, *node));
         }
@@ -375,7 +417,8 @@ impl AckHistory {
         }
     }
 
-    /// Notes that the last node has left, with its tombstones and floors. The next writes may have lower versions.
+    /// Notes that the last node has left, with its tombstones and floors. The next writes may have
+    /// lower versions.
     pub(in crate::cluster) fn on_emptied(&mut self, now: Time) {
         for (_, history) in self.keys.iter_mut().filter(|(_, history)| history.may_be_gone(now)) {
             history.acked = None;
@@ -388,15 +431,19 @@ impl AckHistory {
         for (key, write) in self.acked() {
             let Some(gainers) = gainers(key) else { continue };
             for &node in gainers.as_slice() {
-                // A node that confirmed the write as an owner and lost it has nothing to drop. Its loss must still count.
-                if !(write.holders.former_owners.contains(node) && self.has_lost(node, key, write.version)) {
+                // A node that confirmed the write as an owner and lost it has nothing to drop. Its
+                // loss must still count.
+                if !(write.holders.former_owners.contains(node)
+                    && self.has_lost(node, key, write.version))
+                {
                     dropped.push((key.clone(), node));
                 }
             }
         }
 
         for (key, node) in dropped {
-            if let Some(write) = self.keys.get_mut(&key).and_then(|history| history.acked.as_mut()) {
+            if let Some(write) = self.keys.get_mut(&key).and_then(|history| history.acked.as_mut())
+            {
                 self.holders.unconfirm(write, node);
             }
         }
@@ -404,17 +451,28 @@ impl AckHistory {
 
     /// Notes that a ring change is complete: the nodes that lost a key drop it.
     pub(in crate::cluster) fn on_moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
-        let moved = self.keys.iter_mut().filter_map(|(key, history)| Some((losers(key)?, history.acked.as_mut()?)));
+        let moved = self
+            .keys
+            .iter_mut()
+            .filter_map(|(key, history)| Some((losers(key)?, history.acked.as_mut()?)));
         for (losers, write) in moved {
-            self.holders.change(write, |holders| holders.former_owners.extend(losers.as_slice().iter().copied()));
+            self.holders.change(write, |holders| {
+                holders.former_owners.extend(losers.as_slice().iter().copied())
+            });
         }
     }
 
-    /// Notes that `node` was removed with all its data. `held` has the newest version of each key on the other nodes.
+    /// Notes that `node` was removed with all its data. `held` has the newest version of each key
+    /// on the other nodes.
     ///
-    /// Returns the keys that were lost with the node. No check asks for them again. A write that power losses
-    /// had destroyed before does not count.
-    pub(in crate::cluster) fn destroyed(&mut self, node: NodeId, held: &BTreeMap<Key, Version>, now: Time) -> Vec<Key> {
+    /// Returns the keys that were lost with the node. No check asks for them again. A write that
+    /// power losses had destroyed before does not count.
+    pub(in crate::cluster) fn destroyed(
+        &mut self,
+        node: NodeId,
+        held: &BTreeMap<Key, Version>,
+        now: Time,
+    ) -> Vec<Key> {
         let intact = self.acked().filter(|(key, write)| !self.is_destroyed(key, write));
         let mut keys: Vec<Key> = intact.map(|(key, _)| key.clone()).collect();
         keys.retain(|key| {
@@ -446,9 +504,11 @@ impl AckHistory {
         self.keys.get(key)
     }
 
-    /// Like [`KeyHistory::may_be_deleted_since`]. It is true for every ballot, since those are tombstones.
+    /// Like [`KeyHistory::may_be_deleted_since`]. It is true for every ballot, since those are
+    /// tombstones.
     pub fn may_be_deleted_since(&self, key: &Key, version: Version, now: Time) -> bool {
-        key.is_ballot() || self.get(key).is_some_and(|history| history.may_be_deleted_since(version, now))
+        key.is_ballot()
+            || self.get(key).is_some_and(|history| history.may_be_deleted_since(version, now))
     }
 
     /// Returns the newest acknowledged write of a key.
@@ -456,10 +516,16 @@ impl AckHistory {
         self.get(key)?.acked.as_ref()
     }
 
-    /// Returns the position of a key in [`AckHistory::keys`], unless a write above `version` is acknowledged.
-    pub(in crate::cluster) fn position_if_current(&self, key: &Key, version: Version) -> Option<usize> {
-        let is_current =
-            |position: &usize| self.keys.at(*position).1.acked.as_ref().is_none_or(|write| write.version <= version);
+    /// Returns the position of a key in [`AckHistory::keys`], unless a write above `version` is
+    /// acknowledged.
+    pub(in crate::cluster) fn position_if_current(
+        &self,
+        key: &Key,
+        version: Version,
+    ) -> Option<usize> {
+        let is_current = |position: &usize| {
+            self.keys.at(*position).1.acked.as_ref().is_none_or(|write| write.version <= version)
+        };
         self.keys.position(key).filter(is_current)
     }
 
@@ -478,29 +544,38 @@ impl AckHistory {
         self.keys().filter_map(|(key, history)| Some((key, history.acked.as_ref()?)))
     }
 
-    /// Returns those [acknowledged writes](AckHistory::acked) that cannot have been deleted and have not expired.
+    /// Returns those [acknowledged writes](AckHistory::acked) that cannot have been deleted and
+    /// have not expired.
     pub fn live(&self, now: Time) -> impl Iterator<Item = (&Key, &AckedWrite)> {
         let live = self.keys().filter(move |(_, history)| !history.may_be_gone(now));
         live.filter_map(|(key, history)| Some((key, history.acked.as_ref()?)))
     }
 
-    /// Returns true if a client wrote exactly this entry, or if entries are forgotten. A value that has expired by `now`
-    /// may have become a tombstone.
+    /// Returns true if a client wrote exactly this entry, or if entries are forgotten. A value that
+    /// has expired by `now` may have become a tombstone.
     pub fn is_written(&self, key: &Key, entry: &Entry, now: Time) -> bool {
-        let has_expired = |&(version, expires): &(Version, Time)| version == entry.version && expires <= now;
+        let has_expired =
+            |&(version, expires): &(Version, Time)| version == entry.version && expires <= now;
         let special = || self.get(key)?.special.as_ref();
-        let is_known =
-            |hash| self.get(key).is_some_and(|it| it.last_written == hash) || self.overwritten.contains(&hash);
+        let is_known = |hash| {
+            self.get(key).is_some_and(|it| it.last_written == hash)
+                || self.overwritten.contains(&hash)
+        };
         self.forgets_entries
             || is_known(hash(key, entry))
             // A ballot is a tombstone, and no client writes it.
             || (entry.value.is_none()
-                && (key.is_ballot() || special().is_some_and(|special| special.expiring.iter().any(has_expired))))
+                && (key.is_ballot()
+                    || special().is_some_and(|special| special.expiring.iter().any(has_expired))))
     }
 
     /// Returns the power losses that took this version from a node.
     fn losses(&self, key: &Key, version: Version) -> impl Iterator<Item = &UnsyncedLoss> {
-        self.power_losses.get(key).into_iter().flatten().filter(move |loss| loss.kept < version && version <= loss.had)
+        self.power_losses
+            .get(key)
+            .into_iter()
+            .flatten()
+            .filter(move |loss| loss.kept < version && version <= loss.had)
     }
 
     /// Returns true if `node` lost this version in a power loss.
@@ -508,22 +583,38 @@ impl AckHistory {
         self.losses(key, version).any(|loss| loss.node == node)
     }
 
-    /// Returns true if `node` lost a version in a power loss, or may lose it to corruption at its next start.
-    pub(in crate::cluster) fn may_have_lost(&self, world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+    /// Returns true if `node` lost a version in a power loss, or may lose it to corruption at its
+    /// next start.
+    pub(in crate::cluster) fn may_have_lost(
+        &self,
+        world: &World,
+        node: NodeId,
+        key: &Key,
+        version: Version,
+    ) -> bool {
         let is_damaged = world.nodes.get(&node).is_some_and(|host| host.was_disk_damaged);
-        let held = || self.held_at_power_loss.get(&node).and_then(|(_, versions)| versions.get(key));
+        let held =
+            || self.held_at_power_loss.get(&node).and_then(|(_, versions)| versions.get(key));
         (is_damaged && held() >= Some(&version)) || self.has_lost(node, key, version)
     }
 
-    /// Returns true if a read need not find `version`: power losses took it from a majority of the replicas that the key
-    /// had then, or from a node that was unaware of that loss.
+    /// Returns true if a read need not find `version`: power losses took it from a majority of the
+    /// replicas that the key had then, or from a node that was unaware of that loss.
     ///
-    /// Only nodes that confirmed it count, and an only replica that has taken it over from them. For a version older
-    /// than `newest` they are no longer known, so all count.
-    pub(in crate::cluster) fn has_lost_majority(&self, key: &Key, newest: &AckedWrite, version: Version) -> bool {
+    /// Only nodes that confirmed it count, and an only replica that has taken it over from them.
+    /// For a version older than `newest` they are no longer known, so all count.
+    pub(in crate::cluster) fn has_lost_majority(
+        &self,
+        key: &Key,
+        newest: &AckedWrite,
+        version: Version,
+    ) -> bool {
         let had_confirmed = |node| newest.version != version || newest.confirmed().contains(node);
         let mut nodes = BTreeSet::new();
-        for loss in self.losses(key, version).filter(|loss| had_confirmed(loss.node) || loss.was_only_replica) {
+        for loss in self
+            .losses(key, version)
+            .filter(|loss| had_confirmed(loss.node) || loss.was_only_replica)
+        {
             // One node can lose a version several times, and counts once.
             nodes.insert(loss.node);
             if nodes.len() >= loss.quorum || loss.is_unaware {
@@ -533,11 +624,12 @@ impl AckHistory {
         false
     }
 
-    /// Returns true if power losses have taken a write from every node that confirmed it, or from the key's only
-    /// replica: the others that confirmed it have left the ring then.
+    /// Returns true if power losses have taken a write from every node that confirmed it, or from
+    /// the key's only replica: the others that confirmed it have left the ring then.
     pub(in crate::cluster) fn is_destroyed(&self, key: &Key, write: &AckedWrite) -> bool {
         let confirmed = write.confirmed().as_slice();
-        (!confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, write.version)))
+        (!confirmed.is_empty()
+            && confirmed.iter().all(|node| self.has_lost(*node, key, write.version)))
             || self.losses(key, write.version).any(|loss| loss.was_only_replica)
     }
 }

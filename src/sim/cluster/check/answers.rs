@@ -1,4 +1,5 @@
-//! Tracks each operation from version assignment to outcome, and records it in the [ack history](super::ack_history).
+//! Tracks each operation from version assignment to outcome, and records it in the
+//! [ack history](super::ack_history).
 
 use kvsim_core::node::{ClientAnswer, ClientOp};
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
@@ -14,7 +15,8 @@ use crate::api::Error;
 use crate::cluster::world::World;
 
 impl Checkers {
-    /// Adds recovered entries to the ack history. The newest version of each key counts as acknowledged.
+    /// Adds recovered entries to the ack history. The newest version of each key counts as
+    /// acknowledged.
     ///
     /// A version identifies its value, so each value is read from only one replica's WAL.
     pub fn recover_ack_history(&mut self, world: &World) -> Result<(), Error> {
@@ -22,18 +24,29 @@ impl Checkers {
             world.check_interrupt()?;
             let other_replicas = |key: &Key| {
                 let replicas = world.topology.replicas(key.token());
-                replicas.as_slice().iter().copied().filter(move |other| *other != id && replicas.contains(id))
+                replicas
+                    .as_slice()
+                    .iter()
+                    .copied()
+                    .filter(move |other| *other != id && replicas.contains(id))
             };
-            let holds = |node, key: &Key, version| world.store(node).is_some_and(|it| it.has_plain_value(key, version));
-            let is_known =
-                |key: &Key, version| other_replicas(key).any(|other| other < id && holds(other, key, version));
+            let holds = |node, key: &Key, version| {
+                world.store(node).is_some_and(|it| it.has_plain_value(key, version))
+            };
+            let is_known = |key: &Key, version| {
+                other_replicas(key).any(|other| other < id && holds(other, key, version))
+            };
 
             process.replica().store().each_entry_except(is_known, &mut |key, entry| {
                 let replicas = world.topology.replicas(key.token()).as_slice();
                 let mut running = replicas.iter().filter_map(|id| world.process(*id));
-                let is_deleted = running.any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
+                let is_deleted = running
+                    .any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
                 let mut holders = NodeList::from_iter([id]);
-                holders.extend(other_replicas(&key).filter(|other| *other > id && holds(*other, &key, entry.version)));
+                holders.extend(
+                    other_replicas(&key)
+                        .filter(|other| *other > id && holds(*other, &key, entry.version)),
+                );
                 self.acks.on_recovered(&key, &entry, holders, replicas, is_deleted);
             })?;
         }
@@ -50,19 +63,22 @@ impl Checkers {
         entry: &Entry,
         replicas: NodeList,
     ) {
-        // A clear that follows a skew is ahead too, and so are the writes above it. That outlasts a reopening.
+        // A clear that follows a skew is ahead too, and so are the writes above it. That outlasts a
+        // reopening.
         let cleared = world.topology.record().cleared_before.time;
         if cleared > world.now {
             self.clear_outlived = cleared.plus(MAX_AHEAD);
         }
 
-        // The history trusts the node for the version only: the value comes from the client. That of an update follows
-        // from the old value, and is judged by what clients see (KV-14).
+        // The history trusts the node for the version only: the value comes from the client. That
+        // of an update follows from the old value, and is judged by what clients see (KV-14).
         let client = world.clients.open.get(&id).filter(|_| entry.lineage.is_none());
         let (value, expires) = match client.map(|client| &client.request.op) {
             Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
             Some(ClientOp::Delete | ClientOp::Get) => (None, None),
-            Some(ClientOp::Change { .. } | ClientOp::Transaction(_)) | None => (entry.value.clone(), entry.expires),
+            Some(ClientOp::Change { .. } | ClientOp::Transaction(_)) | None => {
+                (entry.value.clone(), entry.expires)
+            }
         };
         self.acks.on_write(key, &Entry { value, expires, ..entry.clone() });
 
@@ -79,7 +95,8 @@ impl Checkers {
         }
     }
 
-    /// Notes the state of a key at the start of a write that `node` coordinates, unless that start is known.
+    /// Notes the state of a key at the start of a write that `node` coordinates, unless that start
+    /// is known.
     pub(super) fn on_write_start(
         &mut self,
         world: &World,
@@ -98,18 +115,29 @@ impl Checkers {
 
     /// Notes a late confirmation of a write, just before its receiver handles it.
     pub(super) fn on_replica_answer(&mut self, world: &World, envelope: &Envelope) {
-        let Envelope { from, to, request_id, body: Body::Answer(Ok(ref reply)), .. } = *envelope else { return };
-        let Some(process) = world.process(to).filter(|process| !process.is_late(request_id)) else { return };
+        let Envelope { from, to, request_id, body: Body::Answer(Ok(ref reply)), .. } = *envelope
+        else {
+            return;
+        };
+        let Some(process) = world.process(to).filter(|process| !process.is_late(request_id)) else {
+            return;
+        };
 
         if !matches!(reply, Reply::Stored { .. }) {
             return;
         }
 
-        // The write was recorded when its client got the answer, so a later confirmation is added here.
-        let of_task = process.node.task_of(&request_id).filter(|task| task.is_answered()).and_then(|task| task.write());
+        // The write was recorded when its client got the answer, so a later confirmation is added
+        // here.
+        let of_task = process
+            .node
+            .task_of(&request_id)
+            .filter(|task| task.is_answered())
+            .and_then(|task| task.write());
         let hints = process.node.hints();
         let hint = hints.answered_by(from, request_id).and_then(|id| hints.kept(id));
-        let of_hint = hint.filter(|(target, ..)| *target == from).map(|(_, key, version)| (key, version));
+        let of_hint =
+            hint.filter(|(target, ..)| *target == from).map(|(_, key, version)| (key, version));
         if let Some((key, version)) = of_task.or(of_hint)
             && world.keeps_confirmed(from, key)
         {
@@ -118,10 +146,18 @@ impl Checkers {
     }
 
     /// Checks and records the outcome of an operation.
-    pub(super) fn on_decided(&mut self, world: &World, node: NodeId, answer: &ClientAnswer, has_held: HasHeld) {
+    pub(super) fn on_decided(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        answer: &ClientAnswer,
+        has_held: HasHeld,
+    ) {
         let key = &answer.key;
         match (&answer.outcome, &answer.written) {
-            (Ok(Outcome::Stored { .. }), Some(entry)) => self.values.on_stored(key, entry.version, answer.level),
+            (Ok(Outcome::Stored { .. }), Some(entry)) => {
+                self.values.on_stored(key, entry.version, answer.level)
+            }
             (Ok(Outcome::Failed(_)), Some(entry)) => {
                 self.acks.on_failed(key, entry.version);
                 self.values.on_failed(entry.version);
@@ -130,11 +166,19 @@ impl Checkers {
         }
         self.record_write(world, node, answer);
 
-        // The client may have given up already. The ack history needs the write anyway, so it was recorded above.
+        // The client may have given up already. The ack history needs the write anyway, so it was
+        // recorded above.
         let Some(client) = world.clients.open.get(&answer.operation) else { return };
         self.check_not_hidden(world, node, answer, client.started);
         if let Ok(Outcome::Found { entry, .. }) = &answer.outcome {
-            self.on_found(world, answer.operation, node, key, entry.as_ref().map(|entry| entry.version), has_held);
+            self.on_found(
+                world,
+                answer.operation,
+                node,
+                key,
+                entry.as_ref().map(|entry| entry.version),
+                has_held,
+            );
             if let Some(entry) = entry {
                 self.acks.on_read(key, entry, world.latest_clock());
             }
@@ -162,10 +206,16 @@ impl Checkers {
                 let lost_before = self.acks.lost_to_skew.count;
                 self.acks.on_stored(key, write, *start, *newer, now);
                 if has_right_clocks && self.acks.lost_to_skew.count > lost_before {
-                    let subject = format!("acknowledges version {} of {}", entry.version, shown(key));
+                    let subject =
+                        format!("acknowledges version {} of {}", entry.version, shown(key));
                     let expected = "none, since the clocks are right";
-                    let finding = Violation::new(Invariant::Kv10, subject, "an earlier write that hides it", expected)
-                        .by(&[node]);
+                    let finding = Violation::new(
+                        Invariant::Kv10,
+                        subject,
+                        "an earlier write that hides it",
+                        expected,
+                    )
+                    .by(&[node]);
                     self.report(world, [finding]);
                 }
             }
@@ -202,10 +252,13 @@ mod tests {
         cluster.advance(Duration::SECOND);
 
         let keys = [b"a", b"b"].map(|key| Key::new(key).unwrap());
-        let writes = keys.iter().map(|key| (key.clone(), KeyWrite::put(b"1"[..].into(), None))).collect();
+        let writes =
+            keys.iter().map(|key| (key.clone(), KeyWrite::put(b"1"[..].into(), None))).collect();
         let transaction = Transaction { writes, ..Transaction::default() };
         let began = cluster.now();
-        cluster.call(KeyRequest::transaction(transaction, &RequestOptions::default()).unwrap()).unwrap();
+        cluster
+            .call(KeyRequest::transaction(transaction, &RequestOptions::default()).unwrap())
+            .unwrap();
         assert!(cluster.observers.checkers.acks.newest(&keys[0]).unwrap().at() > began);
     }
 }

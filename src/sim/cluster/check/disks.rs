@@ -1,7 +1,8 @@
 //! Reads what a node would find on its disk after a power loss.
 //!
-//! Opening a disk image is slow, so it is done only when a node claims something not yet seen on its disk. An image
-//! that cannot be opened is left to the check that a table matches its WAL (WAL-3).
+//! Opening a disk image is slow, so it is done only when a node claims something not yet seen on
+//! its disk. An image that cannot be opened is left to the check that a table matches its WAL
+//! (WAL-3).
 
 use std::sync::Arc;
 
@@ -12,10 +13,15 @@ use kvsim_core::types::NodeId;
 use super::rules::election::VoterPromises;
 use crate::cluster::world::World;
 
-/// Returns the incarnation on a node's disk. A node with a full disk may gossip a higher one, which counts too.
+/// Returns the incarnation on a node's disk. A node with a full disk may gossip a higher one, which
+/// counts too.
 pub(in crate::cluster) fn incarnation_on_disk(world: &World, node: NodeId) -> Option<u64> {
     let is_full = world.nodes.get(&node).is_some_and(|host| host.full_disk().is_some());
-    let gossiped = if is_full { world.agent(node).map(|agent| agent.membership().incarnation()) } else { None };
+    let gossiped = if is_full {
+        world.agent(node).map(|agent| agent.membership().incarnation())
+    } else {
+        None
+    };
 
     // If the last incarnation is synced, no image has to be opened.
     let synced = world.store(node).filter(|store| is_synced(world, node, store.incarnation_end()));
@@ -26,25 +32,39 @@ pub(in crate::cluster) fn incarnation_on_disk(world: &World, node: NodeId) -> Op
     durable.max(gossiped)
 }
 
-/// Returns the data, the promises and the incarnation that a node would find if its power failed now.
-pub(in crate::cluster) fn after_power_loss(world: &World, node: NodeId) -> Option<(Store, VoterPromises, u64)> {
-    let (store, state) = world.dir.after_power_loss(&world.nodes.get(&node)?.label, world.store_options())?;
+/// Returns the data, the promises and the incarnation that a node would find if its power failed
+/// now.
+pub(in crate::cluster) fn after_power_loss(
+    world: &World,
+    node: NodeId,
+) -> Option<(Store, VoterPromises, u64)> {
+    let (store, state) =
+        world.dir.after_power_loss(&world.nodes.get(&node)?.label, world.store_options())?;
     let promises = state.ballot.as_deref().and_then(decode_promises).unwrap_or_default();
     Some((store, promises, state.incarnation))
 }
 
 /// Returns true if a node's log is synced up to `end`: a file, and an offset in it.
-pub(in crate::cluster) fn is_synced(world: &World, node: NodeId, end: Option<(Arc<str>, u64)>) -> bool {
+pub(in crate::cluster) fn is_synced(
+    world: &World,
+    node: NodeId,
+    end: Option<(Arc<str>, u64)>,
+) -> bool {
     let (Some(host), Some((file, offset))) = (world.nodes.get(&node), end) else { return false };
     world.dir.synced(&host.label, &file) >= Some(offset)
 }
 
-/// Returns the promises that a store has handed to the operating system; `None` while newer ones are staged.
+/// Returns the promises that a store has handed to the operating system; `None` while newer ones
+/// are staged.
 pub fn written_promises(store: &Store) -> Option<VoterPromises> {
     decode_promises(&store.written_ballot().ok()??)
 }
 
 fn decode_promises(bytes: &[u8]) -> Option<VoterPromises> {
     let (term, vote, accepted) = HardState::decode_positions(bytes)?;
-    Some(VoterPromises { term, vote, accepted: accepted.map(|accepted| (accepted.term, accepted.epoch)) })
+    Some(VoterPromises {
+        term,
+        vote,
+        accepted: accepted.map(|accepted| (accepted.term, accepted.epoch)),
+    })
 }

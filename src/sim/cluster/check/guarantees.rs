@@ -1,5 +1,5 @@
-//! Checks the guarantees of each reply: a read is not stale (KV-3), a write is not hidden (KV-10), and neither is late
-//! (KV-11).
+//! Checks the guarantees of each reply: a read is not stale (KV-3), a write is not hidden (KV-10),
+//! and neither is late (KV-11).
 
 use kvsim_core::node::ClientAnswer;
 use kvsim_core::protocol::envelope::OperationId;
@@ -15,7 +15,12 @@ use crate::cluster::world::clients::PendingClient;
 impl Checkers {
     /// Notes the request of a client.
     pub(super) fn on_request(&mut self, operation: OperationId, key: &Key, level: Level) {
-        self.values.on_request(operation.0, key, level, self.acks.newest(key).map(|write| write.version));
+        self.values.on_request(
+            operation.0,
+            key,
+            level,
+            self.acks.newest(key).map(|write| write.version),
+        );
     }
 
     /// KV-3: checks that the version which a read has `found` is not stale.
@@ -29,24 +34,36 @@ impl Checkers {
         has_held: HasHeld,
     ) {
         let is_removed = self.is_quorum_being_removed(world, id, key, has_held);
-        // A version may be missed if it was cleared, removed with its nodes, deleted, or taken by too many power losses.
+        // A version may be missed if it was cleared, removed with its nodes, deleted, or taken by
+        // too many power losses.
         let is_excused = |bound| {
-            let (Some(history), Some(write)) = (self.acks.get(key), self.acks.newest(key)) else { return true };
+            let (Some(history), Some(write)) = (self.acks.get(key), self.acks.newest(key)) else {
+                return true;
+            };
             let now = world.latest_clock();
-            // The history forgets a write that has left with its nodes. If that was from the future, the next is below it.
+            // The history forgets a write that has left with its nodes. If that was from the
+            // future, the next is below it.
             bound > write.version
                 || is_removed
                 || bound <= world.topology.record().cleared_before
-                || (found.is_none() && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now)))
+                || (found.is_none()
+                    && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now)))
                 || self.acks.has_lost_majority(key, write, bound)
         };
         let stale = self.values.on_found(id.0, key, node, found, is_excused);
         self.report(world, stale);
     }
 
-    /// Returns true if a forced removal is taking a quorum of the copies that a read must find. The history learns of
-    /// that loss only when the change ends, which is some time after its last commit.
-    fn is_quorum_being_removed(&self, world: &World, read: OperationId, key: &Key, has_held: HasHeld) -> bool {
+    /// Returns true if a forced removal is taking a quorum of the copies that a read must find. The
+    /// history learns of that loss only when the change ends, which is some time after its last
+    /// commit.
+    fn is_quorum_being_removed(
+        &self,
+        world: &World,
+        read: OperationId,
+        key: &Key,
+        has_held: HasHeld,
+    ) -> bool {
         let dead = &world.topology.record().dead;
         let has_left = |node: &NodeId| self.removed_by_force.contains(node);
         if dead.is_empty() && self.removed_by_force.is_empty() {
@@ -57,27 +74,39 @@ impl Checkers {
             ((dead.contains(node) || has_left(node)) && has_held(**node, key, bound))
                 || self.acks.has_lost(**node, key, bound)
         };
-        world.nodes.keys().filter(is_gone).count() >= asked(Level::Quorum, world.topology.ring().owners(key.token()))
+        world.nodes.keys().filter(is_gone).count()
+            >= asked(Level::Quorum, world.topology.ring().owners(key.token()))
     }
 
-    /// KV-10: checks that no version from the future hides an acknowledged write that began at the time `started`.
-    pub(super) fn check_not_hidden(&mut self, world: &World, node: NodeId, answer: &ClientAnswer, started: Time) {
+    /// KV-10: checks that no version from the future hides an acknowledged write that began at the
+    /// time `started`.
+    pub(super) fn check_not_hidden(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        answer: &ClientAnswer,
+        started: Time,
+    ) {
         let Ok(Outcome::Stored { version, .. }) = answer.outcome else { return };
         let Some(earlier) = self.values.settled_before(answer.operation.0) else { return };
         if earlier <= version {
             return;
         }
 
-        // If a clock was set back meanwhile, the replicas may have answered while that version was still of the present.
-        let is_future = is_from_future(earlier, world.now_at(node)) && world.faults.clock_set_back < started;
+        // If a clock was set back meanwhile, the replicas may have answered while that version was
+        // still of the present.
+        let is_future =
+            is_from_future(earlier, world.now_at(node)) && world.faults.clock_set_back < started;
         let is_kept = self.acks.newest(&answer.key).is_some_and(|write| write.version >= earlier);
-        let may_have_lost = |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, earlier);
+        let may_have_lost =
+            |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, earlier);
         if is_future && is_kept && !world.labels.keys().any(may_have_lost) {
             let subject = format!("acknowledges a write of {}", shown(&answer.key));
             let expected = format!("one above the future-dated {earlier}, which hides it");
             self.report(
                 world,
-                [Violation::new(Invariant::Kv10, subject, format!("version {version}"), expected).by(&[node])],
+                [Violation::new(Invariant::Kv10, subject, format!("version {version}"), expected)
+                    .by(&[node])],
             );
         }
     }
@@ -86,7 +115,12 @@ impl Checkers {
     pub(super) fn on_answered(&mut self, world: &World, id: OperationId, client: &PendingClient) {
         // A timer that is already due fires in the next microsecond.
         let timeout = client.timeout().plus(Duration::from_micros(1));
-        let late = self.values.on_answered(id.0, client.coordinator, world.now.since(client.started), timeout);
+        let late = self.values.on_answered(
+            id.0,
+            client.coordinator,
+            world.now.since(client.started),
+            timeout,
+        );
         self.report(world, late);
     }
 }

@@ -1,6 +1,8 @@
-//! Records the data that nodes lose to faults and ring changes, so that the checks do not expect it.
+//! Records the data that nodes lose to faults and ring changes, so that the checks do not expect
+//! it.
 //!
-//! Caveat: the effect of a power loss is known only when the node restarts. Until then its copies are not checked.
+//! Caveat: the effect of a power loss is known only when the node restarts. Until then its copies
+//! are not checked.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,16 +36,22 @@ impl Checkers {
             let kept = kept.get(&key).copied().unwrap_or(Version::ZERO);
             let quorum = asked(Level::Quorum, topology.replicas(key.token()));
             let was_only_replica = quorum == 1 && topology.is_replica(node, key.token());
-            self.acks.on_power_loss(key, UnsyncedLoss { node, had, kept, quorum, was_only_replica, is_unaware });
+            self.acks.on_power_loss(
+                key,
+                UnsyncedLoss { node, had, kept, quorum, was_only_replica, is_unaware },
+            );
         }
     }
 
-    /// Returns the version of each key on a node. For a deleted key whose tombstone is purged, that is the floor.
+    /// Returns the version of each key on a node. For a deleted key whose tombstone is purged, that
+    /// is the floor.
     fn versions_and_floors_at(&self, world: &World, id: NodeId) -> BTreeMap<Key, Version> {
         let Some(store) = world.store(id) else { return BTreeMap::new() };
 
         let mut versions = world.versions_at(id);
-        for (key, _) in self.acks.keys().filter(|(_, history)| history.may_be_gone(world.latest_clock())) {
+        for (key, _) in
+            self.acks.keys().filter(|(_, history)| history.may_be_gone(world.latest_clock()))
+        {
             if let Ok(Lookup { found: None, floor, .. }) = store.version(store.epoch(), key) {
                 versions.insert(key.clone(), floor);
             }
@@ -87,53 +95,69 @@ impl Checkers {
                 self.removed_by_force.clone_from(&before.record().dead);
                 self.acks.on_moved(|key| move_of(before, key).map(|to| to.old.without(&to.new)))
             }
-            (Some(_), None) => self.acks.on_aborted(|key| move_of(before, key).map(|to| to.new.without(&to.old))),
+            (Some(_), None) => {
+                self.acks.on_aborted(|key| move_of(before, key).map(|to| to.new.without(&to.old)))
+            }
             _ => {}
         }
     }
 
-    /// Writes off the data of forcibly removed nodes. Returns the keys whose newest version is lost, sorted.
+    /// Writes off the data of forcibly removed nodes. Returns the keys whose newest version is
+    /// lost, sorted.
     pub fn write_off(&mut self, world: &World, nodes: &[NodeId]) -> Vec<Key> {
         self.removed_by_force.clear();
         let mut remaining = world.newest_versions(nodes);
-        for &node in world.nodes.keys().filter(|node| !nodes.contains(node) && world.store(**node).is_none()) {
+        for &node in
+            world.nodes.keys().filter(|node| !nodes.contains(node) && world.store(**node).is_none())
+        {
             for (key, version) in self.versions_while_down(world, node) {
                 let newest = remaining.entry(key).or_insert(version);
                 *newest = version.max(*newest);
             }
         }
 
-        let mut lost: Vec<Key> =
-            nodes.iter().flat_map(|node| self.acks.destroyed(*node, &remaining, world.now)).collect();
+        let mut lost: Vec<Key> = nodes
+            .iter()
+            .flat_map(|node| self.acks.destroyed(*node, &remaining, world.now))
+            .collect();
         lost.sort_unstable();
         self.lost_by_force += lost.len();
         self.forget_lost_writes();
         lost
     }
 
-    /// Returns the versions on the disk of a node that is down, and the writes that it confirmed before a power loss.
-    /// Its restart accounts for those writes.
+    /// Returns the versions on the disk of a node that is down, and the writes that it confirmed
+    /// before a power loss. Its restart accounts for those writes.
     fn versions_while_down(&self, world: &World, node: NodeId) -> Vec<(Key, Version)> {
         let store = world.dir.after_restart(&world.label(node), world.store_options());
-        let (mut versions, _) =
-            store.map(|store| store.versions(&[TokenRange::ALL], None, usize::MAX)).unwrap_or_default();
+        let (mut versions, _) = store
+            .map(|store| store.versions(&[TokenRange::ALL], None, usize::MAX))
+            .unwrap_or_default();
 
         let held = self.acks.held_at_power_loss.get(&node).into_iter().flat_map(|(_, held)| held);
-        let has_confirmed = |key| self.acks.newest(key).is_some_and(|write| write.confirmed().contains(node));
-        versions.extend(held.filter(|(key, _)| has_confirmed(key)).map(|(key, version)| (key.clone(), *version)));
+        let has_confirmed =
+            |key| self.acks.newest(key).is_some_and(|write| write.confirmed().contains(node));
+        versions.extend(
+            held.filter(|(key, _)| has_confirmed(key))
+                .map(|(key, version)| (key.clone(), *version)),
+        );
         versions
     }
 
-    /// Keeps the stale read check (KV-3) from expecting the writes that the ack history has just given up.
+    /// Keeps the stale read check (KV-3) from expecting the writes that the ack history has just
+    /// given up.
     fn forget_lost_writes(&mut self) {
-        self.values.forget_lost(|key, version| self.acks.newest(key).is_some_and(|write| write.version >= version));
+        self.values.forget_lost(|key, version| {
+            self.acks.newest(key).is_some_and(|write| write.version >= version)
+        });
     }
 }
 
 /// Returns the moving range that contains `key`.
 fn move_of<'a>(topology: &'a Topology, key: &Key) -> Option<&'a RangeMove> {
     let moves = topology.moves();
-    // The moves are sorted and disjoint, so only the first that ends at or after the token can contain it.
+    // The moves are sorted and disjoint, so only the first that ends at or after the token can
+    // contain it.
     let index = moves.partition_point(|moved| moved.range.last < key.token());
     moves.get(index).filter(|moved| moved.range.contains(key.token()))
 }

@@ -32,26 +32,45 @@ impl Checkers {
             Observation::Played => self.on_played(),
 
             // The store has counted a read that its disk has failed.
-            Observation::Sent { envelope: Envelope { body: Body::Answer(Err(Refusal::Stopped)), .. }, .. } => {}
+            Observation::Sent {
+                envelope: Envelope { body: Body::Answer(Err(Refusal::Stopped)), .. },
+                ..
+            } => {}
             // Any other refused get has read no value.
-            Observation::Sent { envelope: Envelope { body: Body::Answer(Err(_)), .. }, .. } => self.reader = None,
-            Observation::Duplicated(Envelope { body: Body::Request(Request::Put { entry, .. }), .. }) => {
+            Observation::Sent { envelope: Envelope { body: Body::Answer(Err(_)), .. }, .. } => {
+                self.reader = None
+            }
+            Observation::Duplicated(Envelope {
+                body: Body::Request(Request::Put { entry, .. }),
+                ..
+            }) => {
                 self.values.duplicated.insert(entry.version);
             }
-            Observation::Lost { envelope, cause: LossCause::TooLong, .. } => self.on_too_long(world, envelope),
+            Observation::Lost { envelope, cause: LossCause::TooLong, .. } => {
+                self.on_too_long(world, envelope)
+            }
             Observation::Receiving { envelope, is_damaged, is_trusted: true, .. } => {
                 self.on_receiving(world, envelope, is_damaged)
             }
-            Observation::Reported { node, event: NodeEvent::Versioned { operation, key, entry, replicas } } => {
-                self.on_version(world, node, *operation, key, entry, *replicas)
+            Observation::Reported {
+                node,
+                event: NodeEvent::Versioned { operation, key, entry, replicas },
+            } => self.on_version(world, node, *operation, key, entry, *replicas),
+            Observation::Reported { event: NodeEvent::Applied(answer), .. } => {
+                self.on_applied(world, answer)
             }
-            Observation::Reported { event: NodeEvent::Applied(answer), .. } => self.on_applied(world, answer),
 
             Observation::Requested { id, client: PendingClient { coordinator, request, .. } } => {
                 self.on_request(id, &request.key, request.level);
                 // It names its entry only after a round trip, in which later writes may have ended.
                 if let ClientOp::Change { .. } = request.op {
-                    let replicas = world.topology.replicas(request.key.token()).as_slice().iter().copied().collect();
+                    let replicas = world
+                        .topology
+                        .replicas(request.key.token())
+                        .as_slice()
+                        .iter()
+                        .copied()
+                        .collect();
                     self.on_write_start(world, *coordinator, id, &request.key, replicas);
                 }
             }
@@ -59,19 +78,27 @@ impl Checkers {
             Observation::Answered { id, client, .. } => self.on_answered(world, id, client),
 
             Observation::HostRemoving(node) => self.before_removal(world, node),
-            Observation::ProcessStarted { node, .. } => _ = self.processes.insert(node, ProcessNotes::default()),
+            Observation::ProcessStarted { node, .. } => {
+                _ = self.processes.insert(node, ProcessNotes::default())
+            }
             Observation::ProcessEnding(node) => self.before_process_end(world, node),
             Observation::ProcessEnded { node, .. } => _ = self.processes.remove(&node),
-            Observation::Restarted { node, is_unaware, .. } => self.account_for_losses(world, node, is_unaware),
+            Observation::Restarted { node, is_unaware, .. } => {
+                self.account_for_losses(world, node, is_unaware)
+            }
             Observation::Crashing { node, crash } => self.before_crash(world, node, crash),
             Observation::Damaging(node) => self.keep_incarnation(world, node),
 
             Observation::TopologyChanged { before, .. } => self.on_topology_changed(world, before),
-            Observation::ChangeEnded { origin, outcome: ChangeOutcome::Complete(moved), started, .. }
-                if origin.is_repair() =>
-            {
+            Observation::ChangeEnded {
+                origin,
+                outcome: ChangeOutcome::Complete(moved),
+                started,
+                ..
+            } if origin.is_repair() => {
                 // Replicas must be equal only after a repair that has left out no node.
-                self.equal_since = moved.left_out.is_empty().then_some((started, world.topology.epoch()));
+                self.equal_since =
+                    moved.left_out.is_empty().then_some((started, world.topology.epoch()));
             }
             _ => {}
         }
@@ -90,8 +117,12 @@ impl Checkers {
             Body::Request(Request::Put { key, origin, .. }) if *origin != Origin::ReadRepair => {
                 self.last_puts.on_put(key, world.now)
             }
-            Body::Request(Request::Prepare { key, .. }) => self.last_puts.on_put(&key.ballot(), world.now),
-            Body::Request(Request::Get { cache: CacheMode::Fill, .. }) => self.reader = Some(envelope.to),
+            Body::Request(Request::Prepare { key, .. }) => {
+                self.last_puts.on_put(&key.ballot(), world.now)
+            }
+            Body::Request(Request::Get { cache: CacheMode::Fill, .. }) => {
+                self.reader = Some(envelope.to)
+            }
             Body::Answer(_) => self.on_replica_answer(world, envelope),
             Body::Agent(_) if is_damaged => {
                 if let Some(notes) = self.processes.get_mut(&envelope.to) {
@@ -111,7 +142,8 @@ impl Checkers {
         let expected = format!("a message within the frame limit of {limit} bytes");
         self.report(
             world,
-            [Violation::new(Invariant::Av2, format!("sends '{name}'"), found, expected).by(&[envelope.from])],
+            [Violation::new(Invariant::Av2, format!("sends '{name}'"), found, expected)
+                .by(&[envelope.from])],
         );
     }
 }

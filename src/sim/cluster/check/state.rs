@@ -1,8 +1,9 @@
 //! Checks every invariant against the current state.
 //!
-//! The checks compare the nodes with naive reference implementations and with the history of acknowledged writes. They
-//! have no side effects, so runs stay deterministic (DET-1). The report notes what could not be checked: nodes that are
-//! down, writes in flight, a ring change in progress.
+//! The checks compare the nodes with naive reference implementations and with the history of
+//! acknowledged writes. They have no side effects, so runs stay deterministic (DET-1). The report
+//! notes what could not be checked: nodes that are down, writes in flight, a ring change in
+//! progress.
 
 mod control_plane;
 mod copies;
@@ -23,8 +24,14 @@ use crate::api::{CheckReport, MessageCounts, QueueCounts};
 use crate::cluster::world::World;
 
 impl CheckReport {
-    /// Records that a `check`, named after its invariants, has covered a number of things and found these violations.
-    fn add(&mut self, check: &'static str, things: u64, violations: impl IntoIterator<Item = Violation>) {
+    /// Records that a `check`, named after its invariants, has covered a number of things and found
+    /// these violations.
+    fn add(
+        &mut self,
+        check: &'static str,
+        things: u64,
+        violations: impl IntoIterator<Item = Violation>,
+    ) {
         self.checked.push((check, things));
         let mut violations = violations.into_iter();
         self.violations.extend(violations.by_ref().take(MAX_FINDINGS));
@@ -34,7 +41,11 @@ impl CheckReport {
     }
 
     /// Records one result for each thing checked: its violation, or `None`.
-    fn add_each(&mut self, check: &'static str, results: impl IntoIterator<Item = Option<Violation>>) {
+    fn add_each(
+        &mut self,
+        check: &'static str,
+        results: impl IntoIterator<Item = Option<Violation>>,
+    ) {
         let mut things = 0;
         let mut violations = Vec::new();
         for result in results {
@@ -63,21 +74,24 @@ pub(in crate::cluster) struct StateCheck<'a> {
 type NextStep<'a> = &'a mut dyn FnMut() -> Option<()>;
 
 impl StateCheck<'_> {
-    /// Calls `goes_on` with the percent done before each long step. Stops with `None` if it returns false.
+    /// Calls `goes_on` with the percent done before each long step. Stops with `None` if it returns
+    /// false.
     pub fn run(mut self, goes_on: &mut dyn FnMut(u8) -> bool) -> Option<CheckReport> {
         // Each log is read twice, and a last step compares the copies.
         let steps = 2 * self.world.processes().count() + 1;
         let mut done = 0..;
         let next_step = &mut || goes_on((100 * done.next()? / steps) as u8).then_some(());
 
-        // Violations that were found as they happened come first, since they are nearer to the cause.
+        // Violations that were found as they happened come first, since they are nearer to the
+        // cause.
         let mut violations = self.checkers.violations.clone();
         for violation in &mut violations {
             violation.what.extend(violation.at.map(|at| format!(" (at {} us)", at.0)));
         }
         let mut unchecked = if self.is_observed { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
         unchecked.extend(NEED_A_CAMPAIGN);
-        let mut report = CheckReport { checked: Vec::new(), unchecked, violations, notes: self.check_limits() };
+        let mut report =
+            CheckReport { checked: Vec::new(), unchecked, violations, notes: self.check_limits() };
 
         self.check_rings(&mut report);
         check_stores(self.world, &mut report, next_step)?;
@@ -103,13 +117,17 @@ impl StateCheck<'_> {
 
         if let Some((stage, percent)) = self.ring_change {
             let stage = stage_name(stage);
-            notes.push(format!("a ring change is in progress ({stage}, {percent} %): copies are not counted"));
+            notes.push(format!(
+                "a ring change is in progress ({stage}, {percent} %): copies are not counted"
+            ));
         }
         let in_flight = world.clients.counts().in_flight;
         if in_flight > 0 {
             notes.push(match in_flight {
                 1 => "1 operation is in flight: its write may or may not take effect".to_owned(),
-                _ => format!("{in_flight} operations are in flight: their writes may or may not take effect"),
+                _ => format!(
+                    "{in_flight} operations are in flight: their writes may or may not take effect"
+                ),
             });
         }
         let faults: Vec<String> = world.faults().iter().map(ToString::to_string).collect();
@@ -118,16 +136,23 @@ impl StateCheck<'_> {
         }
 
         let acks = &self.checkers.acks;
-        for (cause, count) in [("clock skew", acks.lost_to_skew.count), ("conflicts", acks.lost_to_conflict.count)] {
+        for (cause, count) in
+            [("clock skew", acks.lost_to_skew.count), ("conflicts", acks.lost_to_conflict.count)]
+        {
             if count > 0 {
-                notes.push(format!("acknowledged writes lost to {cause}: {count}; metrics lists them"));
+                notes.push(format!(
+                    "acknowledged writes lost to {cause}: {count}; metrics lists them"
+                ));
             }
         }
         if let count @ 1.. = self.checkers.lost_by_force {
             notes.push(format!("acknowledged writes lost to removenode --force: {count}"));
         }
         if acks.forgets_entries {
-            notes.push("KV-4 is not checked: the session has too many writes to remember their values".to_owned());
+            notes.push(
+                "KV-4 is not checked: the session has too many writes to remember their values"
+                    .to_owned(),
+            );
         }
         if acks.is_recovered {
             notes.push("data recovered from disk counts as written and acknowledged".to_owned());
@@ -135,7 +160,8 @@ impl StateCheck<'_> {
         notes
     }
 
-    /// STAT-1 and HINT-1: checks that counters which are kept in different places agree. Returns a result for each pair.
+    /// STAT-1 and HINT-1: checks that counters which are kept in different places agree. Returns a
+    /// result for each pair.
     fn check_counters(&self) -> Vec<Option<Violation>> {
         let world = self.world;
         let hints = &self.hints;
@@ -151,14 +177,26 @@ impl StateCheck<'_> {
             results.push(unequal(Invariant::Stat1, counter, found, expected, source));
         };
 
-        let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = world.network.counts();
+        let MessageCounts { sent, duplicated, delivered, dropped, in_flight } =
+            world.network.counts();
         let accounted = delivered + dropped + in_flight;
-        equal(&"messages sent + duplicated", sent + duplicated, accounted, "delivered + dropped + in flight");
-        let queued = world.queue.iter().chain(world.faults.waiting()).filter(|event| event.is_in_flight()).count();
+        equal(
+            &"messages sent + duplicated",
+            sent + duplicated,
+            accounted,
+            "delivered + dropped + in flight",
+        );
+        let queued = world
+            .queue
+            .iter()
+            .chain(world.faults.waiting())
+            .filter(|event| event.is_in_flight())
+            .count();
         equal(&"messages in flight", in_flight, queued as u64, "queued + waiting at paused nodes");
 
         if world.config.capacity.is_some() {
-            let QueueCounts { arrived, served, copies, overflowed, shed, lost_by_kill, queued } = world.queue_counts();
+            let QueueCounts { arrived, served, copies, overflowed, shed, lost_by_kill, queued } =
+                world.queue_counts();
             let accounted = served + copies + overflowed + shed + lost_by_kill + queued;
             let sum = "served + copies + overflowed + shed + lost by kill + queued";
             equal(&"requests that reached a queue", arrived, accounted, sum);
@@ -166,17 +204,33 @@ impl StateCheck<'_> {
 
         let counts = world.clients.counts();
         let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
-        equal(&"operations issued", counts.issued, accounted, "ok + failed + indeterminate + in flight");
-        let totals = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
+        equal(
+            &"operations issued",
+            counts.issued,
+            accounted,
+            "ok + failed + indeterminate + in flight",
+        );
+        let totals =
+            [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
         for ((status, total), sum) in totals.into_iter().zip(self.operations) {
-            equal(&format_args!("operations {status}"), total, sum, "sum per coordinator + those without one");
+            equal(
+                &format_args!("operations {status}"),
+                total,
+                sum,
+                "sum per coordinator + those without one",
+            );
         }
 
         let mut reads = 0;
         let mut served = 0;
         for (id, label, process) in world.running() {
             let stats = process.replica().store().stats();
-            equal(&format_args!("{label}: reads"), stats.reads, stats.hits + stats.misses, "hits + misses");
+            equal(
+                &format_args!("{label}: reads"),
+                stats.reads,
+                stats.hits + stats.misses,
+                "hits + misses",
+            );
             // A failed log counts reads that it does not serve.
             if world.is_readable(id) {
                 reads += stats.reads;
@@ -187,8 +241,8 @@ impl StateCheck<'_> {
         results
     }
 
-    /// Stale reads (KV-3), hidden writes (KV-10) and late replies (KV-11) were checked at each reply, and are only
-    /// counted.
+    /// Stale reads (KV-3), hidden writes (KV-10) and late replies (KV-11) were checked at each
+    /// reply, and are only counted.
     fn check_answers(&self, report: &mut CheckReport) {
         let acks = &self.checkers.acks;
         let values = &self.checkers.values;
@@ -198,8 +252,8 @@ impl StateCheck<'_> {
     }
 }
 
-/// FILE-1: checks that the data directory is still the one that was opened. WAL-3 and CACHE-1: has each store read
-/// its whole log again, and compare it with its table and cache.
+/// FILE-1: checks that the data directory is still the one that was opened. WAL-3 and CACHE-1: has
+/// each store read its whole log again, and compare it with its table and cache.
 fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>) -> Option<()> {
     let refusal = |error| {
         Violation::new(
@@ -218,7 +272,9 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
         stores += 1;
         match process.replica().store().verify() {
             Ok(found) => {
-                violations.extend(found.into_iter().map(|it| it.by(&[id]).with_labels(|_| label.to_owned())));
+                violations.extend(
+                    found.into_iter().map(|it| it.by(&[id]).with_labels(|_| label.to_owned())),
+                );
             }
             Err(error) => {
                 let subject = format!("{label}: rereads its log");
@@ -235,12 +291,14 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
     Some(())
 }
 
-/// HINT-2: checks that each hint is for a replica of its key, by the topology of the node that keeps it.
+/// HINT-2: checks that each hint is for a replica of its key, by the topology of the node that
+/// keeps it.
 fn check_hints(world: &World, report: &mut CheckReport) {
     let mut results = Vec::new();
     for (_, keeper, process) in world.running() {
         let topology = process.replica().topology();
-        // During a ring change the replicas differ from stage to stage, so only a stable ring is checked.
+        // During a ring change the replicas differ from stage to stage, so only a stable ring is
+        // checked.
         if topology.stage().is_some() {
             continue;
         }
@@ -261,8 +319,15 @@ fn check_hints(world: &World, report: &mut CheckReport) {
 }
 
 /// Compares a counter with the value that is `expected` from another `source`.
-fn unequal(invariant: Invariant, counter: &dyn Display, found: u64, expected: u64, source: &str) -> Option<Violation> {
-    (found != expected).then(|| Violation::new(invariant, counter, found, format!("{expected} ({source})")))
+fn unequal(
+    invariant: Invariant,
+    counter: &dyn Display,
+    found: u64,
+    expected: u64,
+    source: &str,
+) -> Option<Violation> {
+    (found != expected)
+        .then(|| Violation::new(invariant, counter, found, format!("{expected} ({source})")))
 }
 
 fn failed_log(label: &str) -> String {

@@ -47,7 +47,10 @@ fn open_fails_if_all_logs_are_missing() {
     for recover_prefix in [false, true] {
         let config = ClusterConfig { recover_prefix, ..config() };
         let error = Cluster::open(config, Backing::Disk(Arc::new(disk.clone()))).unwrap_err();
-        assert!(error.to_string().contains("KV-E102") && error.to_string().contains("all node logs in"), "{error}");
+        assert!(
+            error.to_string().contains("KV-E102") && error.to_string().contains("all node logs in"),
+            "{error}"
+        );
         assert_eq!(disk.dump(), before, "nothing was changed");
     }
     // Nor is what is left of a single one.
@@ -62,7 +65,8 @@ fn empty_cluster_opens() {
     assert_noted(&mut open(Arc::new(disk)).unwrap(), "opened again");
 }
 
-/// Adds and removes nodes with a crash at every disk step, and again at every step of the next start.
+/// Adds and removes nodes with a crash at every disk step, and again at every step of the next
+/// start.
 #[test]
 #[ignore = "slow"]
 fn format_matches_logs_after_any_crash() {
@@ -74,7 +78,11 @@ fn format_matches_logs_after_any_crash() {
             let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
             faulty.crash_at(step, effect);
             let _ = live(faulty, &|_, _| ());
-            for left in [below.after_kill(), below.after_power_loss(), below.after_power_loss_keeping_names()] {
+            for left in [
+                below.after_kill(),
+                below.after_power_loss(),
+                below.after_power_loss_keeping_names(),
+            ] {
                 open_with_crashes(&left, &format!("step {step}, {effect:?}"));
             }
         }
@@ -96,17 +104,22 @@ fn open_with_crashes(left: &MemoryDisk, when: &str) {
     }
 }
 
-/// A version above one from the future does not depend on the time, so only its counter tells two sessions apart.
+/// A version above one from the future does not depend on the time, so only its counter tells two
+/// sessions apart.
 #[test]
 fn sessions_share_no_run_or_counter() {
     let disk = MemoryDisk::new();
-    let (mut runs, mut counters) = (std::collections::BTreeSet::new(), std::collections::BTreeSet::new());
+    let (mut runs, mut counters) =
+        (std::collections::BTreeSet::new(), std::collections::BTreeSet::new());
     for _ in 0..3 {
         let config = ClusterConfig { nodes: 1, ..config() };
-        let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::new(disk.clone()))).unwrap();
+        let (mut cluster, _) =
+            Cluster::open(config, Backing::Disk(Arc::new(disk.clone()))).unwrap();
         for _ in 0..2 {
             cluster.advance(Duration::SECOND);
-            counters.insert(cluster.put(b"key", b"value", &Default::default()).unwrap().version.counter);
+            counters.insert(
+                cluster.put(b"key", b"value", &Default::default()).unwrap().version.counter,
+            );
             runs.extend(cluster.world.processes().map(|(_, process)| process.node.run().0));
             cluster.kill("node1").unwrap();
             cluster.restart("node1").unwrap();
@@ -122,7 +135,11 @@ fn reopening_finds_the_holders_of_each_key() {
     let config = ClusterConfig { nodes: 3, replicas: 3, ..config() };
     let (cluster, _) = Cluster::open(config.clone(), Backing::Disk(disk.clone())).unwrap();
     let entry = |time, value: Option<&[u8]>| {
-        Entry::new(value.map(Into::into), Version { time: Time(time), ..Version::ZERO }, Some(Time::NEVER))
+        Entry::new(
+            value.map(Into::into),
+            Version { time: Time(time), ..Version::ZERO },
+            Some(Time::NEVER),
+        )
     };
     let (old, new, expired) = (entry(1, Some(b"old")), entry(2, Some(b"new")), entry(2, None));
     let cases = [
@@ -134,7 +151,9 @@ fn reopening_finds_the_holders_of_each_key() {
     for (name, entries, _) in cases {
         for ((_, process), entry) in cluster.world.processes().zip(entries) {
             let store = process.replica().store();
-            entry.inspect(|entry| _ = store.put(store.epoch(), &Key::new(name).unwrap(), entry).unwrap());
+            entry.inspect(|entry| {
+                _ = store.put(store.epoch(), &Key::new(name).unwrap(), entry).unwrap()
+            });
         }
     }
     cluster.close().unwrap();
@@ -143,9 +162,13 @@ fn reopening_finds_the_holders_of_each_key() {
     let acks = &cluster.observers.checkers.acks;
     for (name, entries, holders) in cases {
         let key = Key::new(name).unwrap();
-        let mut confirmed = Vec::from_iter(acks.newest(&key).unwrap().confirmed().as_slice().iter().map(|id| id.0));
+        let mut confirmed =
+            Vec::from_iter(acks.newest(&key).unwrap().confirmed().as_slice().iter().map(|id| id.0));
         confirmed.sort_unstable();
         assert_eq!(confirmed, holders, "{name}");
-        assert!(entries.iter().flatten().all(|entry| acks.is_written(&key, entry, Time(0))), "{name}");
+        assert!(
+            entries.iter().flatten().all(|entry| acks.is_written(&key, entry, Time(0))),
+            "{name}"
+        );
     }
 }

@@ -40,12 +40,20 @@ pub(crate) fn message_digest(envelope: &Envelope) -> u64 {
 }
 
 fn election_digest(message: &ElectionMessage) -> Digest {
-    use ElectionMessage::{Heartbeat, PreVoteAnswer, PreVoteRequest, Progress, Propose, VoteAnswer, VoteRequest};
+    use ElectionMessage::{
+        Heartbeat, PreVoteAnswer, PreVoteRequest, Progress, Propose, VoteAnswer, VoteRequest,
+    };
     let digest = Digest(message.term());
     match message {
-        PreVoteRequest { prospective, newest, .. } => digest.numbers([*prospective, newest.term, newest.epoch.0]),
-        PreVoteAnswer { prospective, granted, .. } => digest.numbers([*prospective, u64::from(*granted)]),
-        VoteRequest { newest, .. } | Progress { newest, .. } => digest.numbers([newest.term, newest.epoch.0]),
+        PreVoteRequest { prospective, newest, .. } => {
+            digest.numbers([*prospective, newest.term, newest.epoch.0])
+        }
+        PreVoteAnswer { prospective, granted, .. } => {
+            digest.numbers([*prospective, u64::from(*granted)])
+        }
+        VoteRequest { newest, .. } | Progress { newest, .. } => {
+            digest.numbers([newest.term, newest.epoch.0])
+        }
         VoteAnswer { granted, .. } => digest.numbers([u64::from(*granted)]),
         Heartbeat { committed, .. } => digest.numbers([committed.map_or(0, |epoch| epoch.0)]),
         Propose { topology, .. } => digest.numbers([topology.epoch().0]),
@@ -54,34 +62,51 @@ fn election_digest(message: &ElectionMessage) -> Digest {
 
 fn request_digest(request: &Request) -> Digest {
     match request {
-        Request::Put { epoch, entry, origin, .. } => Digest(epoch.0).entry(entry).numbers([*origin as u64]),
-        Request::Get { epoch, .. } | Request::Version { epoch, .. } | Request::Restored { epoch } => Digest(epoch.0),
+        Request::Put { epoch, entry, origin, .. } => {
+            Digest(epoch.0).entry(entry).numbers([*origin as u64])
+        }
+        Request::Get { epoch, .. }
+        | Request::Version { epoch, .. }
+        | Request::Restored { epoch } => Digest(epoch.0),
         Request::Prepare { epoch, ballot, .. } => Digest(epoch.0).version(ballot),
         Request::Sync { epoch, floors } => Digest(epoch.0).floors(floors),
-        Request::Digest { epoch, groups } => groups.iter().fold(Digest(epoch.0), |digest, group| digest.ranges(group)),
-        Request::Promise { epoch, ranges, version } | Request::RaiseFloor { epoch, ranges, version } => {
+        Request::Digest { epoch, groups } => {
+            groups.iter().fold(Digest(epoch.0), |digest, group| digest.ranges(group))
+        }
+        Request::Promise { epoch, ranges, version }
+        | Request::RaiseFloor { epoch, ranges, version } => {
             Digest(epoch.0).ranges(ranges).version(version)
         }
         Request::Fence { topology } => Digest(topology.epoch().0),
-        Request::Page { epoch, ranges, after, values } => {
-            Digest(epoch.0).numbers([u64::from(*values), ranges.len() as u64]).keys(after.as_slice())
-        }
+        Request::Page { epoch, ranges, after, values } => Digest(epoch.0)
+            .numbers([u64::from(*values), ranges.len() as u64])
+            .keys(after.as_slice()),
         Request::Entries { epoch, keys } => Digest(epoch.0).keys(keys),
-        Request::Absorb { epoch, floors, entries } => Digest(epoch.0).floors(floors).entries(entries),
+        Request::Absorb { epoch, floors, entries } => {
+            Digest(epoch.0).floors(floors).entries(entries)
+        }
         Request::Confirm { epoch, versions } => Digest(epoch.0).versions(versions),
         Request::Expire { epoch, by } => Digest(epoch.0 ^ by.0),
         Request::Drop { epoch, deleted } => Digest(epoch.0).versions(deleted),
-        Request::Discard { epoch, ranges } | Request::Floors { epoch, ranges } => Digest(epoch.0).ranges(ranges),
+        Request::Discard { epoch, ranges } | Request::Floors { epoch, ranges } => {
+            Digest(epoch.0).ranges(ranges)
+        }
     }
 }
 
 fn reply_digest(reply: &Reply) -> Digest {
     match reply {
         Reply::Stored { newer, .. } => newer.iter().fold(Digest(0), Digest::version),
-        Reply::Version { version, floor, .. } => version.iter().fold(Digest(0).version(floor), Digest::version),
-        Reply::Value { entry, floor, .. } => entry.iter().fold(Digest(0).version(floor), Digest::entry),
+        Reply::Version { version, floor, .. } => {
+            version.iter().fold(Digest(0).version(floor), Digest::version)
+        }
+        Reply::Value { entry, floor, .. } => {
+            entry.iter().fold(Digest(0).version(floor), Digest::entry)
+        }
         Reply::Fenced { epoch, .. } => Digest(epoch.0),
-        Reply::Page { entries, more, floors } => Digest(u64::from(*more)).floors(floors).entries(entries),
+        Reply::Page { entries, more, floors } => {
+            Digest(u64::from(*more)).floors(floors).entries(entries)
+        }
         Reply::Versions { versions, more } => Digest(u64::from(*more)).versions(versions),
         Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied } => {
             Digest(*arrived).numbers([*fresh, *bytes, *fresh_bytes, *applied])
@@ -110,11 +135,15 @@ impl Digest {
     }
 
     fn version(self, version: &Version) -> Digest {
-        self.numbers([version.time.0, u64::from(version.coordinator.0) << 32 | u64::from(version.counter)])
+        self.numbers([
+            version.time.0,
+            u64::from(version.coordinator.0) << 32 | u64::from(version.counter),
+        ])
     }
 
     fn entry(self, entry: &Entry) -> Digest {
-        let digest = self.version(&entry.version).numbers([entry.expires.map_or(u64::MAX, |at| at.0)]);
+        let digest =
+            self.version(&entry.version).numbers([entry.expires.map_or(u64::MAX, |at| at.0)]);
         match &entry.value {
             Some(value) => digest.bytes(value),
             None => digest.numbers([0]),
@@ -134,7 +163,9 @@ impl Digest {
     }
 
     fn versions(self, versions: &[(Key, Version)]) -> Digest {
-        versions.iter().fold(self, |digest, (key, version)| digest.bytes(key.bytes()).version(version))
+        versions
+            .iter()
+            .fold(self, |digest, (key, version)| digest.bytes(key.bytes()).version(version))
     }
 
     fn floors(self, floors: &[RangeFloor]) -> Digest {

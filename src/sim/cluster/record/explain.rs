@@ -7,7 +7,10 @@ use kvsim_core::types::{NodeId, Time};
 
 use super::digest::NO_OPERATION;
 use super::trace::{EventKind as Kind, EventTopic, Trace, TraceEvent};
-use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage, TracedPhase, TracedStorage};
+use crate::api::{
+    Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage, TracedPhase,
+    TracedStorage,
+};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::FaultUnit;
 
@@ -29,7 +32,10 @@ impl Trace {
             let was_never_asked = messages.iter().all(|message| message.to != **label);
             was_never_asked && coordinator.zip(world.find(label).ok()).is_some_and(is_dead)
         };
-        let hints = self.latest(usize::MAX, None, Some(Kind::Hint)).into_iter().filter(|event| event.number == id.0);
+        let hints = self
+            .latest(usize::MAX, None, Some(Kind::Hint))
+            .into_iter()
+            .filter(|event| event.number == id.0);
         Ok(Explanation {
             phases: self.phases(id),
             taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
@@ -47,15 +53,21 @@ impl Trace {
 
     /// Returns the phases that a request has begun, as far as they are still in the trace.
     pub(crate) fn phases(&self, id: OperationId) -> Vec<TracedPhase> {
-        let events = self.latest(usize::MAX, None, Some(Kind::Phase)).into_iter().filter(|event| event.number == id.0);
+        let events = self
+            .latest(usize::MAX, None, Some(Kind::Phase))
+            .into_iter()
+            .filter(|event| event.number == id.0);
         let phase = |event: &TraceEvent| match event.what {
-            EventTopic::Phase(phase) => Some(TracedPhase { phase, started: event.at, round_trips: event.digest }),
+            EventTopic::Phase(phase) => {
+                Some(TracedPhase { phase, started: event.at, round_trips: event.digest })
+            }
             _ => None,
         };
         events.filter_map(phase).collect()
     }
 
-    /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
+    /// Returns the messages of all operations on `key` that are still in the trace, in the order of
+    /// sending.
     pub(crate) fn messages_about(&self, world: &World, key: &[u8]) -> Vec<TracedMessage> {
         let starts = self.latest(usize::MAX, None, Some(Kind::Start)).into_iter();
         let starts = starts.filter(|event| event.key.as_ref().is_some_and(|of| of.bytes() == key));
@@ -69,8 +81,12 @@ impl Trace {
     fn messages_of(&self, world: &World, id: OperationId) -> (Option<NodeId>, Vec<TracedMessage>) {
         let mut coordinator = None;
         let mut messages = Vec::new();
-        for event in self.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0) {
-            let &TraceEvent { at, node: Some(node), kind, what, version, .. } = event else { continue };
+        for event in
+            self.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0)
+        {
+            let &TraceEvent { at, node: Some(node), kind, what, version, .. } = event else {
+                continue;
+            };
             if kind == Kind::Start {
                 coordinator = Some(node);
             }
@@ -84,18 +100,29 @@ impl Trace {
                 version,
             };
             match (kind, event.peer) {
-                (Kind::Send | Kind::Duplicate, Some(peer)) => messages.push(message(node, peer, MessageEnd::InFlight)),
-                (Kind::Local, Some(_)) => messages.push(message(node, node, MessageEnd::Arrived(at))),
+                (Kind::Send | Kind::Duplicate, Some(peer)) => {
+                    messages.push(message(node, peer, MessageEnd::InFlight))
+                }
+                (Kind::Local, Some(_)) => {
+                    messages.push(message(node, node, MessageEnd::Arrived(at)))
+                }
                 (Kind::Deliver | Kind::Drop | Kind::Cut, Some(peer)) => {
-                    // The trace does not number messages, so this ends the oldest one in flight that matches.
+                    // The trace does not number messages, so this ends the oldest one in flight
+                    // that matches.
                     let from = world.label(peer);
                     let to = world.label(node);
                     let is_match = |sent: &TracedMessage| {
-                        sent.from == from && sent.to == to && sent.kind == what && sent.end == MessageEnd::InFlight
+                        sent.from == from
+                            && sent.to == to
+                            && sent.kind == what
+                            && sent.end == MessageEnd::InFlight
                     };
                     if let Some(message) = messages.iter_mut().find(|sent| is_match(sent)) {
-                        message.end =
-                            if kind == Kind::Deliver { MessageEnd::Arrived(at) } else { MessageEnd::Lost(at) };
+                        message.end = if kind == Kind::Deliver {
+                            MessageEnd::Arrived(at)
+                        } else {
+                            MessageEnd::Lost(at)
+                        };
                     }
                 }
                 _ => {}
@@ -122,9 +149,16 @@ impl TracedMessage {
 fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) -> Option<String> {
     let counted = |one, many| format!("{number} {}", if number == 1 { one } else { many });
     Some(match (kind, what) {
-        (Kind::Send | Kind::Deliver | Kind::Local | Kind::Drop | Kind::Cut | Kind::Duplicate | Kind::Phase, _)
-            if number != NO_OPERATION =>
-        {
+        (
+            Kind::Send
+            | Kind::Deliver
+            | Kind::Local
+            | Kind::Drop
+            | Kind::Cut
+            | Kind::Duplicate
+            | Kind::Phase,
+            _,
+        ) if number != NO_OPERATION => {
             format!("#{}", number & !NO_OPERATION)
         }
         (Kind::Start | Kind::Answer, _) => format!("#{number}"),
@@ -158,7 +192,9 @@ pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> Eve
     let key = event.key.as_ref().map(|key| key.bytes().escape_ascii().to_string());
     let peer = peer.map(|peer| match event.kind {
         Kind::Send | Kind::Duplicate => format!("to {peer}"),
-        Kind::Deliver | Kind::Local | Kind::Drop | Kind::Cut | Kind::Change => format!("from {peer}"),
+        Kind::Deliver | Kind::Local | Kind::Drop | Kind::Cut | Kind::Change => {
+            format!("from {peer}")
+        }
         Kind::Dead => format!("{peer} was suspected and stayed silent"),
         Kind::Refuted => format!("{peer} is up after all,"),
         Kind::Return => format!("{peer} is up again,"),
@@ -168,7 +204,8 @@ pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> Eve
         _ => peer,
     });
 
-    let words: Vec<String> = [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
+    let words: Vec<String> =
+        [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
     let node = event.node.map(|node| world.label(node));
     EventReport { at: event.at, node, kind: event.kind.name(), detail: words.join(" ") }
 }

@@ -1,9 +1,10 @@
 //! Counts and latencies of client operations, by coordinator and kind.
 //!
-//! Cluster-wide metrics are sums over all coordinators. An operation refused before it reached a node counts as failed,
-//! without a coordinator.
+//! Cluster-wide metrics are sums over all coordinators. An operation refused before it reached a
+//! node counts as failed, without a coordinator.
 //!
-//! Caveat: each coordinator and kind has a histogram of up to about 100 KB. Those of removed nodes are kept.
+//! Caveat: each coordinator and kind has a histogram of up to about 100 KB. Those of removed nodes
+//! are kept.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +16,17 @@ use kvsim_core::protocol::ring_change::{ChangeOutcome, TransferStats};
 use kvsim_core::types::{Duration, KeyChange, NodeId};
 
 use crate::api::stats::{OpStats, OpStatus};
-use crate::api::{LossesReport, MetricsReport, NodeMetrics, OpReport, OperationKind, OperationMetrics, RepairCounts};
+use crate::api::{
+    LossesReport, MetricsReport, NodeMetrics, OpReport, OperationKind, OperationMetrics,
+    RepairCounts,
+};
 use crate::cluster::check::ack_history::{AckHistory, HiddenWrites, loss_reports};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{Observation, Sink};
 
 impl OperationKind {
-    /// Returns the kind as which a simulated cluster counts a request. An increment counts as a put.
+    /// Returns the kind as which a simulated cluster counts a request. An increment counts as a
+    /// put.
     pub(crate) fn of(op: &ClientOp) -> OperationKind {
         match op {
             ClientOp::Put { value: None, .. }
@@ -55,18 +60,28 @@ impl Sink for Metrics {
     #[inline(always)]
     fn observe(&mut self, world: &World, observation: Observation) {
         match observation {
-            Observation::Refused(op) => self.ended(None, OperationKind::of(op), OpStatus::Failed, Duration::ZERO),
+            Observation::Refused(op) => {
+                self.ended(None, OperationKind::of(op), OpStatus::Failed, Duration::ZERO)
+            }
             Observation::Answered { client, answer, .. } => {
                 let kind = OperationKind::of(&client.request.op);
-                self.ended(Some(client.coordinator), kind, OpStatus::of(answer), world.now.since(client.started));
-                self.stale_reads += u64::from(matches!(answer, Ok(OpReport::Read(read)) if read.missed.is_some()));
+                self.ended(
+                    Some(client.coordinator),
+                    kind,
+                    OpStatus::of(answer),
+                    world.now.since(client.started),
+                );
+                self.stale_reads +=
+                    u64::from(matches!(answer, Ok(OpReport::Read(read)) if read.missed.is_some()));
             }
-            Observation::Receiving { envelope, is_trusted: true, .. } => self.count_answer(world, envelope),
+            Observation::Receiving { envelope, is_trusted: true, .. } => {
+                self.count_answer(world, envelope)
+            }
             // The metrics cover the whole session, so the counts must outlive the process.
             Observation::ProcessEnded { hints, .. } => self.hints_of_gone.add(hints),
-            Observation::ChangeEnded { origin, outcome: ChangeOutcome::Complete(moved), .. } if origin.is_repair() => {
-                self.count_repair(moved)
-            }
+            Observation::ChangeEnded {
+                origin, outcome: ChangeOutcome::Complete(moved), ..
+            } if origin.is_repair() => self.count_repair(moved),
             _ => {}
         }
     }
@@ -82,8 +97,10 @@ impl Metrics {
         } else if let Ok(Reply::Stored { .. }) = reply
             && let Some(task) = process.node.task_of(&envelope.request_id)
         {
-            // A read sends a put only to repair a replica. A duplicate of the answer must not count again.
-            self.read_repairs += u64::from(task.write().is_none() && !task.has_confirmed(envelope.from));
+            // A read sends a put only to repair a replica. A duplicate of the answer must not count
+            // again.
+            self.read_repairs +=
+                u64::from(task.write().is_none() && !task.has_confirmed(envelope.from));
         }
     }
 
@@ -108,32 +125,48 @@ impl Metrics {
         self.stats.entry((coordinator, kind)).or_default().ended(status, took);
     }
 
-    /// Returns the numbers of successful, failed and indeterminate operations, for the check that the counters agree
-    /// (STAT-1).
+    /// Returns the numbers of successful, failed and indeterminate operations, for the check that
+    /// the counters agree (STAT-1).
     pub(in crate::cluster) fn sums(&self) -> [u64; 3] {
         std::array::from_fn(|status| self.stats.values().map(|stats| stats.counts[status]).sum())
     }
 
-    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
+    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was
+    /// opened.
     pub(in crate::cluster) fn report(&self, world: &World, acks: &AckHistory) -> MetricsReport {
-        let of_kind = |kind| self.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats);
+        let of_kind = |kind| {
+            self.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats)
+        };
         let mut by_node: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
         for ((node, kind), stats) in &self.stats {
             by_node.entry(*node).or_default().push(stats.report(*kind));
         }
 
         let label = |node| world.label(node);
-        let stores: Vec<_> = world.processes().map(|(_, process)| process.replica().store().stats()).collect();
-        let losses =
-            |all: &HiddenWrites| LossesReport { count: all.count, newest: loss_reports(world, all.newest.iter()) };
+        let stores: Vec<_> =
+            world.processes().map(|(_, process)| process.replica().store().stats()).collect();
+        let losses = |all: &HiddenWrites| LossesReport {
+            count: all.count,
+            newest: loss_reports(world, all.newest.iter()),
+        };
         // Most sessions have no transactions.
-        let is_listed = |kind: &OperationKind| *kind != OperationKind::Transaction || of_kind(*kind).next().is_some();
-        let kinds = [OperationKind::Put, OperationKind::Get, OperationKind::Delete, OperationKind::Transaction]
-            .into_iter()
-            .filter(is_listed);
+        let is_listed = |kind: &OperationKind| {
+            *kind != OperationKind::Transaction || of_kind(*kind).next().is_some()
+        };
+        let kinds = [
+            OperationKind::Put,
+            OperationKind::Get,
+            OperationKind::Delete,
+            OperationKind::Transaction,
+        ]
+        .into_iter()
+        .filter(is_listed);
         MetricsReport {
             operations: kinds.map(|kind| OpStats::sum(of_kind(kind)).report(kind)).collect(),
-            nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
+            nodes: by_node
+                .into_iter()
+                .map(|(id, operations)| NodeMetrics { id: id.map(label), operations })
+                .collect(),
             in_flight: world.clients.counts().in_flight,
             messages: world.network.counts(),
             queues: world.config.capacity.map(|_| world.queue_counts()),

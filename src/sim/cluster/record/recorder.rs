@@ -1,6 +1,7 @@
 //! Records a session for `save` and `kvsim ui`.
 //!
-//! The recorder is passive, so it does not change the event hash. Replaying a run produces the same recording.
+//! The recorder is passive, so it does not change the event hash. Replaying a run produces the same
+//! recording.
 
 mod caches;
 mod held;
@@ -30,8 +31,8 @@ use self::state::StateRecorder;
 use self::tape::{GroupId, Sample, Tape};
 use crate::api::movement::MoveTracker;
 use crate::api::recording::{
-    Activity, AsText, MarkKind, Movement, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey,
-    ShortValue, TimedEvent, content_id,
+    Activity, AsText, MarkKind, Movement, OperationStart, RecordedEvent, Recording,
+    RecordingHeader, ShortKey, ShortValue, TimedEvent, content_id,
 };
 use crate::api::stats::OpStatus;
 use crate::api::{Error, OpReport, OperationKind, RingChangeReport, WriteSummary};
@@ -64,7 +65,8 @@ pub(in crate::cluster) struct Recorder {
     own_operations: u32,
     /// True while a simulated client starts its operation.
     is_client_turn: bool,
-    /// The open operations of simulated clients. These count a request themselves, after its last attempt.
+    /// The open operations of simulated clients. These count a request themselves, after its last
+    /// attempt.
     attempts: BTreeSet<u64>,
     typed: TypedKeys,
     held: HeldVersions,
@@ -75,8 +77,11 @@ pub(in crate::cluster) struct Recorder {
 impl Recorder {
     /// Starts a recording from the current state.
     pub fn new(world: &World) -> Recorder {
-        let mut recorder =
-            Recorder { is_state_stale: true, earlier_messages: world.last_message, ..Recorder::default() };
+        let mut recorder = Recorder {
+            is_state_stale: true,
+            earlier_messages: world.last_message,
+            ..Recorder::default()
+        };
         recorder.sampler.reset_from(world);
         recorder.between_commands(world);
         recorder
@@ -103,15 +108,16 @@ impl Recorder {
         Recording { header, events }
     }
 
-    /// Records the state after a setting has changed, which may have fsynced WALs or emptied caches.
+    /// Records the state after a setting has changed, which may have fsynced WALs or emptied
+    /// caches.
     pub fn on_configured(&mut self, world: &World) {
         self.on_disk_work(world, true);
     }
 
     /// Counts a request that has ended.
     pub fn count_request(&mut self, world: &World, status: OpStatus) {
-        let [ok, failed, indeterminate] =
-            [OpStatus::Ok, OpStatus::Failed, OpStatus::Indeterminate].map(|counted| u64::from(status == counted));
+        let [ok, failed, indeterminate] = [OpStatus::Ok, OpStatus::Failed, OpStatus::Indeterminate]
+            .map(|counted| u64::from(status == counted));
         self.tape.count(world.now, Activity { ok, failed, indeterminate, ..Activity::default() });
     }
 
@@ -133,17 +139,25 @@ impl Recorder {
 
             Observation::Sent { envelope, number } => self.on_send(world, envelope, number),
             Observation::Lost { envelope, number, cause } => {
-                self.on_arrive(world, envelope, number, if cause == LossCause::Cut { "cut" } else { "dropped" });
+                self.on_arrive(
+                    world,
+                    envelope,
+                    number,
+                    if cause == LossCause::Cut { "cut" } else { "dropped" },
+                );
             }
             Observation::Receiving { envelope, number, is_trusted, .. } => {
                 self.on_arrive(world, envelope, number, "delivered");
                 if is_trusted {
                     self.pending_write = self.before_request(world, envelope);
                     // Most puts under load become no pending write.
-                    if self.logs.commits_left == 0 && matches!(envelope.body, Body::Request(Request::Put { .. })) {
+                    if self.logs.commits_left == 0
+                        && matches!(envelope.body, Body::Request(Request::Put { .. }))
+                    {
                         self.state.mark_uncounted(world, &mut self.tape, envelope.to);
                     }
-                    self.active_agent = matches!(envelope.body, Body::Agent(_)).then_some(envelope.to);
+                    self.active_agent =
+                        matches!(envelope.body, Body::Agent(_)).then_some(envelope.to);
                 }
             }
             Observation::Received(node) => {
@@ -153,12 +167,19 @@ impl Recorder {
                 }
                 self.after_agent(world);
             }
-            Observation::Committed { result, .. } => self.on_disk_work(world, result.failure.is_some()),
+            Observation::Committed { result, .. } => {
+                self.on_disk_work(world, result.failure.is_some())
+            }
             Observation::Reported { node, event } => self.on_node_event(world, node, event),
 
-            Observation::Refused(_) if !self.is_client_turn => self.count_request(world, OpStatus::Failed),
+            Observation::Refused(_) if !self.is_client_turn => {
+                self.count_request(world, OpStatus::Failed)
+            }
             Observation::Clients { until } => {
-                self.tape.keep(world.now, [RecordedEvent::Clients { running: until.is_some(), until_us: until }]);
+                self.tape.keep(
+                    world.now,
+                    [RecordedEvent::Clients { running: until.is_some(), until_us: until }],
+                );
             }
             Observation::Requested { id, client } => self.on_start(world, id, client),
             Observation::Answered { id, client, answer } => {
@@ -167,8 +188,12 @@ impl Recorder {
                 self.sampler.on_answer(world, client, OpStatus::of(answer));
             }
 
-            Observation::Created(member) => self.mark_node(world, member.id, MarkKind::Ring, "begins to join the ring"),
-            Observation::Leaving(node) => self.mark_node(world, node, MarkKind::Ring, "begins to leave the ring"),
+            Observation::Created(member) => {
+                self.mark_node(world, member.id, MarkKind::Ring, "begins to join the ring")
+            }
+            Observation::Leaving(node) => {
+                self.mark_node(world, node, MarkKind::Ring, "begins to leave the ring")
+            }
             Observation::Crashed { node, crash: Crash::PowerLoss } => {
                 self.sampler.has_lost_power = true;
                 self.state.mark_uncounted(world, &mut self.tape, node);
@@ -204,14 +229,21 @@ impl Recorder {
     fn on_node_event(&mut self, world: &World, node: NodeId, event: &NodeEvent) {
         match event {
             NodeEvent::Maintained(is_done) => self.on_disk_work(world, !is_done),
-            NodeEvent::Hint { target, key, end, .. } => self.on_hint(world, node, *target, key, *end),
+            NodeEvent::Hint { target, key, end, .. } => {
+                self.on_hint(world, node, *target, key, *end)
+            }
             &NodeEvent::Phase { operation: OperationId(op), phase, round_trips } => {
                 let event = || RecordedEvent::Phase { op, name: phase.name(), round_trips };
                 self.tape.push(GroupId::Operation(op), world.now, event);
             }
             NodeEvent::RolledBack { .. } => self.is_state_stale = true,
             NodeEvent::Agent(AgentEvent::Elected { term }) => {
-                self.mark_node(world, node, MarkKind::Election, &format!("is elected leader of term {term}"));
+                self.mark_node(
+                    world,
+                    node,
+                    MarkKind::Election,
+                    &format!("is elected leader of term {term}"),
+                );
             }
             NodeEvent::Agent(AgentEvent::Membership(
                 MembershipEvent::Joined { .. } | MembershipEvent::Raised { .. },
@@ -226,8 +258,13 @@ impl Recorder {
     fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport) {
         // A removal by force may have lost keys.
         self.sampler.reset_from(world);
-        if let Some(movement) = Movement::of(tracker, report, self.sampler.sample(), world.topology.record().copies) {
-            self.marks.push(RecordedEvent::Moved { id: content_id(&movement), movement: Arc::new(movement) });
+        if let Some(movement) =
+            Movement::of(tracker, report, self.sampler.sample(), world.topology.record().copies)
+        {
+            self.marks.push(RecordedEvent::Moved {
+                id: content_id(&movement),
+                movement: Arc::new(movement),
+            });
         }
     }
 
@@ -237,7 +274,8 @@ impl Recorder {
         self.state.figures_limit.has_changed = true;
     }
 
-    /// Slow motion shows a typed write, so its copies are counted at once. Other writes wait for the rate limit.
+    /// Slow motion shows a typed write, so its copies are counted at once. Other writes wait for
+    /// the rate limit.
     fn count_write(&mut self, world: &World, node: NodeId) {
         self.state.figures_limit.has_changed = true;
         self.state.record_figures(world, &mut self.tape, self.logs.commits_left > 0);
@@ -273,10 +311,12 @@ impl Recorder {
     fn record_state(&mut self, world: &World, is_forced: bool) {
         if std::mem::take(&mut self.is_state_stale) {
             self.state.record_shape(world, &mut self.tape);
-            // A restart, a failed write and the removal of a node take versions away without a request.
+            // A restart, a failed write and the removal of a node take versions away without a
+            // request.
             self.record_all_replaced(world);
         }
-        // A mark follows the state that it describes, so that state must not wait for the rate limit.
+        // A mark follows the state that it describes, so that state must not wait for the rate
+        // limit.
         let is_forced = is_forced || !self.marks.is_empty();
         self.state.record_details(world, &mut self.tape, is_forced);
         self.logs.record(world, &mut self.tape, is_forced);
@@ -286,7 +326,14 @@ impl Recorder {
         }
     }
 
-    fn on_hint(&mut self, world: &World, node: NodeId, target: NodeId, key: &Key, end: Option<HintOutcome>) {
+    fn on_hint(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        target: NodeId,
+        key: &Key,
+        end: Option<HintOutcome>,
+    ) {
         self.state.figures_limit.has_changed = true;
         if !self.follows(key) {
             return self.state.mark_uncounted(world, &mut self.tape, node);
@@ -297,7 +344,12 @@ impl Recorder {
         let what = end.map_or("kept", HintOutcome::name);
         let group = GroupId::Single(self.tape.sequence);
         self.tape.offer(group, Sample::TypedKeys);
-        self.tape.push(group, world.now, || RecordedEvent::Hint { node, target, key: text(key), what });
+        self.tape.push(group, world.now, || RecordedEvent::Hint {
+            node,
+            target,
+            key: text(key),
+            what,
+        });
     }
 
     /// Returns the id of a message in the recording. Ids begin at 1, and wrap around.
@@ -321,7 +373,8 @@ impl Recorder {
             self.follow_record(world, op, key);
         }
 
-        // A message of an operation stays or goes with that operation. Any other is sampled on its own.
+        // A message of an operation stays or goes with that operation. Any other is sampled on its
+        // own.
         if op.is_none() && envelope.travels() {
             let sample = if envelope.is_chatter() {
                 Sample::Gossip
@@ -341,7 +394,15 @@ impl Recorder {
         let what = envelope.name();
         let key = envelope.key().map(text);
         let version = envelope.body.version().map(AsText);
-        self.tape.push(group, world.now, || RecordedEvent::Send { id, from, to, what, op, key, version });
+        self.tape.push(group, world.now, || RecordedEvent::Send {
+            id,
+            from,
+            to,
+            what,
+            op,
+            key,
+            version,
+        });
     }
 
     /// Records that a message has arrived or is lost, if its sending is recorded.
@@ -376,31 +437,53 @@ impl Recorder {
         let token = format!("{:016x}", key.token().0);
         let key = text(key);
         let value = match &request.op {
-            ClientOp::Put { value, .. } | ClientOp::Change { change: KeyChange::Write { value, .. }, .. } => {
+            ClientOp::Put { value, .. }
+            | ClientOp::Change { change: KeyChange::Write { value, .. }, .. } => {
                 value.as_ref().map(ShortValue::text)
             }
             _ => None,
         };
-        let start = OperationStart { op, node, what, key, token, value, replicas, needed, sample: !is_typed };
+        let start = OperationStart {
+            op,
+            node,
+            what,
+            key,
+            token,
+            value,
+            replicas,
+            needed,
+            sample: !is_typed,
+        };
         self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Start(Box::new(start)));
         if is_typed && let ClientOp::Transaction(transaction) = &request.op {
             self.follow_commit(world, op, transaction);
         }
     }
 
-    fn on_end(&mut self, world: &World, OperationId(op): OperationId, key: &Key, answer: &Result<OpReport, Error>) {
+    fn on_end(
+        &mut self,
+        world: &World,
+        OperationId(op): OperationId,
+        key: &Key,
+        answer: &Result<OpReport, Error>,
+    ) {
         let (acks, version, value, missed) = match answer {
             Ok(OpReport::Written(write)) => (write.acks.clone(), Some(write.version), None, None),
-            Ok(OpReport::Read(read)) => (read.acks.clone(), read.version, read.value.as_ref(), read.missed.as_ref()),
+            Ok(OpReport::Read(read)) => {
+                (read.acks.clone(), read.version, read.value.as_ref(), read.missed.as_ref())
+            }
             Err(
-                Error::WriteTimeout { acks, .. } | Error::ReadTimeout { acks, .. } | Error::ReplicaDisks { acks, .. },
+                Error::WriteTimeout { acks, .. }
+                | Error::ReadTimeout { acks, .. }
+                | Error::ReplicaDisks { acks, .. },
             ) => (acks.iter().map(|node| node.as_str().into()).collect(), None, None, None),
             Ok(OpReport::Committed(_)) | Err(_) => (Vec::new(), None, None, None),
         };
         let value = value.map(ShortValue::text);
         let error = answer.as_ref().err().map(|error| error.code().name());
         let outcome = OpStatus::of(answer).name();
-        let end = || RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
+        let end =
+            || RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
         self.tape.push(GroupId::Operation(op), world.now, end);
 
         // A read has a version too, but `writer_of` must find only the operation that wrote it.
@@ -414,8 +497,17 @@ impl Recorder {
         let name = ShortKey(key.clone());
         if let Some(missed) = missed {
             self.tape.count(world.now, Activity { stale: 1, ..Activity::default() });
-            let describe = || format!("stale read of {name}: {} was already acknowledged", written(&missed.write));
-            self.mark_operation(world, op, key, Sample::Stale, &[None, Some(missed.write.version)], describe);
+            let describe = || {
+                format!("stale read of {name}: {} was already acknowledged", written(&missed.write))
+            };
+            self.mark_operation(
+                world,
+                op,
+                key,
+                Sample::Stale,
+                &[None, Some(missed.write.version)],
+                describe,
+            );
         } else if let Err(error) = answer {
             let describe = || format!("{name}: {}", error.diagnostic().summary());
             self.mark_operation(world, op, key, Sample::Failed, &[None], describe);
@@ -424,25 +516,33 @@ impl Recorder {
 
     /// Records the writes that are lost by the acknowledgement of `op`.
     fn on_losses(&mut self, world: &World, OperationId(op): OperationId, acks: &AckHistory) {
-        let kinds = [(&acks.lost_to_conflict, "neither write saw the other"), (&acks.lost_to_skew, "a clock is wrong")];
+        let kinds = [
+            (&acks.lost_to_conflict, "neither write saw the other"),
+            (&acks.lost_to_skew, "a clock is wrong"),
+        ];
         let known = std::mem::replace(&mut self.losses, kinds.map(|(losses, _)| losses.count));
         for ((losses, why), known) in kinds.into_iter().zip(known) {
             if losses.count <= known {
                 continue;
             }
             let Some(loss) = losses.newest.back() else { continue };
-            self.tape.count(world.now, Activity { lost: losses.count - known, ..Activity::default() });
+            self.tape
+                .count(world.now, Activity { lost: losses.count - known, ..Activity::default() });
             let describe = || {
                 let lost = written(&write_summary(world, &loss.lost));
                 let winner = written(&write_summary(world, &loss.winner));
-                format!("lost write of {}: {lost} is hidden by {winner}; {why}", ShortKey(loss.key.clone()))
+                format!(
+                    "lost write of {}: {lost} is hidden by {winner}; {why}",
+                    ShortKey(loss.key.clone())
+                )
             };
             let versions = [Some(loss.lost.version), Some(loss.winner.version)];
             self.mark_operation(world, op, &loss.key, Sample::Lost, &versions, describe);
         }
     }
 
-    /// Marks `op`, and keeps the operations that are involved: the writers of `versions`, and for `None` itself.
+    /// Marks `op`, and keeps the operations that are involved: the writers of `versions`, and for
+    /// `None` itself.
     fn mark_operation(
         &mut self,
         world: &World,
@@ -453,12 +553,15 @@ impl Recorder {
         describe: impl FnOnce() -> String,
     ) {
         let rank = self.tape.draw(sample);
-        // A typed operation is shown anyway, so it gets its mark even if the sample does not take it.
+        // A typed operation is shown anyway, so it gets its mark even if the sample does not take
+        // it.
         if (rank.is_none() && !self.tape.is_typed(op)) || !self.tape.has_operation(op) {
             return;
         }
 
-        let writer = |version: &Option<Version>| version.map_or(Some(op), |version| self.tape.writer_of(version));
+        let writer = |version: &Option<Version>| {
+            version.map_or(Some(op), |version| self.tape.writer_of(version))
+        };
         let involved: Vec<Option<u64>> = versions.iter().map(writer).collect();
         if let Some(rank) = rank {
             // With one rank they all leave the sample at the same time.
@@ -474,7 +577,12 @@ impl Recorder {
         };
         let key = Some(text(key));
         let ops = involved.into_iter().map_while(|op| op).collect();
-        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Mark { kind, text: describe(), key, ops });
+        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Mark {
+            kind,
+            text: describe(),
+            key,
+            ops,
+        });
     }
 
     pub fn on_explained(&mut self, OperationId(op): OperationId) {

@@ -1,7 +1,7 @@
 //! Traces one operation through its replicas' caches and WALs, for `explain`.
 //!
-//! The tracer compares the store before and after each request. Nodes need no instrumentation, so other requests have
-//! no overhead.
+//! The tracer compares the store before and after each request. Nodes need no instrumentation, so
+//! other requests have no overhead.
 
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use kvsim_core::protocol::message::Request;
@@ -20,7 +20,8 @@ pub(in crate::cluster) struct StorageTracer {
     /// The request that a node is receiving.
     pending: Option<PendingRequest>,
     lookups: Vec<TracedLookup>,
-    /// Each append, with its node and the generation of the process. A later one gives the number to another record.
+    /// Each append, with its node and the generation of the process. A later one gives the number
+    /// to another record.
     appends: Vec<(NodeId, u64, TracedAppend)>,
 }
 
@@ -40,7 +41,9 @@ impl StorageTracer {
     #[cold]
     pub fn observe(&mut self, world: &World, observation: Observation) {
         match observation {
-            Observation::Receiving { envelope, .. } => self.pending = self.before_request(world, envelope),
+            Observation::Receiving { envelope, .. } => {
+                self.pending = self.before_request(world, envelope)
+            }
             Observation::Received(node) => self.after_request(world, node),
             Observation::Stepped => self.follow_appends(world),
             _ => {}
@@ -53,7 +56,9 @@ impl StorageTracer {
     }
 
     fn before_request(&self, world: &World, envelope: &Envelope) -> Option<PendingRequest> {
-        let (RequestId::Task { operation, .. }, Body::Request(request)) = (envelope.request_id, &envelope.body) else {
+        let (RequestId::Task { operation, .. }, Body::Request(request)) =
+            (envelope.request_id, &envelope.body)
+        else {
             return None;
         };
         if operation != self.operation || self.lookups.len() + self.appends.len() >= MAX_STEPS {
@@ -61,18 +66,21 @@ impl StorageTracer {
         }
         let store = world.store(envelope.to)?;
         match request {
-            Request::Get { key, .. } if *key == self.key => {
-                Some(PendingRequest::Get { stats: store.cache_stats(), oldest: store.oldest_cached() })
-            }
-            Request::Put { key, entry, .. } if *key == self.key => {
-                Some(PendingRequest::Put { version: entry.version, appended: store.wal_progress().appended })
-            }
+            Request::Get { key, .. } if *key == self.key => Some(PendingRequest::Get {
+                stats: store.cache_stats(),
+                oldest: store.oldest_cached(),
+            }),
+            Request::Put { key, entry, .. } if *key == self.key => Some(PendingRequest::Put {
+                version: entry.version,
+                appended: store.wal_progress().appended,
+            }),
             _ => None,
         }
     }
 
     fn after_request(&mut self, world: &World, id: NodeId) {
-        let (Some(pending), Some(host), Some(store)) = (self.pending.take(), world.nodes.get(&id), world.store(id))
+        let (Some(pending), Some(host), Some(store)) =
+            (self.pending.take(), world.nodes.get(&id), world.store(id))
         else {
             return;
         };
@@ -88,7 +96,13 @@ impl StorageTracer {
                 // A replica appends nothing if it refuses the write, or has it already.
                 let sequence = store.wal_progress().appended;
                 if sequence > appended && world.version_at(id, &self.key) == Some(version) {
-                    let append = TracedAppend { node, sequence, appended: world.now, written: None, synced: None };
+                    let append = TracedAppend {
+                        node,
+                        sequence,
+                        appended: world.now,
+                        written: None,
+                        synced: None,
+                    };
                     self.appends.push((id, host.generation, append));
                 }
             }
@@ -109,7 +123,8 @@ impl StorageTracer {
     }
 }
 
-/// Judges a read of `key` by the counters `before` it. Returns `None` if the replica has refused it.
+/// Judges a read of `key` by the counters `before` it. Returns `None` if the replica has refused
+/// it.
 fn cache_result(store: &Store, key: &Key, before: CacheStats) -> Option<CacheResult> {
     let after = store.cache_stats();
     if after.hits > before.hits {

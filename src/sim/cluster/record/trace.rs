@@ -1,8 +1,9 @@
 //! The trace of a run: a hash over all its events, and the latest events for display.
 //!
-//! The hash proves determinism (DET-1). Each event is hashed with the hash so far as the seed, so two runs have equal
-//! hashes only if all their events were equal. An event holds virtual time, node ids, kinds, tokens and digests;
-//! never a path, a process id or anything else that depends on the machine.
+//! The hash proves determinism (DET-1). Each event is hashed with the hash so far as the seed, so
+//! two runs have equal hashes only if all their events were equal. An event holds virtual time,
+//! node ids, kinds, tokens and digests; never a path, a process id or anything else that depends on
+//! the machine.
 
 mod kind;
 mod observe;
@@ -23,7 +24,8 @@ use crate::cluster::world::observation::FaultUnit;
 #[derive(Debug, Default)]
 pub(crate) struct Trace {
     latest: VecDeque<TraceEvent>,
-    /// The latest events that are not routine. They are kept apart, since any load would push them out of `latest`.
+    /// The latest events that are not routine. They are kept apart, since any load would push them
+    /// out of `latest`.
     landmarks: VecDeque<TraceEvent>,
     is_hash_only: bool,
     hash: u64,
@@ -47,7 +49,8 @@ pub(crate) struct TraceEvent {
     pub key: Option<Key>,
     /// A count, an epoch, or the number of an operation.
     pub number: u64,
-    /// The unit of the `number` of a fault, if that is shown. It is not hashed, since `what` determines it.
+    /// The unit of the `number` of a fault, if that is shown. It is not hashed, since `what`
+    /// determines it.
     pub unit: Option<FaultUnit>,
     /// A hash of the contents; for a phase, its round trips.
     pub digest: u64,
@@ -55,7 +58,8 @@ pub(crate) struct TraceEvent {
     pub version: Option<Version>,
 }
 
-/// The thing that an event is about. Each one that a reader of the trace has to recognize has a variant.
+/// The thing that an event is about. Each one that a reader of the trace has to recognize has a
+/// variant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum EventTopic {
     Message(MessageKind),
@@ -107,7 +111,8 @@ impl Trace {
     /// Hashes an event, and keeps it among the latest.
     pub fn record(&mut self, event: TraceEvent) {
         let number_of = |node: Option<NodeId>| node.map_or(u64::MAX, |node| u64::from(node.0));
-        let numbers = [event.at.0, number_of(event.node), number_of(event.peer), event.number, event.digest];
+        let numbers =
+            [event.at.0, number_of(event.node), number_of(event.peer), event.number, event.digest];
         self.hash_fields(numbers, event.kind, event.what, event.key.as_ref());
         self.total += 1;
 
@@ -137,11 +142,22 @@ impl Trace {
 
     /// Hashes an event without building it. `numbers` are its time, node, peer, number and digest.
     #[inline]
-    pub(crate) fn hash_fields(&mut self, numbers: [u64; 5], kind: EventKind, what: EventTopic, key: Option<&Key>) {
+    pub(crate) fn hash_fields(
+        &mut self,
+        numbers: [u64; 5],
+        kind: EventKind,
+        what: EventTopic,
+        key: Option<&Key>,
+    ) {
         let [at, node, peer, number, digest] = numbers;
         // Messages are most of the events, and their names are not worth reading.
-        let what = if let EventTopic::Message(kind) = what { kind as u64 } else { xxh3_64(what.name().as_bytes()) };
-        let fields = [at, node, peer, number, digest, kind as u64, what, key.map_or(0, |key| key.token().0)];
+        let what = if let EventTopic::Message(kind) = what {
+            kind as u64
+        } else {
+            xxh3_64(what.name().as_bytes())
+        };
+        let fields =
+            [at, node, peer, number, digest, kind as u64, what, key.map_or(0, |key| key.token().0)];
         self.hash_numbers(fields);
     }
 
@@ -162,11 +178,17 @@ impl Trace {
 
     /// Returns the latest `limit` events that match the given filters, oldest first.
     ///
-    /// It searches the latest [`KEPT_EVENTS`]; for a kind that is not routine, such as `elect`, the latest
-    /// [`KEPT_LANDMARKS`].
-    pub(crate) fn latest(&self, limit: usize, node: Option<NodeId>, kind: Option<EventKind>) -> Vec<&TraceEvent> {
-        let matches =
-            |event: &&TraceEvent| (node.is_none() || event.node == node) && kind.is_none_or(|kind| kind == event.kind);
+    /// It searches the latest [`KEPT_EVENTS`]; for a kind that is not routine, such as `elect`, the
+    /// latest [`KEPT_LANDMARKS`].
+    pub(crate) fn latest(
+        &self,
+        limit: usize,
+        node: Option<NodeId>,
+        kind: Option<EventKind>,
+    ) -> Vec<&TraceEvent> {
+        let matches = |event: &&TraceEvent| {
+            (node.is_none() || event.node == node) && kind.is_none_or(|kind| kind == event.kind)
+        };
         let is_landmark = kind.is_some_and(|kind| !kind.is_routine());
         let kept = if is_landmark { &self.landmarks } else { &self.latest };
 
@@ -177,7 +199,8 @@ impl Trace {
     }
 }
 
-/// The number of other events kept: enough for a hundred nodes that see ten nodes die, return and die again.
+/// The number of other events kept: enough for a hundred nodes that see ten nodes die, return and
+/// die again.
 pub(crate) const KEPT_LANDMARKS: usize = 8_192;
 /// The number of events kept: about 1 MB, a fraction of a second of a busy run.
 pub(crate) const KEPT_EVENTS: usize = 8_192;

@@ -18,7 +18,9 @@ pub(super) fn write_report(
     answer: &ClientAnswer,
     started: Time,
 ) -> Result<OpReport, Error> {
-    let Ok(Outcome::Stored { version, acks, newer }) = &answer.outcome else { unreachable!("not a write") };
+    let Ok(Outcome::Stored { version, acks, newer }) = &answer.outcome else {
+        unreachable!("not a write")
+    };
     let replicas = answer.planned.replicas.as_slice();
     let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
     // A replica of which nothing is known to be wrong may just be late.
@@ -49,7 +51,9 @@ pub(super) fn read_report(
     started: Time,
     is_seen: bool,
 ) -> OpReport {
-    let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else { unreachable!("not a read") };
+    let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else {
+        unreachable!("not a read")
+    };
     let key = &answer.key;
     let entry = entry.as_ref();
     let version = entry.map(|entry| entry.version);
@@ -87,7 +91,8 @@ pub(super) fn read_report(
     })
 }
 
-/// Returns the error for an operation at its deadline, or `None` if it has ended or its coordinator will end it.
+/// Returns the error for an operation at its deadline, or `None` if it has ended or its coordinator
+/// will end it.
 pub(super) fn timeout_error(world: &World, id: OperationId) -> Option<Error> {
     let client = world.clients.open.get(&id)?;
     let is_paused = world.faults.is_paused(client.coordinator);
@@ -100,10 +105,13 @@ pub(super) fn timeout_error(world: &World, id: OperationId) -> Option<Error> {
     }
 
     let why = if is_paused { Absence::CoordinatorPaused } else { Absence::CoordinatorDied };
-    let needed = client.request.level.need(world.topology.replicas(client.request.key.token()).len());
+    let needed =
+        client.request.level.need(world.topology.replicas(client.request.key.token()).len());
     let missing = vec![(world.label(client.coordinator), why)];
     Some(match client.request.op {
-        ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing, remedy: None },
+        ref op if !op.is_write() => {
+            Error::ReadTimeout { needed, acks: Vec::new(), missing, remedy: None }
+        }
         ClientOp::Transaction(_) => Error::CommitUnknown { missing },
         _ => Error::WriteTimeout { needed, acks: Vec::new(), missing, remedy: None },
     })
@@ -148,7 +156,11 @@ impl NodeFacts for CoordinatorFacts<'_> {
 }
 
 /// Returns the true reason why a node does not answer a coordinator, if a fault is to blame.
-pub(super) fn why_silent(world: &World, id: NodeId, coordinator: Option<NodeId>) -> Option<Absence> {
+pub(super) fn why_silent(
+    world: &World,
+    id: NodeId,
+    coordinator: Option<NodeId>,
+) -> Option<Absence> {
     let cut_off = coordinator.filter(|from| world.are_partitioned(*from, id));
     match world.nodes.get(&id) {
         Some(host) if host.process.is_none() => Some(Absence::Down),

@@ -1,19 +1,21 @@
-//! The queueing model. With a [`Capacity`], each node serves its requests one at a time, in arrival order.
+//! The queueing model. With a [`Capacity`], each node serves its requests one at a time, in arrival
+//! order.
 //!
-//! A request is charged in two parts: service time and request bytes before the node handles it, then any cache miss
-//! and the reply bytes before the reply leaves. A slow node multiplies all costs.
+//! A request is charged in two parts: service time and request bytes before the node handles it,
+//! then any cache miss and the reply bytes before the reply leaves. A slow node multiplies all
+//! costs.
 //!
-//! Every request except a fence is queued, including hints, pages and a node's requests to itself. Replies,
-//! coordination, gossip and votes are free, so overload never looks like node failure. The queue drops a request in
-//! three cases, which the sender sees as message loss:
+//! Every request except a fence is queued, including hints, pages and a node's requests to itself.
+//! Replies, coordination, gossip and votes are free, so overload never looks like node failure. The
+//! queue drops a request in three cases, which the sender sees as message loss:
 //!
-//! | case | the request |
-//! |---|---|
-//! | copy | is a re-send of one that is queued or in service |
-//! | overflow | finds the queue full, by request count or by bytes |
-//! | shed | reaches the head when its operation is too old. Queueing time is not used, because a re-send resets it |
+//! - Copy: the request is a re-send of one that is queued or in service.
+//! - Overflow: the request finds the queue full, by request count or by bytes.
+//! - Shed: the request reaches the head when its operation is too old. Queueing time is not used,
+//!   because a re-send resets it.
 //!
-//! Caveat: a reply that is still being charged is already in the network, so it survives if its sender is killed.
+//! Caveat: a reply that is still being charged is already in the network, so it survives if its
+//! sender is killed.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -31,11 +33,13 @@ use crate::api::{MessageKind, QueueCounts};
 /// The processing capacity of each simulated node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Capacity {
-    /// The requests that a node serves per second, at least 1. Each replica of an operation gets one.
+    /// The requests that a node serves per second, at least 1. Each replica of an operation gets
+    /// one.
     pub rate: u64,
     /// The service time distribution. Its mean is `1 / rate` seconds.
     pub service: ServiceTime,
-    /// The bytes of keys and values per second, in requests and replies together. With `None` bytes are free.
+    /// The bytes of keys and values per second, in requests and replies together. With `None` bytes
+    /// are free.
     pub bandwidth: Option<u64>,
     /// The extra time that a cache miss costs.
     pub miss_cost: Duration,
@@ -79,8 +83,9 @@ impl Capacity {
     }
 
     fn transfer_us(&self, bytes: usize) -> f64 {
-        self.bandwidth
-            .map_or(0.0, |bandwidth| bytes as f64 * Duration::SECOND.as_micros() as f64 / bandwidth.max(1) as f64)
+        self.bandwidth.map_or(0.0, |bandwidth| {
+            bytes as f64 * Duration::SECOND.as_micros() as f64 / bandwidth.max(1) as f64
+        })
     }
 }
 
@@ -99,9 +104,11 @@ pub(crate) struct RequestQueue {
     reply_at: Time,
     /// The sum of all charges.
     charged: Duration,
-    /// The part of a microsecond that is not charged yet. Without it, a high rate would be wrong by percents.
+    /// The part of a microsecond that is not charged yet. Without it, a high rate would be wrong by
+    /// percents.
     fraction_us: f64,
-    /// The last time at which a request was shed or overflowed, or ended later than [`MAX_DELAY`] after its arrival.
+    /// The last time at which a request was shed or overflowed, or ended later than [`MAX_DELAY`]
+    /// after its arrival.
     overloaded_at: Option<Time>,
 }
 
@@ -152,14 +159,16 @@ impl RequestQueue {
 }
 
 impl World {
-    /// Queues a message for its receiver, which must be up. Returns the message if it does not have to wait.
+    /// Queues a message for its receiver, which must be up. Returns the message if it does not have
+    /// to wait.
     pub(super) fn enqueue(
         &mut self,
         envelope: Box<Envelope>,
         number: u64,
         sink: &mut impl Sink,
     ) -> Option<Box<Envelope>> {
-        let (Some(capacity), Body::Request(request)) = (&self.config.capacity, &envelope.body) else {
+        let (Some(capacity), Body::Request(request)) = (&self.config.capacity, &envelope.body)
+        else {
             return Some(envelope);
         };
         if matches!(request, Request::Fence { .. }) {
@@ -171,7 +180,8 @@ impl World {
         if let RequestId::Task { operation, sent, .. } = &mut id {
             *sent = Time(0);
             // The last replica of a write may get it just after the client has its answer.
-            began = Some(self.clients.open.get(operation).map_or(self.now, |client| client.started));
+            began =
+                Some(self.clients.open.get(operation).map_or(self.now, |client| client.started));
         }
         if let RequestId::Hint { sent, .. } = &mut id {
             *sent = Time(0);
@@ -189,13 +199,22 @@ impl World {
         } else {
             queue.identities.insert(identity);
             queue.waiting_bytes += envelope.body.data_bytes();
-            queue.waiting.push_back(QueuedRequest { envelope, number, identity, arrived: self.now, began });
+            queue.waiting.push_back(QueuedRequest {
+                envelope,
+                number,
+                identity,
+                arrived: self.now,
+                began,
+            });
             if queue.in_service.is_none() {
                 self.serve_next(node, sink);
             }
             return None;
         }
-        sink.observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Queue });
+        sink.observe(
+            self,
+            Observation::Lost { envelope: &envelope, number, cause: LossCause::Queue },
+        );
         None
     }
 
@@ -214,7 +233,14 @@ impl World {
                 queue.identities.remove(&identity);
                 queue.overloaded_at = Some(now);
                 self.queue_counts.shed += 1;
-                sink.observe(self, Observation::Lost { envelope: &request.envelope, number, cause: LossCause::Queue });
+                sink.observe(
+                    self,
+                    Observation::Lost {
+                        envelope: &request.envelope,
+                        number,
+                        cause: LossCause::Queue,
+                    },
+                );
                 continue;
             }
 
@@ -233,10 +259,12 @@ impl World {
         }
     }
 
-    /// Gives the request in service to its node, and charges a cache miss. Returns false if the node has it already.
+    /// Gives the request in service to its node, and charges a cache miss. Returns false if the
+    /// node has it already.
     pub(crate) fn handle_served(&mut self, node: NodeId, sink: &mut impl Sink) -> bool {
         let service = self.nodes.get_mut(&node).and_then(|host| host.queue.in_service.as_mut());
-        let Some(QueuedRequest { envelope, number, .. }) = service.and_then(|it| it.request.take()) else {
+        let Some(QueuedRequest { envelope, number, .. }) = service.and_then(|it| it.request.take())
+        else {
             return false;
         };
         self.queue_counts.served += 1;
@@ -252,11 +280,14 @@ impl World {
 
     /// Returns true if `body` asks `node` for a value that it has not cached.
     fn misses_cache(&self, node: NodeId, body: &Body) -> bool {
-        let (Body::Request(Request::Get { epoch, key, .. }), Some(store)) = (body, self.store(node)) else {
+        let (Body::Request(Request::Get { epoch, key, .. }), Some(store)) =
+            (body, self.store(node))
+        else {
             return false;
         };
         // The table knows that a key is absent, so that read costs no more than a hit.
-        store.version(*epoch, key).is_ok_and(|lookup| lookup.found.is_some()) && store.cached(key).is_none()
+        store.version(*epoch, key).is_ok_and(|lookup| lookup.found.is_some())
+            && store.cached(key).is_none()
     }
 
     /// Ends the service of a request once its reply is paid, and begins the next.
@@ -276,15 +307,20 @@ impl World {
         self.serve_next(node, sink);
     }
 
-    /// Charges the sender of a reply for its bytes. Returns the time for which the message waits before it leaves.
+    /// Charges the sender of a reply for its bytes. Returns the time for which the message waits
+    /// before it leaves.
     #[inline]
     pub(super) fn departure_delay(&mut self, envelope: &Envelope) -> Duration {
-        let (Some(capacity), Body::Answer(_)) = (&self.config.capacity, &envelope.body) else { return Duration::ZERO };
+        let (Some(capacity), Body::Answer(_)) = (&self.config.capacity, &envelope.body) else {
+            return Duration::ZERO;
+        };
         let transfer_us = capacity.transfer_us(envelope.body.data_bytes());
         if transfer_us > 0.0 {
             self.charge_reply(envelope.from, transfer_us);
         }
-        self.nodes.get(&envelope.from).map_or(Duration::ZERO, |host| host.queue.reply_at.since(self.now))
+        self.nodes
+            .get(&envelope.from)
+            .map_or(Duration::ZERO, |host| host.queue.reply_at.since(self.now))
     }
 
     fn charge_reply(&mut self, node: NodeId, us: f64) {
@@ -298,36 +334,48 @@ impl World {
     pub(super) fn empty_queue(&mut self, node: NodeId, sink: &mut impl Sink) {
         let Some(host) = self.nodes.get_mut(&node) else { return };
         let charged = host.queue.busy_time(self.now);
-        let mut old = std::mem::replace(&mut host.queue, RequestQueue { charged, ..RequestQueue::default() });
+        let mut old =
+            std::mem::replace(&mut host.queue, RequestQueue { charged, ..RequestQueue::default() });
         if let Some(service) = old.in_service {
             self.queue.cancel(service.timer);
             old.waiting.extend(service.request);
         }
         for QueuedRequest { envelope, number, .. } in old.waiting {
             self.queue_counts.lost_by_kill += 1;
-            sink.observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Queue });
+            sink.observe(
+                self,
+                Observation::Lost { envelope: &envelope, number, cause: LossCause::Queue },
+            );
         }
     }
 
-    /// Returns true if, at the time `since` or later, a node's queue has dropped a request other than a copy, or has held
-    /// one for longer than [`MAX_DELAY`].
+    /// Returns true if, at the time `since` or later, a node's queue has dropped a request other
+    /// than a copy, or has held one for longer than [`MAX_DELAY`].
     pub(crate) fn was_overloaded(&self, node: NodeId, since: Time) -> bool {
         self.nodes.get(&node).map(|host| &host.queue).is_some_and(|queue| {
             // The request in service is the oldest.
-            let is_late = queue.in_service.as_ref().is_some_and(|it| self.now.since(it.arrived) > MAX_DELAY);
+            let is_late =
+                queue.in_service.as_ref().is_some_and(|it| self.now.since(it.arrived) > MAX_DELAY);
             is_late || queue.overloaded_at >= Some(since)
         })
     }
 
     /// Returns the fates of all requests that have reached a queue.
     pub(crate) fn queue_counts(&self) -> QueueCounts {
-        let unhandled = |queue: &RequestQueue| queue.in_service.iter().filter(|it| it.request.is_some()).count();
-        let queued = self.nodes.values().map(|host| (host.queue.len() + unhandled(&host.queue)) as u64).sum();
+        let unhandled = |queue: &RequestQueue| {
+            queue.in_service.iter().filter(|it| it.request.is_some()).count()
+        };
+        let queued = self
+            .nodes
+            .values()
+            .map(|host| (host.queue.len() + unhandled(&host.queue)) as u64)
+            .sum();
         QueueCounts { queued, ..self.queue_counts }
     }
 }
 
-/// A node that delays a request for longer counts as overloaded. An operation has time for a few such delays.
+/// A node that delays a request for longer counts as overloaded. An operation has time for a few
+/// such delays.
 const MAX_DELAY: Duration = Duration::from_millis(100);
 /// Ten thousand large values would not fit into memory.
 const MAX_QUEUED_BYTES: usize = 256 << 20;

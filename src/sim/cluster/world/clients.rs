@@ -1,4 +1,5 @@
-//! The clients that are waiting for a reply. Each is co-located with its coordinator, so there is no network delay.
+//! The clients that are waiting for a reply. Each is co-located with its coordinator, so there is
+//! no network delay.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,8 @@ pub(crate) struct PendingClients {
 pub struct PendingClient {
     pub coordinator: NodeId,
     pub request: ClientRequest,
-    /// The time to live of a put. It counts from the moment at which the coordinator gets the request.
+    /// The time to live of a put. It counts from the moment at which the coordinator gets the
+    /// request.
     pub(crate) ttl: Option<Duration>,
     pub started: Time,
     /// The coordinator's epoch at the start.
@@ -47,7 +49,10 @@ impl PendingClients {
 
     /// Returns the open operations of a coordinator, with their start times.
     pub(crate) fn of(&self, node: NodeId) -> impl Iterator<Item = (OperationId, Time)> {
-        self.open.iter().filter(move |(_, client)| client.coordinator == node).map(|(id, client)| (*id, client.started))
+        self.open
+            .iter()
+            .filter(move |(_, client)| client.coordinator == node)
+            .map(|(id, client)| (*id, client.started))
     }
 }
 

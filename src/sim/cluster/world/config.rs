@@ -20,8 +20,8 @@ pub struct ClusterConfig {
     pub replicas: u8,
     /// The number of tokens (virtual nodes) of a node of weight 1.
     pub vnodes: u16,
-    /// The number of nodes of a new cluster, up to `MAX_NODES`. They are named `node1`, `node2` and so on. The default
-    /// is 0; the command line's is 3.
+    /// The number of nodes of a new cluster, up to `MAX_NODES`. They are named `node1`, `node2` and
+    /// so on. The default is 0; the command line's is 3.
     pub nodes: usize,
     /// The number of values in each node's cache.
     pub cache_entries: usize,
@@ -70,10 +70,13 @@ impl Default for ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Returns E401 if the ring's settings are out of range. No topology with them could be read back from a log.
+    /// Returns E401 if the ring's settings are out of range. No topology with them could be read
+    /// back from a log.
     pub(crate) fn validate(&self) -> Result<(), Error> {
-        let settings =
-            [("replicas", self.replicas.into(), MAX_COPIES), ("vnodes", self.vnodes.into(), MAX_VNODES.into())];
+        let settings = [
+            ("replicas", self.replicas.into(), MAX_COPIES),
+            ("vnodes", self.vnodes.into(), MAX_VNODES.into()),
+        ];
         for (setting, given, most) in settings {
             if !(1..=most).contains(&given) {
                 return Err(Error::Setting { setting, given, least: 1, most });
@@ -82,7 +85,8 @@ impl ClusterConfig {
         Ok(())
     }
 
-    /// Returns the present value of a setting. Without a capacity, those of the queues have their defaults.
+    /// Returns the present value of a setting. Without a capacity, those of the queues have their
+    /// defaults.
     pub fn setting(&self, name: SettingName) -> Setting {
         let capacity = self.capacity.unwrap_or(Capacity::new(1));
         match name {
@@ -129,8 +133,9 @@ pub enum Backing {
         replicas: Option<u8>,
         /// `--vnodes`, if the user gave it. It must match the directory (E140).
         vnodes: Option<u16>,
-        /// The id that the cluster gets if the directory is new. It must be random, so that the logs of another
-        /// cluster with the same seed are refused (E105). No event and no answer depends on it.
+        /// The id that the cluster gets if the directory is new. It must be random, so that the
+        /// logs of another cluster with the same seed are refused (E105). No event and no answer
+        /// depends on it.
         new_uid: u64,
     },
 }
@@ -144,13 +149,13 @@ pub struct TestOptions {
     pub limits: Limits,
     /// The size in bytes at which a WAL segment is closed.
     pub segment_bytes: u32,
-    /// The number of shards in each node's table, a power of two. Listing a page of keys scans a whole shard, so ring
-    /// changes with many keys need many shards.
+    /// The number of shards in each node's table, a power of two. Listing a page of keys scans a
+    /// whole shard, so ring changes with many keys need many shards.
     pub table_shards: usize,
     /// Makes nodes take rare branches on purpose.
     pub rare_branches: bool,
-    /// Derives the random draws for each message and commit from the seed, the time and the item itself. Removing one
-    /// request then changes little else, so a race survives shrinking.
+    /// Derives the random draws for each message and commit from the seed, the time and the item
+    /// itself. Removing one request then changes little else, so a race survives shrinking.
     pub draws_per_message: bool,
 }
 

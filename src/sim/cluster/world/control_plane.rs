@@ -1,4 +1,5 @@
-//! The true state of the control plane: leaders, voters and topologies. Each node knows only a part of it.
+//! The true state of the control plane: leaders, voters and topologies. Each node knows only a part
+//! of it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +17,14 @@ use crate::api::{Error, NodeState, RingReport};
 
 impl World {
     /// Takes a topology that `node` has learned is committed.
-    pub(crate) fn commit_topology(&mut self, node: NodeId, topology: Arc<Topology>, sink: &mut impl Sink) {
-        // Several nodes report the same topology, some of them late. Only the first report changes anything.
+    pub(crate) fn commit_topology(
+        &mut self,
+        node: NodeId,
+        topology: Arc<Topology>,
+        sink: &mut impl Sink,
+    ) {
+        // Several nodes report the same topology, some of them late. Only the first report changes
+        // anything.
         if topology.epoch() <= self.topology.epoch() {
             return;
         }
@@ -38,10 +45,12 @@ impl World {
         self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
     }
 
-    /// Returns true if `node` is paused, and all running nodes have declared it dead. Clients avoid it from then on.
+    /// Returns true if `node` is paused, and all running nodes have declared it dead. Clients avoid
+    /// it from then on.
     pub(crate) fn is_known_to_hang(&self, node: NodeId) -> bool {
         let mut observers = self.nodes.keys().filter(|observer| self.is_responsive(**observer));
-        self.faults.is_paused(node) && observers.all(|observer| !self.is_believed_alive(*observer, node))
+        self.faults.is_paused(node)
+            && observers.all(|observer| !self.is_believed_alive(*observer, node))
     }
 
     /// Returns true if `node` keeps a `key` that it has just confirmed.
@@ -69,9 +78,11 @@ impl World {
         self.agent(node).is_some_and(|agent| agent.election().is_ready_to_propose())
     }
 
-    /// Returns true if a leader runs no change, and has the newest topology. Without that it has been deposed.
+    /// Returns true if a leader runs no change, and has the newest topology. Without that it has
+    /// been deposed.
     pub(crate) fn takes_commands(&self, leader: NodeId) -> bool {
-        let is_current = |agent: &Agent| agent.election().committed().epoch() == self.topology.epoch();
+        let is_current =
+            |agent: &Agent| agent.election().committed().epoch() == self.topology.epoch();
         self.agent(leader).is_some_and(|agent| agent.change().is_none() && is_current(agent))
     }
 
@@ -90,14 +101,17 @@ impl World {
         self.agent(node).map_or(0, |agent| agent.election().hard_state().term)
     }
 
-    /// Returns the voters that cannot vote, if the others are no majority. Otherwise the set is empty.
+    /// Returns the voters that cannot vote, if the others are no majority. Otherwise the set is
+    /// empty.
     pub(crate) fn missing_voters(&self) -> BTreeSet<NodeId> {
         self.missing_of(&self.topology.record().voters)
     }
 
     /// Like [`World::missing_voters`], for any set of voters.
     pub(crate) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
-        node::missing_voters(voters, |voter| self.is_responsive(voter) && !self.has_lost_vote(voter))
+        node::missing_voters(voters, |voter| {
+            self.is_responsive(voter) && !self.has_lost_vote(voter)
+        })
     }
 
     /// Returns the labels of the nodes that a forced removal has given up, and not removed yet.
@@ -107,13 +121,23 @@ impl World {
 
     /// Returns true if the log of a member that is up has the current topology on its disk.
     pub(crate) fn is_topology_durable(&self) -> bool {
-        let mut members = self.ring_members().iter().filter_map(|member| Some(self.process(member.id)?.replica()));
-        members.any(|replica| replica.topology_epoch() >= self.topology.epoch() && replica.has_synced_epoch())
+        let mut members = self
+            .ring_members()
+            .iter()
+            .filter_map(|member| Some(self.process(member.id)?.replica()));
+        members.any(|replica| {
+            replica.topology_epoch() >= self.topology.epoch() && replica.has_synced_epoch()
+        })
     }
 
-    /// Returns the health of a member. The operator sees its true state, so it is never only suspected.
+    /// Returns the health of a member. The operator sees its true state, so it is never only
+    /// suspected.
     pub(crate) fn health_of(&self, id: NodeId) -> MemberHealth {
-        MemberHealth { is_up: !self.is_down(id), is_suspect: false, has_lost_vote: self.has_lost_vote(id) }
+        MemberHealth {
+            is_up: !self.is_down(id),
+            is_suspect: false,
+            has_lost_vote: self.has_lost_vote(id),
+        }
     }
 
     /// Returns the error for a command that the rules of administration refuse.
@@ -121,7 +145,8 @@ impl World {
         outcome::rejected(rejection, &|node| self.label(node))
     }
 
-    /// Returns true if a node is up but neither votes nor serves, because it has lost synced records.
+    /// Returns true if a node is up but neither votes nor serves, because it has lost synced
+    /// records.
     pub(crate) fn has_lost_vote(&self, node: NodeId) -> bool {
         self.agent(node).is_some_and(|agent| agent.election().has_lost_vote())
     }
@@ -138,7 +163,9 @@ impl World {
 
     /// Returns a node's state. If several apply, it returns the worst.
     pub(crate) fn state(&self, id: NodeId) -> NodeState {
-        let Some(host) = self.nodes.get(&id).filter(|host| host.process.is_some()) else { return NodeState::Down };
+        let Some(host) = self.nodes.get(&id).filter(|host| host.process.is_some()) else {
+            return NodeState::Down;
+        };
         if let Some(error) = self.wal_error(id) {
             return NodeState::of_failed_log(&error);
         }

@@ -1,4 +1,5 @@
-//! Queries about the keys and versions that the nodes hold. They take no virtual time, and change nothing.
+//! Queries about the keys and versions that the nodes hold. They take no virtual time, and change
+//! nothing.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ impl World {
         Placement::of(&Key::new(key)?, &self.topology)
     }
 
-    /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.
+    /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes
+    /// nothing.
     ///
     /// # Errors
     /// E130 for an invalid key, E135 if there are no nodes.
@@ -42,7 +44,9 @@ impl World {
             let node = self.label(id);
             let held = self.held_of(id, &key);
             let is_sent = |&(from, version): &(NodeId, Version)| {
-                held.map(|(held, _)| held) < Some(version) && self.is_responsive(id) && !self.are_partitioned(from, id)
+                held.map(|(held, _)| held) < Some(version)
+                    && self.is_responsive(id)
+                    && !self.are_partitioned(from, id)
             };
 
             // A version that is only staged would not survive a kill.
@@ -51,7 +55,13 @@ impl World {
                 None => writes.iter().any(is_sent),
             };
             if is_arriving {
-                return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None, intent: None };
+                return ReplicaCopy {
+                    node,
+                    state: CopyState::Arriving,
+                    value: None,
+                    version: None,
+                    intent: None,
+                };
             }
             ReplicaCopy::of(node, self.store(id).and_then(|store| store.peek(&key).ok()), self.now)
         };
@@ -100,18 +110,25 @@ impl World {
         listing.into_iter().filter(|listed| listed.visible).map(|listed| listed.key).collect()
     }
 
-    /// Returns a page of a node's table, and true if there is more. This works even if its log has failed.
+    /// Returns a page of a node's table, and true if there is more. This works even if its log has
+    /// failed.
     fn list_node(&self, id: NodeId, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
         let Some(store) = self.store(id) else { return (Vec::new(), false) };
         list_page(store, &self.topology, TokenRange::ALL, after, limit, self.now)
     }
 
-    /// Calls `show` with every entry of a node that is up, in the order of its log. It bypasses the cache and the counters.
-    pub(crate) fn each_version(&self, id: NodeId, show: &mut dyn FnMut(Key, Entry)) -> Result<(), StorageError> {
+    /// Calls `show` with every entry of a node that is up, in the order of its log. It bypasses the
+    /// cache and the counters.
+    pub(crate) fn each_version(
+        &self,
+        id: NodeId,
+        show: &mut dyn FnMut(Key, Entry),
+    ) -> Result<(), StorageError> {
         self.store(id).map_or(Ok(()), |store| store.each_entry(show))
     }
 
-    /// Returns the keys whose newest version has a visible value, and the number of copies on each node.
+    /// Returns the keys whose newest version has a visible value, and the number of copies on each
+    /// node.
     pub(crate) fn stored_keys(&self) -> StoredKeys {
         self.stored_keys_where(|_| true)
     }
@@ -139,7 +156,8 @@ impl World {
         StoredKeys { keys: Vec::new(), copies: self.nodes.keys().map(|id| (*id, 0)).collect() }
     }
 
-    /// Returns the tokens of each shard. All stores have the same shards, and the keys of one fit into the processor's cache.
+    /// Returns the tokens of each shard. All stores have the same shards, and the keys of one fit
+    /// into the processor's cache.
     fn shard_ranges(&self) -> impl Iterator<Item = TokenRange> {
         self.processes().take(1).flat_map(|(_, process)| process.replica().store().shard_ranges())
     }
@@ -151,7 +169,8 @@ impl World {
         let mut copies = 0;
         for (id, process) in self.processes() {
             let store = process.replica().store();
-            // With no more nodes than replicas, as by default, a node usually has what the one before it had.
+            // With no more nodes than replicas, as by default, a node usually has what the one
+            // before it had.
             let digest = store.shard_digest(range.first);
             if digest.is_none() || digest != last_digest {
                 last_digest = digest;
@@ -168,11 +187,14 @@ impl World {
         }
 
         // Tombstones are dropped only now, so that one hides the older values on other nodes.
-        let live = newest.iter().filter(|(key, (_, visible, has_intent))| self.has_value(key, *visible, *has_intent));
+        let live = newest
+            .iter()
+            .filter(|(key, (_, visible, has_intent))| self.has_value(key, *visible, *has_intent));
         stored.keys.extend(live.map(|(key, _)| key.clone()));
     }
 
-    /// Returns true if the key has a value, given its newest listing. The intent of a committed transaction counts.
+    /// Returns true if the key has a value, given its newest listing. The intent of a committed
+    /// transaction counts.
     fn has_value(&self, key: &Key, is_visible: bool, has_intent: bool) -> bool {
         let newest = |key: &Key| {
             let entries = self.nodes.keys().filter_map(|node| self.store(*node)?.peek(key).ok()?);
@@ -195,7 +217,8 @@ impl World {
         versions.into_iter().collect()
     }
 
-    /// Returns the newest version of each key on the nodes that are up and not `leaving`, including tombstones.
+    /// Returns the newest version of each key on the nodes that are up and not `leaving`, including
+    /// tombstones.
     pub(crate) fn newest_versions(&self, leaving: &[NodeId]) -> BTreeMap<Key, Version> {
         let mut newest: BTreeMap<Key, Version> = BTreeMap::new();
         for &id in self.nodes.keys().filter(|id| !leaving.contains(id)) {
@@ -207,7 +230,8 @@ impl World {
         newest
     }
 
-    /// Returns the version of `key` on a running node, and true if it is in the log and not only staged.
+    /// Returns the version of `key` on a running node, and true if it is in the log and not only
+    /// staged.
     pub(crate) fn held_of(&self, node: NodeId, key: &Key) -> Option<(Version, bool)> {
         let store = self.store(node)?;
         let lookup = store.version(store.epoch(), key).ok()?;
@@ -218,8 +242,8 @@ impl World {
         self.held_of(node, key).map(|(version, _)| version)
     }
 
-    /// Returns `None` if the node is down or cannot read its log. Also if the entry is only staged, so that a kill
-    /// would take it.
+    /// Returns `None` if the node is down or cannot read its log. Also if the entry is only staged,
+    /// so that a kill would take it.
     pub(crate) fn entry_at(&self, node: NodeId, key: &Key) -> Option<Option<Entry>> {
         if self.held_of(node, key).is_some_and(|(_, is_written)| !is_written) {
             return None;
@@ -227,14 +251,15 @@ impl World {
         self.store(node)?.peek(key).ok()
     }
 
-    /// Returns the value of `key` on one node; `None` if the node is not running, or is just writing the value.
-    /// Unlike a read, this changes nothing.
+    /// Returns the value of `key` on one node; `None` if the node is not running, or is just
+    /// writing the value. Unlike a read, this changes nothing.
     pub(crate) fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
         let entry = self.entry_at(self.find(node).ok()?, &Key::new(key).ok()?)?;
         Some(entry.and_then(|entry| entry.visible(self.now).cloned()))
     }
 
-    /// Returns at most `limit` keys after `after` with their newest versions, and true if there are more.
+    /// Returns at most `limit` keys after `after` with their newest versions, and true if there are
+    /// more.
     pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
         let mut pages = Vec::new();
         let mut has_more = false;
@@ -250,13 +275,14 @@ impl World {
         (merged, has_more)
     }
 
-    /// Returns the keys with a value, summed over the nodes that are up. It needs no scan, so expired keys count until
-    /// they are dropped.
+    /// Returns the keys with a value, summed over the nodes that are up. It needs no scan, so
+    /// expired keys count until they are dropped.
     pub(crate) fn held_copies(&self) -> u64 {
         let cleared_before = self.topology.record().cleared_before;
         let replicas = self.processes().map(|(_, process)| process.replica());
         // A node that has not heard of a clearing yet still holds the cleared keys.
-        let current = replicas.filter(|replica| replica.topology().record().cleared_before >= cleared_before);
+        let current =
+            replicas.filter(|replica| replica.topology().record().cleared_before >= cleared_before);
         current.map(|replica| replica.store().stats().keys).sum()
     }
 

@@ -1,11 +1,12 @@
 //! Disk faults that only campaigns inject.
 //!
-//! A [`DiskFailure`] replaces the failing fsyncs of [`DiskFault::Failing`], and is listed, healed and excused the same
-//! way.
+//! A [`DiskFailure`] replaces the failing fsyncs of [`DiskFault::Failing`], and is listed, healed
+//! and excused the same way.
 //!
-//! Reads fail only while node code is running, because the checkers share the store and must neither fail nor consume a
-//! fault. For the same reason, bit rot reaches the file only when the process ends. Until then the node must keep
-//! everything that it has confirmed, and the checks for that stay enabled.
+//! Reads fail only while node code is running, because the checkers share the store and must
+//! neither fail nor consume a fault. For the same reason, bit rot reaches the file only when the
+//! process ends. Until then the node must keep everything that it has confirmed, and the checks for
+//! that stay enabled.
 
 use std::any::Any;
 use std::fmt;
@@ -21,7 +22,8 @@ use crate::api::{DiskFault, Error};
 /// A disk failure mode. It survives a power loss, and then starts over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFailure {
-    /// One fsync fails after `good` successful ones. Later fsyncs of that file report success but do nothing.
+    /// One fsync fails after `good` successful ones. Later fsyncs of that file report success but
+    /// do nothing.
     OneSync { good: u64 },
     /// One read fails after `good` successful ones.
     OneRead { good: u64 },
@@ -52,7 +54,9 @@ impl DiskFailure {
 impl fmt::Display for DiskFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            DiskFailure::OneSync { good } => write!(f, "sync {} fails, and later ones of its file lie", good + 1),
+            DiskFailure::OneSync { good } => {
+                write!(f, "sync {} fails, and later ones of its file lie", good + 1)
+            }
             DiskFailure::OneRead { good } => write!(f, "read {} fails", good + 1),
             DiskFailure::Reads => write!(f, "every read fails"),
         }
@@ -61,7 +65,12 @@ impl fmt::Display for DiskFailure {
 
 impl World {
     /// Implements [`Rig::fail_disk`](crate::cluster::Rig::fail_disk).
-    pub(crate) fn fail_disk(&mut self, label: &str, failure: DiskFailure, sink: &mut impl Sink) -> Result<(), Error> {
+    pub(crate) fn fail_disk(
+        &mut self,
+        label: &str,
+        failure: DiskFailure,
+        sink: &mut impl Sink,
+    ) -> Result<(), Error> {
         let id = self.find(label)?;
         self.set_disk(label, Some(DiskFault::Failing), sink)?;
         self.faults.disk_failures.insert(id, failure);
@@ -73,7 +82,8 @@ impl World {
     pub(crate) fn rot_record(&mut self, label: &str, sink: &mut impl Sink) -> Result<(), Error> {
         let id = self.find_running(label)?;
         let Some(store) = self.store(id) else { return Ok(()) };
-        let mut ends: Vec<_> = self.versions_at(id).keys().filter_map(|key| store.entry_end(key)).collect();
+        let mut ends: Vec<_> =
+            self.versions_at(id).keys().filter_map(|key| store.entry_end(key)).collect();
         ends.extend(store.ballot_end());
         ends.retain(|(file, end)| self.dir.synced(label, file) >= Some(*end));
 
@@ -82,7 +92,8 @@ impl World {
             // No record is shorter than its frame.
             let offset = end - 1 - self.crash_rng.below(FRAME_BYTES as u64);
             let bit = self.crash_rng.below(8);
-            // Damage to the records of the last sync looks like a torn tail, and is outside the fault contract.
+            // Damage to the records of the last sync looks like a torn tail, and is outside the
+            // fault contract.
             if self.dir.would_notice(label, &file, offset, bit) {
                 self.dir.disk_of(label).set_rot(&file, offset, bit);
                 self.faults.rotten.insert(id);
@@ -94,19 +105,26 @@ impl World {
         Ok(())
     }
 
-    /// Ends the rot under a node. Returns its file, offset and bit, unless a merge has replaced that file.
+    /// Ends the rot under a node. Returns its file, offset and bit, unless a merge has replaced
+    /// that file.
     pub(super) fn take_rot(&mut self, id: NodeId) -> Option<(String, u64, u64)> {
-        if self.faults.rotten.remove(&id) { self.dir.disk_of(&self.label(id)).take_rot() } else { None }
+        if self.faults.rotten.remove(&id) {
+            self.dir.disk_of(&self.label(id)).take_rot()
+        } else {
+            None
+        }
     }
 
-    /// Ends the rot that has stopped no log yet. Otherwise it could strike when the faults are meant to be over.
+    /// Ends the rot that has stopped no log yet. Otherwise it could strike when the faults are
+    /// meant to be over.
     pub(super) fn end_unnoticed_rot(&mut self) {
         for id in self.ids_where(|id, _| self.is_readable(id)) {
             self.take_rot(id);
         }
     }
 
-    /// Undoes some of the unsynced changes in the directory of a node that has lost power, if that fault is on.
+    /// Undoes some of the unsynced changes in the directory of a node that has lost power, if that
+    /// fault is on.
     pub(super) fn lose_unsynced_names(&mut self, label: &str) {
         let disk: &dyn Any = &*self.dir.directory.disk;
         if let Some(lost) = &mut self.faults.lost_names

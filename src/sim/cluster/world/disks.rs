@@ -1,11 +1,14 @@
-//! The disks of the hosts. All share one directory, and each sees it through a wrapper that injects its faults.
+//! The disks of the hosts. All share one directory, and each sees it through a wrapper that injects
+//! its faults.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::cache::CacheLimit;
-use kvsim_core::storage::directory::{ClockKind, Directory, Manifest, Note, WalSummary, wal_identity};
+use kvsim_core::storage::directory::{
+    ClockKind, Directory, Manifest, Note, WalSummary, wal_identity,
+};
 use kvsim_core::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk};
 use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
 use kvsim_core::storage::wal::WalOptions;
@@ -19,15 +22,16 @@ use crate::cluster::{Backing, ClusterConfig};
 #[derive(Debug)]
 pub(crate) struct ClusterDir {
     pub(crate) directory: Directory,
-    /// Each node's wrapper around the directory's disk. It injects faults and knows what the node has synced.
+    /// Each node's wrapper around the directory's disk. It injects faults and knows what the node
+    /// has synced.
     disks: BTreeMap<String, Arc<FaultyDisk>>,
     /// The number of power losses of each node.
     power_losses: BTreeMap<String, u64>,
 }
 
 impl ClusterConfig {
-    /// Returns the host id that `nodes` shows. It leaves out the random id of a real directory, because the same seed
-    /// must print the same bytes.
+    /// Returns the host id that `nodes` shows. It leaves out the random id of a real directory,
+    /// because the same seed must print the same bytes.
     pub(crate) fn host_id(&self, label: &str) -> u64 {
         wal_identity(uid_of_seed(self.seed), label).uid
     }
@@ -47,13 +51,22 @@ impl World {
 }
 
 impl ClusterDir {
-    /// Opens `backing`, and returns the names of its node directories. Its `copies` and `vnodes` override `config`.
-    pub(crate) fn open(config: &mut ClusterConfig, backing: Backing) -> Result<(ClusterDir, Vec<String>), Error> {
+    /// Opens `backing`, and returns the names of its node directories. Its `copies` and `vnodes`
+    /// override `config`.
+    pub(crate) fn open(
+        config: &mut ClusterConfig,
+        backing: Backing,
+    ) -> Result<(ClusterDir, Vec<String>), Error> {
         let cluster_uid = match backing {
             Backing::Directory { new_uid, .. } => new_uid,
             Backing::Memory | Backing::Disk(_) => uid_of_seed(config.seed),
         };
-        let fresh = Manifest { clock: ClockKind::Virtual, copies: config.replicas, vnodes: config.vnodes, cluster_uid };
+        let fresh = Manifest {
+            clock: ClockKind::Virtual,
+            copies: config.replicas,
+            vnodes: config.vnodes,
+            cluster_uid,
+        };
 
         let (directory, labels) = match backing {
             Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
@@ -66,13 +79,16 @@ impl ClusterDir {
         };
         config.replicas = directory.format.copies;
         config.vnodes = directory.format.vnodes;
-        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses: BTreeMap::new() }, labels))
+        Ok((
+            ClusterDir { directory, disks: BTreeMap::new(), power_losses: BTreeMap::new() },
+            labels,
+        ))
     }
 
     /// Reads the power losses of earlier sessions. `logged` has the boot id in each node's log.
     ///
-    /// Without an intact note, the nodes keep these ids only if the directory `was_closed` with all of them up.
-    /// Otherwise any node may have lost power, so each gets a new one.
+    /// Without an intact note, the nodes keep these ids only if the directory `was_closed` with all
+    /// of them up. Otherwise any node may have lost power, so each gets a new one.
     pub(crate) fn load_power_losses<'a>(
         &mut self,
         logged: impl Iterator<Item = (&'a str, u128)>,
@@ -81,14 +97,18 @@ impl ClusterDir {
         let Some(note) = self.directory.read_checked_note(Note::Boots)? else {
             // A boot id is one more than the count.
             let count = |boot: u128| (boot as u64).wrapping_sub(was_closed.into());
-            self.power_losses = logged.map(|(label, boot)| (label.to_owned(), count(boot))).collect();
-            // The cluster must open on a full disk. The next session then makes the same assumption.
+            self.power_losses =
+                logged.map(|(label, boot)| (label.to_owned(), count(boot))).collect();
+            // The cluster must open on a full disk. The next session then makes the same
+            // assumption.
             let _ = self.save_power_losses();
             return Ok(());
         };
 
         let lines = note.lines().filter_map(|line| line.split_once(' '));
-        self.power_losses = lines.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
+        self.power_losses = lines
+            .filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?)))
+            .collect();
         Ok(())
     }
 
@@ -106,7 +126,9 @@ impl ClusterDir {
     /// Returns a node's own disk wrapper.
     pub(crate) fn disk_of(&mut self, label: &str) -> Arc<FaultyDisk> {
         let shared = self.disk();
-        Arc::clone(self.disks.entry(label.to_owned()).or_insert_with(|| Arc::new(FaultyDisk::new(shared))))
+        Arc::clone(
+            self.disks.entry(label.to_owned()).or_insert_with(|| Arc::new(FaultyDisk::new(shared))),
+        )
     }
 
     /// Returns the boot id of a node's machine. It changes with each power loss.
@@ -114,7 +136,8 @@ impl ClusterDir {
         1 + u128::from(self.power_losses.get(label).copied().unwrap_or_default())
     }
 
-    /// Gives a node's machine a new boot id, durably, because the node may restart in another session.
+    /// Gives a node's machine a new boot id, durably, because the node may restart in another
+    /// session.
     pub(crate) fn count_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
         let count = self.power_losses.entry(label.to_owned()).or_default();
         // The count was read from a file, so it may be any number.
@@ -146,28 +169,46 @@ impl ClusterDir {
         self.disks.get(label)?.synced(file).ok()
     }
 
-    /// Returns true if every later start of a node would notice that this bit of a synced record is flipped.
+    /// Returns true if every later start of a node would notice that this bit of a synced record is
+    /// flipped.
     pub(crate) fn would_notice(&self, label: &str, file: &str, offset: u64, bit: u64) -> bool {
-        let Some(Ok(image)) = self.disks.get(label).map(|disk| disk.durable_image(label)) else { return false };
+        let Some(Ok(image)) = self.disks.get(label).map(|disk| disk.durable_image(label)) else {
+            return false;
+        };
         if image.open(file).and_then(|file| flip_bit(&*file, offset, bit)).is_err() {
             return false;
         }
-        let wal = WalSummary::read(Arc::new(image), self.directory.wal_identity(label), WalOptions::default());
+        let wal = WalSummary::read(
+            Arc::new(image),
+            self.directory.wal_identity(label),
+            WalOptions::default(),
+        );
         wal.is_err_and(|error| error.is_damage())
     }
 
-    /// Returns the store that a node would recover if it lost power now, or `None` if it would refuse to start.
-    pub(crate) fn after_power_loss(&self, label: &str, options: StoreOptions) -> Option<(Store, RecoveredState)> {
+    /// Returns the store that a node would recover if it lost power now, or `None` if it would
+    /// refuse to start.
+    pub(crate) fn after_power_loss(
+        &self,
+        label: &str,
+        options: StoreOptions,
+    ) -> Option<(Store, RecoveredState)> {
         self.recover_image(self.disks.get(label)?, label, options)
     }
 
-    /// Returns the store that a node that is down would recover, or `None` if it would refuse to start.
+    /// Returns the store that a node that is down would recover, or `None` if it would refuse to
+    /// start.
     pub(crate) fn after_restart(&self, label: &str, options: StoreOptions) -> Option<Store> {
         // A new wrapper counts all bytes as synced.
         self.recover_image(&FaultyDisk::new(self.disk()), label, options).map(|(store, _)| store)
     }
 
-    fn recover_image(&self, disk: &FaultyDisk, label: &str, options: StoreOptions) -> Option<(Store, RecoveredState)> {
+    fn recover_image(
+        &self,
+        disk: &FaultyDisk,
+        label: &str,
+        options: StoreOptions,
+    ) -> Option<(Store, RecoveredState)> {
         let image = disk.durable_image(label).ok()?;
         let identity = self.directory.wal_identity(label);
         // The store is read once, so more shards would be wasted.
@@ -182,7 +223,9 @@ fn uid_of_seed(seed: u64) -> u64 {
 
 /// Returns the note for a node that has left, but whose files could not be deleted.
 pub(crate) fn files_remain(label: &str, why: &StorageError) -> String {
-    format!("{label} has left, but its files could not be removed (the next start tries again): {why}")
+    format!(
+        "{label} has left, but its files could not be removed (the next start tries again): {why}"
+    )
 }
 
 /// Flips one bit of the byte at `offset`, which must be inside the file.
@@ -191,7 +234,8 @@ pub(super) fn flip_bit(file: &dyn DiskFile, offset: u64, bit: u64) -> std::io::R
     file.read_at(offset, &mut rest)?;
     rest[0] ^= 1 << bit;
 
-    // A file cannot be overwritten in place, so it is cut at the changed byte and the rest is appended again.
+    // A file cannot be overwritten in place, so it is cut at the changed byte and the rest is
+    // appended again.
     file.truncate(offset)?;
     file.append(&rest)?;
     file.sync()

@@ -8,11 +8,13 @@ use crate::api::workload::WorkloadRequest;
 /// An entry of the event queue.
 #[derive(Debug)]
 pub enum SimEvent {
-    /// A message reaches its receiver, which is not told if it `is_damaged`. `number` is the same in a duplicate.
+    /// A message reaches its receiver, which is not told if it `is_damaged`. `number` is the same
+    /// in a duplicate.
     ///
     /// The box costs less than moving a large envelope into the queue and out again.
     Arrive { envelope: Box<Envelope>, is_damaged: bool, number: u64 },
-    /// A node has done the work that was [charged](super::capacity) for a request, or for its reply.
+    /// A node has done the work that was [charged](super::capacity) for a request, or for its
+    /// reply.
     Served { node: NodeId },
     /// The disk has finished a commit. A process of a later generation ignores it.
     Committed { node: NodeId, generation: u64 },
@@ -35,12 +37,15 @@ pub enum SimEvent {
 }
 
 impl SimEvent {
-    /// Returns the node whose process handles the event. The simulator handles kills and clients itself.
+    /// Returns the node whose process handles the event. The simulator handles kills and clients
+    /// itself.
     pub fn node(&self) -> Option<NodeId> {
         match *self {
             Self::Arrive { ref envelope, .. } => Some(envelope.to),
             Self::Served { node } => Some(node),
-            Self::Committed { node, .. } | Self::Timer { node, .. } | Self::ClientRequest { node, .. } => Some(node),
+            Self::Committed { node, .. }
+            | Self::Timer { node, .. }
+            | Self::ClientRequest { node, .. } => Some(node),
             _ => None,
         }
     }

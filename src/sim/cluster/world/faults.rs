@@ -1,22 +1,24 @@
 //! Fault injection. A fault stays active until it is turned off or healed.
 //!
-//! | fault | effect |
-//! |---|---|
-//! | partition | messages between the sides are lost, including those in flight |
-//! | drop, duplicate | a share of the messages is lost, or arrives twice |
-//! | latency | messages have a different latency |
-//! | slow | a node's messages, commits and [requests](super::capacity) take a multiple of their time |
-//! | skew | a node's clock is wrong; it issues versions and expires values by that clock |
-//! | pause | a process stands still; its messages and timers wait in order, and run when it resumes |
-//! | scheduled kill | a node dies when a ring change reaches a stage |
-//! | disk | full: appends fail; failing: fsyncs fail; slow: commits take a hundred times as long |
-//! | [trap](Trap) | one chosen message is lost, delayed, held or repeated, or its node is killed; or a node dies before an fsync |
+//! - Partition: messages between the sides are lost, including those in flight.
+//! - Drop, duplicate: a share of the messages is lost, or arrives twice.
+//! - Latency: messages have a different latency.
+//! - Slow: a node's messages, commits and [requests](super::capacity) take a multiple of their
+//!   time.
+//! - Skew: a node's clock is wrong; it issues versions and expires values by that clock.
+//! - Pause: a process stands still; its messages and timers wait in order, and run when it resumes.
+//! - Scheduled kill: a node dies when a ring change reaches a stage.
+//! - Disk: if it is full, appends fail; if failing, fsyncs fail; if slow, commits take a hundred
+//!   times as long.
+//! - [`Trap`]: one chosen message is lost, delayed, held or repeated, or its node is killed; or a
+//!   node dies before an fsync.
 //!
-//! This file keeps track of the faults. The [network](crate::cluster::world::network) and each node's
-//! [disk wrapper](kvsim_core::storage::disk::FaultyDisk) carry them out. Slowness, skew and disk faults belong to the host
-//! and outlive its process; a pause ends with the process.
+//! This file keeps track of the faults. The [network](crate::cluster::world::network) and each
+//! node's [disk wrapper](kvsim_core::storage::disk::FaultyDisk) carry them out. Slowness, skew and
+//! disk faults belong to the host and outlive its process; a pause ends with the process.
 //!
-//! Caveat: a WAL stopped by a disk fault stays stopped until its node restarts, because a later success proves nothing.
+//! Caveat: a WAL stopped by a disk fault stays stopped until its node restarts, because a later
+//! success proves nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,11 +37,14 @@ use super::trap::{Trap, TrapEffect, TrapEvent, TrapFate};
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Error, Fault, FaultReport, KillStage};
 
-/// The factor by which a slow disk is slower: 7.5 ms to write a batch and 100 ms to sync it, like a dying disk.
+/// The factor by which a slow disk is slower: 7.5 ms to write a batch and 100 ms to sync it, like a
+/// dying disk.
 const SLOW_DISK: f64 = 100.0;
-/// The number of messages that can wait for a paused process. As with a full socket buffer, later ones are lost.
+/// The number of messages that can wait for a paused process. As with a full socket buffer, later
+/// ones are lost.
 const MAX_WAITING: usize = 10_000;
-/// The requests per second of a node while a campaign heals. No work of the healing keeps it busy for long.
+/// The requests per second of a node while a campaign heals. No work of the healing keeps it busy
+/// for long.
 const AMPLE_CAPACITY: u64 = 20_000;
 
 /// The faults that are on.
@@ -52,7 +57,8 @@ pub(crate) struct Faults {
     slow: BTreeMap<NodeId, f64>,
     /// Clock offsets in microseconds.
     skew: BTreeMap<NodeId, i64>,
-    /// The lowest and the highest offset that any clock has had. Versions and floors outlive the fault.
+    /// The lowest and the highest offset that any clock has had. Versions and floors outlive the
+    /// fault.
     pub(crate) skew_range: (i64, i64),
     /// The time at which no version or clock is ahead any more because of a skew that has ended.
     pub(crate) skew_outlived: Time,
@@ -63,7 +69,8 @@ pub(crate) struct Faults {
     pub(crate) disk_failures: BTreeMap<NodeId, DiskFailure>,
     /// The running nodes under which a record has rotted.
     pub(crate) rotten: BTreeSet<NodeId>,
-    /// The number of changes of directories that power losses have taken; `None` while they take none.
+    /// The number of changes of directories that power losses have taken; `None` while they take
+    /// none.
     pub(crate) lost_names: Option<u64>,
     paused: BTreeMap<NodeId, PausedInbox>,
     /// The stage at which each node dies, and true if it loses power.
@@ -75,7 +82,8 @@ pub(crate) struct Faults {
     pub(crate) released_by_term: u64,
     /// The last time at which a fault began or ended.
     changed: Time,
-    /// The end of the last commit that a slow disk began. Healing the disk does not shorten that commit.
+    /// The end of the last commit that a slow disk began. Healing the disk does not shorten that
+    /// commit.
     pub(crate) slow_until: Time,
     /// The last time at which a process started or ended, or the voters changed.
     pub(crate) last_disruption: Time,
@@ -101,13 +109,20 @@ struct HeldMessage {
 impl Faults {
     /// Returns true if [`World::faults`] would list none. It does not allocate.
     pub(crate) fn are_off(&self) -> bool {
-        self.delay_nothing() && self.duplicate_percent == 0.0 && self.skew.is_empty() && self.kills.is_empty()
+        self.delay_nothing()
+            && self.duplicate_percent == 0.0
+            && self.skew.is_empty()
+            && self.kills.is_empty()
     }
 
-    /// Returns true if no fault loses or delays anything. Duplicates, wrong clocks and kills that are yet to come do not.
+    /// Returns true if no fault loses or delays anything. Duplicates, wrong clocks and kills that
+    /// are yet to come do not.
     pub(crate) fn delay_nothing(&self) -> bool {
         let are_disks_sound = self.disks.is_empty() && self.rotten.is_empty();
-        self.is_network_reliable() && self.slow.is_empty() && are_disks_sound && self.paused.is_empty()
+        self.is_network_reliable()
+            && self.slow.is_empty()
+            && are_disks_sound
+            && self.paused.is_empty()
     }
 
     /// Like [`Faults::delay_nothing`], for the faults of one node.
@@ -128,12 +143,14 @@ impl Faults {
         self.skew.get(&node).copied().unwrap_or(0)
     }
 
-    /// Returns the time from which skews have no effect any more; [`Time::NEVER`] while a clock is wrong.
+    /// Returns the time from which skews have no effect any more; [`Time::NEVER`] while a clock is
+    /// wrong.
     pub(crate) fn clocks_right_since(&self) -> Time {
         if self.skew.is_empty() { self.skew_outlived } else { Time::NEVER }
     }
 
-    /// Ends the skew of a node. Its versions stay ahead until the other clocks have reached its last reading.
+    /// Ends the skew of a node. Its versions stay ahead until the other clocks have reached its
+    /// last reading.
     fn end_skew(&mut self, node: NodeId, now: Time) {
         if let Some(us) = self.skew.remove(&node) {
             let reading = now.plus(Duration::from_micros(us.max(0).unsigned_abs()));
@@ -164,7 +181,10 @@ impl Faults {
 
     /// Returns the events that wait for paused processes, or for their receivers' next terms.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &SimEvent> {
-        self.paused.values().flat_map(|inbox| &inbox.events).chain(self.held.iter().map(|held| &held.arrival))
+        self.paused
+            .values()
+            .flat_map(|inbox| &inbox.events)
+            .chain(self.held.iter().map(|held| &held.arrival))
     }
 
     pub(crate) fn is_partitioned(&self) -> bool {
@@ -188,7 +208,10 @@ impl World {
         let mut partition = Partition { sides: Vec::new(), is_one_way };
         let mut named = BTreeSet::new();
         for side in sides {
-            let nodes = side.iter().map(|label| self.find(label)).collect::<Result<BTreeSet<NodeId>, _>>()?;
+            let nodes = side
+                .iter()
+                .map(|label| self.find(label))
+                .collect::<Result<BTreeSet<NodeId>, _>>()?;
             if let Some(twice) = nodes.iter().find(|node| !named.insert(**node)) {
                 return Err(Error::TwoSides { label: self.label(*twice) });
             }
@@ -212,7 +235,14 @@ impl World {
     pub(crate) fn drop_messages(&mut self, percent: f64, sink: &mut impl Sink) -> FaultReport {
         self.faults.drop_percent = percent;
         self.network.drop.probability = percent / 100.0;
-        self.note_fault(None, "drop", millionths(percent / 100.0), Some(FaultUnit::Probability), percent > 0.0, sink);
+        self.note_fault(
+            None,
+            "drop",
+            millionths(percent / 100.0),
+            Some(FaultUnit::Probability),
+            percent > 0.0,
+            sink,
+        );
         self.fault_report(Fault::Drop { percent }, percent > 0.0)
     }
 
@@ -250,7 +280,12 @@ impl World {
     }
 
     /// Implements [`Cluster::slow`](crate::cluster::Cluster::slow).
-    pub(crate) fn slow(&mut self, label: &str, factor: f64, sink: &mut impl Sink) -> Result<FaultReport, Error> {
+    pub(crate) fn slow(
+        &mut self,
+        label: &str,
+        factor: f64,
+        sink: &mut impl Sink,
+    ) -> Result<FaultReport, Error> {
         let is_on = factor != 1.0;
         // The fault outlives the process, so it can be ended while the node is down.
         let id = if is_on { self.find_running(label) } else { self.find(label) }?;
@@ -259,16 +294,27 @@ impl World {
         self.network.set_slow(id, factor);
         self.note_fault(Some(id), "slow", millionths(factor), Some(FaultUnit::Factor), is_on, sink);
         let notes = Vec::from_iter(self.disk_note(id).filter(|_| !is_on));
-        Ok(FaultReport { notes, ..self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on) })
+        Ok(FaultReport {
+            notes,
+            ..self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on)
+        })
     }
 
     /// Implements [`Cluster::skew`](crate::cluster::Cluster::skew).
-    pub(crate) fn skew(&mut self, label: &str, us: i64, sink: &mut impl Sink) -> Result<FaultReport, Error> {
+    pub(crate) fn skew(
+        &mut self,
+        label: &str,
+        us: i64,
+        sink: &mut impl Sink,
+    ) -> Result<FaultReport, Error> {
         let is_on = us != 0;
         let id = if is_on { self.find_running(label) } else { self.find(label) }?;
         self.set_clock(id, us, sink);
         let notes = Vec::from_iter(self.future_versions_note().filter(|_| !is_on));
-        Ok(FaultReport { notes, ..self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on) })
+        Ok(FaultReport {
+            notes,
+            ..self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on)
+        })
     }
 
     /// Returns a note on what a clock that was ahead has left behind.
@@ -277,8 +323,8 @@ impl World {
         let seconds = ahead.as_micros().div_ceil(Duration::SECOND.as_micros());
         (ahead > MAX_AHEAD).then(|| {
             format!(
-                "the skew has left versions up to {seconds} s in the future: until then, a put of their keys takes \
-                 two rounds, and twice the capacity"
+                "the skew has left versions up to {seconds} s in the future: until then, a put of \
+                 their keys takes two rounds, and twice the capacity"
             )
         })
     }
@@ -336,7 +382,10 @@ impl World {
         self.note_fault(Some(id), what, 0, None, is_on, sink);
 
         let notes = Vec::from_iter(self.disk_note(id).filter(|_| !is_on));
-        Ok(FaultReport { notes, ..self.fault_report(Fault::Disk { node: label.to_owned(), fault }, is_on) })
+        Ok(FaultReport {
+            notes,
+            ..self.fault_report(Fault::Disk { node: label.to_owned(), fault }, is_on)
+        })
     }
 
     /// Passes a node's disk fault to its disk wrapper.
@@ -355,7 +404,11 @@ impl World {
     }
 
     /// Implements [`Cluster::pause`](crate::cluster::Cluster::pause).
-    pub(crate) fn pause(&mut self, label: &str, sink: &mut impl Sink) -> Result<FaultReport, Error> {
+    pub(crate) fn pause(
+        &mut self,
+        label: &str,
+        sink: &mut impl Sink,
+    ) -> Result<FaultReport, Error> {
         let id = self.find_running(label)?;
         if self.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
@@ -367,21 +420,31 @@ impl World {
         Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
     }
 
-    /// Ends the pause of a node. Also returns the events that have waited for it, which the caller must play at once.
-    pub(crate) fn resume(&mut self, label: &str, sink: &mut impl Sink) -> Result<(FaultReport, Vec<SimEvent>), Error> {
+    /// Ends the pause of a node. Also returns the events that have waited for it, which the caller
+    /// must play at once.
+    pub(crate) fn resume(
+        &mut self,
+        label: &str,
+        sink: &mut impl Sink,
+    ) -> Result<(FaultReport, Vec<SimEvent>), Error> {
         let id = self.find_running(label)?;
-        let inbox = self.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
+        let inbox =
+            self.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
         let waited = inbox.messages as u64;
         self.note_fault(Some(id), "pause", waited, None, false, sink);
 
-        let report =
-            FaultReport { waited: Some(waited), ..self.fault_report(Fault::Pause { node: label.to_owned() }, false) };
+        let report = FaultReport {
+            waited: Some(waited),
+            ..self.fault_report(Fault::Pause { node: label.to_owned() }, false)
+        };
         Ok((report, inbox.events))
     }
 
     /// Queues an event for its paused process.
     pub(crate) fn defer(&mut self, event: SimEvent, sink: &mut impl Sink) {
-        let Some(inbox) = event.node().and_then(|node| self.faults.paused.get_mut(&node)) else { return };
+        let Some(inbox) = event.node().and_then(|node| self.faults.paused.get_mut(&node)) else {
+            return;
+        };
 
         // Only network messages can be lost. The node would never get a lost timer or commit again.
         if event.is_in_flight() {
@@ -412,7 +475,8 @@ impl World {
 
     /// Kills a node once, when a ring change reaches a stage. Healing cancels it.
     ///
-    /// The node dies when the leader learns that the stage is committed. Messages sent before that still arrive.
+    /// The node dies when the leader learns that the stage is committed. Messages sent before that
+    /// still arrive.
     pub(crate) fn kill_at(
         &mut self,
         label: &str,
@@ -427,7 +491,8 @@ impl World {
     }
 
     pub(crate) fn trigger_scheduled_kills(&mut self, stage: Option<Stage>) {
-        // The kill is an event of its own, because the outputs of a node are being handled right now.
+        // The kill is an event of its own, because the outputs of a node are being handled right
+        // now.
         for (&node, (at, _)) in &self.faults.kills {
             if at.stage() == stage {
                 self.queue.schedule(self.now, SimEvent::ScheduledKill { node });
@@ -465,14 +530,24 @@ impl World {
             TrapEffect::Repeat(more) => {
                 self.network.count_duplicate();
                 sink.observe(self, Observation::Duplicated(envelope));
-                let duplicate = SimEvent::Arrive { envelope: Box::new(envelope.clone()), is_damaged: false, number };
+                let duplicate = SimEvent::Arrive {
+                    envelope: Box::new(envelope.clone()),
+                    is_damaged: false,
+                    number,
+                };
                 self.queue.schedule(self.now.plus(delay).plus(more), duplicate);
                 TrapFate::Arrives(delay)
             }
             TrapEffect::Kill { power_loss, down_for } => {
-                // A sender dies at once. A receiver dies one microsecond after the arrival, so it gets the message.
-                let wait = if node == envelope.to { delay.plus(Duration::from_micros(1)) } else { Duration::ZERO };
-                self.queue.schedule(self.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
+                // A sender dies at once. A receiver dies one microsecond after the arrival, so it
+                // gets the message.
+                let wait = if node == envelope.to {
+                    delay.plus(Duration::from_micros(1))
+                } else {
+                    Duration::ZERO
+                };
+                self.queue
+                    .schedule(self.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
                 TrapFate::Arrives(delay)
             }
         }
@@ -490,14 +565,17 @@ impl World {
         // This runs after every step of a node, and usually no message is held.
         if !self.faults.held.is_empty() {
             let term = self.term_of(id);
-            self.faults.released_by_term += self.release(|held| held.receiver == id && held.term < term);
+            self.faults.released_by_term +=
+                self.release(|held| held.receiver == id && held.term < term);
         }
     }
 
     /// Schedules the arrival of the held messages that are due, and returns their number.
     fn release(&mut self, is_due: impl Fn(&HeldMessage) -> bool) -> u64 {
         let mut released = 0;
-        for HeldMessage { delay, arrival, .. } in self.faults.held.extract_if(.., |held| is_due(held)) {
+        for HeldMessage { delay, arrival, .. } in
+            self.faults.held.extract_if(.., |held| is_due(held))
+        {
             self.queue.schedule(self.now.plus(delay), arrival);
             self.faults.changed = self.now;
             released += 1;
@@ -513,8 +591,14 @@ impl World {
         }
     }
 
-    /// Counts an event called `name` at the traps of `nodes`, and removes the first trap that has waited for it.
-    fn take_trap(&mut self, nodes: &[NodeId], event: TrapEvent, sink: &mut impl Sink) -> Option<(NodeId, Trap)> {
+    /// Counts an event called `name` at the traps of `nodes`, and removes the first trap that has
+    /// waited for it.
+    fn take_trap(
+        &mut self,
+        nodes: &[NodeId],
+        event: TrapEvent,
+        sink: &mut impl Sink,
+    ) -> Option<(NodeId, Trap)> {
         let traps = &mut self.faults.traps;
         let mut sprung = None;
         for (index, (node, trap)) in traps.iter_mut().enumerate() {
@@ -536,7 +620,9 @@ impl World {
 
     /// Returns true if a sprung trap has yet to kill or restart its node.
     pub(crate) fn is_trap_pending(&self) -> bool {
-        self.queue.iter().any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
+        self.queue
+            .iter()
+            .any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
     }
 
     /// Implements [`Rig::end_campaign_faults`](crate::cluster::Rig::end_campaign_faults).
@@ -606,23 +692,35 @@ impl World {
     }
 
     fn fault_report(&self, fault: Fault, is_on: bool) -> FaultReport {
-        FaultReport { fault, is_on, bystanders: Vec::new(), waited: None, notes: Vec::new(), now: self.now }
+        FaultReport {
+            fault,
+            is_on,
+            bystanders: Vec::new(),
+            waited: None,
+            notes: Vec::new(),
+            now: self.now,
+        }
     }
 
     /// Returns a note on what the faults of a node have left behind on its disk.
     pub(crate) fn disk_note(&self, id: NodeId) -> Option<String> {
         let label = self.label(id);
         if self.wal_error(id).is_some() {
-            return Some(format!("the log of {label} accepts no writes until a restart: restart {label}"));
+            return Some(format!(
+                "the log of {label} accepts no writes until a restart: restart {label}"
+            ));
         }
         let seconds = self.commit_seconds_left([&id]);
-        (seconds > 0).then(|| format!("{label} is still in a slow disk write: advance {}s finishes it", seconds + 1))
+        (seconds > 0).then(|| {
+            format!("{label} is still in a slow disk write: advance {}s finishes it", seconds + 1)
+        })
     }
 
     /// Returns the active faults: network faults first, then each node's.
     pub fn faults(&self) -> Vec<Fault> {
         let on = &self.faults;
-        let mut faults: Vec<Fault> = on.partitions.iter().map(|partition| self.partition_fault(partition)).collect();
+        let mut faults: Vec<Fault> =
+            on.partitions.iter().map(|partition| self.partition_fault(partition)).collect();
         if on.drop_percent > 0.0 {
             faults.push(Fault::Drop { percent: on.drop_percent });
         }
@@ -637,7 +735,8 @@ impl World {
         faults
     }
 
-    /// Names everything that may disturb clients now: the faults, the nodes that are down, and a ring change.
+    /// Names everything that may disturb clients now: the faults, the nodes that are down, and a
+    /// ring change.
     pub(crate) fn disturbances(&self) -> Vec<String> {
         let faults = self.faults().into_iter().map(|fault| fault.to_string());
         let down = self.down_nodes().into_iter().map(|node| format!("{node} down"));
@@ -653,11 +752,16 @@ impl World {
         let slow = on.slow.get(&id).map(|&factor| Fault::Slow { node: node(), factor });
         let skew = on.skew.get(&id).map(|&us| Fault::Skew { node: node(), us });
         let disk = on.disks.get(&id).map(|&fault| Fault::Disk { node: node(), fault: Some(fault) });
-        let kill = on.kills.get(&id).map(|&(at, power_loss)| Fault::ScheduledKill { node: node(), at, power_loss });
+        let kill = on.kills.get(&id).map(|&(at, power_loss)| Fault::ScheduledKill {
+            node: node(),
+            at,
+            power_loss,
+        });
         [pause, slow, skew, disk, kill].into_iter().flatten().collect()
     }
 
-    /// Returns the time since which the network has been reliable and no slow commit has run; `None` during a fault.
+    /// Returns the time since which the network has been reliable and no slow commit has run;
+    /// `None` during a fault.
     pub(crate) fn network_sound_since(&self) -> Option<Time> {
         let is_sound = self.faults.is_network_reliable() && self.network.corrupt.probability <= 0.0;
         is_sound.then_some(self.faults.changed.max(self.faults.slow_until))
@@ -671,7 +775,10 @@ impl World {
     }
 
     fn partition_fault(&self, Partition { sides, is_one_way }: &Partition) -> Fault {
-        Fault::Partition { sides: sides.iter().map(|side| self.labels_of(side)).collect(), is_one_way: *is_one_way }
+        Fault::Partition {
+            sides: sides.iter().map(|side| self.labels_of(side)).collect(),
+            is_one_way: *is_one_way,
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Hosts: the simulated machines. A host has a disk and may run a node, which starts from that disk alone.
+//! Hosts: the simulated machines. A host has a disk and may run a node, which starts from that disk
+//! alone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +19,11 @@ use super::queue::EventId;
 ///
 /// # Invariants
 /// - It runs at most one process, and is down exactly while `process` is `None`.
-/// - `generation` grows by one with each start. A timer or a commit carries the generation that scheduled it, and has
-///   no effect on another.
+/// - `generation` grows by one with each start. A timer or a commit carries the generation that
+///   scheduled it, and has no effect on another.
 /// - A process that ends is dropped with all its memory and its queued requests. The disk stays.
-/// - `in_flight` is at most `MAX_IN_FLIGHT`: a request beyond that is refused before anything is sent.
+/// - `in_flight` is at most `MAX_IN_FLIGHT`: a request beyond that is refused before anything is
+///   sent.
 #[derive(Debug, Default)]
 pub(crate) struct Host {
     pub(crate) label: Arc<str>,
@@ -34,10 +36,11 @@ pub(crate) struct Host {
     pub(crate) is_given_up: bool,
     /// True if its disk was corrupted since its last start.
     pub(crate) was_disk_damaged: bool,
-    /// True if a disk fault was ever injected. Otherwise a failure of its log comes from the real disk.
+    /// True if a disk fault was ever injected. Otherwise a failure of its log comes from the real
+    /// disk.
     pub(crate) had_disk_fault: bool,
-    /// True if it once lost data without knowing it: it mistook a corrupt log for a torn tail, or started from a
-    /// backup.
+    /// True if it once lost data without knowing it: it mistook a corrupt log for a torn tail, or
+    /// started from a backup.
     pub(crate) has_lost_unnoticed: bool,
     /// The end of its log before its last crash.
     pub(crate) crashed_log: Option<CrashedWal>,
@@ -88,7 +91,8 @@ impl Host {
     pub(crate) fn start(&mut self, node: Node, started: Time) {
         self.generation += 1;
         let is_serving = is_in_own_topology(&node);
-        self.process = Some(HostProcess { node, timer: None, commit_ends: started, is_serving, started });
+        self.process =
+            Some(HostProcess { node, timer: None, commit_ends: started, is_serving, started });
     }
 
     /// Returns true if it is up and has lost data that is not restored yet.

@@ -1,13 +1,14 @@
 //! The node lifecycle: creation, kill, power loss, disk corruption, restart and removal.
 //!
 //! # Power loss
-//! Each node has its own wrapper around the cluster's disk, which tracks what the node has fsynced in virtual time;
-//! real fsyncs do not count. A power loss truncates the files to that point, and may leave a torn write.
+//! Each node has its own wrapper around the cluster's disk, which tracks what the node has fsynced
+//! in virtual time; real fsyncs do not count. A power loss truncates the files to that point, and
+//! may leave a torn write.
 //!
-//! Unless the sync policy is `always`, acknowledged writes may be gone. The node sees a new boot id, as on a real
-//! machine, and starts as *recovering*: it takes writes but answers no reads until it has merged each of its ranges
-//! with enough intact replicas to overlap every write quorum. If too few are intact, it waits until all replicas are
-//! up and merges what they have.
+//! Unless the sync policy is `always`, acknowledged writes may be gone. The node sees a new boot
+//! id, as on a real machine, and starts as *recovering*: it takes writes but answers no reads until
+//! it has merged each of its ranges with enough intact replicas to overlap every write quorum. If
+//! too few are intact, it waits until all replicas are up and merges what they have.
 
 use std::sync::Arc;
 
@@ -30,12 +31,16 @@ use super::observation::{Crash, Observation, Sink};
 use crate::api::{DiskCorruption, Error};
 
 impl World {
-    /// Ends the process of a node that is up. Its files stay as they are, apart from a record that has rotted under it.
+    /// Ends the process of a node that is up. Its files stay as they are, apart from a record that
+    /// has rotted under it.
     pub(crate) fn crash(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
-        let Some((file, offset, bit)) = self.take_rot(id) else { return self.crash_process(id, crash, sink) };
+        let Some((file, offset, bit)) = self.take_rot(id) else {
+            return self.crash_process(id, crash, sink);
+        };
         self.begin_damage(id, sink);
         self.crash_process(id, if crash == Crash::Kill { Crash::Rollback } else { crash }, sink);
-        // The shared disk has no injected faults. If it fails, the node has lost less than the checkers allow.
+        // The shared disk has no injected faults. If it fails, the node has lost less than the
+        // checkers allow.
         let _ = self.dir.disk().open(&file).and_then(|file| flip_bit(&*file, offset, bit));
         sink.observe(self, Observation::Damaged { node: id, damage: DiskCorruption::Rot });
     }
@@ -65,7 +70,8 @@ impl World {
         let disk = self.dir.disk_of(label);
         // Injected faults are meant for the node, not for the simulator's own writes.
         disk.clear_faults();
-        // The new boot id comes first: a node that has lost data without knowing it would answer reads.
+        // The new boot id comes first: a node that has lost data without knowing it would answer
+        // reads.
         self.dir.count_power_loss(label)?;
         let cut = disk.power_loss_torn(&mut || self.crash_rng.next_u64());
         let unsynced_bytes = cut.map_err(|error| StorageError::writing(label, &error))?;
@@ -81,7 +87,8 @@ impl World {
         let image = self.dir.disk_of(label).durable_image(label);
         let files = image.map_err(|error| StorageError::writing(label, &error))?.dump();
 
-        let epoch = self.process(id).and_then(|process| process.replica().mark()).map(|mark| mark.epoch);
+        let epoch =
+            self.process(id).and_then(|process| process.replica().mark()).map(|mark| mark.epoch);
         if let Some(host) = self.nodes.get_mut(&id) {
             host.backup = epoch.map(|epoch| (epoch, files));
         }
@@ -90,7 +97,9 @@ impl World {
 
     /// Returns true if a node is up and has a backup with its present topology.
     pub(crate) fn has_current_backup(&self, label: &str) -> bool {
-        let Some(host) = self.find(label).ok().and_then(|id| self.nodes.get(&id)) else { return false };
+        let Some(host) = self.find(label).ok().and_then(|id| self.nodes.get(&id)) else {
+            return false;
+        };
         let Some((epoch, _)) = &host.backup else { return false };
         host.process.as_ref().is_some_and(|process| *epoch == process.replica().topology_epoch())
     }
@@ -111,7 +120,8 @@ impl World {
             self.cut_power(id, sink)?;
         }
 
-        // An injected disk fault would fail the simulator's own writes, so it is off until they are done.
+        // An injected disk fault would fail the simulator's own writes, so it is off until they are
+        // done.
         let disk = self.dir.disk_of(label);
         disk.clear_faults();
         let damaged = match damage {
@@ -144,17 +154,24 @@ impl World {
 
     /// Flips a random bit in a node's log, but none that would take an accepted topology unnoticed.
     ///
-    /// Damage to the records of the last sync looks like a torn tail, and is outside the fault contract. The checkers
-    /// allow for a write or a vote that is lost in this way. But if an epoch gets two topologies, no invariant holds.
+    /// Damage to the records of the last sync looks like a torn tail, and is outside the fault
+    /// contract. The checkers allow for a write or a vote that is lost in this way. But if an epoch
+    /// gets two topologies, no invariant holds.
     fn rot(&mut self, disk: &dyn Disk, label: &str) -> std::io::Result<()> {
-        let segments: Vec<String> = disk.list(label)?.into_iter().filter(|name| name.ends_with(".wal")).collect();
+        let segments: Vec<String> =
+            disk.list(label)?.into_iter().filter(|name| name.ends_with(".wal")).collect();
         let accepted = |state: RecoveredState| HardState::decode_positions(&state.ballot?)?.2;
-        let before = self.dir.after_power_loss(label, self.store_options()).and_then(|(_, state)| accepted(state));
+        let before = self
+            .dir
+            .after_power_loss(label, self.store_options())
+            .and_then(|(_, state)| accepted(state));
 
         // This terminates, because a corrupt segment header is always detected.
         loop {
             let mut below = |len: u64| self.crash_rng.below(len.max(1));
-            let Some(segment) = segments.get(below(segments.len() as u64) as usize) else { return Ok(()) };
+            let Some(segment) = segments.get(below(segments.len() as u64) as usize) else {
+                return Ok(());
+            };
             let file = disk.open(&format!("{label}/{segment}"))?;
             let size = file.size()?;
             let offset = below(size);
@@ -164,7 +181,9 @@ impl World {
             let bit = below(8);
             flip_bit(&*file, offset, bit)?;
 
-            let Some((_, state)) = self.dir.after_power_loss(label, self.store_options()) else { return Ok(()) };
+            let Some((_, state)) = self.dir.after_power_loss(label, self.store_options()) else {
+                return Ok(());
+            };
             if state.wal.set_aside.is_some() || state.wal.lacks_end || accepted(state) == before {
                 return Ok(());
             }
@@ -172,17 +191,20 @@ impl World {
         }
     }
 
-    /// Notes that a node has restarted. Returns true if it has not detected that its disk was corrupted.
+    /// Notes that a node has restarted. Returns true if it has not detected that its disk was
+    /// corrupted.
     pub(crate) fn note_restart(&mut self, id: NodeId, has_noticed_damage: bool) -> bool {
         let Some(host) = self.nodes.get_mut(&id) else { return false };
         let is_unaware = host.was_disk_damaged && !has_noticed_damage;
         host.was_disk_damaged = false;
 
         if is_unaware {
-            // The node mistook corruption for a torn write, or runs on a backup. It may unknowingly have lost a vote.
+            // The node mistook corruption for a torn write, or runs on a backup. It may unknowingly
+            // have lost a vote.
             host.has_lost_unnoticed = true;
             if self.topology.record().voters == [id] {
-                // No other voter remembers the terms that it has led, so it may lead an earlier one next.
+                // No other voter remembers the terms that it has led, so it may lead an earlier one
+                // next.
                 self.ready_term = 0;
             }
         }
@@ -207,8 +229,10 @@ impl World {
     /// Returns the configuration of a node that starts from its log alone.
     pub(crate) fn node_config(&mut self, id: NodeId, label: &str) -> NodeConfig {
         let generation = self.nodes.get(&id).map_or(0, |host| host.generation);
-        // Generations begin anew in each session. With an earlier run's random numbers, a node could repeat its versions.
-        let session = self.reopened_after.map(|(time, term)| format!(" after {} in term {term}", time.0));
+        // Generations begin anew in each session. With an earlier run's random numbers, a node
+        // could repeat its versions.
+        let session =
+            self.reopened_after.map(|(time, term)| format!(" after {} in term {term}", time.0));
         NodeConfig {
             disk: self.dir.disk_of(label),
             id,
@@ -226,7 +250,11 @@ impl World {
             witness: Witness::default(),
             boot: self.dir.boot_id(label),
             is_first: generation == 0 && session.is_none(),
-            rng: self.streams.stream(&format!("start {generation} of node {}{}", id.0, session.unwrap_or_default())),
+            rng: self.streams.stream(&format!(
+                "start {generation} of node {}{}",
+                id.0,
+                session.unwrap_or_default()
+            )),
         }
     }
 
@@ -248,7 +276,8 @@ impl World {
         node.set_rare_branches(self.test_options.rare_branches);
 
         let newest = recovered.newest.unwrap_or(Version::ZERO);
-        self.newest = self.newest.max(newest).max(node.replica().topology().record().cleared_before);
+        self.newest =
+            self.newest.max(newest).max(node.replica().topology().record().cleared_before);
 
         self.faults.last_disruption = now;
         if let Some(host) = self.nodes.get_mut(&id) {
@@ -273,8 +302,8 @@ impl World {
         self.empty_queue(id, sink);
     }
 
-    /// Stops the nodes that the topology no longer names. Deletes their files, or moves them aside during recovery.
-    /// Returns notes for the operator.
+    /// Stops the nodes that the topology no longer names. Deletes their files, or moves them aside
+    /// during recovery. Returns notes for the operator.
     pub(crate) fn remove_former_members(&mut self, sink: &mut impl Sink) -> Vec<String> {
         let mut notes = Vec::new();
         let has_nodes = !self.topology.nodes().is_empty();
@@ -323,12 +352,17 @@ impl World {
         result
     }
 
-    /// Syncs and closes every log that has not failed, and returns their number. The nodes keep running.
+    /// Syncs and closes every log that has not failed, and returns their number. The nodes keep
+    /// running.
     ///
     /// # Errors
     /// The first failure. The other logs are sealed nevertheless.
     pub(crate) fn seal_logs(&self) -> Result<usize, Error> {
-        let stores = self.nodes.keys().filter_map(|id| self.store(*id)).filter(|store| store.failure().is_none());
+        let stores = self
+            .nodes
+            .keys()
+            .filter_map(|id| self.store(*id))
+            .filter(|store| store.failure().is_none());
         let results = Vec::from_iter(stores.map(|store| self.seal(store)));
         Ok(results.into_iter().collect::<Result<Vec<()>, _>>()?.len())
     }
@@ -339,7 +373,8 @@ impl World {
         // If an append fails, the sync reports it.
         let _ = store.log_clock(self.now);
         let sealed = store.sync().and_then(|()| {
-            // The close record says that everything before it is synced, so it needs a sync on both sides.
+            // The close record says that everything before it is synced, so it needs a sync on both
+            // sides.
             let _ = store.log_close(self.now.plus(Duration::from_micros(1)));
             store.sync()
         });
@@ -347,7 +382,8 @@ impl World {
         if matches!(sealed, Err(StorageError::DiskFull { .. })) { Ok(()) } else { sealed }
     }
 
-    /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.
+    /// Saves how far each log is synced. A failure is no error: older marks only miss more
+    /// rollbacks.
     pub(crate) fn save_marks(&self) {
         let directory = &self.dir.directory;
         let mut marks = Witness::from_text(&directory.read_note(Note::Marks).unwrap_or_default());
@@ -365,12 +401,14 @@ impl World {
 
     /// Notes where the logs end. The cluster must write nothing afterwards.
     pub(crate) fn note_closed(&self) {
-        let state = |host: &Host| Some((host.label.to_string(), host.process.as_ref()?.replica().synced_state()?));
+        let state = |host: &Host| {
+            Some((host.label.to_string(), host.process.as_ref()?.replica().synced_state()?))
+        };
         self.dir.directory.note_closed(&self.nodes.values().filter_map(state).collect());
     }
 
-    /// Marks a member's missing log as lost, so that the node starts empty and recovering. Returns a note for the
-    /// operator.
+    /// Marks a member's missing log as lost, so that the node starts empty and recovering. Returns
+    /// a note for the operator.
     ///
     /// Without `recover_prefix` a missing log is an error, like a missing segment.
     pub(crate) fn replace_log(&self, label: &str) -> Result<String, Error> {
@@ -380,7 +418,11 @@ impl World {
 
     /// Calls [`World::replace_log`] if a node has no log.
     pub(crate) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
-        if Wal::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
+        if Wal::exists(&*self.dir.disk(), label)? {
+            Ok(None)
+        } else {
+            self.replace_log(label).map(Some)
+        }
     }
 }
 

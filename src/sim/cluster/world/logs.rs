@@ -15,11 +15,14 @@ impl World {
         self.dir.directory.wal_identity(&host.label)
     }
 
-    /// Returns the last sequence number that is certain to survive a power loss. `follower` has read the host's log.
+    /// Returns the last sequence number that is certain to survive a power loss. `follower` has
+    /// read the host's log.
     pub(crate) fn synced_sequence(&self, host: &Host, follower: &WalFollower) -> u64 {
         match &host.process {
             Some(process) => process.replica().store().synced_sequence(),
-            None => follower.last_within(&*self.dir.disk(), |file| self.dir.synced(&host.label, file)),
+            None => {
+                follower.last_within(&*self.dir.disk(), |file| self.dir.synced(&host.label, file))
+            }
         }
     }
 
@@ -32,12 +35,22 @@ impl World {
         let mut records = Vec::new();
         // A kill leaves the files as they are.
         if is_power_loss && progress.synced < progress.written {
-            records.extend(WalFollower::default().read(&*self.dir.disk(), &self.wal_identity(host), MAX_RECORDS).last);
+            records.extend(
+                WalFollower::default()
+                    .read(&*self.dir.disk(), &self.wal_identity(host), MAX_RECORDS)
+                    .last,
+            );
         }
         records.extend(store.staged_records());
         records.drain(..records.len().saturating_sub(MAX_RECORDS));
 
-        let crashed = CrashedWal { at: self.now, is_power_loss, appended: progress.appended, records, recovered: None };
+        let crashed = CrashedWal {
+            at: self.now,
+            is_power_loss,
+            appended: progress.appended,
+            records,
+            recovered: None,
+        };
         if let Some(host) = self.nodes.get_mut(&id) {
             host.crashed_log = Some(crashed);
             host.torn = None;

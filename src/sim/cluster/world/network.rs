@@ -1,11 +1,12 @@
-//! The network between nodes. Each message has an independent random delay, so messages can be reordered. Faults drop,
-//! duplicate and corrupt messages, slow down nodes, and cut links.
+//! The network between nodes. Each message has an independent random delay, so messages can be
+//! reordered. Faults drop, duplicate and corrupt messages, slow down nodes, and cut links.
 //!
-//! The counters must balance (STAT-1): sent + duplicated = delivered + dropped + in flight. A message in flight is in
-//! the event queue or waiting at a paused process, where a checker counts it independently.
+//! The counters must balance (STAT-1): sent + duplicated = delivered + dropped + in flight. A
+//! message in flight is in the event queue or waiting at a paused process, where a checker counts
+//! it independently.
 //!
-//! Each fault draws from its own random stream, and only while active, so it does not change the delays of other
-//! messages. A cut link is checked both on sending and on arrival.
+//! Each fault draws from its own random stream, and only while active, so it does not change the
+//! delays of other messages. A cut link is checked both on sending and on arrival.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +55,8 @@ impl RandomFault {
     }
 }
 
-/// The class of a message. Each class draws its delays from its own stream, so one does not shift the other.
+/// The class of a message. Each class draws its delays from its own stream, so one does not shift
+/// the other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Traffic {
     /// Requests and their answers.
@@ -119,7 +121,8 @@ impl Network {
 
         let again = if self.duplicate.strikes() {
             self.count_duplicate();
-            // The fault's own stream gives this delay, so the delays of later messages stay the same.
+            // The fault's own stream gives this delay, so the delays of later messages stay the
+            // same.
             Some(times(self.latency.sample(&mut self.duplicate.rng), factor))
         } else {
             None
@@ -127,7 +130,8 @@ impl Network {
         MessageFate::InFlight { delay, again }
     }
 
-    /// Draws a client's round-trip time to `node`. Client messages are not counted, and link faults do not affect them.
+    /// Draws a client's round-trip time to `node`. Client messages are not counted, and link faults
+    /// do not affect them.
     pub fn round_trip(&self, node: NodeId, rng: &mut Rng) -> Duration {
         let there = self.latency.sample(rng);
         let back = self.latency.sample(rng);
@@ -198,7 +202,11 @@ impl Network {
 /// Multiplies a time by `factor`, without rounding errors if that is 1.
 pub fn times(time: Duration, factor: f64) -> Duration {
     // The cast saturates.
-    if factor == 1.0 { time } else { Duration::from_micros((time.as_micros() as f64 * factor) as u64) }
+    if factor == 1.0 {
+        time
+    } else {
+        Duration::from_micros((time.as_micros() as f64 * factor) as u64)
+    }
 }
 
 #[cfg(test)]

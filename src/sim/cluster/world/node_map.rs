@@ -1,13 +1,14 @@
 //! A map from node ids to values, for the lookups that the simulator makes for every message.
 //!
-//! Ids are assigned consecutively, so an id predicts its position in a sorted vector. Indexing by id would be simpler,
-//! but the ids in a data directory can be arbitrarily large.
+//! Ids are assigned consecutively, so an id predicts its position in a sorted vector. Indexing by
+//! id would be simpler, but the ids in a data directory can be arbitrarily large.
 
 use kvsim_core::types::NodeId;
 
 /// A map ordered by node id, with the interface of a `BTreeMap`.
 ///
-/// A lookup takes one step, plus at most one for each missing id between the first node and the wanted one.
+/// A lookup takes one step, plus at most one for each missing id between the first node and the
+/// wanted one.
 #[derive(Debug)]
 pub(crate) struct NodeMap<T> {
     /// Sorted, and separate from the values so that a search reads little memory.
@@ -98,12 +99,18 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig {
+            failure_persistence: None,
+            ..ProptestConfig::default()
+        })]
 
         /// A step inserts its value, or removes the id if it has none.
         #[test]
         fn matches_btree_map(
-            steps in prop::collection::vec((prop_oneof![9 => 0..12u32, 1 => Just(u32::MAX)], any::<Option<u8>>()), 0..40),
+            steps in prop::collection::vec(
+                (prop_oneof![9 => 0..12u32, 1 => Just(u32::MAX)], any::<Option<u8>>()),
+                0..40,
+            ),
         ) {
             let mut map = NodeMap::default();
             let mut model = BTreeMap::new();

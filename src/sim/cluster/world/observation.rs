@@ -1,10 +1,11 @@
 //! Observations: an ordered stream of everything that happens in the world.
 //!
-//! The world passes each observation to a [`Sink`] and gets nothing back. The cluster adds its own observations for
-//! events, client replies and admin commands.
+//! The world passes each observation to a [`Sink`] and gets nothing back. The cluster adds its own
+//! observations for events, client replies and admin commands.
 //!
-//! Observations are not buffered, because observers also inspect the world and must see its state at that moment. Where
-//! the state before a step matters, there is a pair, such as `Crashing` and `Crashed`.
+//! Observations are not buffered, because observers also inspect the world and must see its state
+//! at that moment. Where the state before a step matters, there is a pair, such as `Crashing` and
+//! `Crashed`.
 
 use kvsim_core::node::{ClientAnswer, ClientOp, CommitResult, NodeEvent};
 use kvsim_core::protocol::agent::LeaderTask;
@@ -46,7 +47,8 @@ pub enum Observation<'a> {
     Duplicated(&'a Envelope),
     /// A message does not reach its receiver.
     Lost { envelope: &'a Envelope, number: u64, cause: LossCause },
-    /// A message is about to be given to its receiver, which ignores the content unless it `is_trusted`.
+    /// A message is about to be given to its receiver, which ignores the content unless it
+    /// `is_trusted`.
     Receiving { envelope: &'a Envelope, number: u64, is_damaged: bool, is_trusted: bool },
     /// The node has handled that message. Its outputs have not left yet.
     Received(NodeId),
@@ -55,7 +57,8 @@ pub enum Observation<'a> {
     /// A node reports an event of its own.
     Reported { node: NodeId, event: &'a NodeEvent },
 
-    /// Simulated clients have started, and issue requests up to `until`. `None` means that the last one has finished.
+    /// Simulated clients have started, and issue requests up to `until`. `None` means that the last
+    /// one has finished.
     Clients { until: Option<Time> },
     /// No node accepts a client's operation.
     Refused(&'a ClientOp),
@@ -66,13 +69,15 @@ pub enum Observation<'a> {
     /// A client gets its reply, or gives up.
     Answered { id: OperationId, client: &'a PendingClient, answer: &'a Result<OpReport, Error> },
 
-    /// There is a new host, without a process. Its id may have belonged to a node that never joined.
+    /// There is a new host, without a process. Its id may have belonged to a node that never
+    /// joined.
     HostAdded(NodeId),
     /// A host that has left the cluster is about to be stopped, and to lose its files.
     HostRemoving(NodeId),
     /// The host has been removed. Not emitted for a host whose first start fails.
     HostRemoved(NodeId),
-    /// A process has opened its WAL and found versions up to `newest`. Its first outputs have not left yet.
+    /// A process has opened its WAL and found versions up to `newest`. Its first outputs have not
+    /// left yet.
     ProcessStarted { node: NodeId, newest: Version },
     /// A process is about to end.
     ProcessEnding(NodeId),
@@ -97,8 +102,15 @@ pub enum Observation<'a> {
     Damaged { node: NodeId, damage: DiskCorruption },
     /// The network has been cut.
     Partitioned(&'a Partition),
-    /// Any other fault has begun or ended, on one node or cluster-wide. `amount` is shown only if it has a `unit`.
-    FaultChanged { node: Option<NodeId>, name: &'static str, amount: u64, unit: Option<FaultUnit>, is_on: bool },
+    /// Any other fault has begun or ended, on one node or cluster-wide. `amount` is shown only if
+    /// it has a `unit`.
+    FaultChanged {
+        node: Option<NodeId>,
+        name: &'static str,
+        amount: u64,
+        unit: Option<FaultUnit>,
+        is_on: bool,
+    },
     /// The clock of a node steps back.
     ClockSetBack(NodeId),
     /// A message or an fsync has triggered a trap.
@@ -106,7 +118,8 @@ pub enum Observation<'a> {
     /// A trap has killed its node.
     TrapKilled,
 
-    /// The operator has added the first node to an empty cluster, or started the only node on a WAL that lost records.
+    /// The operator has added the first node to an empty cluster, or started the only node on a WAL
+    /// that lost records.
     Founded,
     /// This node has appointed new voters, as the operator asked it to.
     VotersAppointed(NodeId),
@@ -119,7 +132,12 @@ pub enum Observation<'a> {
     /// The new `leader` has found no trace of a join or a removal that its predecessor had begun.
     ChangeLost { leader: NodeId, origin: &'a ChangeOrigin },
     /// A change has completed or aborted.
-    ChangeEnded { leader: NodeId, origin: &'a ChangeOrigin, outcome: &'a ChangeOutcome, started: Time },
+    ChangeEnded {
+        leader: NodeId,
+        origin: &'a ChangeOrigin,
+        outcome: &'a ChangeOutcome,
+        started: Time,
+    },
     /// A forced removal is complete, and these nodes' data is about to be written off.
     WritingOff(&'a [NodeId]),
     /// A join or a removal is complete, and its report is ready.
@@ -178,7 +196,10 @@ pub enum ChangeOrigin {
 
 impl ChangeOrigin {
     pub(crate) fn is_repair(&self) -> bool {
-        matches!(self, ChangeOrigin::Operator(Change::Repair) | ChangeOrigin::Task(LeaderTask::Repair))
+        matches!(
+            self,
+            ChangeOrigin::Operator(Change::Repair) | ChangeOrigin::Task(LeaderTask::Repair)
+        )
     }
 
     pub(crate) fn is_clear(&self) -> bool {

@@ -5,7 +5,8 @@ use std::collections::BinaryHeap;
 
 use kvsim_core::types::Time;
 
-/// A priority queue of events. Its heap holds only ids, since events are large and a heap moves its items.
+/// A priority queue of events. Its heap holds only ids, since events are large and a heap moves its
+/// items.
 #[derive(Debug)]
 pub struct EventQueue<E> {
     /// The id of the next event is on top. Ids of cancelled events are removed lazily.
@@ -27,7 +28,8 @@ pub struct EventId {
     slot: usize,
 }
 
-/// Orders by time, then by sequence number. Comparing both as one number avoids a branch that the heap would mispredict.
+/// Orders by time, then by sequence number. Comparing both as one number avoids a branch that the
+/// heap would mispredict.
 impl Ord for EventId {
     fn cmp(&self, other: &EventId) -> Ordering {
         let rank = |id: &EventId| u128::from(id.at.0) << 64 | u128::from(id.sequence);
@@ -51,7 +53,13 @@ impl EventId {
 impl<E> EventQueue<E> {
     /// Returns an empty queue.
     pub fn new() -> EventQueue<E> {
-        EventQueue { order: BinaryHeap::new(), events: Vec::new(), free: Vec::new(), stale: 0, next_sequence: 0 }
+        EventQueue {
+            order: BinaryHeap::new(),
+            events: Vec::new(),
+            free: Vec::new(),
+            stale: 0,
+            next_sequence: 0,
+        }
     }
 
     /// Adds an event, after all others of the same time. O(log events).
@@ -75,7 +83,8 @@ impl<E> EventQueue<E> {
         if let Some(old) = timer.take_if(|timer| timer.at != at) {
             self.cancel(old);
         }
-        // A timer that is already set to `at` stays, and keeps its place among the events of that time.
+        // A timer that is already set to `at` stays, and keeps its place among the events of that
+        // time.
         if timer.is_none() && at < Time::NEVER {
             *timer = Some(self.schedule(at, event));
         }
@@ -91,10 +100,15 @@ impl<E> EventQueue<E> {
         was_pending
     }
 
-    /// Makes the events that pass `filter` due at the time `at`, in their order. Their ids become invalid. O(events).
+    /// Makes the events that pass `filter` due at the time `at`, in their order. Their ids become
+    /// invalid. O(events).
     pub fn move_to(&mut self, at: Time, filter: impl Fn(&E) -> bool) {
-        let passes =
-            |id: &EventId| matches!(&self.events[id.slot], Some((own, event)) if *own == id.sequence && filter(event));
+        let passes = |id: &EventId| {
+            matches!(
+                &self.events[id.slot],
+                Some((own, event)) if *own == id.sequence && filter(event)
+            )
+        };
         let mut ids = Vec::from_iter(self.order.iter().map(|Reverse(id)| *id).filter(passes));
         ids.sort_unstable();
         for id in ids {
@@ -114,7 +128,8 @@ impl<E> EventQueue<E> {
     /// Removes the next event, and returns it with its time.
     pub fn pop(&mut self) -> Option<(Time, E)> {
         let Reverse(id) = self.order.pop()?;
-        // The id on top must always be that of a pending event: `next_at` and the next `pop` rely on it.
+        // The id on top must always be that of a pending event: `next_at` and the next `pop` rely
+        // on it.
         self.drop_stale();
         Some((id.at, self.take(id)?))
     }
@@ -126,16 +141,22 @@ impl<E> EventQueue<E> {
 
     fn take(&mut self, id: EventId) -> Option<E> {
         // Slots are reused. The sequence number keeps an old id from taking a later event.
-        let (_, event) = self.events.get_mut(id.slot)?.take_if(|(sequence, _)| *sequence == id.sequence)?;
+        let (_, event) =
+            self.events.get_mut(id.slot)?.take_if(|(sequence, _)| *sequence == id.sequence)?;
         self.free.push(id.slot);
         Some(event)
     }
 
-    /// Removes the ids of cancelled events from the top of the heap, and from all of it once they are the majority.
+    /// Removes the ids of cancelled events from the top of the heap, and from all of it once they
+    /// are the majority.
     fn drop_stale(&mut self) {
         // No slot is ever removed, so the index is in range.
-        let is_pending =
-            |Reverse(id): &Reverse<EventId>| matches!(self.events[id.slot], Some((own, _)) if own == id.sequence);
+        let is_pending = |Reverse(id): &Reverse<EventId>| {
+            matches!(
+                self.events[id.slot],
+                Some((own, _)) if own == id.sequence
+            )
+        };
         while self.stale > 0 && self.order.peek().is_some_and(|id| !is_pending(id)) {
             self.order.pop();
             self.stale -= 1;

@@ -1,5 +1,5 @@
-//! The commands that error hints suggest. Virtual time stands still at the prompt and the disks are simulated, so the
-//! advice for real nodes ("wait", "check the disk") would not help.
+//! The commands that error hints suggest. Virtual time stands still at the prompt and the disks are
+//! simulated, so the advice for real nodes ("wait", "check the disk") would not help.
 
 use std::collections::BTreeSet;
 
@@ -16,9 +16,12 @@ impl World {
             | Error::NoMajority { missing, remedy: remedy @ None, .. }
             | Error::ReadTimeout { missing, remedy: remedy @ None, .. }
             | Error::WriteTimeout { missing, remedy: remedy @ None, .. }
-            | Error::ReplicaDisks { missing, remedy, .. } => *remedy = self.remedy(missing, coordinator),
+            | Error::ReplicaDisks { missing, remedy, .. } => {
+                *remedy = self.remedy(missing, coordinator)
+            }
             Error::DiskFull { nodes, remedy } => {
-                let missing = Vec::from_iter(nodes.iter().map(|node| (node.clone(), Absence::DiskFull)));
+                let missing =
+                    Vec::from_iter(nodes.iter().map(|node| (node.clone(), Absence::DiskFull)));
                 *remedy = self.remedy(&missing, coordinator);
             }
             _ => {}
@@ -28,21 +31,26 @@ impl World {
 
     /// Returns `None` if a real disk has failed, because no command helps then.
     fn remedy(&self, missing: &[(String, Absence)], coordinator: Option<NodeId>) -> Option<String> {
-        let mut nodes = Vec::from_iter(missing.iter().filter_map(|(label, _)| self.find(label).ok()));
+        let mut nodes =
+            Vec::from_iter(missing.iter().filter_map(|(label, _)| self.find(label).ok()));
         if nodes.iter().any(|id| self.has_real_disk_failure(*id)) {
             return None;
         }
 
         let has = |cause| missing.iter().any(|(_, why)| *why == cause);
         // A slow coordinator makes every replica look slow.
-        let is_slow = |id: &NodeId| self.faults.slowness(*id) != 1.0 || self.commit_seconds_left([id]) > 0;
+        let is_slow =
+            |id: &NodeId| self.faults.slowness(*id) != 1.0 || self.commit_seconds_left([id]) > 0;
         nodes.extend(coordinator.filter(|id| is_slow(id) && !nodes.contains(id)));
         let (advice, commands) = match self.commands_to_reach(&nodes, coordinator) {
             commands if !commands.is_empty() => ("bring the replicas back", commands),
-            _ if has(Absence::Overloaded) => ("lower the load or raise the capacity", "config capacity off".to_owned()),
-            _ if !self.faults.is_network_reliable() => {
-                ("raise the timeout (config timeout 5s), or end the faults", "heal network".to_owned())
+            _ if has(Absence::Overloaded) => {
+                ("lower the load or raise the capacity", "config capacity off".to_owned())
             }
+            _ if !self.faults.is_network_reliable() => (
+                "raise the timeout (config timeout 5s), or end the faults",
+                "heal network".to_owned(),
+            ),
             _ if has(Absence::NoAnswer) => {
                 let seconds = self.config.timeout.as_micros() / Duration::SECOND.as_micros();
                 ("raise the timeout", format!("config timeout {}s", 5 * seconds.max(1)))
@@ -58,12 +66,17 @@ impl World {
         if nodes.is_empty() || nodes.iter().any(|id| self.has_real_disk_failure(*id)) {
             return None;
         }
-        let peer = self.nodes.keys().copied().find(|peer| nodes.iter().any(|id| self.are_partitioned(*peer, *id)));
+        let peer = self
+            .nodes
+            .keys()
+            .copied()
+            .find(|peer| nodes.iter().any(|id| self.are_partitioned(*peer, *id)));
         let commands = self.commands_to_reach(&nodes, peer);
         Some(if commands.is_empty() { self.commands_to_settle() } else { commands })
     }
 
-    /// Returns a line of commands that ends the faults of `nodes`, and their partitions from `peer`. It may be empty.
+    /// Returns a line of commands that ends the faults of `nodes`, and their partitions from
+    /// `peer`. It may be empty.
     pub(crate) fn commands_to_reach(&self, nodes: &[NodeId], peer: Option<NodeId>) -> String {
         let mut commands = Vec::new();
         // These come first: a restart needs its disk, and waits for the other nodes.
@@ -96,14 +109,16 @@ impl World {
         commands.join("; ")
     }
 
-    /// Returns a line of commands for when no single node is to blame: it ends everything that can delay the running
-    /// nodes, and gives them time to catch up.
+    /// Returns a line of commands for when no single node is to blame: it ends everything that can
+    /// delay the running nodes, and gives them time to catch up.
     pub(crate) fn commands_to_settle(&self) -> String {
         let mut commands = Vec::new();
         if !self.faults.are_off() {
             commands.push("heal".to_owned());
         }
-        if self.config.capacity.is_some() && self.nodes.keys().any(|id| self.was_overloaded(*id, Time(0))) {
+        if self.config.capacity.is_some()
+            && self.nodes.keys().any(|id| self.was_overloaded(*id, Time(0)))
+        {
             commands.push("config capacity off".to_owned());
         }
         // A node whose WAL has failed still gossips, but stores nothing before a restart.
@@ -113,9 +128,12 @@ impl World {
         commands.join("; ")
     }
 
-    /// Returns the whole seconds until `nodes` have finished their commits. A commit that began on a slow node can take
-    /// minutes, and ending the fault does not shorten it.
-    pub(super) fn commit_seconds_left<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> u64 {
+    /// Returns the whole seconds until `nodes` have finished their commits. A commit that began on
+    /// a slow node can take minutes, and ending the fault does not shorten it.
+    pub(super) fn commit_seconds_left<'a>(
+        &self,
+        nodes: impl IntoIterator<Item = &'a NodeId>,
+    ) -> u64 {
         let ends = nodes.into_iter().filter_map(|id| Some(self.process(*id)?.commit_ends)).max();
         ends.unwrap_or_default().since(self.now).as_micros() / Duration::SECOND.as_micros()
     }

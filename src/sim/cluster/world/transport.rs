@@ -1,4 +1,5 @@
-//! Carries out the outputs of nodes: sends messages through the network, and schedules commits and timers.
+//! Carries out the outputs of nodes: sends messages through the network, and schedules commits and
+//! timers.
 
 use kvsim_core::node::{Durability, Node, Now};
 use kvsim_core::protocol::agent::AgentMessage;
@@ -16,7 +17,11 @@ use crate::api::latency::Latency;
 
 impl World {
     /// Calls `act` on a node, and leaves its outputs queued. Returns `None` if the node is down.
-    pub(crate) fn step_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
+    pub(crate) fn step_node<T>(
+        &mut self,
+        id: NodeId,
+        act: impl FnOnce(&mut Node, &Now) -> T,
+    ) -> Option<T> {
         let now = self.time_at(id);
         self.expose_reads(id, true);
         let result = self.process_mut(id).map(|process| act(&mut process.node, &now));
@@ -24,10 +29,13 @@ impl World {
         result
     }
 
-    /// Schedules the next commit and the next timer of a node whose outputs have all been carried out.
+    /// Schedules the next commit and the next timer of a node whose outputs have all been carried
+    /// out.
     pub(crate) fn schedule_work(&mut self, id: NodeId, sink: &mut impl Sink) {
         self.release_in_new_term(id);
-        let Some(&mut Host { generation, process: Some(ref mut process), .. }) = self.nodes.get_mut(&id) else {
+        let Some(&mut Host { generation, process: Some(ref mut process), .. }) =
+            self.nodes.get_mut(&id)
+        else {
             return;
         };
         if let Some(durability) = process.node.begin_commit() {
@@ -37,13 +45,24 @@ impl World {
         let Some(Host { process: Some(process), .. }) = self.nodes.get_mut(&id) else { return };
         // A timer that is due now stays: an input in the same microsecond must not postpone it.
         if process.timer.is_none_or(|timer| timer.at() > self.now) {
-            // The node counts in monotonic time. A timer in the same microsecond could keep time from moving.
-            let at = process.node.wake_at().minus(BOOTED_BEFORE).max(self.now.plus(Duration::from_micros(1)));
+            // The node counts in monotonic time. A timer in the same microsecond could keep time
+            // from moving.
+            let at = process
+                .node
+                .wake_at()
+                .minus(BOOTED_BEFORE)
+                .max(self.now.plus(Duration::from_micros(1)));
             self.queue.reset(&mut process.timer, at, SimEvent::Timer { node: id, generation });
         }
     }
 
-    fn schedule_commit(&mut self, id: NodeId, generation: u64, durability: Durability, sink: &mut impl Sink) {
+    fn schedule_commit(
+        &mut self,
+        id: NodeId,
+        generation: u64,
+        durability: Durability,
+        sink: &mut impl Sink,
+    ) {
         let slowness = self.faults.disk_slowness(id);
         let syncs = self.config.sync == SyncPolicy::Always || durability == Durability::Synced;
         let latency = if syncs { &Latency::SYNC } else { &Latency::WRITE };
@@ -75,13 +94,21 @@ impl World {
         self.nodes.get(&id).filter(|host| host.generation == generation)?.process.as_ref()
     }
 
-    /// Completes a commit, which releases the replies that waited for it. Returns false if there was none left.
-    pub(crate) fn finish_commit(&mut self, id: NodeId, generation: u64, sink: &mut impl Sink) -> bool {
+    /// Completes a commit, which releases the replies that waited for it. Returns false if there
+    /// was none left.
+    pub(crate) fn finish_commit(
+        &mut self,
+        id: NodeId,
+        generation: u64,
+        sink: &mut impl Sink,
+    ) -> bool {
         if self.same_process(id, generation).is_none() {
             return false;
         }
 
-        let Some(result) = self.step_node(id, |node, now| node.commit(|| *now)).flatten() else { return false };
+        let Some(result) = self.step_node(id, |node, now| node.commit(|| *now)).flatten() else {
+            return false;
+        };
         sink.observe(self, Observation::Committed { node: id, result: &result });
         true
     }
@@ -124,14 +151,20 @@ impl World {
             is_damaged = true;
         }
 
-        let traffic = if matches!(request_id, RequestId::Agent) { Traffic::Control } else { Traffic::Data };
+        let traffic =
+            if matches!(request_id, RequestId::Agent) { Traffic::Control } else { Traffic::Data };
         let (delay, again) = match self.network.send(from, to, traffic) {
             MessageFate::Dropped => {
-                return sink
-                    .observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped });
+                return sink.observe(
+                    self,
+                    Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped },
+                );
             }
             MessageFate::Cut => {
-                return sink.observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Cut });
+                return sink.observe(
+                    self,
+                    Observation::Lost { envelope: &envelope, number, cause: LossCause::Cut },
+                );
             }
             MessageFate::InFlight { delay, again } => (delay, again),
         };
@@ -150,16 +183,22 @@ impl World {
             self.queue.schedule(leaves.plus(delay), duplicate);
         }
 
-        let delay = match self.spring_trap(&envelope, leaves.since(self.now).plus(delay), number, sink) {
-            TrapFate::Arrives(delay) => delay,
-            TrapFate::Lost => return self.lose_message(&envelope, number, LossCause::Dropped, sink),
-            TrapFate::Held(delay) => return self.hold(to, delay, SimEvent::Arrive { envelope, is_damaged, number }),
-        };
-        self.queue.schedule(self.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
+        let delay =
+            match self.spring_trap(&envelope, leaves.since(self.now).plus(delay), number, sink) {
+                TrapFate::Arrives(delay) => delay,
+                TrapFate::Lost => {
+                    return self.lose_message(&envelope, number, LossCause::Dropped, sink);
+                }
+                TrapFate::Held(delay) => {
+                    return self.hold(to, delay, SimEvent::Arrive { envelope, is_damaged, number });
+                }
+            };
+        self.queue
+            .schedule(self.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
     }
 
-    /// Gives a message to its receiver. Returns false if it has to wait in a queue, or is lost because the receiver is
-    /// down.
+    /// Gives a message to its receiver. Returns false if it has to wait in a queue, or is lost
+    /// because the receiver is down.
     pub(crate) fn deliver(
         &mut self,
         envelope: Box<Envelope>,
@@ -172,7 +211,10 @@ impl World {
             self.network.arrived(!is_down);
         }
         if is_down {
-            sink.observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped });
+            sink.observe(
+                self,
+                Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped },
+            );
             return false;
         }
         let Some(envelope) = self.enqueue(envelope, number, sink) else { return false };
@@ -182,7 +224,13 @@ impl World {
 
     /// Lets a node that is up handle a message.
     #[inline]
-    pub(super) fn receive(&mut self, envelope: Box<Envelope>, is_damaged: bool, number: u64, sink: &mut impl Sink) {
+    pub(super) fn receive(
+        &mut self,
+        envelope: Box<Envelope>,
+        is_damaged: bool,
+        number: u64,
+        sink: &mut impl Sink,
+    ) {
         let id = envelope.to;
         let Some(process) = self.process(id) else { return };
         let is_trusted = !process.node.ignores(&self.time_at(id), &envelope);
@@ -190,20 +238,29 @@ impl World {
             self.newest = self.newest.max(version);
         }
 
-        sink.observe(self, Observation::Receiving { envelope: &envelope, number, is_damaged, is_trusted });
+        sink.observe(
+            self,
+            Observation::Receiving { envelope: &envelope, number, is_damaged, is_trusted },
+        );
         self.step_node(id, |node, now| node.receive(now, envelope));
         sink.observe(self, Observation::Received(id));
     }
 
     /// Loses a message that the network has already accepted.
-    pub(crate) fn lose_message(&mut self, envelope: &Envelope, number: u64, cause: LossCause, sink: &mut impl Sink) {
+    pub(crate) fn lose_message(
+        &mut self,
+        envelope: &Envelope,
+        number: u64,
+        cause: LossCause,
+        sink: &mut impl Sink,
+    ) {
         self.network.arrived(false);
         sink.observe(self, Observation::Lost { envelope, number, cause });
     }
 }
 
-/// Distinguishes messages sent on the same link in the same microsecond. Operation ids are unsuitable, because they
-/// change when an earlier operation is removed.
+/// Distinguishes messages sent on the same link in the same microsecond. Operation ids are
+/// unsuitable, because they change when an earlier operation is removed.
 fn identity(envelope: &Envelope) -> [u64; 2] {
     let subject = match (&envelope.body, envelope.request_id) {
         (_, RequestId::Change { id, .. }) => id,

@@ -37,7 +37,8 @@ pub enum TrapEffect {
     Lose,
     /// The message arrives this much later.
     Delay(Duration),
-    /// The message arrives this long after its receiver has entered a later term; or else when the faults end.
+    /// The message arrives this long after its receiver has entered a later term; or else when the
+    /// faults end.
     Hold(Duration),
     /// The message arrives a second time, this much later.
     Repeat(Duration),
@@ -65,17 +66,27 @@ impl fmt::Display for Trap {
         let Trap { node, event, nth, effect } = self;
         match event {
             TrapEvent::DiskSync => write!(f, "just before sync {nth} of {node}: ")?,
-            TrapEvent::Message(kind) => write!(f, "at message {nth} of type '{}' from or to {node}: ", kind.name())?,
+            TrapEvent::Message(kind) => {
+                write!(f, "at message {nth} of type '{}' from or to {node}: ", kind.name())?
+            }
         }
 
         match effect {
             TrapEffect::Lose => write!(f, "lose it"),
             TrapEffect::Delay(time) => write!(f, "delay it by {} ms", time.as_micros() / 1_000),
-            TrapEffect::Hold(time) => write!(f, "hold it until {} us into its receiver's next term", time.as_micros()),
-            TrapEffect::Repeat(time) => write!(f, "repeat it after {} ms", time.as_micros() / 1_000),
+            TrapEffect::Hold(time) => {
+                write!(f, "hold it until {} us into its receiver's next term", time.as_micros())
+            }
+            TrapEffect::Repeat(time) => {
+                write!(f, "repeat it after {} ms", time.as_micros() / 1_000)
+            }
             TrapEffect::Kill { power_loss, down_for } => {
                 let how = if *power_loss { " --power-loss" } else { "" };
-                write!(f, "kill {node}{how}, and restart it after {} ms", down_for.as_micros() / 1_000)
+                write!(
+                    f,
+                    "kill {node}{how}, and restart it after {} ms",
+                    down_for.as_micros() / 1_000
+                )
             }
         }
     }

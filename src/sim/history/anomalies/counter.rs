@@ -1,8 +1,8 @@
 //! Finds the stale reads and the lost increments of a counter, in O(n log n).
 //!
-//! A *counter* is a key whose increments all add at least 1, and begin after its other writes have ended. From then on
-//! its value never decreases, and no two increments cover the same number. This holds even with indeterminate
-//! increments, so two operations are enough to prove a loss.
+//! A *counter* is a key whose increments all add at least 1, and begin after its other writes have
+//! ended. From then on its value never decreases, and no two increments cover the same number. This
+//! holds even with indeterminate increments, so two operations are enough to prove a loss.
 
 use super::{Evidence, KeyFindings};
 use crate::history::register::{Access, running_max};
@@ -11,7 +11,8 @@ use crate::history::register::{Access, running_max};
 pub(super) fn findings(accesses: &[Access], last_read: Option<&Access>) -> Option<KeyFindings> {
     let increments = || accesses.iter().filter(|access| access.adds.is_some());
     let first_start = increments().map(|increment| increment.start).min()?;
-    let other_writes = accesses.iter().filter(|access| access.adds.is_none() && access.writes.is_some());
+    let other_writes =
+        accesses.iter().filter(|access| access.adds.is_none() && access.writes.is_some());
     let counts_from = other_writes.map(|write| write.end).max().unwrap_or(0);
     if counts_from >= first_start || increments().any(|increment| increment.adds < Some(1)) {
         return None;
@@ -37,11 +38,16 @@ struct Step {
 impl Step {
     fn of(access: &Access) -> Option<Step> {
         let from = access.reads?.number()?;
-        Some(Step { access: *access, from, to: access.writes.map_or(Some(from), |sum| sum.number())? })
+        Some(Step {
+            access: *access,
+            from,
+            to: access.writes.map_or(Some(from), |sum| sum.number())?,
+        })
     }
 }
 
-/// Records stale reads. Returns the first [earlier, later] pair between which the counter decreased.
+/// Records stale reads. Returns the first [earlier, later] pair between which the counter
+/// decreased.
 fn find_falls(steps: &mut [Step], found: &mut KeyFindings) -> Option<[Access; 2]> {
     steps.sort_by_key(|step| step.access.end);
     let first_above = |steps: &[Step], highest: &[i64], later: &Step| {
@@ -49,7 +55,8 @@ fn find_falls(steps: &mut [Step], found: &mut KeyFindings) -> Option<[Access; 2]
         (earlier.access.end < later.access.start).then_some([earlier.access, later.access])
     };
 
-    let increments = Vec::from_iter(steps.iter().copied().filter(|step| step.access.adds.is_some()));
+    let increments =
+        Vec::from_iter(steps.iter().copied().filter(|step| step.access.adds.is_some()));
     let highest_sums = running_max(increments.iter().map(|step| step.to));
     let reads = steps.iter().filter(|step| step.access.adds.is_none());
     let stale = reads.filter_map(|read| first_above(&increments, &highest_sums, read));
@@ -60,7 +67,11 @@ fn find_falls(steps: &mut [Step], found: &mut KeyFindings) -> Option<[Access; 2]
 }
 
 /// Classifies increments as lost or kept. Returns two whose ranges overlap, if any.
-fn find_losses(steps: &mut [Step], last_read: Option<&Access>, found: &mut KeyFindings) -> Option<[Access; 2]> {
+fn find_losses(
+    steps: &mut [Step],
+    last_read: Option<&Access>,
+    found: &mut KeyFindings,
+) -> Option<[Access; 2]> {
     let last_read = last_read.and_then(Step::of);
     // This greedy order keeps as many increments as possible, so the loss count is a lower bound.
     steps.sort_by_key(|step| (step.to, std::cmp::Reverse(step.access.start)));

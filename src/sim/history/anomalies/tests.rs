@@ -20,7 +20,8 @@ fn counts(history: &[RecordedOp]) -> [u64; 3] {
 
 #[test]
 fn staleness_counts_from_first_newer_write() {
-    let history = [write(1, 1, 2), write(2, 3, 10), write(3, 11, 20), read(1, 50, 51), read(3, 60, 61)];
+    let history =
+        [write(1, 1, 2), write(2, 3, 10), write(3, 11, 20), read(1, 50, 51), read(3, 60, 61)];
     assert_eq!(counts(&history), [1, 0, 0], "the last read has the newest value");
     assert_eq!(anomalies(&history).max_staleness, Some(Duration::from_micros(40)));
 }
@@ -29,7 +30,11 @@ fn staleness_counts_from_first_newer_write() {
 fn last_read_shows_lost_writes() {
     assert_eq!(counts(&[write(1, 1, 2), write(2, 3, 4), write(3, 5, 6), read(1, 7, 8)]), [1, 2, 0]);
     assert_eq!(counts(&[write(1, 1, 2), read(0, 3, 4)]), [1, 1, 0]);
-    assert_eq!(counts(&[write(1, 1, 2), write(0, 3, 4), read(1, 5, 6)]), [1, 1, 0], "a delete is a write");
+    assert_eq!(
+        counts(&[write(1, 1, 2), write(0, 3, 4), read(1, 5, 6)]),
+        [1, 1, 0],
+        "a delete is a write"
+    );
 }
 
 #[test]
@@ -50,7 +55,11 @@ fn unacknowledged_value_can_vanish() {
 #[test]
 fn read_dates_indeterminate_write() {
     let unsure = ended(OpStatus::Indeterminate, write(1, 1, 2));
-    assert_eq!(counts(&[unsure.clone(), write(2, 5, 6), read(1, 7, 8)]), [0, 0, 0], "it may have come late");
+    assert_eq!(
+        counts(&[unsure.clone(), write(2, 5, 6), read(1, 7, 8)]),
+        [0, 0, 0],
+        "it may have come late"
+    );
     assert_eq!(counts(&[unsure, read(1, 3, 4), write(2, 5, 6), read(1, 7, 8)]), [1, 1, 0]);
 }
 
@@ -69,14 +78,26 @@ fn only_the_last_write_is_checked() {
 
 #[test]
 fn counter_shows_lost_increments() {
-    let to =
-        |sums: &[i64]| Vec::from_iter((1..).zip(sums).map(|(nth, sum)| increment(Some(*sum), 2 * nth, 2 * nth + 1)));
-    let with_read =
-        |history: Vec<RecordedOp>, number| [history, vec![increment(None, 1, 1), read(number, 50, 51)]].concat();
+    let to = |sums: &[i64]| {
+        Vec::from_iter(
+            (1..).zip(sums).map(|(nth, sum)| increment(Some(*sum), 2 * nth, 2 * nth + 1)),
+        )
+    };
+    let with_read = |history: Vec<RecordedOp>, number| {
+        [history, vec![increment(None, 1, 1), read(number, 50, 51)]].concat()
+    };
     assert_eq!(counts(&with_read(to(&[1, 2, 3, 4]), 1)), [1, 3, 0]);
-    assert_eq!(counts(&with_read(to(&[1, 2, 3, 2, 3, 4]), 4)), [0, 2, 0], "later increments do not hide them");
+    assert_eq!(
+        counts(&with_read(to(&[1, 2, 3, 2, 3, 4]), 4)),
+        [0, 2, 0],
+        "later increments do not hide them"
+    );
     assert_eq!(counts(&with_read(to(&[1, 3]), 3)), [0, 0, 0]);
-    assert_eq!([&to(&[1, 2]), &with_read(to(&[1, 2]), 2)].map(|history| anomalies(history).unchecked_writes), [2, 0]);
+    assert_eq!(
+        [&to(&[1, 2]), &with_read(to(&[1, 2]), 2)]
+            .map(|history| anomalies(history).unchecked_writes),
+        [2, 0]
+    );
 }
 
 #[test]

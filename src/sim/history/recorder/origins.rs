@@ -1,8 +1,8 @@
 //! Accounts for values that a session read but never wrote.
 //!
-//! The first value read from a key may predate the session. A later value may come from another program, or from an
-//! earlier session's TTLs and indeterminate writes. If no outside cause is possible, the value stays in the history, so
-//! that the checker reports it.
+//! The first value read from a key may predate the session. A later value may come from another
+//! program, or from an earlier session's TTLs and indeterminate writes. If no outside cause is
+//! possible, the value stays in the history, so that the checker reports it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -20,7 +20,8 @@ pub enum Ownership {
     Inherited,
     /// The session has started the store. Other programs may write the keys that lack this prefix.
     Host(String),
-    /// Other programs use the keys that lack this prefix. They may also delete any of these at any time.
+    /// Other programs use the keys that lack this prefix. They may also delete any of these at any
+    /// time.
     Guest(String),
 }
 
@@ -29,13 +30,20 @@ impl Ownership {
         match self {
             Ownership::Exclusive => false,
             Ownership::Inherited => true,
-            Ownership::Host(prefix) | Ownership::Guest(prefix) => !key.starts_with(prefix.as_bytes()),
+            Ownership::Host(prefix) | Ownership::Guest(prefix) => {
+                !key.starts_with(prefix.as_bytes())
+            }
         }
     }
 
-    /// Prepends initial values to `operations`: for shared keys, or for all keys if the history `begins_late`. Removes
-    /// the shared keys that were changed externally, and returns them in byte order.
-    pub(super) fn explain_values(&self, operations: &mut Vec<RecordedOp>, begins_late: bool) -> Vec<Value> {
+    /// Prepends initial values to `operations`: for shared keys, or for all keys if the history
+    /// `begins_late`. Removes the shared keys that were changed externally, and returns them in
+    /// byte order.
+    pub(super) fn explain_values(
+        &self,
+        operations: &mut Vec<RecordedOp>,
+        begins_late: bool,
+    ) -> Vec<Value> {
         let mut by_key: HashMap<&Value, Vec<&RecordedOp>> = HashMap::new();
         for operation in operations.iter() {
             if begins_late || self.is_shared(&operation.key) {
@@ -56,7 +64,8 @@ impl Ownership {
 
         // The initial writes overlap, so that any of them may win. That requires one client each.
         let count = initial.len() as u64;
-        let first_client = operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
+        let first_client =
+            operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
         let moment = |tick| Moment { tick, time: Time(0) };
         let initial = (0..).zip(initial).map(|(nth, (key, value))| RecordedOp {
             client: first_client + nth,
@@ -73,11 +82,13 @@ impl Ownership {
         changed.into_iter().collect()
     }
 
-    /// Returns a key's possible initial values: those observed by any operation that could have been first.
+    /// Returns a key's possible initial values: those observed by any operation that could have
+    /// been first.
     fn initial_values(&self, operations: &[&RecordedOp]) -> BTreeSet<Option<Value>> {
         let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
         let first_end = done().map(|operation| operation.end).min();
-        // An increment does not tell 0 from no value. On a store that the session has started, no value is likelier.
+        // An increment does not tell 0 from no value. On a store that the session has started, no
+        // value is likelier.
         let found = |it: &&RecordedOp| match self {
             Ownership::Host(_) if is_increment_from_zero(it) => Some(None),
             _ => it.action.found(),
@@ -85,20 +96,30 @@ impl Ownership {
         done().filter(|operation| Some(operation.start) <= first_end).filter_map(found).collect()
     }
 
-    /// Returns true if an operation observed a value that neither `initial` nor an attempted write explains.
-    fn has_foreign_value(&self, operations: &[&RecordedOp], initial: &BTreeSet<Option<Value>>) -> bool {
-        let written: HashSet<Option<Value>> = operations.iter().filter_map(|it| it.action.written()).collect();
-        let has_unknown_sum = operations.iter().any(|it| matches!(it.action, Action::Increment { sum: None, .. }));
+    /// Returns true if an operation observed a value that neither `initial` nor an attempted write
+    /// explains.
+    fn has_foreign_value(
+        &self,
+        operations: &[&RecordedOp],
+        initial: &BTreeSet<Option<Value>>,
+    ) -> bool {
+        let written: HashSet<Option<Value>> =
+            operations.iter().filter_map(|it| it.action.written()).collect();
+        let has_unknown_sum =
+            operations.iter().any(|it| matches!(it.action, Action::Increment { sum: None, .. }));
         let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
         let first_written = done().filter(|it| it.action.is_write()).map(|write| write.end).min();
 
         let is_known = |operation: &RecordedOp, value: Option<Value>| match &value {
             _ if written.contains(&value) => true,
-            Some(bytes) => initial.contains(&value) || (has_unknown_sum && parse_integer(bytes).is_some()),
+            Some(bytes) => {
+                initial.contains(&value) || (has_unknown_sum && parse_integer(bytes).is_some())
+            }
             None if matches!(self, Ownership::Guest(_)) => {
                 initial.contains(&None) && first_written.is_none_or(|end| operation.start < end)
             }
-            // If the first operation was a write, a missing value is a loss for the checker to report.
+            // If the first operation was a write, a missing value is a loss for the checker to
+            // report.
             None => initial.is_empty() || initial.contains(&None),
         };
         let is_explained = |it: &RecordedOp| {

@@ -26,7 +26,12 @@ fn timed_out() -> Result<OpReport, Error> {
     Err(Error::WriteUnanswered { asked: String::new() })
 }
 
-fn record(recorder: &mut HistoryRecorder, name: &str, action: &KeyAction, answer: &Result<OpReport, Error>) {
+fn record(
+    recorder: &mut HistoryRecorder,
+    name: &str,
+    action: &KeyAction,
+    answer: &Result<OpReport, Error>,
+) {
     let ticket = recorder.begin(&key(name), action, None, Time(1));
     recorder.end(ticket, answer.as_ref(), Time(1));
 }
@@ -37,14 +42,19 @@ fn timeout_is_indeterminate_and_retires_client() {
     for answer in [written(), Err(Error::NoNodes), timed_out(), written()] {
         record(&mut recorder, "a", &put(b"1"), &answer);
     }
-    let seen: Vec<_> = recorder.history().operations.iter().map(|it| (it.client, it.outcome)).collect();
-    assert_eq!(seen, [(0, OpStatus::Ok), (0, OpStatus::Failed), (0, OpStatus::Indeterminate), (1, OpStatus::Ok)]);
+    let seen: Vec<_> =
+        recorder.history().operations.iter().map(|it| (it.client, it.outcome)).collect();
+    assert_eq!(
+        seen,
+        [(0, OpStatus::Ok), (0, OpStatus::Failed), (0, OpStatus::Indeterminate), (1, OpStatus::Ok)]
+    );
 }
 
 #[test]
 fn read_that_timed_out_has_failed() {
     let mut recorder = unlimited();
-    let timeout = Error::Relayed(crate::api::Diagnostic::new(ErrorCode::Timeout, "no answer in time"));
+    let timeout =
+        Error::Relayed(crate::api::Diagnostic::new(ErrorCode::Timeout, "no answer in time"));
     record(&mut recorder, "a", &KeyAction::Get, &Err(timeout));
     assert_eq!(recorder.history().operations[0].outcome, OpStatus::Failed);
 }
@@ -71,7 +81,10 @@ fn decision(ownership: Ownership, steps: &str) -> Option<bool> {
         let (action, answer) = match step.as_bytes() {
             [b'=', value @ ..] => (put(value), written()),
             [b'+', sum @ ..] => {
-                let report = WriteReport { value: Some(sum.into()), ..WriteReport::new(&key(name), Version::ZERO) };
+                let report = WriteReport {
+                    value: Some(sum.into()),
+                    ..WriteReport::new(&key(name), Version::ZERO)
+                };
                 (KeyAction::Change(KeyChange::Increment(1)), Ok(OpReport::Written(report)))
             }
             b"nil" => (KeyAction::Get, Ok(OpReport::Read(ReadReport::default()))),
@@ -86,7 +99,8 @@ fn decision(ownership: Ownership, steps: &str) -> Option<bool> {
 #[test]
 fn only_evidence_accuses_the_store() {
     let (yes, no, undecided) = (Some(true), Some(false), None);
-    let owners = |prefix: &str| [Ownership::Host(prefix.to_owned()), Ownership::Guest(prefix.to_owned())];
+    let owners =
+        |prefix: &str| [Ownership::Host(prefix.to_owned()), Ownership::Guest(prefix.to_owned())];
     // On a key of the session's own; then on a shared one: inherited, as a host, and as a guest.
     for (steps, own, expected) in [
         ("nil =a a", yes, [yes, yes, yes]),
@@ -103,8 +117,13 @@ fn only_evidence_accuses_the_store() {
         ("+1 +2 +3 +4 1", no, [no, no, no]),
     ] {
         let ([own_host, own_guest], [host, guest]) = (owners("key"), owners("other"));
-        assert_eq!([Ownership::Exclusive, own_host, own_guest].map(|it| decision(it, steps)), [own; 3], "{steps}");
-        let decisions = [Ownership::Inherited, host, guest].map(|ownership| decision(ownership, steps));
+        assert_eq!(
+            [Ownership::Exclusive, own_host, own_guest].map(|it| decision(it, steps)),
+            [own; 3],
+            "{steps}"
+        );
+        let decisions =
+            [Ownership::Inherited, host, guest].map(|ownership| decision(ownership, steps));
         assert_eq!(decisions, expected, "{steps}");
     }
 }
@@ -113,7 +132,8 @@ fn only_evidence_accuses_the_store() {
 #[test]
 fn any_early_read_may_show_the_initial_value() {
     let mut recorder = HistoryRecorder::new(usize::MAX, Ownership::Inherited);
-    let [slow, write] = [KeyAction::Get, put(b"new")].map(|action| recorder.begin(&key("a"), &action, None, Time(1)));
+    let [slow, write] = [KeyAction::Get, put(b"new")]
+        .map(|action| recorder.begin(&key("a"), &action, None, Time(1)));
     record(&mut recorder, "a", &KeyAction::Get, &found(b"new"));
     recorder.end(write, written().as_ref(), Time(1));
     recorder.end(slow, found(b"old").as_ref(), Time(1));
@@ -129,7 +149,8 @@ fn condition_on_a_version_is_judged_by_its_value() {
             let report = OpReport::Written(WriteReport::new(&key("a"), version(number)));
             record(&mut recorder, "a", &put(&[number as u8]), &Ok(report));
         }
-        let change = KeyChange::Write { value: None, condition: Condition::Version(version(expected)) };
+        let change =
+            KeyChange::Write { value: None, condition: Condition::Version(version(expected)) };
         record(&mut recorder, "a", &KeyAction::Change(change), &written());
         recorder.history().judge().is_linearizable()
     };
@@ -146,7 +167,10 @@ fn full_history_takes_no_answers() {
 
     let history = recorder.history();
     assert!(history.omissions == Omissions { is_full: true, ..Omissions::default() });
-    assert_eq!(Vec::from_iter(history.operations.iter().map(|it| it.outcome)), [OpStatus::Indeterminate; 2]);
+    assert_eq!(
+        Vec::from_iter(history.operations.iter().map(|it| it.outcome)),
+        [OpStatus::Indeterminate; 2]
+    );
 }
 
 #[test]
@@ -157,11 +181,15 @@ fn restart_keeps_writes_that_may_still_come() {
     recorder.restart();
     record(&mut recorder, "a", &put(b"new"), &written());
     recorder.end(old, written().as_ref(), Time(1));
-    let read = recorder.begin(&key("a"), &KeyAction::Get, None, Time::after_start(Duration::SECOND));
+    let read =
+        recorder.begin(&key("a"), &KeyAction::Get, None, Time::after_start(Duration::SECOND));
     recorder.end(read, found(b"late").as_ref(), Time::after_start(Duration::SECOND));
 
     let verdict = recorder.history().judge();
-    assert_eq!((verdict.is_linearizable(), verdict.done, verdict.indeterminate), (Some(true), 2, 1));
+    assert_eq!(
+        (verdict.is_linearizable(), verdict.done, verdict.indeterminate),
+        (Some(true), 2, 1)
+    );
     assert_eq!(verdict.write_outage.unwrap().length, Duration::ZERO);
 }
 
@@ -171,7 +199,10 @@ fn restart_keeps_only_faults_that_are_on() {
     recorder.note_faults(vec!["pause a".to_owned(), "pause b".to_owned()], Time(1));
     recorder.note_faults(vec!["pause b".to_owned()], Time(2));
     recorder.restart();
-    assert_eq!(Vec::from_iter(recorder.history().faults.into_iter().map(|it| it.fault)), ["pause b"]);
+    assert_eq!(
+        Vec::from_iter(recorder.history().faults.into_iter().map(|it| it.fault)),
+        ["pause b"]
+    );
 }
 
 #[test]

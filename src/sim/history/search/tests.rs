@@ -2,7 +2,9 @@ use kvsim_core::types::rng::Rng;
 
 use super::*;
 use crate::history::register::accesses;
-use crate::history::testing::{ended, is_linearizable, operation, played, read, short, value, write};
+use crate::history::testing::{
+    ended, is_linearizable, operation, played, read, short, value, write,
+};
 use crate::history::{Action, OpStatus, RecordedOp};
 
 fn decide_with(history: &[RecordedOp], mut budget: Budget) -> Decision {
@@ -19,7 +21,11 @@ fn matches_search_of_all_orders() {
     let mut violated = 0;
     for _ in 0..20_000 {
         let history = short(&mut rng);
-        let expected = if is_linearizable(&history) { Decision::Linearizable } else { Decision::NotLinearizable };
+        let expected = if is_linearizable(&history) {
+            Decision::Linearizable
+        } else {
+            Decision::NotLinearizable
+        };
         assert_eq!(decision(&history), expected, "{history:#?}");
         violated += u32::from(expected == Decision::NotLinearizable);
     }
@@ -29,7 +35,12 @@ fn matches_search_of_all_orders() {
 #[test]
 fn indeterminate_writes_form_chain() {
     let cas = |from, to| {
-        operation(Action::CompareAndSet { expected: value(from), new: value(to) }, OpStatus::Indeterminate, 1, 2)
+        operation(
+            Action::CompareAndSet { expected: value(from), new: value(to) },
+            OpStatus::Indeterminate,
+            1,
+            2,
+        )
     };
     let first = ended(OpStatus::Indeterminate, write(1, 1, 2));
     assert_eq!(decision(&[cas(2, 3), cas(1, 2), first, read(3, 8, 9)]), Decision::Linearizable);
@@ -54,7 +65,9 @@ fn long_history_with_repeated_values_is_decided() {
 /// The search has to try every subset of the concurrent writes before it can reject the read.
 #[test]
 fn hard_history_is_undecided() {
-    let hard = |writes| Vec::from_iter((0..writes).map(|number| write(number, 1, 2)).chain([read(99, 3, 4)]));
+    let hard = |writes| {
+        Vec::from_iter((0..writes).map(|number| write(number, 1, 2)).chain([read(99, 3, 4)]))
+    };
     assert_eq!(decide_with(&hard(5), Budget(100_000)), Decision::NotLinearizable);
     assert_eq!(decide_with(&hard(40), Budget(100_000)), Decision::Undecided);
 }

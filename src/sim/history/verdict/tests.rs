@@ -1,7 +1,9 @@
 use kvsim_core::types::rng::Rng;
 
 use super::*;
-use crate::history::testing::{counted, ended, increment, is_linearizable, played, read, short, value, write};
+use crate::history::testing::{
+    counted, ended, increment, is_linearizable, played, read, short, value, write,
+};
 
 fn proof(history: &[RecordedOp]) -> Vec<RecordedOp> {
     judge(history).violations.remove(0).operations
@@ -30,7 +32,8 @@ fn proof_shows_origin_of_value() {
     assert_eq!(proof(&from_future), from_future);
 }
 
-/// A proof is wrong if it merely leaves out the write that a read saw. So it must fail with all other writes too.
+/// A proof is wrong if it merely leaves out the write that a read saw. So it must fail with all
+/// other writes too.
 #[test]
 fn other_writes_cannot_refute_proof() {
     let mut rng = Rng::from_seed(3);
@@ -48,10 +51,19 @@ fn other_writes_cannot_refute_proof() {
         let unconditional = |operation: &RecordedOp| match operation.action {
             // The proof for a counter relies on all its increments adding to it.
             Action::Increment { .. } => Some(operation.clone()),
-            _ => Some(RecordedOp { action: Action::Write(operation.action.written()?), ..operation.clone() }),
+            _ => Some(RecordedOp {
+                action: Action::Write(operation.action.written()?),
+                ..operation.clone()
+            }),
         };
-        let others = history.iter().filter(|operation| !operations.contains(operation)).filter_map(unconditional);
-        assert!(!is_linearizable(&Vec::from_iter(others.chain(operations.clone()))), "{operations:#?} of {history:#?}");
+        let others = history
+            .iter()
+            .filter(|operation| !operations.contains(operation))
+            .filter_map(unconditional);
+        assert!(
+            !is_linearizable(&Vec::from_iter(others.chain(operations.clone()))),
+            "{operations:#?} of {history:#?}"
+        );
         proofs += 1;
     }
     assert!(proofs > 2_000, "{proofs}");
@@ -61,7 +73,8 @@ fn other_writes_cannot_refute_proof() {
 fn long_history_has_short_proof() {
     for values in [None, Some(40)] {
         let mut history = played(&mut Rng::from_seed(4), 3_000, 3, values);
-        let late = [write(7_001, 3_000, 3_001), write(7_002, 3_002, 3_003), read(7_001, 3_004, 3_005)];
+        let late =
+            [write(7_001, 3_000, 3_001), write(7_002, 3_002, 3_003), read(7_001, 3_004, 3_005)];
         history.extend(late);
         assert_eq!(proof(&history).len(), 3, "{values:?}");
     }
@@ -84,7 +97,9 @@ fn unwritten_value_decides_hard_history() {
 #[test]
 fn history_without_a_read_is_undecided() {
     let unanswered = ended(OpStatus::Indeterminate, read(0, 3, 4));
-    for history in [&[][..], &[ended(OpStatus::Failed, write(1, 1, 2))], &[write(1, 1, 2), unanswered]] {
+    for history in
+        [&[][..], &[ended(OpStatus::Failed, write(1, 1, 2))], &[write(1, 1, 2), unanswered]]
+    {
         assert_eq!(judge(history).is_linearizable(), None, "{history:?}");
     }
     assert_eq!(judge(&[increment(Some(1), 1, 2)]).is_linearizable(), Some(true));

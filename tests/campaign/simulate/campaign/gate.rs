@@ -1,5 +1,5 @@
-//! Sums up what a campaign has done, and compares it with a required minimum. A clean campaign proves nothing if it was too
-//! small, or never reached the dangerous situations.
+//! Sums up what a campaign has done, and compares it with a required minimum. A clean campaign
+//! proves nothing if it was too small, or never reached the dangerous situations.
 
 use std::collections::BTreeMap;
 
@@ -51,20 +51,25 @@ impl Totals {
         self.answers.values().sum()
     }
 
-    /// Returns the number of injected faults, including each message lost, duplicated or damaged at random.
+    /// Returns the number of injected faults, including each message lost, duplicated or damaged at
+    /// random.
     pub fn faults(&self) -> u64 {
         self.faults.values().sum()
     }
 
-    /// Returns true if so many histories are unchecked that the campaign does not pass. An undecided key may hide a
-    /// violation, but updates give about one such seed in a hundred.
+    /// Returns true if so many histories are unchecked that the campaign does not pass. An
+    /// undecided key may hide a violation, but updates give about one such seed in a hundred.
     pub fn is_undecided(&self) -> bool {
         self.undecided * 100 > self.seeds * MAX_UNDECIDED_PERCENT
     }
 
     /// Returns the names of the probes without a hit.
     pub fn unmet(&self) -> Vec<&'static str> {
-        Probe::ALL.into_iter().filter(|probe| !self.probes.contains_key(probe)).map(Probe::name).collect()
+        Probe::ALL
+            .into_iter()
+            .filter(|probe| !self.probes.contains_key(probe))
+            .map(Probe::name)
+            .collect()
     }
 }
 
@@ -94,7 +99,9 @@ impl CoverageGate {
 
     /// Returns a sentence for each requirement that `totals` miss.
     pub(super) fn lacks(self, totals: &Totals) -> Vec<String> {
-        let short = |what: &str, has: u64, floor: u64| (has < floor).then(|| format!("{what}: {has} of {floor}"));
+        let short = |what: &str, has: u64, floor: u64| {
+            (has < floor).then(|| format!("{what}: {has} of {floor}"))
+        };
         let (seeds, faults, percent) = self.minimum();
         let min_probes = (Probe::ALL.len() * percent).div_ceil(100) as u64;
         let probes = short("probes", totals.probes.len() as u64, min_probes);

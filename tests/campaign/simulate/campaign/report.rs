@@ -41,7 +41,12 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     page.line(&format!("{}: {}", counted(totals.faults(), "fault"), ranked(&totals.faults)));
     page.line(&format!("recovery actions: {}", ranked(&totals.mended)));
     let probes = totals.probes.iter().map(|(probe, count)| (probe.name(), *count)).collect();
-    page.line(&format!("{} of {} probes: {}", totals.probes.len(), Probe::ALL.len(), ranked(&probes)));
+    page.line(&format!(
+        "{} of {} probes: {}",
+        totals.probes.len(),
+        Probe::ALL.len(),
+        ranked(&probes)
+    ));
     if !totals.unmet().is_empty() {
         page.line(&format!("never hit: {}", totals.unmet().join(", ")));
     }
@@ -49,7 +54,11 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     if let Some(mean) = totals.latency_us.checked_div(successes) {
         page.line(&format!("mean latency of a success: {}", timespan(Duration::from_micros(mean))));
     }
-    let work = [counted(totals.messages, "message"), counted(totals.terms, "term"), counted(totals.checks, "check")];
+    let work = [
+        counted(totals.messages, "message"),
+        counted(totals.terms, "term"),
+        counted(totals.checks, "check"),
+    ];
     page.line(&work.join(", "));
     if totals.stranded > 0 {
         let why = "no member with an intact log knew the ring";
@@ -57,22 +66,27 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     }
     if let Some(first) = campaign.first_undecided {
         let seeds = counted(totals.undecided, "seed");
-        page.line(&format!("unchecked: in {seeds} the search for an order gave up on a key, first in seed {first}"));
+        page.line(&format!(
+            "unchecked: in {seeds} the search for an order gave up on a key, first in seed {first}"
+        ));
     }
 
     let rate = totals.seeds as f64 / campaign.elapsed.as_secs_f64().max(f64::EPSILON);
     let simulated = timespan(Duration::from_micros(totals.virtual_us));
     let wall = timespan(campaign.elapsed.into());
     let threads = counted(config.threads as u64, "thread");
-    page.line(&format!("{simulated} virtual, {wall} wall-clock on {threads}, {rate:.1} seeds per second"));
+    page.line(&format!(
+        "{simulated} virtual, {wall} wall-clock on {threads}, {rate:.1} seeds per second"
+    ));
     page.line(&format!("campaign hash {:016x}", totals.hash));
 
-    let unchecked = format!("{} of {} unchecked", grouped(totals.undecided), counted(totals.seeds, "seed"));
+    let unchecked =
+        format!("{} of {} unchecked", grouped(totals.undecided), counted(totals.seeds, "seed"));
     match &campaign.failed {
         None if campaign.is_stopped => page.lead("stopped: no violation so far"),
-        None if totals.is_undecided() => {
-            page.lead(&format!("undecided: {unchecked}; a campaign passes with at most {MAX_UNDECIDED_PERCENT} %"))
-        }
+        None if totals.is_undecided() => page.lead(&format!(
+            "undecided: {unchecked}; a campaign passes with at most {MAX_UNDECIDED_PERCENT} %"
+        )),
         None if totals.undecided > 0 => page.lead(&format!("no violation found; {unchecked}")),
         None => page.lead("no violation"),
         Some(FailedSeed { seed, .. }) => page.error(&format!("seed {seed} violates an invariant")),
@@ -87,7 +101,8 @@ fn ranked(counts: &BTreeMap<&str, u64>) -> String {
     let mut counts: Vec<_> = counts.iter().filter(|(_, count)| **count > 0).collect();
     // The sort is stable, so equal counts keep the order of the map.
     counts.sort_by_key(|(_, count)| Reverse(**count));
-    let each: Vec<String> = counts.into_iter().map(|(name, count)| format!("{} {name}", grouped(*count))).collect();
+    let each: Vec<String> =
+        counts.into_iter().map(|(name, count)| format!("{} {name}", grouped(*count))).collect();
     if each.is_empty() { "none".to_owned() } else { each.join(", ") }
 }
 
@@ -96,27 +111,49 @@ pub(super) fn json(config: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
     let totals = &campaign.totals;
     let probes: Value = totals.probes.iter().map(|(probe, count)| (probe.name(), *count)).collect();
     let failed = campaign.failed.as_ref();
-    let violation =
-        failed.map(|FailedSeed { seed, violation, .. }| {
-json!({ "seed": seed, "invariant": violation.invariant.name(), "what": violation })
-});
+    let violation = failed.map(|FailedSeed { seed, violation, .. }| {
+        json!({
+            "seed": seed,
+            "invariant": violation.invariant.name(),
+            "what": violation,
+        })
+    });
     json_line(&json!({
-        "command": "simulate", "ok": campaign.status() == CampaignStatus::Clean, "stopped": campaign.is_stopped,
-        "profile": config.profile.name(), "first_seed": config.seeds.start(), "seeds": totals.seeds,
-        "ops": totals.ops(), "answers": totals.answers,
-        "faults": totals.faults(), "faults_by_kind": totals.faults, "mended": totals.mended,
-        "messages": totals.messages, "checks": totals.checks,
-        "terms": totals.terms, "total_latency_us": totals.latency_us,
-        "probes": probes, "stranded": totals.stranded, "undecided": totals.undecided,
-        "first_undecided": campaign.first_undecided, "probes_unmet": totals.unmet(),
-        "below_floor": campaign.lacks, "violations": violation.as_slice(),
+        "command": "simulate",
+        "ok": campaign.status() == CampaignStatus::Clean,
+        "stopped": campaign.is_stopped,
+        "profile": config.profile.name(),
+        "first_seed": config.seeds.start(),
+        "seeds": totals.seeds,
+        "ops": totals.ops(),
+        "answers": totals.answers,
+        "faults": totals.faults(),
+        "faults_by_kind": totals.faults,
+        "mended": totals.mended,
+        "messages": totals.messages,
+        "checks": totals.checks,
+        "terms": totals.terms,
+        "total_latency_us": totals.latency_us,
+        "probes": probes,
+        "stranded": totals.stranded,
+        "undecided": totals.undecided,
+        "first_undecided": campaign.first_undecided,
+        "probes_unmet": totals.unmet(),
+        "below_floor": campaign.lacks,
+        "violations": violation.as_slice(),
         "campaign_hash": format!("{:016x}", totals.hash),
-        "virtual_us": totals.virtual_us, "elapsed_us": campaign.elapsed.as_micros() as u64,
+        "virtual_us": totals.virtual_us,
+        "elapsed_us": campaign.elapsed.as_micros() as u64,
     }))
 }
 
 /// Writes the violation of a failing seed, and the command that plays the seed again.
-pub(super) fn violation(page: &mut TextWriter, config: &CampaignConfig, seed: u64, violation: &Violation) {
+pub(super) fn violation(
+    page: &mut TextWriter,
+    config: &CampaignConfig,
+    seed: u64,
+    violation: &Violation,
+) {
     page.error(&violation.to_string());
     page.line(&format!("to reproduce: {}", command(config, seed, config.story.as_ref())));
 }
@@ -132,22 +169,31 @@ pub(super) fn replay(page: &mut TextWriter, config: &CampaignConfig, seed: u64, 
 fn command(config: &CampaignConfig, seed: u64, story: Option<&Story>) -> String {
     let nodes = config.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
     let story = story.map(|story| format!(" --story {story}")).unwrap_or_default();
-    format!("cargo simulate --seed {seed} --profile {}{nodes} --ops {}{story}", config.profile.name(), config.ops)
+    format!(
+        "cargo simulate --seed {seed} --profile {}{nodes} --ops {}{story}",
+        config.profile.name(),
+        config.ops
+    )
 }
 
-/// Writes the steps that lead to a violation, and the last messages about the key that was used last. `plans` are the seed's own
-/// and the shrunk one, and `run` is the outcome of the latter.
+/// Writes the steps that lead to a violation, and the last messages about the key that was used
+/// last. `plans` are the seed's own and the shrunk one, and `run` is the outcome of the latter.
 pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], run: &SeedOutcome) {
     let Some(violation) = &run.violation else { return };
     let happened = violation.at.unwrap_or(run.took);
     let [_, small] = plans;
     let [before, after] = plans.map(|plan| {
         let others = plan.steps.iter().filter(|step| matches!(step, PlanStep::Nemesis(_))).count();
-        format!("{} and {}", counted(plan.ops() as u64, "operation"), counted(others as u64, "other step"))
+        format!(
+            "{} and {}",
+            counted(plan.ops() as u64, "operation"),
+            counted(others as u64, "other step")
+        )
     });
     let ClusterConfig { nodes, replicas: copies, vnodes, sync, recover_prefix, .. } = small.config;
     let nodes = counted(nodes as u64, "node");
-    let cluster = format!("{nodes}, {copies} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
+    let cluster =
+        format!("{nodes}, {copies} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
     let recover = if recover_prefix { " --recover prefix" } else { "" };
     let only = match small.only {
         Some(Mechanism::Hints) => ", without repair",
@@ -158,9 +204,19 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
     page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}{capacity}{only}"));
     page.line("");
 
-    let planned = run.step_times.iter().zip(&small.steps).filter(|(_, step)| !matches!(step, PlanStep::Advance(_)));
-    let turn = run.healing.first().map(|(at, _)| (*at, "(the steps have ended; the cluster must recover)".to_owned()));
-    let steps = planned.map(|(at, step)| (*at, step.to_string())).chain(turn).chain(run.healing.iter().cloned());
+    let planned = run
+        .step_times
+        .iter()
+        .zip(&small.steps)
+        .filter(|(_, step)| !matches!(step, PlanStep::Advance(_)));
+    let turn = run
+        .healing
+        .first()
+        .map(|(at, _)| (*at, "(the steps have ended; the cluster must recover)".to_owned()));
+    let steps = planned
+        .map(|(at, step)| (*at, step.to_string()))
+        .chain(turn)
+        .chain(run.healing.iter().cloned());
     // A violation may be found long after it happened. The steps in between did not lead to it.
     let leading = steps.filter(|(at, _)| *at <= happened);
     for (at, text) in leading.chain([(happened, violation.to_string())]) {
@@ -176,7 +232,8 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
         page.line(&format!("the last messages about {key}:"));
         page.line("");
         let last = &messages[messages.len().saturating_sub(MAX_MESSAGES)..];
-        let nodes: BTreeSet<&str> = last.iter().flat_map(|message| [&*message.from, &*message.to]).collect();
+        let nodes: BTreeSet<&str> =
+            last.iter().flat_map(|message| [&*message.from, &*message.to]).collect();
         diagram(page, &Vec::from_iter(nodes), last, Time(0), width);
     }
 }

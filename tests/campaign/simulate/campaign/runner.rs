@@ -1,8 +1,8 @@
 //! Plays many seeds on all cores, until one fails.
 //!
-//! Seeds are begun in order, and none above one that has failed. So the first failing seed is the same on every machine, and
-//! so is the campaign's hash, which covers the seeds up to that one in order. Some seeds are played twice, and must give the
-//! same hash (DET-1).
+//! Seeds are begun in order, and none above one that has failed. So the first failing seed is the
+//! same on every machine, and so is the campaign's hash, which covers the seeds up to that one in
+//! order. Some seeds are played twice, and must give the same hash (DET-1).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -27,7 +27,8 @@ pub(super) struct Campaign {
     pub elapsed: Duration,
     /// True if it was interrupted.
     pub is_stopped: bool,
-    /// The requirements of the gate that it has missed. An interrupted campaign is not measured against its gate.
+    /// The requirements of the gate that it has missed. An interrupted campaign is not measured
+    /// against its gate.
     pub lacks: Vec<String>,
 }
 
@@ -45,7 +46,8 @@ impl Campaign {
     pub fn add(&mut self, seed: u64, outcome: SeedOutcome) {
         self.totals.add(&outcome);
         self.first_undecided = self.first_undecided.or(outcome.is_undecided.then_some(seed));
-        self.failed = outcome.violation.map(|violation| FailedSeed { seed, violation, steps: outcome.steps });
+        self.failed =
+            outcome.violation.map(|violation| FailedSeed { seed, violation, steps: outcome.steps });
     }
 
     pub fn status(&self) -> CampaignStatus {
@@ -59,23 +61,30 @@ impl Campaign {
     }
 }
 
-/// Plays the seeds of `config`, and calls `progress` after each. Setting `stop` ends it after the seeds under way.
+/// Plays the seeds of `config`, and calls `progress` after each. Setting `stop` ends it after the
+/// seeds under way.
 #[expect(clippy::disallowed_methods, reason = "the duration of a campaign is the user's time")]
-pub(super) fn play_all(config: &CampaignConfig, stop: &AtomicBool, progress: impl Fn(&Totals)) -> Campaign {
+pub(super) fn play_all(
+    config: &CampaignConfig,
+    stop: &AtomicBool,
+    progress: impl Fn(&Totals),
+) -> Campaign {
     let started = Instant::now();
     let first = *config.seeds.start();
     let taken = AtomicU64::new(0);
     // A failing seed lowers this, so that no higher seed is begun.
     let last = &AtomicU64::new(*config.seeds.end());
     let take_seed = &|| {
-        let is_over = stop.load(Relaxed) || config.duration.is_some_and(|duration| started.elapsed() >= duration);
+        let is_over = stop.load(Relaxed)
+            || config.duration.is_some_and(|duration| started.elapsed() >= duration);
         if is_over { None } else { first.checked_add(taken.fetch_add(1, Relaxed)) }
     };
 
     let mut campaign = Campaign::default();
     thread::scope(|scope| {
         let (sender, receiver) = mpsc::channel();
-        // The last thread gets the original sender. So the channel closes when all threads have ended.
+        // The last thread gets the original sender. So the channel closes when all threads have
+        // ended.
         for sender in std::iter::repeat_n(sender, config.threads) {
             scope.spawn(move || {
                 while let Some(seed) = take_seed()
@@ -97,7 +106,8 @@ pub(super) fn play_all(config: &CampaignConfig, stop: &AtomicBool, progress: imp
         let mut next = first;
         for (seed, outcome) in receiver {
             early.insert(seed, outcome);
-            // Seeds above a failed one may have been under way. Counting them would make the totals depend on timing.
+            // Seeds above a failed one may have been under way. Counting them would make the totals
+            // depend on timing.
             while let Some(outcome) = early.remove(&next)
                 && campaign.failed.is_none()
             {

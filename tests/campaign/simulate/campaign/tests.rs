@@ -10,8 +10,14 @@ use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
 use super::*;
 
-const PROFILES: [Profile; 6] =
-    [Profile::Default, Profile::Network, Profile::Disk, Profile::Membership, Profile::Skew, Profile::BeyondBudget];
+const PROFILES: [Profile; 6] = [
+    Profile::Default,
+    Profile::Network,
+    Profile::Disk,
+    Profile::Membership,
+    Profile::Skew,
+    Profile::BeyondBudget,
+];
 
 fn settings(seeds: (u64, u64), profile: Profile, ops: u32, threads: u16) -> CampaignConfig {
     let flags = CampaignFlags {
@@ -29,7 +35,9 @@ fn settings(seeds: (u64, u64), profile: Profile, ops: u32, threads: u16) -> Camp
 
 fn summary(settings: &CampaignConfig) -> (CampaignStatus, serde_json::Value, String) {
     let (mut results, mut asides) = (Vec::new(), Vec::new());
-    let ending = run(settings, TextStyle::default(), &AtomicBool::new(false), &mut results, &mut asides).unwrap();
+    let ending =
+        run(settings, TextStyle::default(), &AtomicBool::new(false), &mut results, &mut asides)
+            .unwrap();
     (ending, serde_json::from_slice(&results).unwrap(), String::from_utf8(asides).unwrap())
 }
 
@@ -48,13 +56,19 @@ fn profile_selects_faults() {
     let names = |profile, seeds: std::ops::Range<u64>| {
         let plans = seeds.map(|seed| SeedPlan::draw(seed, profile, None, 400));
         let steps = plans.flat_map(|plan| plan.steps);
-        let of = |step| if let PlanStep::Nemesis(disturbance) = step { Some(disturbance.name()) } else { None };
+        let of = |step| {
+            if let PlanStep::Nemesis(disturbance) = step { Some(disturbance.name()) } else { None }
+        };
         steps.filter_map(of).collect::<std::collections::BTreeSet<_>>()
     };
     let all = names(Profile::Default, 1..200);
     assert_eq!(all.len(), 34, "{all:?}");
     assert!(names(Profile::Default, 3..4).len() < all.len());
-    assert!(!names(Profile::Network, 1..100).iter().any(|name| name.contains("kill") || name.contains("disk")));
+    assert!(
+        !names(Profile::Network, 1..100)
+            .iter()
+            .any(|name| name.contains("kill") || name.contains("disk"))
+    );
     assert!(names(Profile::Skew, 1..50).contains("skew"));
 }
 
@@ -63,22 +77,37 @@ fn seed_with_one_mechanism_has_no_other() {
     let plans = (1..200).map(|seed| SeedPlan::draw(seed, Profile::Default, None, 200));
     let mut met = Vec::new();
     for (only, plan) in plans.filter_map(|plan| Some((plan.only?, plan))) {
-        let reads = plan.steps.iter().any(|step| matches!(step, PlanStep::Request(it) if it.op == PlanOp::Get));
+        let reads = plan
+            .steps
+            .iter()
+            .any(|step| matches!(step, PlanStep::Request(it) if it.op == PlanOp::Get));
         let repairs = plan.steps.iter().any(|step| step.to_string().contains("repair"));
-        assert_eq!((plan.config.hints.capacity > 0, reads), (only == Mechanism::Hints, only == Mechanism::ReadRepair));
+        assert_eq!(
+            (plan.config.hints.capacity > 0, reads),
+            (only == Mechanism::Hints, only == Mechanism::ReadRepair)
+        );
         assert!(plan.test_options.agents.repair_every > Duration::from_secs(3_600));
         assert!(!repairs || only == Mechanism::Repair);
         met.push(only);
     }
-    assert!([Mechanism::Hints, Mechanism::ReadRepair, Mechanism::Repair].iter().all(|it| met.contains(it)));
+    assert!(
+        [Mechanism::Hints, Mechanism::ReadRepair, Mechanism::Repair]
+            .iter()
+            .all(|it| met.contains(it))
+    );
 }
 
 #[test]
 fn two_nodes_leave_at_once() {
-    let is_pair =
-        |step: &PlanStep| matches!(step, PlanStep::Nemesis(NemesisOp::Leave { nodes, .. }) if nodes.len() == 2);
+    let is_pair = |step: &PlanStep| {
+        matches!(
+            step,
+            PlanStep::Nemesis(NemesisOp::Leave { nodes, .. }) if nodes.len() == 2
+        )
+    };
     let plans = (1..=100).map(|seed| SeedPlan::draw(seed, Profile::Membership, None, 400));
-    let mut outcomes = plans.filter(|plan| plan.steps.iter().any(is_pair)).map(|plan| seed_run::play(&plan));
+    let mut outcomes =
+        plans.filter(|plan| plan.steps.iter().any(is_pair)).map(|plan| seed_run::play(&plan));
     assert!(outcomes.any(|outcome| outcome.probes.contains_key(&Probe::SeveralLeave)));
 }
 
@@ -87,17 +116,27 @@ fn two_nodes_leave_at_once() {
 fn earlier_request_does_not_change_later_delays() {
     let latency = |draws_per_message, keys: [Option<&str>; 2]| {
         let drawn = SeedPlan::draw_plain(1, Profile::Network, Some(3), 1);
-        let test_options = TestOptions { draws_per_message, rare_branches: false, ..drawn.test_options };
-        let put =
-            |key: &str| PlanRequest { key: key.to_owned(), level: Level::All, via: None, op: PlanOp::Put(1, None) };
-        let steps = keys
-            .iter()
-            .flat_map(|key| [key.map(put).map(PlanStep::Request), Some(PlanStep::Advance(Duration::from_millis(50)))]);
-        seed_run::play(&SeedPlan { test_options, steps: steps.flatten().collect(), ..drawn }).latency.as_micros()
+        let test_options =
+            TestOptions { draws_per_message, rare_branches: false, ..drawn.test_options };
+        let put = |key: &str| PlanRequest {
+            key: key.to_owned(),
+            level: Level::All,
+            via: None,
+            op: PlanOp::Put(1, None),
+        };
+        let steps = keys.iter().flat_map(|key| {
+            [
+                key.map(put).map(PlanStep::Request),
+                Some(PlanStep::Advance(Duration::from_millis(50))),
+            ]
+        });
+        seed_run::play(&SeedPlan { test_options, steps: steps.flatten().collect(), ..drawn })
+            .latency
+            .as_micros()
     };
     let adds_up = |per_message| {
-        let [first, second, both] =
-            [[Some("a"), None], [None, Some("b")], [Some("a"), Some("b")]].map(|keys| latency(per_message, keys));
+        let [first, second, both] = [[Some("a"), None], [None, Some("b")], [Some("a"), Some("b")]]
+            .map(|keys| latency(per_message, keys));
         first + second == both
     };
     assert_eq!((adds_up(true), adds_up(false)), (true, false));
@@ -108,7 +147,10 @@ fn earlier_request_does_not_change_later_delays() {
 fn assert_few_seeds_are_clean(profile: Profile) {
     let (ending, summary, story) = summary(&settings((1, 4), profile, 100, 1));
     assert_eq!(ending, CampaignStatus::Clean, "{story}");
-    assert!(summary["faults"].as_u64() > Some(0) && summary["answers"]["ok"].as_u64() > Some(0), "{summary}");
+    assert!(
+        summary["faults"].as_u64() > Some(0) && summary["answers"]["ok"].as_u64() > Some(0),
+        "{summary}"
+    );
 }
 
 #[test]
@@ -151,9 +193,9 @@ fn few_seeds_of_transactions_are_clean() {
     assert_few_seeds_are_clean(Profile::Transactions);
 }
 
-/// The service of 24 seeds of each of [`PROFILES`]: successes, their mean latency in microseconds, messages, terms, and
-/// virtual seconds. A node can get worse in all of these and violate no invariant. Find out why one has changed before you
-/// change it here.
+/// The service of 24 seeds of each of [`PROFILES`]: successes, their mean latency in microseconds,
+/// messages, terms, and virtual seconds. A node can get worse in all of these and violate no
+/// invariant. Find out why one has changed before you change it here.
 const SERVICE: [[u64; 5]; 6] = [
     [6_805, 39_444, 142_259, 57, 342],
     [9_151, 28_750, 109_210, 31, 272],
@@ -162,10 +204,12 @@ const SERVICE: [[u64; 5]; 6] = [
     [9_074, 26_837, 116_540, 65, 310],
     [6_104, 12_589, 127_963, 98, 308],
 ];
-/// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the counts a little.
+/// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the
+/// counts a little.
 const TOLERANCE: [u64; 5] = [3, 20, 10, 20, 10];
 
-/// Runs 24 seeds of each profile with all checkers on. Together they must hit every probe but three.
+/// Runs 24 seeds of each profile with all checkers on. Together they must hit every probe but
+/// three.
 #[test]
 #[ignore = "slow"]
 fn all_profiles_run_clean() {
@@ -173,22 +217,40 @@ fn all_profiles_run_clean() {
     let mut met = std::collections::BTreeSet::new();
     for profile in PROFILES {
         let (ending, summary, story) = summary(&settings((1, 25), profile, 400, 2));
-        assert_eq!((ending, &summary["ok"]), (CampaignStatus::Clean, &true.into()), "{} {story}", profile.name());
+        assert_eq!(
+            (ending, &summary["ok"]),
+            (CampaignStatus::Clean, &true.into()),
+            "{} {story}",
+            profile.name()
+        );
         // A seed with transactions reads their keys once more at its end.
         assert!(summary["seeds"] == 24 && summary["ops"].as_u64() >= Some(9_600), "{summary}");
         let [faults, checks] = ["faults", "checks"].map(|name| summary[name].as_u64().unwrap());
         assert!(faults > 240 && checks > 100_000, "{summary}");
-        assert!(summary["mended"]["heal"].as_u64() > Some(0) && summary["faults_by_kind"]["heal"].is_null());
+        assert!(
+            summary["mended"]["heal"].as_u64() > Some(0)
+                && summary["faults_by_kind"]["heal"].is_null()
+        );
         let number = |value: &serde_json::Value| value.as_u64().unwrap();
         let [latency, messages, terms, took] =
-            ["total_latency_us", "messages", "terms", "virtual_us"].map(|name| number(&summary[name]));
+            ["total_latency_us", "messages", "terms", "virtual_us"]
+                .map(|name| number(&summary[name]));
         let successes = number(&summary["answers"]["ok"]);
-        service.push([successes, latency / successes, messages, terms, took / Duration::SECOND.as_micros()]);
+        service.push([
+            successes,
+            latency / successes,
+            messages,
+            terms,
+            took / Duration::SECOND.as_micros(),
+        ]);
         met.extend(summary["probes"].as_object().unwrap().keys().cloned());
     }
-    let mut counts = service.iter().flatten().zip(SERVICE.iter().flatten()).zip(TOLERANCE.iter().cycle());
+    let mut counts =
+        service.iter().flatten().zip(SERVICE.iter().flatten()).zip(TOLERANCE.iter().cycle());
     assert!(
-        counts.all(|((found, expected), percent)| found.abs_diff(*expected) * 100 <= expected * percent),
+        counts
+            .all(|((found, expected), percent)| found.abs_diff(*expected) * 100
+                <= expected * percent),
         "{service:?}"
     );
     // These take more seeds than there is time for here.
@@ -217,7 +279,8 @@ fn heavy_tailed_latency_only_costs_availability() {
     }
 }
 
-/// DET-1: the hash depends on the seeds, not on the number of threads or the order in which they finish.
+/// DET-1: the hash depends on the seeds, not on the number of threads or the order in which they
+/// finish.
 #[test]
 #[ignore = "slow"]
 fn campaign_hash_ignores_thread_count() {
@@ -258,9 +321,14 @@ const PINNED: [&str; 10] = [
 fn stopped_campaign_reports_progress() {
     let (mut results, mut asides) = (Vec::new(), Vec::new());
     let settings = settings((1, 1_000_000), Profile::Default, 60, 2);
-    let ending = run(&settings, TextStyle::default(), &AtomicBool::new(true), &mut results, &mut asides).unwrap();
+    let ending =
+        run(&settings, TextStyle::default(), &AtomicBool::new(true), &mut results, &mut asides)
+            .unwrap();
     let summary: serde_json::Value = serde_json::from_slice(&results).unwrap();
-    assert_eq!((ending, &summary["seeds"], &summary["ok"]), (CampaignStatus::Stopped, &0.into(), &false.into()));
+    assert_eq!(
+        (ending, &summary["seeds"], &summary["ok"]),
+        (CampaignStatus::Stopped, &0.into(), &false.into())
+    );
     assert_eq!(summary["stopped"], true);
     let (mut told, settings) = (Vec::new(), CampaignConfig { json: false, ..settings });
     run(&settings, TextStyle::default(), &AtomicBool::new(true), &mut told, &mut asides).unwrap();
@@ -272,22 +340,32 @@ fn undecided_seed_does_not_count_as_passed() {
     let ending = |seeds: u64, undecided: &[u64]| {
         let mut campaign = Campaign::default();
         for seed in 1..=seeds {
-            campaign.add(seed, seed_run::SeedOutcome { is_undecided: undecided.contains(&seed), ..Default::default() });
+            campaign.add(
+                seed,
+                seed_run::SeedOutcome {
+                    is_undecided: undecided.contains(&seed),
+                    ..Default::default()
+                },
+            );
         }
         let settings = settings((1, seeds + 1), Profile::Updates, 1, 1);
-        let json: serde_json::Value = serde_json::from_slice(&report::json(&settings, &campaign)).unwrap();
+        let json: serde_json::Value =
+            serde_json::from_slice(&report::json(&settings, &campaign)).unwrap();
         let mut page = TextWriter::new(TextStyle::default());
         report::text(&mut page, &settings, &campaign);
         let text = String::from_utf8(page.into_bytes()).unwrap();
         let [ok, first] = [&json["ok"], &json["first_undecided"]];
         format!("{:?}, ok {ok}, first {first}: {}", campaign.status(), text.lines().last().unwrap())
     };
-    let endings = [ending(100, &[]), ending(100, &[7, 8, 9]), ending(100, &[6, 7, 8, 9]), ending(1, &[1])];
+    let endings =
+        [ending(100, &[]), ending(100, &[7, 8, 9]), ending(100, &[6, 7, 8, 9]), ending(1, &[1])];
     insta::assert_snapshot!(endings.join("\n"), @"
     Clean, ok true, first null: no violation
     Clean, ok true, first 7: no violation found; 3 of 100 seeds unchecked
-    Undecided, ok false, first 6: undecided: 4 of 100 seeds unchecked; a campaign passes with at most 3 %
-    Undecided, ok false, first 1: undecided: 1 of 1 seed unchecked; a campaign passes with at most 3 %
+    Undecided, ok false, first 6: undecided: 4 of 100 seeds unchecked; \
+        a campaign passes with at most 3 %
+    Undecided, ok false, first 1: undecided: 1 of 1 seed unchecked; \
+        a campaign passes with at most 3 %
     ");
 }
 
@@ -295,7 +373,8 @@ fn undecided_seed_does_not_count_as_passed() {
 #[test]
 fn max_seed_does_not_overflow() {
     for threads in [1, 3] {
-        let (ending, summary, _) = summary(&settings((u64::MAX - 1, u64::MAX), Profile::Network, 10, threads));
+        let (ending, summary, _) =
+            summary(&settings((u64::MAX - 1, u64::MAX), Profile::Network, 10, threads));
         assert_eq!((ending, &summary["seeds"]), (CampaignStatus::Clean, &1.into()));
         let flags = CampaignFlags {
             seeds: None,
@@ -307,10 +386,13 @@ fn max_seed_does_not_overflow() {
             story: None,
             threads: None,
         };
-        let last =
-            CampaignConfig { threads: threads.into(), ..CampaignConfig::new(&flags, Some(u64::MAX), None, true) };
+        let last = CampaignConfig {
+            threads: threads.into(),
+            ..CampaignConfig::new(&flags, Some(u64::MAX), None, true)
+        };
         let (mut results, mut asides) = (Vec::new(), Vec::new());
-        run(&last, TextStyle::default(), &AtomicBool::new(false), &mut results, &mut asides).unwrap();
+        run(&last, TextStyle::default(), &AtomicBool::new(false), &mut results, &mut asides)
+            .unwrap();
         assert_eq!(serde_json::from_slice::<serde_json::Value>(&results).unwrap()["seeds"], 1);
     }
 }
@@ -331,16 +413,24 @@ fn wiped_future_voter_leaves_a_way_out() {
         let played = (0..40).map(|moment| {
             let steps = vec![
                 PlanStep::Advance(Duration::SECOND),
-                PlanStep::Nemesis(NemesisOp::Leave { nodes: vec!["node1".to_owned()], force: false }),
+                PlanStep::Nemesis(NemesisOp::Leave {
+                    nodes: vec!["node1".to_owned()],
+                    force: false,
+                }),
                 PlanStep::Advance(Duration::from_millis(moment)),
-                PlanStep::Nemesis(NemesisOp::Damage { node: "node2".to_owned(), damage: DiskCorruption::Wiped }),
+                PlanStep::Nemesis(NemesisOp::Damage {
+                    node: "node2".to_owned(),
+                    damage: DiskCorruption::Wiped,
+                }),
             ];
             let drawn = SeedPlan::draw_plain(7, Profile::Default, Some(nodes), 1);
-            let config = ClusterConfig { vnodes: 8, replicas: 3, recover_prefix: true, ..drawn.config };
+            let config =
+                ClusterConfig { vnodes: 8, replicas: 3, recover_prefix: true, ..drawn.config };
             seed_run::play(&SeedPlan { config, steps, ..drawn })
         });
         let outcomes: Vec<seed_run::SeedOutcome> = played.collect();
-        let found: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.violation.as_ref()).collect();
+        let found: Vec<_> =
+            outcomes.iter().filter_map(|outcome| outcome.violation.as_ref()).collect();
         assert!(found.is_empty(), "{found:?}");
         outcomes.iter().filter(|outcome| outcome.is_stranded).count()
     };
@@ -353,20 +443,32 @@ fn wiped_future_voter_leaves_a_way_out() {
 #[test]
 fn failure_report_matches_snapshot() {
     let plan = SeedPlan::draw_plain(5, Profile::Network, Some(3), 30);
-    let ask =
-        |wish| PlanStep::Request(PlanRequest { key: "quorum1".to_owned(), level: Level::Quorum, via: None, op: wish });
+    let ask = |wish| {
+        PlanStep::Request(PlanRequest {
+            key: "quorum1".to_owned(),
+            level: Level::Quorum,
+            via: None,
+            op: wish,
+        })
+    };
     let steps = vec![
         ask(PlanOp::Put(7, None)),
         PlanStep::Advance(Duration::from_micros(1_500)),
         PlanStep::Nemesis(NemesisOp::Kill { node: "node2".to_owned(), power_loss: true }),
         ask(PlanOp::Get),
     ];
-    let config =
-        ClusterConfig { vnodes: 8, recover_prefix: false, sync: SyncPolicy::Never, replicas: 3, ..plan.config.clone() };
+    let config = ClusterConfig {
+        vnodes: 8,
+        recover_prefix: false,
+        sync: SyncPolicy::Never,
+        replicas: 3,
+        ..plan.config.clone()
+    };
     let small = SeedPlan { config, steps, ..plan.clone() };
     let mut outcome = seed_run::play(&small);
     assert_eq!(outcome.violation, None);
-    let violation = Violation::described(Invariant::Kv1, "quorum1: acknowledged version 5.1.0 is gone");
+    let violation =
+        Violation::described(Invariant::Kv1, "quorum1: acknowledged version 5.1.0 is gone");
     outcome.violation = Some(violation.happened_at(outcome.healing[3].0));
     let message = TracedMessage {
         sent: Time(10),
@@ -385,7 +487,8 @@ fn failure_report_matches_snapshot() {
     insta::assert_snapshot!(String::from_utf8(page.into_bytes()).unwrap(), @"
     KV-1 quorum1: acknowledged version 5.1.0 is gone
     to reproduce: cargo simulate --seed 5 --profile network --ops 30
-    shrunk from 30 operations and 5 other steps to 2 operations and 1 other step: 3 nodes, 3 replicas, 8 vnodes per node, --sync never
+    shrunk from 30 operations and 5 other steps to 2 operations and 1 other step: \
+        3 nodes, 3 replicas, 8 vnodes per node, --sync never
 
             0 us  put quorum1 7... --consistency quorum
           1.5 ms  kill node2 --power-loss

@@ -1,8 +1,8 @@
-//! ELECT-1: one leader per term, one vote per voter and term, and promises are on disk before they are sent.
-//! ELECT-2: a message of an older term changes nothing.
+//! ELECT-1: one leader per term, one vote per voter and term, and promises are on disk before they
+//! are sent. ELECT-2: a message of an older term changes nothing.
 //!
-//! The checker remembers every vote and every leader that it sees in a message. It compares them with what a power loss
-//! would leave on the disk, not with the node's memory.
+//! The checker remembers every vote and every leader that it sees in a message. It compares them
+//! with what a power loss would leave on the disk, not with the node's memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -23,7 +23,8 @@ pub struct VoterState {
 
 impl fmt::Display for VoterState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let leader = self.leader.0.map_or_else(|| "nobody".to_owned(), |node| format!("node {}", node.0));
+        let leader =
+            self.leader.0.map_or_else(|| "nobody".to_owned(), |node| format!("node {}", node.0));
         write!(f, "{} (led by {leader}, epoch {} committed)", self.promised, self.committed.0)
     }
 }
@@ -51,19 +52,29 @@ pub struct ElectionChecker {
 }
 
 impl ElectionChecker {
-    /// Checks a vote that `voter` sends to `candidate`, or gives itself, while its disk holds `on_disk`.
-    pub fn on_vote(&mut self, voter: NodeId, candidate: NodeId, term: u64, on_disk: VoterPromises) -> Vec<Violation> {
+    /// Checks a vote that `voter` sends to `candidate`, or gives itself, while its disk holds
+    /// `on_disk`.
+    pub fn on_vote(
+        &mut self,
+        voter: NodeId,
+        candidate: NodeId,
+        term: u64,
+        on_disk: VoterPromises,
+    ) -> Vec<Violation> {
         self.promises += 1;
         let mut findings = Vec::new();
         if (on_disk.term, on_disk.vote) != (term, Some(candidate)) {
             let subject = format!("sends its vote in term {term}");
             let expected = VoterPromises { term, vote: Some(candidate), accepted: None };
             let found = format!("{on_disk} on its disk");
-            findings.push(Violation::new(Invariant::Elect1, subject, found, expected).by(&[voter, candidate]));
+            findings.push(
+                Violation::new(Invariant::Elect1, subject, found, expected).by(&[voter, candidate]),
+            );
         }
 
         if self.forgotten.remove(&(term, voter)) && !self.leaders.contains_key(&term) {
-            // The old vote counts no more. If it elects its candidate after all, that leader is short of a vote.
+            // The old vote counts no more. If it elects its candidate after all, that leader is
+            // short of a vote.
             self.votes.remove(&(term, voter));
         }
 
@@ -72,7 +83,8 @@ impl ElectionChecker {
             return findings;
         }
         if self.lost.contains(&(term, voter)) {
-            // The voter cannot know of its first vote, so neither it nor a second leader is at fault.
+            // The voter cannot know of its first vote, so neither it nor a second leader is at
+            // fault.
             self.split_terms.insert(term);
         } else {
             let subject = format!("votes in term {term}");
@@ -84,7 +96,8 @@ impl ElectionChecker {
         findings
     }
 
-    /// Checks that the disk of `voter` holds the term and epoch of a topology that it says it has accepted.
+    /// Checks that the disk of `voter` holds the term and epoch of a topology that it says it has
+    /// accepted.
     pub fn on_acceptance(
         &mut self,
         voter: NodeId,
@@ -93,11 +106,13 @@ impl ElectionChecker {
     ) -> Option<Violation> {
         self.promises += 1;
         let (term, Epoch(epoch)) = accepted;
-        // Term 0 stands for a topology that no leader proposed to this node: it has only learned of the commit.
+        // Term 0 stands for a topology that no leader proposed to this node: it has only learned of
+        // the commit.
         (term > 0 && on_disk.accepted < Some(accepted)).then(|| {
             let subject = "reports that it accepted a topology";
             let expected = format!("epoch {epoch} of term {term} or newer");
-            Violation::new(Invariant::Elect1, subject, format!("{on_disk} on its disk"), expected).by(&[voter])
+            Violation::new(Invariant::Elect1, subject, format!("{on_disk} on its disk"), expected)
+                .by(&[voter])
         })
     }
 
@@ -110,10 +125,12 @@ impl ElectionChecker {
         self.forgotten.clear();
     }
 
-    /// Notes that `voter` has lost its promises unnoticed, so it may vote again in the terms in which it has voted.
+    /// Notes that `voter` has lost its promises unnoticed, so it may vote again in the terms in
+    /// which it has voted.
     pub fn on_lost(&mut self, voter: NodeId) {
         self.lost.extend(self.votes.keys().filter(|(_, other)| *other == voter));
-        // Its disk was the whole majority of these terms, so later voters need not know that they have had a leader.
+        // Its disk was the whole majority of these terms, so later voters need not know that they
+        // have had a leader.
         for (term, _) in self.won_alone.extract_if(.., |(_, leader)| *leader == voter) {
             self.leaders.remove(&term);
         }
@@ -121,8 +138,9 @@ impl ElectionChecker {
 
     /// Notes that `voter` has lost its promises, and knows it.
     ///
-    /// The leader that restores it may have a lower term than a campaign that failed earlier. So it may vote once more
-    /// in a term that had no leader. Its old vote can elect nobody by then: see `protocol::election`.
+    /// The leader that restores it may have a lower term than a campaign that failed earlier. So it
+    /// may vote once more in a term that had no leader. Its old vote can elect nobody by then: see
+    /// `protocol::election`.
     pub fn on_forgotten(&mut self, voter: NodeId) {
         self.forgotten.extend(self.votes.keys().filter(|(_, other)| *other == voter));
     }
@@ -133,15 +151,22 @@ impl ElectionChecker {
         if voters == [leader] {
             self.won_alone.insert((term, leader));
         }
-        let may_have_voted =
-            |voter| self.lost.contains(&(term, voter)) || self.votes.get(&(term, voter)) == Some(&leader);
+        let may_have_voted = |voter| {
+            self.lost.contains(&(term, voter)) || self.votes.get(&(term, voter)) == Some(&leader)
+        };
         // The leader may never have sent its own vote.
-        let votes = voters.iter().filter(|voter| **voter == leader || may_have_voted(**voter)).count();
+        let votes =
+            voters.iter().filter(|voter| **voter == leader || may_have_voted(**voter)).count();
         if term > self.first_term && votes * 2 <= voters.len() {
             let found = format!("{votes} of {} votes", voters.len());
             findings.push(
-                Violation::new(Invariant::Elect1, format!("leads term {term}"), found, voters.len() / 2 + 1)
-                    .by(&[leader]),
+                Violation::new(
+                    Invariant::Elect1,
+                    format!("leads term {term}"),
+                    found,
+                    voters.len() / 2 + 1,
+                )
+                .by(&[leader]),
             );
         }
         findings
@@ -160,11 +185,13 @@ impl ElectionChecker {
         }
         let first = *self.leaders.entry(term).or_insert(leader);
         (first != leader).then(|| {
-            Violation::new(Invariant::Elect1, format!("lead term {term}"), "two leaders", "one").by(&[first, leader])
+            Violation::new(Invariant::Elect1, format!("lead term {term}"), "two leaders", "one")
+                .by(&[first, leader])
         })
     }
 
-    /// Checks that a message has not lowered the term of `node`, and has changed nothing if its `term` is over.
+    /// Checks that a message has not lowered the term of `node`, and has changed nothing if its
+    /// `term` is over.
     pub fn on_message(
         &mut self,
         node: NodeId,
@@ -176,9 +203,18 @@ impl ElectionChecker {
         let is_stale = term < before.promised.term;
         self.stale += u64::from(is_stale);
         (has_fallen || (is_stale && before != after)).then(|| {
-            let expected =
-                if is_stale { before.to_string() } else { format!("term {} or later", before.promised.term) };
-            Violation::new(Invariant::Elect2, format!("handles a message of term {term}"), after, expected).by(&[node])
+            let expected = if is_stale {
+                before.to_string()
+            } else {
+                format!("term {} or later", before.promised.term)
+            };
+            Violation::new(
+                Invariant::Elect2,
+                format!("handles a message of term {term}"),
+                after,
+                expected,
+            )
+            .by(&[node])
         })
     }
 }

@@ -24,20 +24,32 @@ impl GossipChecker {
         self.announced.get(&node) == Some(&(started, incarnation))
     }
 
-    /// MEM-3: checks that the incarnation which a node gossips never falls, and rises with each start.
-    pub fn on_announced(&mut self, node: NodeId, started: Time, incarnation: u64) -> Option<Violation> {
+    /// MEM-3: checks that the incarnation which a node gossips never falls, and rises with each
+    /// start.
+    pub fn on_announced(
+        &mut self,
+        node: NodeId,
+        started: Time,
+        incarnation: u64,
+    ) -> Option<Violation> {
         let (last_start, last) = self.announced.insert(node, (started, incarnation))?;
         let is_wrong = incarnation < last || (incarnation == last && started != last_start);
         is_wrong.then(|| {
             let lowest = if started == last_start { "at least" } else { "more than" };
             let expected = format!("{lowest} {last}, which it announced before");
-            Violation::new(Invariant::Mem3, "announces its incarnation", incarnation, expected).by(&[node])
+            Violation::new(Invariant::Mem3, "announces its incarnation", incarnation, expected)
+                .by(&[node])
         })
     }
 
-    /// MEM-5: checks that `node` has dropped damaged gossip. `before` and `after` are its state and its count of
-    /// dropped messages.
-    pub fn on_damaged<T: PartialEq>(&mut self, node: NodeId, before: &(T, u64), after: &(T, u64)) -> Vec<Violation> {
+    /// MEM-5: checks that `node` has dropped damaged gossip. `before` and `after` are its state and
+    /// its count of dropped messages.
+    pub fn on_damaged<T: PartialEq>(
+        &mut self,
+        node: NodeId,
+        before: &(T, u64),
+        after: &(T, u64),
+    ) -> Vec<Violation> {
         self.damaged += 1;
         let (state_before, dropped_before) = before;
         let (state_after, dropped_after) = after;
@@ -45,11 +57,16 @@ impl GossipChecker {
         let mut findings = Vec::new();
         let subject = "receives damaged gossip";
         if state_before != state_after {
-            findings.push(Violation::new(Invariant::Mem5, subject, "a change of its state", "none").by(&[node]));
+            findings.push(
+                Violation::new(Invariant::Mem5, subject, "a change of its state", "none")
+                    .by(&[node]),
+            );
         }
         if *dropped_before + 1 != *dropped_after {
             let found = format!("{dropped_after} messages counted as dropped");
-            findings.push(Violation::new(Invariant::Mem5, subject, found, *dropped_before + 1).by(&[node]));
+            findings.push(
+                Violation::new(Invariant::Mem5, subject, found, *dropped_before + 1).by(&[node]),
+            );
         }
         findings
     }

@@ -1,6 +1,6 @@
-//! RING-6 and MOVE-1 to MOVE-5: the rules of a ring change. Each committed topology follows from the one before, and
-//! enough owners hold a version when it is acknowledged, when reads begin to ask the new owners, and when a copy of it
-//! is dropped.
+//! RING-6 and MOVE-1 to MOVE-5: the rules of a ring change. Each committed topology follows from
+//! the one before, and enough owners hold a version when it is acknowledged, when reads begin to
+//! ask the new owners, and when a copy of it is dropped.
 //!
 //! The owners of a key are computed with the naive ring, not with the one that nodes use.
 
@@ -79,19 +79,23 @@ impl RebalanceChecker {
         before.change.is_some() && record.change.is_none() && record.members == before.members
     }
 
-    /// Checks a topology that `node` knows to be committed: it is the only one of its epoch, and follows from the newest.
+    /// Checks a topology that `node` knows to be committed: it is the only one of its epoch, and
+    /// follows from the newest.
     pub fn on_agreed(&mut self, node: NodeId, record: &TopologyRecord) -> Option<Violation> {
         self.agreed += 1;
         if let Some(known) = self.record(record.epoch) {
             let subject = || format!("commits epoch {}", record.epoch.0);
-            return (known != record)
-                .then(|| Violation::new(Invariant::Elect1, subject(), "two different topologies", "one").by(&[node]));
+            return (known != record).then(|| {
+                Violation::new(Invariant::Elect1, subject(), "two different topologies", "one")
+                    .by(&[node])
+            });
         }
         if self.precedes_chain(record.epoch) {
             return None;
         }
 
-        let wrong = self.chain.values().next_back().and_then(|(newest, ..)| wrong_step(newest, record));
+        let wrong =
+            self.chain.values().next_back().and_then(|(newest, ..)| wrong_step(newest, record));
         self.insert(record);
         wrong.map(|finding| finding.by(&[node]))
     }
@@ -102,8 +106,8 @@ impl RebalanceChecker {
         next.is_none().then(|| ring.owners(token))
     }
 
-    /// Returns the sets of replicas that take writes of a token: the old and the new owners while its range moves, else
-    /// one set. An unknown epoch has none.
+    /// Returns the sets of replicas that take writes of a token: the old and the new owners while
+    /// its range moves, else one set. An unknown epoch has none.
     pub fn write_sets(&self, epoch: Epoch, token: Token) -> impl Iterator<Item = Replicas> {
         let rings = self.chain.get(&epoch).map(|(record, ring, next)| {
             // In the last stage only the new owners take writes.
@@ -125,14 +129,23 @@ impl RebalanceChecker {
         let is_owner = self.write_sets(epoch, token).any(|owners| owners.contains(node));
         let subject = || format!("stores a version at epoch {}", epoch.0);
         (!is_owner).then(|| {
-            Violation::new(Invariant::Ring6, subject(), "a key that it does not own", "only its own keys").by(&[node])
+            Violation::new(
+                Invariant::Ring6,
+                subject(),
+                "a key that it does not own",
+                "only its own keys",
+            )
+            .by(&[node])
         })
     }
 
-    /// MOVE-1: checks that enough old and enough new owners hold a write that is acknowledged while its range moves.
+    /// MOVE-1: checks that enough old and enough new owners hold a write that is acknowledged while
+    /// its range moves.
     pub fn on_acknowledged(&mut self, write: &QuorumClaim, holds: impl Holds) -> Vec<Violation> {
         let QuorumClaim { node, key, version, epoch: Epoch(epoch), level } = *write;
-        let Some((record, old, Some(new))) = self.chain.get(&write.epoch) else { return Vec::new() };
+        let Some((record, old, Some(new))) = self.chain.get(&write.epoch) else {
+            return Vec::new();
+        };
         // In the last stage the old owners take no more writes.
         if matches!(record.change, Some((Stage::Retiring, _))) {
             return Vec::new();
@@ -141,10 +154,16 @@ impl RebalanceChecker {
         self.writes += 1;
         let check = |(which, ring): (&str, &Arc<NaiveRing>)| {
             let (having, needed) = shortfall(level, &ring.owners(key.token()), &holds)?;
-            let subject = format!("acknowledges version {version} of {} at epoch {epoch}", shown(key));
+            let subject =
+                format!("acknowledges version {version} of {} at epoch {epoch}", shown(key));
             Some(
-                Violation::new(Invariant::Move1, subject, format!("it on {having} of the {which} replicas"), needed)
-                    .by(&[node]),
+                Violation::new(
+                    Invariant::Move1,
+                    subject,
+                    format!("it on {having} of the {which} replicas"),
+                    needed,
+                )
+                .by(&[node]),
             )
         };
         [("old", old), ("new", new)].into_iter().filter_map(check).collect()
@@ -156,8 +175,15 @@ impl RebalanceChecker {
         shortfall(Level::Quorum, &old.owners(token), holds).is_none()
     }
 
-    /// MOVE-2: checks that a quorum of the new owners holds a version that was to be copied. Reads ask them from `epoch` on.
-    pub fn on_copied(&mut self, epoch: Epoch, token: Token, version: Version, holds: impl Holds) -> Option<Violation> {
+    /// MOVE-2: checks that a quorum of the new owners holds a version that was to be copied. Reads
+    /// ask them from `epoch` on.
+    pub fn on_copied(
+        &mut self,
+        epoch: Epoch,
+        token: Token,
+        version: Version,
+        holds: impl Holds,
+    ) -> Option<Violation> {
         let (_, _, next) = self.chain.get(&epoch)?;
         let owners = next.as_ref()?.owners(token);
         self.copied += 1;
@@ -167,18 +193,22 @@ impl RebalanceChecker {
         Some(Violation::new(Invariant::Move2, subject, found, needed).by(owners.as_slice()))
     }
 
-    /// MOVE-3: checks that no read needs a copy that is dropped, and that enough of the remaining owners hold it durably.
+    /// MOVE-3: checks that no read needs a copy that is dropped, and that enough of the remaining
+    /// owners hold it durably.
     pub fn on_dropped(&mut self, copy: &QuorumClaim, holds: impl Holds) -> Option<Violation> {
         self.dropped += 1;
         let epoch = copy.epoch.0;
         let mut sets = self.write_sets(copy.epoch, copy.key.token());
         let wrong = |found: &str, expected: &str| {
-            let subject = format!("drops version {} of {} at epoch {epoch}", copy.version, shown(copy.key));
+            let subject =
+                format!("drops version {} of {} at epoch {epoch}", copy.version, shown(copy.key));
             Some(Violation::new(Invariant::Move3, subject, found, expected).by(&[copy.node]))
         };
         match (sets.next(), sets.next()) {
             (None, _) => wrong("an uncommitted epoch", "a committed one"),
-            (_, Some(_)) => wrong("that the old replicas still serve reads", "that only the new ones do"),
+            (_, Some(_)) => {
+                wrong("that the old replicas still serve reads", "that only the new ones do")
+            }
             (Some(owners), None) => {
                 let (having, needed) = shortfall(copy.level, &owners, holds)?;
                 wrong(&format!("it on {having} of {} replicas", owners.len()), &needed.to_string())

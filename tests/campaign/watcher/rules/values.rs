@@ -1,4 +1,5 @@
-//! KV-2, KV-5, KV-6, KV-9 and KV-10: compares the answers to clients with what replicas hold at that moment.
+//! KV-2, KV-5, KV-6, KV-9 and KV-10: compares the answers to clients with what replicas hold at
+//! that moment.
 //!
 //! Levels below a majority promise less, and are checked only for what they promise.
 
@@ -31,16 +32,30 @@ impl VersionChecker {
         self.logged.remove(&node);
     }
 
-    /// KV-10, the part that holds despite wrong clocks: checks that a new version is above the one that the coordinator
-    /// has `held` of the key, and above all that its log had when it started.
-    pub fn on_new_version(&self, coordinator: NodeId, version: Version, held: Option<Version>) -> Option<Violation> {
-        let held = held.max(self.logged.get(&coordinator).copied()).filter(|held| *held >= version)?;
+    /// KV-10, the part that holds despite wrong clocks: checks that a new version is above the one
+    /// that the coordinator has `held` of the key, and above all that its log had when it started.
+    pub fn on_new_version(
+        &self,
+        coordinator: NodeId,
+        version: Version,
+        held: Option<Version>,
+    ) -> Option<Violation> {
+        let held =
+            held.max(self.logged.get(&coordinator).copied()).filter(|held| *held >= version)?;
         let expected = format!("one above {held}, which it already holds");
-        Some(Violation::new(Invariant::Kv10, "assigns a version", version, expected).by(&[coordinator]))
+        Some(
+            Violation::new(Invariant::Kv10, "assigns a version", version, expected)
+                .by(&[coordinator]),
+        )
     }
 
     /// KV-2: checks that enough `owners` hold an acknowledged write durably.
-    pub fn on_stored(&mut self, write: &QuorumClaim, owners: &Replicas, holds: impl Holds) -> Option<Violation> {
+    pub fn on_stored(
+        &mut self,
+        write: &QuorumClaim,
+        owners: &Replicas,
+        holds: impl Holds,
+    ) -> Option<Violation> {
         self.writes += 1;
         let (having, needed) = shortfall(write.level, owners, holds)?;
         let subject = format!("acknowledges version {} of {}", write.version, shown(write.key));
@@ -48,8 +63,13 @@ impl VersionChecker {
         Some(Violation::new(Invariant::Kv2, subject, found, needed).by(&[write.node]))
     }
 
-    /// KV-5: checks that a majority holds the version that a read at a majority returns. Then no later read misses it.
-    pub fn on_returned(read: &QuorumClaim, owners: &Replicas, holds: impl Holds) -> Option<Violation> {
+    /// KV-5: checks that a majority holds the version that a read at a majority returns. Then no
+    /// later read misses it.
+    pub fn on_returned(
+        read: &QuorumClaim,
+        owners: &Replicas,
+        holds: impl Holds,
+    ) -> Option<Violation> {
         // The number of owners decides, not the name of the level: TWO is a majority of three.
         let is_majority = 2 * needed(read.level, owners) > owners.len();
         if !is_majority {
@@ -59,21 +79,32 @@ impl VersionChecker {
         let (having, needed) = shortfall(Level::Quorum, owners, holds)?;
         let subject = format!("returns version {} of {}", read.version, shown(read.key));
         Some(
-            Violation::new(Invariant::Kv5, subject, format!("it on {having} of {} replicas", owners.len()), needed)
-                .by(&[read.node]),
+            Violation::new(
+                Invariant::Kv5,
+                subject,
+                format!("it on {having} of {} replicas", owners.len()),
+                needed,
+            )
+            .by(&[read.node]),
         )
     }
 
     /// KV-6: checks that the version of a failed put has no `holders`.
-    pub fn on_failed(coordinator: NodeId, version: Version, holders: &[NodeId]) -> Option<Violation> {
+    pub fn on_failed(
+        coordinator: NodeId,
+        version: Version,
+        holders: &[NodeId],
+    ) -> Option<Violation> {
         (!holders.is_empty()).then(|| {
             let subject = format!("reports the put of version {version} as failed");
             let found = format!("it on {} of the replicas", holders.len());
-            Violation::new(Invariant::Kv6, subject, found, "none").by(&[&[coordinator], holders].concat())
+            Violation::new(Invariant::Kv6, subject, found, "none")
+                .by(&[&[coordinator], holders].concat())
         })
     }
 
-    /// KV-9, KV-6 and REP-1: checks that a merge has not lowered the version of a key, nor stored a failed put.
+    /// KV-9, KV-6 and REP-1: checks that a merge has not lowered the version of a key, nor stored a
+    /// failed put.
     pub fn on_merged(
         &mut self,
         node: NodeId,
@@ -85,13 +116,24 @@ impl VersionChecker {
         if after < before {
             let expected = format!("{} or newer, as before the merge", shown_version(before));
             return Some(
-                Violation::new(Invariant::Kv9, "has merged an entry", shown_version(after), expected).by(&[node]),
+                Violation::new(
+                    Invariant::Kv9,
+                    "has merged an entry",
+                    shown_version(after),
+                    expected,
+                )
+                .by(&[node]),
             );
         }
         let failed = after.filter(|after| has_failed(*after))?;
         Some(
-            Violation::new(Invariant::Kv6, format!("stores version {failed}"), "a copy of a failed put", "none")
-                .by(&[node]),
+            Violation::new(
+                Invariant::Kv6,
+                format!("stores version {failed}"),
+                "a copy of a failed put",
+                "none",
+            )
+            .by(&[node]),
         )
     }
 }

@@ -1,4 +1,5 @@
-//! Each test shows the watcher a rare state that it once took for a violation, and a similar one that is a violation.
+//! Each test shows the watcher a rare state that it once took for a violation, and a similar one
+//! that is a violation.
 
 use kvsim_sim::api::DiskCorruption;
 use kvsim_sim::cluster::check::rules::election::VoterPromises;
@@ -6,7 +7,8 @@ use kvsim_sim::cluster::check::rules::election::VoterPromises;
 use super::*;
 use crate::watcher::convergence::unfinished_work;
 
-/// A replica that has missed a floor from the future keeps what the others have purged. A repair drops a value at once.
+/// A replica that has missed a floor from the future keeps what the others have purged. A repair
+/// drops a value at once.
 #[test]
 fn only_tombstones_wait_for_a_future_floor() {
     let is_converged = |value: Option<&[u8]>| {
@@ -28,7 +30,8 @@ fn only_tombstones_wait_for_a_future_floor() {
     assert!(!is_converged(Some(b"value")));
 }
 
-/// A former owner gets an old request to drop its copies, after a clear has deleted them on all owners.
+/// A former owner gets an old request to drop its copies, after a clear has deleted them on all
+/// owners.
 #[test]
 fn cleared_copy_may_be_dropped() {
     let mut cluster = cluster();
@@ -41,23 +44,28 @@ fn cleared_copy_may_be_dropped() {
     let is_reported = [cleared, later].map(|version| {
         with_watcher(&mut cluster, |watcher, world| {
             let epoch = world.topology.epoch();
-            let copy = QuorumClaim { node: NodeId(9), key: &key, version, epoch, level: Level::Quorum };
+            let copy =
+                QuorumClaim { node: NodeId(9), key: &key, version, epoch, level: Level::Quorum };
             watcher.check_dropped(world, copy, |_| None).is_some()
         })
     });
     assert_eq!(is_reported, [false, true]);
 }
 
-/// A node campaigns without success, loses its log, and is restored by the leader of an earlier term.
+/// A node campaigns without success, loses its log, and is restored by the leader of an earlier
+/// term.
 #[test]
 fn voter_that_has_lost_its_log_may_vote_again() {
     let is_reported = |loses_log: bool| {
-        let config = ClusterConfig { nodes: 3, vnodes: 4, recover_prefix: true, ..ClusterConfig::default() };
+        let config =
+            ClusterConfig { nodes: 3, vnodes: 4, recover_prefix: true, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         cluster.watch(true);
         let vote = |cluster: &mut Cluster, candidate| {
             let promises = VoterPromises { term: 99, vote: Some(candidate), accepted: None };
-            with_watcher(cluster, |watcher, _| watcher.elections.on_vote(B, candidate, 99, promises))
+            with_watcher(cluster, |watcher, _| {
+                watcher.elections.on_vote(B, candidate, 99, promises)
+            })
         };
         assert_eq!(vote(&mut cluster, B), []);
 

@@ -1,4 +1,5 @@
-//! Each check of an operation gets the true messages of one, and then an answer or a request that is wrong.
+//! Each check of an operation gets the true messages of one, and then an answer or a request that
+//! is wrong.
 
 use std::fmt;
 
@@ -15,14 +16,19 @@ use kvsim_sim::api::{Fault, FaultInjection, HealScope};
 
 use super::*;
 
-/// Runs an operation at quorum on node A. At the moment of its outcome, `act` is called instead of the watcher.
+/// Runs an operation at quorum on node A. At the moment of its outcome, `act` is called instead of
+/// the watcher.
 fn decided(
     op: ClientOp,
     act: impl FnOnce(&mut Watcher, &WorldView, &ClientAnswer) + Send + 'static,
 ) -> (Cluster, ClientAnswer) {
     let mut cluster = cluster();
     let watcher = take_watcher(&mut cluster);
-    cluster.rig().replace_observer(Some(Box::new(Interceptor { watcher, act: Some(Box::new(act)), answer: None })));
+    cluster.rig().replace_observer(Some(Box::new(Interceptor {
+        watcher,
+        act: Some(Box::new(act)),
+        answer: None,
+    })));
 
     let options = RequestOptions { via: Some("a".to_owned()), ..RequestOptions::default() };
     match op {
@@ -39,7 +45,8 @@ fn decided(
     (cluster, answer.unwrap())
 }
 
-/// Stands between a cluster and its watcher, and keeps the first outcome of an operation from the watcher.
+/// Stands between a cluster and its watcher, and keeps the first outcome of an operation from the
+/// watcher.
 struct Interceptor {
     watcher: Box<Watcher>,
     act: Option<Act>,
@@ -122,13 +129,18 @@ fn timed_out() -> Result<Outcome, Unavailable> {
 #[test]
 fn answer_to_a_put_agrees_with_the_replicas() {
     fn stored(answer: &mut ClientAnswer) -> (&mut Version, &mut NodeList) {
-        let Ok(Outcome::Stored { version, acks, .. }) = &mut answer.outcome else { panic!("another outcome") };
+        let Ok(Outcome::Stored { version, acks, .. }) = &mut answer.outcome else {
+            panic!("another outcome")
+        };
         (version, acks)
     }
     assert_finds(
         put(),
         &[
-            (|it| it.is_write = false, "KV-13 a: answers a client about 1: found another key, level or action"),
+            (
+                |it| it.is_write = false,
+                "KV-13 a: answers a client about 1: found another key, level or action",
+            ),
             (|it| it.planned.replicas = [NodeId(9)].into_iter().collect(), "found other replicas"),
             (|it| it.planned.needed = 1, "found a quorum of 1, expected 2"),
             (|it| *stored(it).0 = Version::ZERO, "found version 0"),
@@ -138,7 +150,15 @@ fn answer_to_a_put_agrees_with_the_replicas() {
             (|it| it.hinted = it.confirmed, "a hint for a replica that has confirmed"),
             (|it| it.existed = true, "found that the key existed"),
             (|it| it.outcome = timed_out(), "an error before the deadline"),
-            (|it| it.outcome = Err(Unavailable::TooFewAlive(Need { replicas: it.planned.replicas, need: 2 })), "KV-6"),
+            (
+                |it| {
+                    it.outcome = Err(Unavailable::TooFewAlive(Need {
+                        replicas: it.planned.replicas,
+                        need: 2,
+                    }))
+                },
+                "KV-6",
+            ),
         ],
     );
 }
@@ -146,20 +166,34 @@ fn answer_to_a_put_agrees_with_the_replicas() {
 #[test]
 fn answer_to_a_read_agrees_with_the_replicas() {
     fn acks(answer: &mut ClientAnswer) -> &mut NodeList {
-        let Ok(Outcome::Found { acks, .. }) = &mut answer.outcome else { panic!("another outcome") };
+        let Ok(Outcome::Found { acks, .. }) = &mut answer.outcome else {
+            panic!("another outcome")
+        };
         acks
     }
-    assert_finds(ClientOp::Get, &[(|it| *acks(it) = stranger(), "a replica that has not answered")]);
-    assert_finds(ClientOp::Delete, &[(|it| it.existed = false, "found that the key did not exist")]);
+    assert_finds(
+        ClientOp::Get,
+        &[(|it| *acks(it) = stranger(), "a replica that has not answered")],
+    );
+    assert_finds(
+        ClientOp::Delete,
+        &[(|it| it.existed = false, "found that the key did not exist")],
+    );
 }
 
 #[test]
 fn operation_without_faults_is_fast_and_asks_once() {
     fn repeat(watcher: &mut Watcher, world: &WorldView, answer: &ClientAnswer) -> String {
         let (key, entry) = (answer.key.clone(), answer.written.clone().unwrap());
-        let request = Request::Put { epoch: answer.planned.epoch, key, entry, origin: Origin::Client };
-        let request_id =
-            RequestId::Task { run: RunId(0), task: TaskId(0), operation: answer.operation, attempt: 0, sent: Time(0) };
+        let request =
+            Request::Put { epoch: answer.planned.epoch, key, entry, origin: Origin::Client };
+        let request_id = RequestId::Task {
+            run: RunId(0),
+            task: TaskId(0),
+            operation: answer.operation,
+            attempt: 0,
+            sent: Time(0),
+        };
         let to = answer.planned.replicas.as_slice()[0];
         let envelope = Envelope { request_id, ..envelope(A, to, Body::Request(request)) };
         watcher.on_observation(world, Observation::Sent { envelope: &envelope, number: 0 });
@@ -170,10 +204,16 @@ fn operation_without_faults_is_fast_and_asks_once() {
         let world = &later(world, Duration::from_micros(1));
         assert!(repeat(watcher, world, answer).contains("found a retry after"));
         assert!(check(watcher, world, answer).contains("found 3 puts, expected at most 2"));
-        assert!(check(watcher, &later(world, Duration::from_millis(25)), answer).contains("found a latency of"));
+        assert!(
+            check(watcher, &later(world, Duration::from_millis(25)), answer)
+                .contains("found a latency of")
+        );
     });
     decided(put(), |watcher, world, answer| {
-        assert!(repeat(watcher, &later(world, Duration::from_millis(10)), answer).contains("found a wait for a timer"));
+        assert!(
+            repeat(watcher, &later(world, Duration::from_millis(10)), answer)
+                .contains("found a wait for a timer")
+        );
     });
 }
 
@@ -193,9 +233,14 @@ fn short_fault_excuses_no_timeout() {
         !caught(&cluster).contains(&"AV-1")
     };
     let cut: fn(&mut Cluster) = |cluster| {
-        cluster.partition(&[vec!["a".to_owned()], vec!["b".to_owned(), "c".to_owned()]], false).unwrap();
+        cluster
+            .partition(&[vec!["a".to_owned()], vec!["b".to_owned(), "c".to_owned()]], false)
+            .unwrap();
     };
-    assert_eq!([400_000, 600_000].map(|lasts| is_excused(cut, Duration::from_micros(lasts))), [false, true]);
+    assert_eq!(
+        [400_000, 600_000].map(|lasts| is_excused(cut, Duration::from_micros(lasts))),
+        [false, true]
+    );
     assert!(!is_excused(
         |cluster| _ = cluster.inject(Fault::Latency(Latency::Constant { ms: 50.0 })).unwrap(),
         Duration::from_millis(900)
@@ -208,7 +253,8 @@ fn short_fault_excuses_no_timeout() {
     assert!(is_excused(|cluster| _ = cluster.slow("a", 21.0), Duration::from_millis(900)));
 }
 
-/// After a short partition a put must succeed by a re-send, unless old answers make its replicas look busy.
+/// After a short partition a put must succeed by a re-send, unless old answers make its replicas
+/// look busy.
 #[test]
 fn late_answers_excuse_only_resends() {
     let is_excused = |is_cut: bool, age_ms: u64, arrives_before_put: bool| {
@@ -217,11 +263,21 @@ fn late_answers_excuse_only_resends() {
         let deliver_old_answers = |cluster: &mut Cluster| {
             with_watcher(cluster, |watcher, world| {
                 let sent = world.monotonic().minus(Duration::from_millis(age_ms));
-                let request_id =
-                    RequestId::Task { run: RunId(0), task: TaskId(0), operation: answer.operation, attempt: 0, sent };
-                for replica in answer.planned.replicas.as_slice().iter().filter(|replica| **replica != A) {
+                let request_id = RequestId::Task {
+                    run: RunId(0),
+                    task: TaskId(0),
+                    operation: answer.operation,
+                    attempt: 0,
+                    sent,
+                };
+                for replica in
+                    answer.planned.replicas.as_slice().iter().filter(|replica| **replica != A)
+                {
                     let body = Body::Answer(Err(Refusal::Stopped));
-                    watcher.note_if_late(world, &Envelope { request_id, ..envelope(*replica, A, body) });
+                    watcher.note_if_late(
+                        world,
+                        &Envelope { request_id, ..envelope(*replica, A, body) },
+                    );
                 }
             });
         };
@@ -264,30 +320,48 @@ fn aborted_join_excuses_only_later_requests() {
     assert!(!is_excused(3), "the members still hear a joiner that has clients");
 }
 
-/// Returns true if AV-1 reports a put that ends now, and of which a floor has just `refused` these versions.
-fn is_unavailable(cluster: &mut Cluster, answer: &ClientAnswer, started: Time, refused: &[Version]) -> bool {
+/// Returns true if AV-1 reports a put that ends now, and of which a floor has just `refused` these
+/// versions.
+fn is_unavailable(
+    cluster: &mut Cluster,
+    answer: &ClientAnswer,
+    started: Time,
+    refused: &[Version],
+) -> bool {
     with_watcher(cluster, |watcher, world| {
-        watcher.overtaken.insert(answer.operation, refused.iter().map(|version| (*version, world.now)).collect());
+        watcher.overtaken.insert(
+            answer.operation,
+            refused.iter().map(|version| (*version, world.now)).collect(),
+        );
         watcher.check_available(world, A, answer, (started, answer.planned.epoch));
         watcher.findings.drain(..).any(|finding| finding.invariant == Invariant::Av1)
     })
 }
 
-/// On a single node, repairs and clears can follow each other so fast that they overtake all versions of one put.
+/// On a single node, repairs and clears can follow each other so fast that they overtake all
+/// versions of one put.
 #[test]
 fn put_may_fail_if_each_of_its_versions_is_overtaken() {
     let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
-    answer.outcome = Ok(Outcome::Failed(MissingReplicas { needed: 2, acks: NodeList::NONE, missing: Vec::new() }));
+    answer.outcome = Ok(Outcome::Failed(MissingReplicas {
+        needed: 2,
+        acks: NodeList::NONE,
+        missing: Vec::new(),
+    }));
     let last = answer.written.as_ref().unwrap().version;
     let earlier = (0..MAX_NEW_VERSIONS).map(|time| Version { time: Time(time.into()), ..last });
     let versions = Vec::from_iter(earlier.chain([last]));
 
     let started = cluster.now();
     assert!(!is_unavailable(&mut cluster, &answer, started, &versions));
-    assert!(is_unavailable(&mut cluster, &answer, started, &versions[1..]), "it could have taken another version");
+    assert!(
+        is_unavailable(&mut cluster, &answer, started, &versions[1..]),
+        "it could have taken another version"
+    );
 }
 
-/// A floor overtakes a put. The clocks step back just before its deadline, so its new version has no time for a retry.
+/// A floor overtakes a put. The clocks step back just before its deadline, so its new version has
+/// no time for a retry.
 #[test]
 fn overtaken_put_may_time_out_if_clocks_step_back() {
     let (mut cluster, mut answer) = decided(put(), |_, _, _| {});

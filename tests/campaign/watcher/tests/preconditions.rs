@@ -49,7 +49,10 @@ impl Scene {
             term: world.term_of(leader),
             epoch: world.topology.epoch(),
             owner: A,
-            stranger: NODES.into_iter().find(|node| !world.topology.is_replica(*node, key.token())).unwrap(),
+            stranger: NODES
+                .into_iter()
+                .find(|node| !world.topology.is_replica(*node, key.token()))
+                .unwrap(),
             key,
             cluster,
         }
@@ -79,7 +82,12 @@ impl Scene {
 
     /// Shows the watcher a message that is about to arrive. The node itself does not get it.
     fn receive(&mut self, envelope: &Envelope) {
-        self.observe(Observation::Receiving { envelope, number: 0, is_damaged: false, is_trusted: true });
+        self.observe(Observation::Receiving {
+            envelope,
+            number: 0,
+            is_damaged: false,
+            is_trusted: true,
+        });
     }
 
     fn answer(&mut self, node: NodeId, request: Request, answer: Result<Reply, Refusal>) {
@@ -92,9 +100,16 @@ impl Scene {
         let change = ChangeId { term: self.term, number: 99 };
         let request_id = RequestId::Change { run: RunId(0), change, id, receiver: None };
         for node in NODES {
-            let promise = Request::Promise { epoch: self.epoch, ranges: Arc::clone(ranges), version: FUTURE };
-            self.receive(&Envelope { request_id, ..envelope(self.leader, node, Body::Request(promise)) });
-            let answer = Envelope { request_id, ..envelope(node, self.leader, Body::Answer(answer.clone())) };
+            let promise =
+                Request::Promise { epoch: self.epoch, ranges: Arc::clone(ranges), version: FUTURE };
+            self.receive(&Envelope {
+                request_id,
+                ..envelope(self.leader, node, Body::Request(promise))
+            });
+            let answer = Envelope {
+                request_id,
+                ..envelope(node, self.leader, Body::Answer(answer.clone()))
+            };
             self.observe(Observation::Sent { envelope: &answer, number: 0 });
         }
     }
@@ -103,7 +118,10 @@ impl Scene {
     #[track_caller]
     fn finds(&mut self, invariant: &str, words: &str) {
         let found = self.with_watcher(take_findings);
-        assert!(found.last().is_some_and(|it| it.starts_with(invariant) && it.contains(words)), "{found:?}");
+        assert!(
+            found.last().is_some_and(|it| it.starts_with(invariant) && it.contains(words)),
+            "{found:?}"
+        );
     }
 
     /// Returns the committed topology at another epoch, and with other voters.
@@ -139,7 +157,9 @@ fn campaign_needs_pre_votes() {
     scene.cluster.kill(&scene.cluster.world_view().label(leader)).unwrap();
     scene.cluster.advance(Duration::from_secs(5));
     let next = scene.cluster.world_view().ready_leader().unwrap();
-    assert!(scene.cluster.world_view().term_of(follower) > term && caught(&scene.cluster).is_empty());
+    assert!(
+        scene.cluster.world_view().term_of(follower) > term && caught(&scene.cluster).is_empty()
+    );
 
     let finding = scene.with_watcher(|watcher, world| {
         watcher.election_history = ElectionHistory::default();
@@ -151,7 +171,11 @@ fn campaign_needs_pre_votes() {
 #[test]
 fn vote_request_needs_a_pre_vote() {
     let mut scene = Scene::new();
-    scene.elect(A, B, ElectionMessage::VoteRequest { term: scene.term + 9, newest: TopologyOrder::default() });
+    scene.elect(
+        A,
+        B,
+        ElectionMessage::VoteRequest { term: scene.term + 9, newest: TopologyOrder::default() },
+    );
     scene.finds("ELECT-3", "found no pre-vote");
 }
 
@@ -159,7 +183,11 @@ fn vote_request_needs_a_pre_vote() {
 fn vote_needs_a_current_candidate() {
     let mut scene = Scene::new();
     let Scene { leader, follower, term, .. } = scene;
-    scene.elect(leader, follower, ElectionMessage::VoteRequest { term: term + 1, newest: TopologyOrder::default() });
+    scene.elect(
+        leader,
+        follower,
+        ElectionMessage::VoteRequest { term: term + 1, newest: TopologyOrder::default() },
+    );
     scene.elect(follower, leader, ElectionMessage::VoteAnswer { term: term + 1, granted: true });
     scene.finds("ELECT-1", "found a candidate with epoch 0");
 
@@ -179,7 +207,11 @@ fn proposal_is_unique_and_keeps_commits_and_former_voters() {
         (term, epoch.next(), &NODES[..1], "found 0 former voters, expected 3"),
     ] {
         let topology = scene.topology(epoch, voters);
-        scene.elect(leader, follower, ElectionMessage::Propose { term, topology, former: Vec::new() });
+        scene.elect(
+            leader,
+            follower,
+            ElectionMessage::Propose { term, topology, former: Vec::new() },
+        );
         scene.finds("ELECT-1", words);
     }
 }
@@ -188,9 +220,17 @@ fn proposal_is_unique_and_keeps_commits_and_former_voters() {
 fn commit_needs_a_majority_of_old_and_new_voters() {
     let mut scene = Scene::new();
     let Scene { leader, follower, term, epoch, .. } = scene;
-    scene.elect(leader, follower, ElectionMessage::Heartbeat { term, committed: Some(epoch.next()) });
+    scene.elect(
+        leader,
+        follower,
+        ElectionMessage::Heartbeat { term, committed: Some(epoch.next()) },
+    );
     scene.finds("ELECT-1", "announced");
-    scene.elect(leader, follower, ElectionMessage::Heartbeat { term: term + 1, committed: Some(epoch) });
+    scene.elect(
+        leader,
+        follower,
+        ElectionMessage::Heartbeat { term: term + 1, committed: Some(epoch) },
+    );
     scene.finds("ELECT-1", "found 0 of 3 acceptances, expected 2");
 
     let newest = TopologyOrder { term, epoch: epoch.next() };
@@ -216,12 +256,27 @@ fn request_needs_a_committed_epoch_an_owner_and_true_floors() {
             "uncommitted",
         ),
         (owner, Request::Fence { topology: scene.topology(epoch, &[A]) }, "RING-7", "uncommitted"),
-        (stranger, Request::Get { epoch, key: key.clone(), cache: CacheMode::Fill }, "RING-6", "no replica"),
+        (
+            stranger,
+            Request::Get { epoch, key: key.clone(), cache: CacheMode::Fill },
+            "RING-6",
+            "no replica",
+        ),
         (stranger, Request::Absorb { epoch, floors: Vec::new(), entries }, "RING-6", "no replica"),
-        (owner, Request::Discard { epoch, ranges: ranges.clone() }, "MOVE-3", "a range that it owns"),
+        (
+            owner,
+            Request::Discard { epoch, ranges: ranges.clone() },
+            "MOVE-3",
+            "a range that it owns",
+        ),
         (owner, Request::Sync { epoch, floors }, "KV-7", "found the floor"),
         (owner, Request::Drop { epoch, deleted: vec![(key, FUTURE)] }, "KV-7", "found the floor"),
-        (owner, Request::RaiseFloor { epoch, ranges, version: FUTURE }, "KV-7", "the promises of 0 owners"),
+        (
+            owner,
+            Request::RaiseFloor { epoch, ranges, version: FUTURE },
+            "KV-7",
+            "the promises of 0 owners",
+        ),
     ] {
         scene.send(leader, to, Body::Request(request));
         scene.finds(invariant, words);
@@ -233,9 +288,16 @@ fn change_needs_the_leader_of_the_newest_term() {
     let mut scene = Scene::new();
     let Scene { leader, follower, term, epoch, .. } = scene;
     for (from, term, invariant) in [(leader, term - 1, "ELECT-2"), (follower, term, "ELECT-1")] {
-        let request_id =
-            RequestId::Change { run: RunId(0), change: ChangeId { term, number: 0 }, id: 0, receiver: None };
-        let envelope = Envelope { request_id, ..envelope(from, A, Body::Request(Request::Restored { epoch })) };
+        let request_id = RequestId::Change {
+            run: RunId(0),
+            change: ChangeId { term, number: 0 },
+            id: 0,
+            receiver: None,
+        };
+        let envelope = Envelope {
+            request_id,
+            ..envelope(from, A, Body::Request(Request::Restored { epoch }))
+        };
         scene.observe(Observation::Sent { envelope: &envelope, number: 0 });
         scene.finds(invariant, "term");
     }
@@ -248,7 +310,8 @@ fn deposed_leader_may_announce_a_final_ring() {
     let change = ChangeId { term: scene.term - 1, number: 0 };
     let request_id = RequestId::Change { run: RunId(0), change, id: 0, receiver: None };
     let fence = Request::Fence { topology: Arc::clone(scene.cluster.world_view().topology) };
-    let envelope = Envelope { request_id, ..envelope(scene.leader, scene.follower, Body::Request(fence)) };
+    let envelope =
+        Envelope { request_id, ..envelope(scene.leader, scene.follower, Body::Request(fence)) };
     scene.observe(Observation::Sent { envelope: &envelope, number: 0 });
     assert_eq!(scene.with_watcher(take_findings), [""; 0]);
 }
@@ -264,7 +327,11 @@ fn floor_needs_equal_owners() {
     scene.promise(2, &ranges, &Ok(Reply::Done));
 
     let other = NODES.into_iter().find(|node| ![owner, stranger].contains(node)).unwrap();
-    scene.send(leader, other, Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }));
+    scene.send(
+        leader,
+        other,
+        Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }),
+    );
     scene.finds("KV-7", &format!("below the floor {FUTURE}, expected {FUTURE}"));
 }
 
@@ -274,8 +341,14 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
     let Scene { leader, epoch, owner, .. } = scene;
     let key = scene.key.clone();
     let get = Request::Version { epoch, key: key.clone() };
-    let version =
-        |version| Ok(Reply::Version { token: key.token(), version, floor: Version::ZERO, ballot: Version::ZERO });
+    let version = |version| {
+        Ok(Reply::Version {
+            token: key.token(),
+            version,
+            floor: Version::ZERO,
+            ballot: Version::ZERO,
+        })
+    };
     let held = scene.cluster.world_view().version_at(owner, &key);
 
     scene.answer(owner, Request::Restored { epoch: Epoch(1) }, Ok(Reply::Done));
@@ -285,7 +358,10 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
 
     let change = ChangeId { term: 1, number: 0 };
     let request_id = RequestId::Change { run: RunId(0), change, id: 0, receiver: Some(RunId(0)) };
-    scene.receive(&Envelope { request_id, ..envelope(leader, owner, Body::Request(Request::Restored { epoch })) });
+    scene.receive(&Envelope {
+        request_id,
+        ..envelope(leader, owner, Body::Request(Request::Restored { epoch }))
+    });
     scene.with_watcher(|watcher, world| watcher.after_event(world, owner, false));
     scene.finds("KV-1", "an earlier run");
 
@@ -319,7 +395,11 @@ fn refusal_needs_a_cause() {
         Refusal::Restarted,
     ];
     for refusal in refusals {
-        scene.answer(scene.owner, Request::Get { epoch, key: scene.key.clone(), cache: CacheMode::Fill }, Err(refusal));
+        scene.answer(
+            scene.owner,
+            Request::Get { epoch, key: scene.key.clone(), cache: CacheMode::Fill },
+            Err(refusal),
+        );
         scene.finds("AV-1", "found no cause");
     }
 }
@@ -377,11 +457,21 @@ fn silence_needs_a_fault() {
     let mut scene = Scene::new();
     let Scene { leader, follower, .. } = scene;
     let (outcome, started) = (ChangeOutcome::Aborted { silent: follower }, scene.cluster.now());
-    scene.observe(Observation::ChangeEnded { leader, origin: &ChangeOrigin::Resumed, outcome: &outcome, started });
+    scene.observe(Observation::ChangeEnded {
+        leader,
+        origin: &ChangeOrigin::Resumed,
+        outcome: &outcome,
+        started,
+    });
     scene.finds("AV-2", "calls the second silent");
 
     scene.cluster.kill(&scene.cluster.world_view().label(follower)).unwrap();
-    scene.observe(Observation::ChangeEnded { leader, origin: &ChangeOrigin::Resumed, outcome: &outcome, started });
+    scene.observe(Observation::ChangeEnded {
+        leader,
+        origin: &ChangeOrigin::Resumed,
+        outcome: &outcome,
+        started,
+    });
     assert_eq!(caught(&scene.cluster), [""; 0]);
 }
 
@@ -389,20 +479,33 @@ fn silence_needs_a_fault() {
 fn event_about_a_peer_needs_its_cause() {
     let mut scene = Scene::new();
     let change = ChangeId { term: 1, number: 0 };
-    let report =
-        |scene: &mut Scene, event| scene.observe(Observation::Reported { node: A, event: &NodeEvent::Agent(event) });
+    let report = |scene: &mut Scene, event| {
+        scene.observe(Observation::Reported { node: A, event: &NodeEvent::Agent(event) })
+    };
     let suspected = AgentEvent::Membership(MembershipEvent::Suspected { node: B, phi: 9.0 });
     scene.with_watcher(|watcher, _| watcher.is_timer = true);
     report(&mut scene, suspected);
     for (event, invariant, words) in [
-        (AgentEvent::Membership(MembershipEvent::Died { node: B }), "MEM-2", "found it suspect for 0 us"),
+        (
+            AgentEvent::Membership(MembershipEvent::Died { node: B }),
+            "MEM-2",
+            "found it suspect for 0 us",
+        ),
         (
             AgentEvent::Membership(MembershipEvent::Refuted { node: B, incarnation: 2 }),
             "MEM-6",
             "found it down before, expected suspect",
         ),
-        (AgentEvent::ChangeBegun { change, task: LeaderTask::HandOff(B) }, "MEM-6", "begins a hand-off"),
-        (AgentEvent::ChangeBegun { change, task: LeaderTask::Restore(B) }, "MEM-6", "begins a restore"),
+        (
+            AgentEvent::ChangeBegun { change, task: LeaderTask::HandOff(B) },
+            "MEM-6",
+            "begins a hand-off",
+        ),
+        (
+            AgentEvent::ChangeBegun { change, task: LeaderTask::Restore(B) },
+            "MEM-6",
+            "begins a restore",
+        ),
     ] {
         report(&mut scene, event);
         scene.finds(invariant, words);
@@ -432,7 +535,11 @@ fn gossip_heartbeat_and_trust_need_their_causes() {
 fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
     let label = cluster.world_view().label(keeper);
     cluster.partition(&[vec![label.clone()], vec!["a".to_owned()]], false).unwrap();
-    let options = RequestOptions { level: Some(Level::One), via: Some(label.clone()), ..RequestOptions::default() };
+    let options = RequestOptions {
+        level: Some(Level::One),
+        via: Some(label.clone()),
+        ..RequestOptions::default()
+    };
     cluster.put(key.bytes(), b"again", &options).unwrap();
     while cluster.world_view().process(keeper).unwrap().node.hints().counts().pending == 0 {
         assert!(cluster.step());
@@ -441,7 +548,12 @@ fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
     cluster.heal(HealScope::All);
     cluster
         .rig()
-        .set_trap(Trap { node: label, event: TrapEvent::Message(MessageKind::Hint), nth: 1, effect: TrapEffect::Lose })
+        .set_trap(Trap {
+            node: label,
+            event: TrapEvent::Message(MessageKind::Hint),
+            nth: 1,
+            effect: TrapEffect::Lose,
+        })
         .unwrap();
     while !cluster.world_view().is_believed_alive(keeper, A) {
         assert!(cluster.step());
@@ -458,13 +570,16 @@ fn hints_obey_limits_and_leave_promptly() {
     let (run, id) = (node.run(), node.hints().counts().created);
     let entry = scene.cluster.world_view().entry_at(A, &key).flatten().unwrap();
     let sent = scene.cluster.world_view().monotonic();
-    let message =
-        |from, to, body| Envelope { request_id: RequestId::Hint { run, id, sent }, ..envelope(from, to, body) };
+    let message = |from, to, body| Envelope {
+        request_id: RequestId::Hint { run, id, sent },
+        ..envelope(from, to, body)
+    };
 
     let topology = Arc::clone(scene.cluster.world_view().topology);
-    for (topology, words) in
-        [(scene.topology(epoch.next(), &NODES), "is told of a newer ring"), (topology, "none in flight")]
-    {
+    for (topology, words) in [
+        (scene.topology(epoch.next(), &NODES), "is told of a newer ring"),
+        (topology, "none in flight"),
+    ] {
         scene.receive(&message(A, keeper, Body::Answer(Err(Refusal::Stale { topology }))));
         scene.with_watcher(|watcher, world| watcher.after_event(world, keeper, false));
         scene.finds("HINT-3", words);
@@ -487,7 +602,11 @@ fn raise_floor_above_former_owner(scene: &mut Scene) {
     scene.cluster.world_view().store(stranger).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
     scene.promise(1, &ranges, &Ok(Reply::Done));
     scene.promise(2, &ranges, &Ok(Reply::Done));
-    scene.send(leader, owner, Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }));
+    scene.send(
+        leader,
+        owner,
+        Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }),
+    );
 }
 
 #[test]
@@ -514,7 +633,11 @@ fn floor_needs_two_kept_promises() {
     scene.promise(1, &ranges, &Ok(Reply::Done));
     scene.promise(1, &ranges, &Ok(Reply::Done));
     scene.promise(2, &ranges, &Err(Refusal::Recovering));
-    scene.send(leader, owner, Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }));
+    scene.send(
+        leader,
+        owner,
+        Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }),
+    );
     scene.finds("KV-7", "the promises of 0 owners");
 }
 
@@ -526,17 +649,33 @@ fn transfer_request_needs_owner_and_page_size() {
     let ranges: Arc<[TokenRange]> = [TokenRange::single(key.token())].into();
     scene.test_options.limits.page_keys = 1;
     for (to, request, invariant, words) in [
-        (stranger, Request::Page { epoch, ranges: ranges.clone(), after: None, values: true }, "RING-6", "not own"),
+        (
+            stranger,
+            Request::Page { epoch, ranges: ranges.clone(), after: None, values: true },
+            "RING-6",
+            "not own",
+        ),
         (stranger, Request::Floors { epoch, ranges: ranges.clone() }, "RING-6", "not own"),
         (stranger, Request::Digest { epoch, groups: vec![ranges] }, "RING-6", "not own"),
-        (stranger, Request::Confirm { epoch, versions: vec![(key.clone(), FUTURE)] }, "RING-6", "no replica"),
-        (owner, Request::Entries { epoch, keys: vec![key; 2] }, "AV-2", "found 2 keys, expected at most 1"),
+        (
+            stranger,
+            Request::Confirm { epoch, versions: vec![(key.clone(), FUTURE)] },
+            "RING-6",
+            "no replica",
+        ),
+        (
+            owner,
+            Request::Entries { epoch, keys: vec![key; 2] },
+            "AV-2",
+            "found 2 keys, expected at most 1",
+        ),
     ] {
         scene.send(leader, to, Body::Request(request));
         scene.finds(invariant, words);
     }
 
-    let page = Request::Page { epoch, ranges: [TokenRange::ALL; 2].into(), after: None, values: false };
+    let page =
+        Request::Page { epoch, ranges: [TokenRange::ALL; 2].into(), after: None, values: false };
     let change = ChangeId { term: scene.term, number: 0 };
     let request_id = RequestId::Change { run: RunId(0), change, id: 0, receiver: None };
     let envelope = Envelope { request_id, ..envelope(leader, owner, Body::Request(page)) };
@@ -591,7 +730,12 @@ fn transfer_reply_matches_the_store() {
             "STAT-1",
             "with 0 new ones",
         ),
-        (Request::Drop { epoch, deleted: vec![(key, FUTURE)] }, Reply::Dropped { dropped: 0 }, "STAT-1", "expected 1"),
+        (
+            Request::Drop { epoch, deleted: vec![(key, FUTURE)] },
+            Reply::Dropped { dropped: 0 },
+            "STAT-1",
+            "expected 1",
+        ),
         (
             Request::Digest { epoch, groups: vec![ranges] },
             Reply::Digests { digests: vec![RangeDigest::default()], now: Time(0) },
@@ -620,14 +764,19 @@ fn resend_and_silence_need_their_time() {
     let Scene { leader, follower, term, epoch, .. } = scene;
     let change = ChangeId { term, number: 99 };
     let request_id = RequestId::Change { run: RunId(0), change, id: 0, receiver: None };
-    let request = Envelope { request_id, ..envelope(leader, follower, Body::Request(Request::Restored { epoch })) };
+    let request = Envelope {
+        request_id,
+        ..envelope(leader, follower, Body::Request(Request::Restored { epoch }))
+    };
     for _ in 0..2 {
         scene.observe(Observation::Sent { envelope: &request, number: 0 });
     }
     scene.finds("AV-3", "found a wait of 0 us");
 
-    let ended =
-        NodeEvent::Agent(AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Aborted { silent: follower } });
+    let ended = NodeEvent::Agent(AgentEvent::ChangeEnded {
+        change,
+        ended: ChangeOutcome::Aborted { silent: follower },
+    });
     scene.observe(Observation::Reported { node: leader, event: &ended });
     scene.finds("AV-2", "only answers in time");
     scene.ahead = Duration::SECOND;
@@ -635,16 +784,22 @@ fn resend_and_silence_need_their_time() {
     assert_eq!(caught(&scene.cluster), [""; 0]);
 }
 
-/// A timer may send heartbeats and then propose other voters. The watcher sees that proposal only after the heartbeats.
+/// A timer may send heartbeats and then propose other voters. The watcher sees that proposal only
+/// after the heartbeats.
 #[test]
 fn heartbeat_before_unsent_proposal_is_not_judged() {
     let mut scene = Scene::new();
     let Scene { leader, term, epoch, .. } = scene;
     let topology = scene.topology(Epoch(1), &NODES);
-    let earlier = AgentMessage::Election(ElectionMessage::Propose { term, topology, former: Vec::new() });
-    let heartbeat = AgentMessage::Election(ElectionMessage::Heartbeat { term, committed: Some(epoch) });
+    let earlier =
+        AgentMessage::Election(ElectionMessage::Propose { term, topology, former: Vec::new() });
+    let heartbeat =
+        AgentMessage::Election(ElectionMessage::Heartbeat { term, committed: Some(epoch) });
     let mut knowledge = PeerKnowledge::default();
     scene.with_watcher(|_, world| knowledge.on_sent(world, leader, &earlier, false));
     scene.ahead = Duration::SECOND;
-    assert_eq!(scene.with_watcher(|_, world| knowledge.on_sent(world, leader, &heartbeat, true)), None);
+    assert_eq!(
+        scene.with_watcher(|_, world| knowledge.on_sent(world, leader, &heartbeat, true)),
+        None
+    );
 }

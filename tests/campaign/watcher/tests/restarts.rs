@@ -45,8 +45,13 @@ fn detects_changed_state() {
 #[test]
 fn detects_forgotten_vote() {
     let cluster = &mut two_nodes();
-    let vote = Body::Agent(AgentMessage::Election(ElectionMessage::VoteAnswer { term: 99, granted: true }));
-    with_watcher(cluster, |watcher, _| watcher.promises.entry(A).or_default().on_sent(&envelope(A, B, vote)));
+    let vote = Body::Agent(AgentMessage::Election(ElectionMessage::VoteAnswer {
+        term: 99,
+        granted: true,
+    }));
+    with_watcher(cluster, |watcher, _| {
+        watcher.promises.entry(A).or_default().on_sent(&envelope(A, B, vote))
+    });
     assert!(restart(cluster, |_| {}).contains("its vote of term 99"));
 }
 
@@ -54,8 +59,14 @@ fn detects_forgotten_vote() {
 fn detects_forgotten_bounds() {
     let (epoch, version) = (Epoch(1), Version { time: Time(5), ..Version::ZERO });
     let requests = [
-        (Request::Promise { epoch, ranges: [TokenRange::ALL].into(), version }, "the confirmed floor"),
-        (Request::Prepare { epoch, key: Key::new("b").unwrap(), ballot: version }, "the confirmed ballot"),
+        (
+            Request::Promise { epoch, ranges: [TokenRange::ALL].into(), version },
+            "the confirmed floor",
+        ),
+        (
+            Request::Prepare { epoch, key: Key::new("b").unwrap(), ballot: version },
+            "the confirmed ballot",
+        ),
     ];
     for (request, expected) in requests {
         let cluster = &mut two_nodes();
@@ -73,7 +84,8 @@ fn clear_stands_for_a_lower_promise() {
     let cluster = &mut two_nodes();
     cluster.clear_data().unwrap();
     cluster.advance(Duration::SECOND);
-    let (epoch, version) = (cluster.world_view().topology.epoch(), Version { time: Time(5), ..Version::ZERO });
+    let (epoch, version) =
+        (cluster.world_view().topology.epoch(), Version { time: Time(5), ..Version::ZERO });
     let request = Request::Promise { epoch, ranges: [TokenRange::ALL].into(), version };
     with_watcher(cluster, |watcher, _| {
         let promises = watcher.promises.entry(A).or_default();

@@ -30,8 +30,12 @@ impl Workspace {
 
     /// Returns the first segment of a node.
     fn segment(&self, node: &str) -> PathBuf {
-        let files = fs::read_dir(self.path("d").join(node)).unwrap().map(|entry| entry.unwrap().path());
-        files.filter(|file| file.extension().is_some_and(|extension| extension == "wal")).min().unwrap()
+        let files =
+            fs::read_dir(self.path("d").join(node)).unwrap().map(|entry| entry.unwrap().path());
+        files
+            .filter(|file| file.extension().is_some_and(|extension| extension == "wal"))
+            .min()
+            .unwrap()
     }
 
     /// Flips a bit of the key `apple` in the log of node1.
@@ -75,7 +79,8 @@ impl Workspace {
         assert_eq!(self.succeeds("get apple -q --consistency all", flags), "red\n");
     }
 
-    /// Checks that a workspace that was harmed is whole again after `--recover prefix`, which the hint names.
+    /// Checks that a workspace that was harmed is whole again after `--recover prefix`, which the
+    /// hint names.
     #[track_caller]
     fn recovers(harm: fn(&Workspace), code: &str) {
         let workspace = Workspace::new();
@@ -88,7 +93,10 @@ impl Workspace {
     /// Makes every node merge its first segment, because most of its keys have expired.
     fn merge(&self) {
         let puts: String = (0..1_200).map(|number| format!("put k{number} x --ttl 1s; ")).collect();
-        self.succeeds(&format!("{puts}advance 2s; repair; advance 5s; put plum blue; advance 5s"), &[]);
+        self.succeeds(
+            &format!("{puts}advance 2s; repair; advance 5s; put plum blue; advance 5s"),
+            &[],
+        );
     }
 }
 
@@ -125,7 +133,10 @@ fn loss_of_only_replica_is_reported() {
     workspace.succeeds("put apple red", &["--replicas", "1"]);
     zero_sector(workspace.segment("node2"));
     let said = text(&workspace.run("count", &["--recover", "prefix"]).stderr);
-    assert!(said.contains("node2: moved the damaged file") && said.contains("no other node has a copy"), "{said}");
+    assert!(
+        said.contains("node2: moved the damaged file") && said.contains("no other node has a copy"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -133,7 +144,12 @@ fn e102_backup_replaces_only_log() {
     let workspace = Workspace(TempDir::new().unwrap());
     workspace.succeeds("put apple red", &["--nodes", "1"]);
     assert!(
-        Command::new("cp").arg("-r").args(["d", "backup"].map(|name| workspace.path(name))).status().unwrap().success()
+        Command::new("cp")
+            .arg("-r")
+            .args(["d", "backup"].map(|name| workspace.path(name)))
+            .status()
+            .unwrap()
+            .success()
     );
     zero_sector(workspace.segment("node1"));
     for flags in [&["--recover", "prefix"][..], &[]] {
@@ -180,7 +196,11 @@ fn e101_store_opens_with_restored_format_file() {
     for damaged in damaged_formats(&backup) {
         is_refused_until_restored(damaged, "KV-E101", "restore it from a backup");
     }
-    is_refused_until_restored(backup.replace("format: 2", "format: 3\nzones: 2"), "KV-E104", "use a newer kvsim");
+    is_refused_until_restored(
+        backup.replace("format: 2", "format: 3\nzones: 2"),
+        "KV-E104",
+        "use a newer kvsim",
+    );
 }
 
 #[test]
@@ -244,12 +264,14 @@ fn e103_returned_format_file_opens() {
     workspace.is_whole(&[]);
 }
 
-/// There is no newer kvsim to run. The refusal must leave the directory as it was for the kvsim that knows its format.
+/// There is no newer kvsim to run. The refusal must leave the directory as it was for the kvsim
+/// that knows its format.
 #[test]
 fn e104_matching_version_opens_directory() {
     let workspace = Workspace::new();
     let format = fs::read_to_string(workspace.path("d/FORMAT")).unwrap();
-    fs::write(workspace.path("d/FORMAT"), format.replace("format: 2", "format: 3\nzones: 2")).unwrap();
+    fs::write(workspace.path("d/FORMAT"), format.replace("format: 2", "format: 3\nzones: 2"))
+        .unwrap();
     workspace.is_refused(&[], "KV-E104", "use a newer kvsim");
     fs::write(workspace.path("d/FORMAT"), format).unwrap();
     workspace.is_whole(&[]);
@@ -273,11 +295,22 @@ fn e105_swapped_logs_open_when_moved_back() {
 #[test]
 fn e105_own_log_replaces_copy() {
     let workspace = Workspace::new();
-    assert!(Command::new("cp").arg("-r").args(["d", "copy"].map(|it| workspace.path(it))).status().unwrap().success());
+    assert!(
+        Command::new("cp")
+            .arg("-r")
+            .args(["d", "copy"].map(|it| workspace.path(it)))
+            .status()
+            .unwrap()
+            .success()
+    );
     workspace.succeeds("clear --data --yes", &["--data-dir", "copy"]);
     workspace.rename("d/node2", "own");
     workspace.rename("copy/node2", "d/node2");
-    workspace.is_refused(&[], "KV-E105", "move node2 out of the data directory, then put back the original");
+    workspace.is_refused(
+        &[],
+        "KV-E105",
+        "move node2 out of the data directory, then put back the original",
+    );
     workspace.rename("d/node2", "aside");
     workspace.rename("own", "d/node2");
     workspace.is_whole(&[]);
@@ -306,7 +339,8 @@ fn e110_directory_opens_after_lock_release() {
     let workspace = Workspace::new();
     let mut other = Command::new(env!("CARGO_BIN_EXE_kvsim"));
     other.args(["run", "-", "--data-dir"]).arg(workspace.path("d"));
-    let mut other = other.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut other =
+        other.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     writeln!(other.stdin.as_ref().unwrap(), "count").unwrap();
     BufReader::new(other.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
     workspace.is_refused(&[], "KV-E110", "stop that process");
@@ -317,7 +351,9 @@ fn e110_directory_opens_after_lock_release() {
 
 #[test]
 fn e120_freed_space_admits_directory() {
-    let Some(disk) = SmallDisk::mount(1) else { return println!("skipped: a small disk cannot be mounted here") };
+    let Some(disk) = SmallDisk::mount(1) else {
+        return println!("skipped: a small disk cannot be mounted here");
+    };
     let (workspace, directory) = (Workspace::new(), disk.directory());
     let flags = ["--data-dir", directory.to_str().unwrap()];
     disk.fill();
@@ -329,7 +365,9 @@ fn e120_freed_space_admits_directory() {
 #[test]
 fn e122_permitted_file_can_be_read() {
     let workspace = Workspace::new();
-    let set_mode = |mode| fs::set_permissions(workspace.path("d/FORMAT"), fs::Permissions::from_mode(mode)).unwrap();
+    let set_mode = |mode| {
+        fs::set_permissions(workspace.path("d/FORMAT"), fs::Permissions::from_mode(mode)).unwrap()
+    };
     set_mode(0o000);
     // Root reads any file, unless it gives up its capabilities.
     let is_root = fs::read(workspace.path("d/FORMAT")).is_ok();
@@ -339,11 +377,17 @@ fn e122_permitted_file_can_be_read() {
         shell.args(["-c", &format!("{prefix} {command}"), env!("CARGO_BIN_EXE_kvsim")]);
         shell.current_dir(workspace.path("")).output().unwrap()
     };
-    if !unprivileged("\"$0\" --version").status.success() || unprivileged("cat d/FORMAT").status.success() {
+    if !unprivileged("\"$0\" --version").status.success()
+        || unprivileged("cat d/FORMAT").status.success()
+    {
         return println!("skipped: root cannot give up its capabilities here");
     }
     let count = "\"$0\" -c count --data-dir d";
-    assert_advises(&text(&unprivileged(count).stderr), "KV-E122", "give this user read and write permission");
+    assert_advises(
+        &text(&unprivileged(count).stderr),
+        "KV-E122",
+        "give this user read and write permission",
+    );
     set_mode(0o600);
     assert_eq!(text(&unprivileged(count).stdout), "2 keys\n");
 }
@@ -351,7 +395,11 @@ fn e122_permitted_file_can_be_read() {
 #[test]
 fn e122_another_directory_can_be_made() {
     let workspace = Workspace::new();
-    workspace.is_refused(&["--data-dir", &"too long".repeat(100)], "KV-E122", "choose another --data-dir");
+    workspace.is_refused(
+        &["--data-dir", &"too long".repeat(100)],
+        "KV-E122",
+        "choose another --data-dir",
+    );
     workspace.succeeds("put a 1", &["--data-dir", "other"]);
 }
 
@@ -360,14 +408,19 @@ fn e122_another_directory_can_be_made() {
 fn e123_log_opens_with_more_descriptors() {
     let workspace = Workspace::new();
     let with_limit = |descriptors| {
-        let script = format!("ulimit -n {descriptors}; exec \"$0\" -c count --data-dir d --recover prefix");
+        let script =
+            format!("ulimit -n {descriptors}; exec \"$0\" -c count --data-dir d --recover prefix");
         let mut shell = Command::new("sh");
         shell.args(["-c", &script, env!("CARGO_BIN_EXE_kvsim")]).current_dir(workspace.path(""));
         text(&shell.output().unwrap().stderr)
     };
     let refusals: Vec<String> = (4..16).map(with_limit).collect();
     assert!(refusals.iter().all(|stderr| !stderr.contains("damaged")), "{refusals:#?}");
-    assert_advises(refusals.iter().find(|stderr| stderr.contains("KV-E123")).unwrap(), "KV-E123", "fix the cause");
+    assert_advises(
+        refusals.iter().find(|stderr| stderr.contains("KV-E123")).unwrap(),
+        "KV-E123",
+        "fix the cause",
+    );
     workspace.is_whole(&[]);
 }
 
@@ -382,10 +435,17 @@ fn e140_directory_opens_without_flag() {
 fn e142_load_from_a_file_can_be_undone() {
     let workspace = Workspace::new();
     let mut session = kvsim(workspace.0.path());
-    let output = session.args(["-c", "load /dev/stdin; put b 2; back 2"]).write_stdin("a\t1\n").output().unwrap();
+    let output = session
+        .args(["-c", "load /dev/stdin; put b 2; back 2"])
+        .write_stdin("a\t1\n")
+        .output()
+        .unwrap();
     assert_advises(&text(&output.stderr), "KV-E142", "read the data from a file");
     std::fs::write(workspace.0.path().join("a.tsv"), "a\t1\n").unwrap();
-    let output = kvsim(workspace.0.path()).args(["-c", "load a.tsv; put b 2; back 2; count"]).output().unwrap();
+    let output = kvsim(workspace.0.path())
+        .args(["-c", "load a.tsv; put b 2; back 2; count"])
+        .output()
+        .unwrap();
     assert!(text(&output.stdout).ends_with("0 keys\n"), "{output:?}");
 }
 

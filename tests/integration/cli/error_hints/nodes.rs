@@ -30,7 +30,11 @@ fn e101_node_starts_with_restored_format_file() {
     for damaged in damaged_formats(&backup) {
         fs::write(&format, damaged).unwrap();
         for flags in [&[][..], &["--recover", "prefix", "--join", &nodes[0].address()]] {
-            assert_advises(&world.refused(nodes[1].port, flags), "KV-E101", "restore it from a backup");
+            assert_advises(
+                &world.refused(nodes[1].port, flags),
+                "KV-E101",
+                "restore it from a backup",
+            );
         }
     }
     fs::write(&format, backup.replace("format: 2", "format: 3\nzones: 2")).unwrap();
@@ -64,14 +68,19 @@ fn e102_node_without_identity_is_rebuilt() {
 #[test]
 fn e102_node_without_recover_founds_cluster() {
     let (mut world, node) = (World::new(), Node::new());
-    assert_advises(&world.refused(node.port, &["--recover", "prefix"]), "KV-E102", "omit --recover");
+    assert_advises(
+        &world.refused(node.port, &["--recover", "prefix"]),
+        "KV-E102",
+        "omit --recover",
+    );
     world.restart(node);
 }
 
 #[test]
 fn e106_library_opens_several_nodes() {
     let (world, node) = (World::new(), Node::new());
-    let open = || kvsim::KeyValueStore::builder().directory(world.directory(node.port)).build().unwrap();
+    let open =
+        || kvsim::KeyValueStore::builder().directory(world.directory(node.port)).build().unwrap();
     let store = open();
     for server in ["a", "b"] {
         store.add_server(server).unwrap();
@@ -136,7 +145,11 @@ fn e145_started_node_answers() {
 #[test]
 fn e145_started_contact_admits_node() {
     let (mut world, contact, node) = (World::new(), Node::new(), Node::new());
-    assert_advises(&world.refused(node.port, &["--join", &contact.address()]), "KV-E145", "start it first");
+    assert_advises(
+        &world.refused(node.port, &["--join", &contact.address()]),
+        "KV-E145",
+        "start it first",
+    );
     world.restart(contact);
     world.start(node, &["--join", &contact.address()]);
     world.await_members(node, 2);
@@ -167,7 +180,11 @@ fn e146_removed_directory_joins_anew() {
 fn e147_client_without_static_lists_members() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
-    assert_advises(&text(&client(node, "members", &["--static"]).stderr), "KV-E147", "the client without --static");
+    assert_advises(
+        &text(&client(node, "members", &["--static"]).stderr),
+        "KV-E147",
+        "the client without --static",
+    );
     assert!(client(node, "members", &[]).status.success());
 }
 
@@ -177,7 +194,11 @@ fn e148_removed_copy_joins_as_new_node() {
     let (node, copy) = (world.cluster(1)[0], Node::new());
     let directories = [world.directory(node.port), world.directory(copy.port)];
     assert!(Command::new("cp").arg("-r").args(&directories).status().unwrap().success());
-    assert_advises(&world.refused(copy.port, &[]), "KV-E148", "if it is a copy, and join as a new node");
+    assert_advises(
+        &world.refused(copy.port, &[]),
+        "KV-E148",
+        "if it is a copy, and join as a new node",
+    );
     fs::remove_dir_all(&directories[1]).unwrap();
     world.start(copy, &["--join", &node.address()]);
     world.await_members(copy, 2);
@@ -192,7 +213,8 @@ fn e204_only_voter_is_replaced() {
     world.kill(nodes[0]);
     fs::remove_dir_all(world.directory(nodes[0].port)).unwrap();
     world.start(nodes[0], &["--recover", "prefix", "--join", &nodes[1].address()]);
-    let (_, reason) = world.until("it answers", || Client::new().ask(nodes[0], "GET", "/kv/apple", b""));
+    let (_, reason) =
+        world.until("it answers", || Client::new().ask(nodes[0], "GET", "/kv/apple", b""));
     assert!(reason.contains("has lost part of its log"), "{reason}");
     let removal = format!("removenode {} --force", nodes[0].port);
     let advice = format!("kill {}; {removal}", nodes[0].port);
@@ -219,11 +241,18 @@ fn e199_unknown_code_keeps_its_message_and_hint() {
             let (status, body) = match head.first() {
                 Some(line) if line.contains("/kv/") => (
                     500,
-                    r#"{"code":"KV-E777","problem":"too warm","unchanged":false,"hint":"wait; retry","indeterminate":false}"#,
+                    concat!(
+                        r#"{"code":"KV-E777","problem":"too warm","unchanged":false,"#,
+                        r#""hint":"wait; retry","indeterminate":false}"#
+                    ),
                 ),
-                Some(line) if line.contains("/ring") => {
-                    (200, r#"{"cluster":"00000000000000c1","epoch":0,"copies":1,"ring_change":null,"members":[]}"#)
-                }
+                Some(line) if line.contains("/ring") => (
+                    200,
+                    concat!(
+                        r#"{"cluster":"00000000000000c1","epoch":0,"copies":1,"#,
+                        r#""ring_change":null,"members":[]}"#
+                    ),
+                ),
                 _ => (404, ""),
             };
             let _ = write!(

@@ -31,12 +31,20 @@ pub(super) fn run() {
     let Some(child) = fork() else {
         let _ = directory.keep();
         refuses_every_call(&store);
-        assert_eq!(code(KeyValueStore::builder().directory(&path).build()), "KV-E110", "the parent has it still");
+        assert_eq!(
+            code(KeyValueStore::builder().directory(&path).build()),
+            "KV-E110",
+            "the parent has it still"
+        );
         return e111_child_opens_its_own_store(&store);
     };
     succeeds(child);
     store.set("pear", "green").unwrap();
-    assert_eq!(code(KeyValueStore::builder().directory(&path).build()), "KV-E110", "no child has unlocked it");
+    assert_eq!(
+        code(KeyValueStore::builder().directory(&path).build()),
+        "KV-E110",
+        "no child has unlocked it"
+    );
     drop(store);
     assert_eq!(super::open(&path).len(), KEYS + 2);
     child_reopens_store_after_parent_exits(&path);
@@ -45,7 +53,13 @@ pub(super) fn run() {
 
 /// The trial of this error's hint: see `tests/integration/cli/error_hints.rs`.
 fn e111_child_opens_its_own_store(inherited: &KeyValueStore) {
-    assert!(inherited.exists("apple").unwrap_err().to_string().contains("; open a store after the fork"));
+    assert!(
+        inherited
+            .exists("apple")
+            .unwrap_err()
+            .to_string()
+            .contains("; open a store after the fork")
+    );
     let own = KeyValueStore::new();
     super::fill(&own);
     assert!(own.exists("apple").unwrap());
@@ -152,7 +166,8 @@ fn code<T>(result: Result<T, Error>) -> &'static str {
 /// The child, or `None` in it. A child that hangs is killed.
 #[expect(unsafe_code, reason = "the standard library has no fork")]
 fn fork() -> Option<Pid> {
-    // SAFETY: the child uses nothing that its missing threads may have locked but the store, which is what is tested.
+    // SAFETY: the child uses nothing that its missing threads may have locked but the store, which
+    // is what is tested.
     match unsafe { libc::fork() } {
         0 => {
             // SAFETY: the signal's default is to end the process.

@@ -1,6 +1,6 @@
-//! A store whose process changes its working directory and forks, and whose own directory is renamed.
-//! It is a program of its own, because this concerns whole processes, and because a forked child has to
-//! return from `main`.
+//! A store whose process changes its working directory and forks, and whose own directory is
+//! renamed. It is a program of its own, because this concerns whole processes, and because a forked
+//! child has to return from `main`.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails the program")]
 

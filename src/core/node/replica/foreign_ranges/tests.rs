@@ -6,7 +6,8 @@ use crate::types::Epoch;
 
 /// Returns a topology with the given members, and optionally a ring change in progress.
 fn topology(epoch: u64, members: &[u32], change: Option<(Stage, &[u32])>) -> Topology {
-    let member = |id: &u32| Member { id: NodeId(*id), label: Arc::from(format!("node{id}")), vnodes: 8 };
+    let member =
+        |id: &u32| Member { id: NodeId(*id), label: Arc::from(format!("node{id}")), vnodes: 8 };
     let ring = |ids: &[u32]| -> Vec<Member> { ids.iter().map(member).collect() };
     let mut record = Topology::empty(2, 8).record().clone();
     record.epoch = Epoch(epoch);
@@ -28,7 +29,10 @@ fn change_is_missed_only_if_ended_or_skipped() {
     let to = &[1, 2, 3][..];
     for (epoch, stage) in [(6, Fencing), (7, Copying), (8, ReadBoth), (9, Retiring)] {
         assert!(!has_missed(&known, &topology(epoch, &[1, 2], Some((stage, to)))), "{stage:?}");
-        assert!(has_missed(&known, &topology(epoch + 1, &[1, 2], Some((stage, to)))), "{stage:?} of a later change");
+        assert!(
+            has_missed(&known, &topology(epoch + 1, &[1, 2], Some((stage, to)))),
+            "{stage:?} of a later change"
+        );
     }
     // Both a completed and an aborted change take ranges away.
     let retiring = topology(9, &[1, 2], Some((Retiring, to)));
@@ -62,8 +66,15 @@ fn abort_drops_only_pending_ranges() {
         let foreign: Vec<TokenRange> = old.foreign_ranges(NodeId(1)).collect();
         assert!(covers(&foreign, &dropped) && covers(&dropped, &foreign), "{stage:?}");
         assert_eq!(dropped_ranges(NodeId(3), &known, &old), [], "it gains nothing");
-        assert_eq!(dropped_ranges(NodeId(1), &known, &topology(8, left, None)), [], "it came to its end");
-        assert_eq!(dropped_ranges(NodeId(1), &known, &topology(8, members, Some((ReadBoth, left)))), []);
+        assert_eq!(
+            dropped_ranges(NodeId(1), &known, &topology(8, left, None)),
+            [],
+            "it came to its end"
+        );
+        assert_eq!(
+            dropped_ranges(NodeId(1), &known, &topology(8, members, Some((ReadBoth, left)))),
+            []
+        );
     }
     let known = topology(7, members, Some((ReadBoth, left)));
     assert_eq!(dropped_ranges(NodeId(1), &known, &old), [], "from here on nothing is called off");

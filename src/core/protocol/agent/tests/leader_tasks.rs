@@ -4,8 +4,10 @@ use super::super::LeaderTask;
 use super::super::leader::BACKOFF;
 use super::*;
 
-const OWING: DataHealth = DataHealth { has_foreign_data: true, recovering: false, lost_vote: false };
-const RECOVERING: DataHealth = DataHealth { has_foreign_data: false, recovering: true, lost_vote: false };
+const OWING: DataHealth =
+    DataHealth { has_foreign_data: true, recovering: false, lost_vote: false };
+const RECOVERING: DataHealth =
+    DataHealth { has_foreign_data: false, recovering: true, lost_vote: false };
 
 impl World {
     fn says(&mut self, node: NodeId, condition: DataHealth) {
@@ -42,7 +44,10 @@ fn foreign_data_triggers_one_handoff() {
     world.says(node, OWING);
     world.run(BACKOFF.times(3));
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
-    assert_eq!(world.agents[&leader].membership().self_report(node).condition, DataHealth::default());
+    assert_eq!(
+        world.agents[&leader].membership().self_report(node).condition,
+        DataHealth::default()
+    );
 }
 
 #[test]
@@ -53,9 +58,14 @@ fn restore_waits_for_handoffs() {
     let seen = world.events.len();
     world.says(lost, RECOVERING);
     world.says(owing, OWING);
-    world.until(|world| world.agents[&leader].membership().self_report(lost).condition == RECOVERING);
+    world.until(|world| {
+        world.agents[&leader].membership().self_report(lost).condition == RECOVERING
+    });
     world.run(Duration::SECOND);
-    assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(owing)), (leader, LeaderTask::Restore(lost))]);
+    assert_eq!(
+        world.begun(seen),
+        [(leader, LeaderTask::HandOff(owing)), (leader, LeaderTask::Restore(lost))]
+    );
 }
 
 #[test]
@@ -85,12 +95,21 @@ fn failed_task_retries_after_backoff() {
     let seen = world.events.len();
     // The node is unreachable, but not suspected yet.
     world.cut = Some(node);
-    world.until(|world| world.events[seen..].iter().any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. })));
+    world.until(|world| {
+        world.events[seen..]
+            .iter()
+            .any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. }))
+    });
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
     assert_eq!(world.agents[&leader].next_task(world.now), None, "it backs off");
-    assert_eq!(world.agents[&leader].next_task(world.now.plus(BACKOFF)), Some(LeaderTask::HandOff(node)));
+    assert_eq!(
+        world.agents[&leader].next_task(world.now.plus(BACKOFF)),
+        Some(LeaderTask::HandOff(node))
+    );
     world.cut = None;
-    world.until(|world| world.agents[&leader].membership().self_report(node).condition == DataHealth::default());
+    world.until(|world| {
+        world.agents[&leader].membership().self_report(node).condition == DataHealth::default()
+    });
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node)); 2]);
 }
 
@@ -103,7 +122,13 @@ fn new_leader_starts_pending_handoff() {
     world.says(node, OWING);
     world.until(|world| !world.begun(0).is_empty());
     let begun = world.begun(0);
-    assert!(matches!(begun[..], [(leader, LeaderTask::HandOff(owing))] if leader != old && owing == node), "{begun:?}");
+    assert!(
+        matches!(
+            begun[..],
+            [(leader, LeaderTask::HandOff(owing))] if leader != old && owing == node
+        ),
+        "{begun:?}"
+    );
 }
 
 #[test]
@@ -131,7 +156,9 @@ fn idle_leader_repairs_periodically() {
     let every = AgentOptions::default().repair_every;
     world.until(|world| !world.begun(0).is_empty());
     assert_eq!(world.begun(0), [(leader, LeaderTask::Repair)]);
-    assert!(world.now >= elected.plus(every) && world.now < elected.plus(every).plus(Duration::SECOND));
+    assert!(
+        world.now >= elected.plus(every) && world.now < elected.plus(every).plus(Duration::SECOND)
+    );
     let node = world.other_than(leader);
     world.run(every.minus(Duration::from_secs(5)));
     world.says(node, OWING);
@@ -185,7 +212,10 @@ fn next_task_starts_immediately() {
     world.says(leader, OWING);
     let first = world.agents[&leader].next_change();
     world.until(|world| world.ended(first).is_some());
-    assert_eq!(world.begun(0), [(leader, LeaderTask::HandOff(leader)), (leader, LeaderTask::Restore(lost))]);
+    assert_eq!(
+        world.begun(0),
+        [(leader, LeaderTask::HandOff(leader)), (leader, LeaderTask::Restore(lost))]
+    );
 }
 
 /// The restored node would have a vote, and no ring in which it is a voter.

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Runs random crashes, restarts, partitions, proposals, voter changes and gossip. After healing, a leader must be
-/// ready within the bound (ELECT-3), and a proposal must commit.
+/// Runs random crashes, restarts, partitions, proposals, voter changes and gossip. After healing, a
+/// leader must be ready within the bound (ELECT-3), and a proposal must commit.
 fn chaos(seed: u64, weather: Weather, checks_disks: bool) -> World {
     let mut world = World::new(seed, 1 + seed as u32 % 7, weather);
     world.checker.checks_disks = checks_disks;
@@ -21,7 +21,8 @@ fn chaos(seed: u64, weather: Weather, checks_disks: bool) -> World {
                 let index = world.rng.below(leads.len() as u64) as usize;
                 if let Some(leader) = leads.get(index).copied() {
                     let copies = 1 + world.rng.below(7) as u8;
-                    let voters = (world.rng.below(2) == 0).then(|| other_voters(&mut world, leader));
+                    let voters =
+                        (world.rng.below(2) == 0).then(|| other_voters(&mut world, leader));
                     world.propose(NodeId(leader), copies, voters);
                 }
             }
@@ -46,7 +47,8 @@ fn other_voters(world: &mut World, leader: u32) -> Vec<NodeId> {
             return any;
         }
     }
-    let outside: Vec<_> = world.nodes.keys().copied().filter(|node| !voters.contains(node)).collect();
+    let outside: Vec<_> =
+        world.nodes.keys().copied().filter(|node| !voters.contains(node)).collect();
     let (add, drop) = (world.rng.below(3) != 0, world.rng.below(3) != 0);
     if drop && voters.len() > 1 {
         voters.remove(world.rng.below(voters.len() as u64) as usize);
@@ -66,7 +68,8 @@ fn heal(world: &mut World) {
     }
 }
 
-/// Each term has at most one leader (ELECT-1), commits never conflict (MOVE-5), and a leader emerges (ELECT-3).
+/// Each term has at most one leader (ELECT-1), commits never conflict (MOVE-5), and a leader
+/// emerges (ELECT-3).
 #[test]
 fn election_is_safe_and_live_under_chaos() {
     let (mut slowest, mut late, mut committed) = (0, 0, 0);
@@ -77,7 +80,9 @@ fn election_is_safe_and_live_under_chaos() {
         let healed = world.now;
         // Timeouts are random, so one more split vote is always possible.
         let elected = world
-            .run_until(ELECTION_BOUND.as_micros() + Duration::SECOND.as_micros(), |world| world.followed().is_some());
+            .run_until(ELECTION_BOUND.as_micros() + Duration::SECOND.as_micros(), |world| {
+                world.followed().is_some()
+            });
         assert!(elected, "seed {seed}: no leader in time");
         late += u64::from(world.now.since(healed) > ELECTION_BOUND);
         slowest = slowest.max(world.now.since(healed).as_micros());
@@ -85,17 +90,23 @@ fn election_is_safe_and_live_under_chaos() {
         let leader = world.followed().expect("it was there");
         assert!(world.propose(leader, 1, None), "seed {seed}");
         let followed = |world: &World| world.checker.committed.contains_key(&Epoch(newest.0 + 1));
-        assert!(world.run_until(ELECTION_BOUND.as_micros(), followed), "seed {seed}: nothing gets through");
+        assert!(
+            world.run_until(ELECTION_BOUND.as_micros(), followed),
+            "seed {seed}: nothing gets through"
+        );
         assert_sound(&world, seed);
         committed += newest.0;
     }
-    assert!(committed > 3_000, "only {committed} topologies were agreed on: a quiet run proves nothing");
+    assert!(
+        committed > 3_000,
+        "only {committed} topologies were agreed on: a quiet run proves nothing"
+    );
     assert!(late <= 1, "{late} of 1,000 elections took longer than the bound");
     assert!(slowest > 500_000, "{slowest}: the old leader was never lost");
 }
 
-/// Elections only. The network is so slow that campaigns overlap, and half of the voters crash and restart right after
-/// voting.
+/// Elections only. The network is so slow that campaigns overlap, and half of the voters crash and
+/// restart right after voting.
 fn restless(seed: u64, weather: Weather) -> World {
     let mut world = World::new(seed, 5, Weather { longest_delay: 400_000, ..weather });
     world.checker.checks_disks = false;
@@ -116,8 +127,8 @@ fn votes_survive_crashes() {
     (0..100).for_each(|seed| assert_sound(&restless(seed, FAIR), seed));
 }
 
-/// Like `restless`, but up to two of five nodes lose their disks right after they vote. The other nodes must elect a
-/// leader without them.
+/// Like `restless`, but up to two of five nodes lose their disks right after they vote. The other
+/// nodes must elect a leader without them.
 #[test]
 fn disk_loss_preserves_election_safety() {
     let mut led = 0;
@@ -148,7 +159,8 @@ fn disk_loss_preserves_election_safety() {
     assert!(led > 100, "{led} of 200 had lost promises and a leader");
 }
 
-/// Votes are not persisted (B33). The checker detects that by inspecting the disk, and also from the effects alone.
+/// Votes are not persisted (B33). The checker detects that by inspecting the disk, and also from
+/// the effects alone.
 #[test]
 fn forgotten_vote_is_caught() {
     let weather = Weather { forgets_votes: true, ..FAIR };
@@ -163,7 +175,9 @@ fn forgotten_vote_is_caught() {
 #[test]
 fn forgotten_acceptance_is_caught() {
     let weather = Weather { forgets_accepted: true, ..FAIR };
-    let wrong = |checks_disks| (0..400).flat_map(move |seed| chaos(seed, weather, checks_disks).checker.wrong);
+    let wrong = |checks_disks| {
+        (0..400).flat_map(move |seed| chaos(seed, weather, checks_disks).checker.wrong)
+    };
     assert!(wrong(true).any(|wrong| wrong.contains("before its disk had it")));
     assert!(wrong(false).any(|wrong| wrong.contains("two topologies are committed")));
 }

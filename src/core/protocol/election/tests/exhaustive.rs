@@ -1,7 +1,8 @@
 //! Explores event orders among three voters, with up to two campaigns, one crash and one proposal.
 //!
-//! Messages arrive in any order or never, disks sync in any order, and a crash loses unsynced state. Pre-votes are
-//! omitted, because safety does not depend on them. The search is breadth-first, skips visited states, and is bounded.
+//! Messages arrive in any order or never, disks sync in any order, and a crash loses unsynced
+//! state. Pre-votes are omitted, because safety does not depend on them. The search is
+//! breadth-first, skips visited states, and is bounded.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
@@ -78,8 +79,11 @@ fn brief_ballot(ballot: &HardState) -> String {
 
 impl State {
     fn new() -> State {
-        let voter =
-            |voter| Voter { election: booted(voter, HardState::default()), disk: HardState::default(), unsynced: None };
+        let voter = |voter| Voter {
+            election: booted(voter, HardState::default()),
+            disk: HardState::default(),
+            unsynced: None,
+        };
         State {
             voters: (0..VOTERS).map(voter).collect(),
             mail: BTreeMap::new(),
@@ -93,12 +97,15 @@ impl State {
     }
 
     fn fingerprint(&self) -> u64 {
-        let mut text = format!("{} {} {} {:?}", self.campaigns, self.crashes, self.proposals, self.committed);
+        let mut text =
+            format!("{} {} {} {:?}", self.campaigns, self.crashes, self.proposals, self.committed);
         for Voter { election, disk, unsynced } in &self.voters {
-            let ballots = (brief_ballot(disk), unsynced.as_ref().map(|(_, ballot)| brief_ballot(ballot)));
+            let ballots =
+                (brief_ballot(disk), unsynced.as_ref().map(|(_, ballot)| brief_ballot(ballot)));
             let committed = (election.committed.epoch(), election.committed.record().copies);
             let _ = write!(text, "|{ballots:?} {} {committed:?}", brief_ballot(&election.state));
-            let _ = write!(text, " {:?} {:?} {:?}", election.role, election.leader, deferred(election));
+            let _ =
+                write!(text, " {:?} {:?} {:?}", election.role, election.leader, deferred(election));
         }
         self.mail.keys().for_each(|message| text.push_str(message));
         xxh3_64(text.as_bytes())
@@ -132,10 +139,14 @@ impl State {
             }
             Choice::Deliver(key) => {
                 let Some((from, to, message)) = next.mail.remove(key) else { return Ok(next) };
-                next.act(to.0 as usize - 1, |election, out| election.on_message(NOW, from, message, &mut || 0, out))
+                next.act(to.0 as usize - 1, |election, out| {
+                    election.on_message(NOW, from, message, &mut || 0, out)
+                })
             }
             Choice::Sync(voter) => {
-                let Some((serial, ballot)) = next.voters[*voter].unsynced.take() else { return Ok(next) };
+                let Some((serial, ballot)) = next.voters[*voter].unsynced.take() else {
+                    return Ok(next);
+                };
                 next.voters[*voter].disk = ballot;
                 next.act(*voter, |election, out| election.on_durable(NOW, serial, out))
             }
@@ -160,21 +171,32 @@ impl State {
         Ok(next)
     }
 
-    fn act(&mut self, voter: usize, step: impl FnOnce(&mut Election, &mut ElectionOutbox)) -> Result<(), String> {
+    fn act(
+        &mut self,
+        voter: usize,
+        step: impl FnOnce(&mut Election, &mut ElectionOutbox),
+    ) -> Result<(), String> {
         let mut out = ElectionOutbox::default();
         let acting = &mut self.voters[voter];
         step(&mut acting.election, &mut out);
         acting.unsynced = out.persist.or(acting.unsynced.take());
         for (to, message) in out.messages {
-            if self.votes_only && matches!(message, ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. })
+            if self.votes_only
+                && matches!(
+                    message,
+                    ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. }
+                )
             {
                 continue;
             }
-            self.mail.insert(format!("{voter} {to:?} {}", brief(&message)), (id(voter), to, message));
+            self.mail
+                .insert(format!("{voter} {to:?} {}", brief(&message)), (id(voter), to, message));
         }
         for event in out.events {
             match event {
-                ElectionEvent::Elected { term } if *self.leaders.entry(term).or_insert(id(voter)) != id(voter) => {
+                ElectionEvent::Elected { term }
+                    if *self.leaders.entry(term).or_insert(id(voter)) != id(voter) =>
+                {
                     return Err(format!("two lead term {term}"));
                 }
                 ElectionEvent::Committed(topology) => {
@@ -190,7 +212,8 @@ impl State {
     }
 }
 
-/// Explores up to `most` states breadth-first. Returns their count, and the most leaders and commits in any state.
+/// Explores up to `most` states breadth-first. Returns their count, and the most leaders and
+/// commits in any state.
 fn explore(start: State, limits: (u32, u32, u8), most: usize) -> (usize, usize, usize) {
     let mut met = BTreeSet::from([start.fingerprint()]);
     let mut waiting = VecDeque::from([start]);
@@ -217,7 +240,8 @@ fn led() -> State {
     let mut next = Some(Choice::Stand(0));
     while let Some(choice) = next {
         state = state.after(&choice).expect("nothing goes wrong");
-        let unsynced = state.voters.iter().position(|voter| voter.unsynced.is_some()).map(Choice::Sync);
+        let unsynced =
+            state.voters.iter().position(|voter| voter.unsynced.is_some()).map(Choice::Sync);
         next = unsynced.or_else(|| state.mail.keys().next().cloned().map(Choice::Deliver));
     }
     state.campaigns = 0;
@@ -252,8 +276,12 @@ fn campaign_during_proposal_is_safe() {
 /// The state limit per exploration, which takes a few seconds.
 const MOST: usize = 30_000;
 
-/// Returns the messages that wait for the disk: how old a hard state each needs, its receiver and its kind.
+/// Returns the messages that wait for the disk: how old a hard state each needs, its receiver and
+/// its kind.
 fn deferred(election: &Election) -> Vec<(u64, NodeId, std::mem::Discriminant<ElectionMessage>)> {
     let PendingSync { serial: newest, deferred, .. } = &election.sync;
-    deferred.iter().map(|(serial, to, message)| (newest - serial, *to, std::mem::discriminant(message))).collect()
+    deferred
+        .iter()
+        .map(|(serial, to, message)| (newest - serial, *to, std::mem::discriminant(message)))
+        .collect()
 }

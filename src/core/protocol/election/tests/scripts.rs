@@ -1,7 +1,8 @@
 //! Runs the golden scripts in `../scripts/`: see [`crate::protocol::testing`].
 //!
-//! The script decides when timers fire, disks sync and messages arrive. Every election timeout is the shortest, 500 ms.
-//! In the output, `n1@2` is node 1 in term 2, `e3` an epoch, and `2/e3` a topology of epoch 3 proposed in term 2.
+//! The script decides when timers fire, disks sync and messages arrive. Every election timeout is
+//! the shortest, 500 ms. In the output, `n1@2` is node 1 in term 2, `e3` an epoch, and `2/e3` a
+//! topology of epoch 3 proposed in term 2.
 
 use std::collections::VecDeque;
 
@@ -63,7 +64,8 @@ enum Command {
     },
     /// Tells the second node whom the first knows as the leader, as gossip does.
     Gossip(u32, u32),
-    /// Delivers a made-up message: `inject 1 2 vote_request term=5`. It grants, and claims the newest topology.
+    /// Delivers a made-up message: `inject 1 2 vote_request term=5`. It grants, and claims the
+    /// newest topology.
     Inject {
         from: u32,
         to: u32,
@@ -94,7 +96,11 @@ impl Scripted for Cluster {
             Command::Cluster { nodes, voters } => self.start(nodes, voters.unwrap_or(nodes)),
             Command::Timer(id) => {
                 let at = self.nodes[&id].wake_at();
-                self.now = self.now.max(if at == Time::NEVER { self.now.plus(Duration::from_secs(3_600)) } else { at });
+                self.now = self.now.max(if at == Time::NEVER {
+                    self.now.plus(Duration::from_secs(3_600))
+                } else {
+                    at
+                });
                 self.output.push(format!("the time is {}", millis(self.now)));
                 self.act(id, |node, now, out| node.on_time(now, &mut || 0, out));
             }
@@ -117,10 +123,13 @@ impl Scripted for Cluster {
                 self.act(node, |node, now, out| node.appoint(now, voters, &mut || 0, out))
             }
             Command::Gossip(from, to) => {
-                let (term, leader) = (self.nodes[&from].term(), self.nodes[&from].leader().unwrap());
+                let (term, leader) =
+                    (self.nodes[&from].term(), self.nodes[&from].leader().unwrap());
                 self.act(to, |node, _, out| node.learn_leader(term, leader, out));
             }
-            Command::Inject { from, to, kind, term } => self.receive(from, to, self.made_up(to, &kind, term)),
+            Command::Inject { from, to, kind, term } => {
+                self.receive(from, to, self.made_up(to, &kind, term))
+            }
             Command::Status => self.output.extend(self.nodes.values().map(describe_node)),
         }
         std::mem::take(&mut self.output)
@@ -129,19 +138,33 @@ impl Scripted for Cluster {
 
 impl Cluster {
     fn start(&mut self, nodes: u32, voters: u32) {
-        let (epoch, next_node, voters) = (Epoch(1), NodeId(nodes + 1), (1..=voters).map(NodeId).collect());
-        let record = TopologyRecord { epoch, next_node, voters, ..Topology::empty(3, 1).record().clone() };
+        let (epoch, next_node, voters) =
+            (Epoch(1), NodeId(nodes + 1), (1..=voters).map(NodeId).collect());
+        let record =
+            TopologyRecord { epoch, next_node, voters, ..Topology::empty(3, 1).record().clone() };
         let (first, options) = (Arc::new(Topology::new(record)), ElectionOptions::default());
-        let start =
-            |id| Election::new(NodeId(id), HardState::from_wal(None), first.clone(), options, Time(0), &mut || 0);
-        *self = Cluster { nodes: (1..=nodes).map(|id| (id, start(id))).collect(), ..Cluster::default() };
+        let start = |id| {
+            Election::new(
+                NodeId(id),
+                HardState::from_wal(None),
+                first.clone(),
+                options,
+                Time(0),
+                &mut || 0,
+            )
+        };
+        *self = Cluster {
+            nodes: (1..=nodes).map(|id| (id, start(id))).collect(),
+            ..Cluster::default()
+        };
     }
 
     fn next_topology(&self, id: u32, epoch: Option<u64>, voters: Option<String>) -> Arc<Topology> {
         let mut record = self.nodes[&id].committed().record().clone();
         record.epoch = Epoch(epoch.unwrap_or(record.epoch.0 + 1));
         if let Some(voters) = voters {
-            record.voters = voters.split_terminator(',').map(|voter| NodeId(voter.parse().unwrap())).collect();
+            record.voters =
+                voters.split_terminator(',').map(|voter| NodeId(voter.parse().unwrap())).collect();
         }
         Arc::new(Topology::new(record))
     }
@@ -153,7 +176,11 @@ impl Cluster {
             "vote_request" => VoteRequest { term, newest },
             "vote_answer" => VoteAnswer { term, granted: true },
             "heartbeat" => Heartbeat { term, committed: Some(Epoch(9)) },
-            "propose" => Propose { term, topology: self.next_topology(to, Some(9), None), former: Vec::new() },
+            "propose" => Propose {
+                term,
+                topology: self.next_topology(to, Some(9), None),
+                former: Vec::new(),
+            },
             "progress" => Progress { term, newest },
             _ => panic!("no such message: {kind}"),
         }
@@ -165,7 +192,9 @@ impl Cluster {
     }
 
     fn deliver(&mut self) {
-        std::mem::take(&mut self.in_flight).into_iter().for_each(|(from, to, message)| self.receive(from, to, message));
+        std::mem::take(&mut self.in_flight)
+            .into_iter()
+            .for_each(|(from, to, message)| self.receive(from, to, message));
     }
 
     fn receive(&mut self, from: u32, to: u32, message: ElectionMessage) {
@@ -189,10 +218,16 @@ impl Cluster {
         for (NodeId(to), message) in out.messages {
             let is_lost = self.isolated.contains(&id) || self.isolated.contains(&to);
             assert_eq!(message.term(), node.hard_state().term);
-            effects.push(format!("to n{to}: {}{}", describe_message(&message), if is_lost { " (lost)" } else { "" }));
+            effects.push(format!(
+                "to n{to}: {}{}",
+                describe_message(&message),
+                if is_lost { " (lost)" } else { "" }
+            ));
             self.in_flight.extend((!is_lost).then_some((id, to, message)));
         }
-        self.output.extend(effects.iter().map(|effect| format!("n{id}@{} {effect}", node.hard_state().term)));
+        self.output.extend(
+            effects.iter().map(|effect| format!("n{id}@{} {effect}", node.hard_state().term)),
+        );
     }
 }
 
@@ -204,14 +239,21 @@ fn describe_node(node: &Election) -> String {
         Role::Leader(_) if node.is_ready_to_propose() => "ready leader",
         Role::Leader(_) => "busy leader",
     };
-    let (id, term, state, timer) = (node.me.0, node.term(), describe_state(node.hard_state()), millis(node.wake_at()));
+    let (id, term, state, timer) =
+        (node.me.0, node.term(), describe_state(node.hard_state()), millis(node.wake_at()));
     let (leader, epoch) = (describe_id(node.leader()), node.committed().epoch().0);
     let voters = ids(&node.committed().record().voters);
-    format!("n{id}@{term} {role} leader={leader} {state} committed=e{epoch} voters=[{voters}] timer={timer}")
+    format!(
+        "n{id}@{term} {role} leader={leader} {state} committed=e{epoch} voters=[{voters}] \
+         timer={timer}"
+    )
 }
 
 fn describe_state(state: &HardState) -> String {
-    let accepted = state.accepted.as_ref().map_or("none".to_owned(), |accepted| describe_order(accepted.position()));
+    let accepted = state
+        .accepted
+        .as_ref()
+        .map_or("none".to_owned(), |accepted| describe_order(accepted.position()));
     format!("term={} vote={} accepted={accepted}", state.term, describe_id(state.vote))
 }
 
@@ -234,7 +276,9 @@ fn describe_message(message: &ElectionMessage) -> String {
         VoteAnswer { granted, .. } => format!("vote {}", verdict(granted)),
         Heartbeat { committed: Some(epoch), .. } => format!("heartbeat committed=e{}", epoch.0),
         Heartbeat { committed: None, .. } => "heartbeat".to_owned(),
-        Propose { topology, former, .. } if former.is_empty() => format!("propose e{}", topology.epoch().0),
+        Propose { topology, former, .. } if former.is_empty() => {
+            format!("propose e{}", topology.epoch().0)
+        }
         Propose { topology, former, .. } => {
             format!(
                 "propose e{} voters=[{}] former=[{}]",

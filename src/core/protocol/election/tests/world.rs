@@ -1,5 +1,5 @@
-//! Runs elections in virtual time, with an unreliable network, slow fsyncs, and crashes that lose unsynced state. The
-//! checker observes only messages, events and disks.
+//! Runs elections in virtual time, with an unreliable network, slow fsyncs, and crashes that lose
+//! unsynced state. The checker observes only messages, events and disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,8 @@ pub(super) const FAIR: Weather = Weather {
 };
 
 /// No faults, and delays of at most 1 ms.
-pub(super) const CALM: Weather = Weather { lost: 0, repeated: 0, longest_delay: 1_000, longest_sync: 1_000, ..FAIR };
+pub(super) const CALM: Weather =
+    Weather { lost: 0, repeated: 0, longest_delay: 1_000, longest_sync: 1_000, ..FAIR };
 
 pub(super) struct World {
     pub(super) now: Time,
@@ -72,8 +73,9 @@ enum What {
 impl World {
     /// `nodes` nodes, numbered from 1, of which the founders vote.
     pub(super) fn new(seed: u64, nodes: u32, weather: Weather) -> World {
-        let members: Vec<_> =
-            (1..=nodes).map(|id| Member { id: NodeId(id), label: format!("n{id}").into(), vnodes: 1 }).collect();
+        let members: Vec<_> = (1..=nodes)
+            .map(|id| Member { id: NodeId(id), label: format!("n{id}").into(), vnodes: 1 })
+            .collect();
         let first = Arc::new(Topology::new(TopologyRecord {
             epoch: Epoch(1),
             next_node: NodeId(nodes + 1),
@@ -111,7 +113,9 @@ impl World {
     pub(super) fn start(&mut self, id: NodeId) {
         let forgetful = self.rng.below(2) == 0;
         let now = self.now;
-        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.election.is_none()) else { return };
+        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.election.is_none()) else {
+            return;
+        };
         let committed = if forgetful { &self.first } else { &node.known };
         // Round-trip through the encoding, as a WAL would.
         let noted = if node.is_disk_lost { LOST_VOTE.to_vec() } else { node.disk.encode() };
@@ -119,7 +123,8 @@ impl World {
         assert_eq!(ballot.is_none(), node.is_disk_lost, "a ballot of its own");
         let mut random = || self.rng.next_u64();
         let options = ElectionOptions::default();
-        node.election = Some(Election::new(id, ballot, Arc::clone(committed), options, now, &mut random));
+        node.election =
+            Some(Election::new(id, ballot, Arc::clone(committed), options, now, &mut random));
         self.checker.started(id);
     }
 
@@ -151,7 +156,11 @@ impl World {
 
     /// Processes one event.
     pub(super) fn step(&mut self) {
-        let alarm = self.nodes.iter().filter_map(|(id, node)| Some((node.election.as_ref()?.wake_at(), *id))).min();
+        let alarm = self
+            .nodes
+            .iter()
+            .filter_map(|(id, node)| Some((node.election.as_ref()?.wake_at(), *id)))
+            .min();
         let event = self.queue.first_key_value().map(|((at, _), _)| *at);
         match (alarm, event) {
             (Some((at, id)), event) if event.is_none_or(|event| at < event) => {
@@ -205,7 +214,9 @@ impl World {
         let election = self.nodes[&leader].election.as_ref()?;
         let follows = |voter: &&NodeId| {
             let voter = self.nodes[*voter].election.as_ref();
-            voter.is_some_and(|voter| voter.leader() == Some(leader) && voter.term() == election.term())
+            voter.is_some_and(|voter| {
+                voter.leader() == Some(leader) && voter.term() == election.term()
+            })
         };
         let voters = &election.committed().record().voters;
         (voters.iter().filter(follows).count() > voters.len() / 2).then_some(leader)
@@ -221,8 +232,14 @@ impl World {
         self.nodes.iter().filter(|(_, node)| leads(node)).map(|(id, _)| id.0).collect()
     }
 
-    /// Makes `leader` propose the next topology. `copies` distinguishes proposals for the same epoch.
-    pub(super) fn propose(&mut self, leader: NodeId, copies: u8, voters: Option<Vec<NodeId>>) -> bool {
+    /// Makes `leader` propose the next topology. `copies` distinguishes proposals for the same
+    /// epoch.
+    pub(super) fn propose(
+        &mut self,
+        leader: NodeId,
+        copies: u8,
+        voters: Option<Vec<NodeId>>,
+    ) -> bool {
         let mut taken = false;
         self.act(leader, |election, now, _, out| {
             let mut record = election.committed().record().clone();
@@ -256,10 +273,14 @@ impl World {
     fn happen(&mut self, what: What) {
         match what {
             What::Deliver { to, from, message } => {
-                self.act(to, |election, now, random, out| election.on_message(now, from, message, random, out));
+                self.act(to, |election, now, random, out| {
+                    election.on_message(now, from, message, random, out)
+                });
             }
             What::Synced { node: id, life, serial } => {
-                let Some(node) = self.nodes.get_mut(&id).filter(|node| node.life == life) else { return };
+                let Some(node) = self.nodes.get_mut(&id).filter(|node| node.life == life) else {
+                    return;
+                };
                 while node.unsynced.first().is_some_and(|(first, _)| *first <= serial) {
                     node.disk = node.unsynced.remove(0).1;
                 }
@@ -317,11 +338,13 @@ impl World {
     }
 }
 
-/// Checks that each term has at most one leader (ELECT-1), and that commits are durable and never conflict (MOVE-5).
+/// Checks that each term has at most one leader (ELECT-1), and that commits are durable and never
+/// conflict (MOVE-5).
 pub(super) struct Checker {
     /// The violations found.
     pub(super) wrong: Vec<String>,
-    /// Whether to check the disk before each message. Otherwise only the effects of a missing fsync are detected.
+    /// Whether to check the disk before each message. Otherwise only the effects of a missing fsync
+    /// are detected.
     pub(super) checks_disks: bool,
     pub(super) committed: BTreeMap<Epoch, TopologyRecord>,
     leaders: BTreeMap<u64, NodeId>,
@@ -362,7 +385,9 @@ impl Checker {
             match event {
                 ElectionEvent::Elected { term } => self.elected(id, *term),
                 ElectionEvent::Deposed { .. } => {}
-                ElectionEvent::Committed(topology) => self.was_committed(id, election, topology, nodes),
+                ElectionEvent::Committed(topology) => {
+                    self.was_committed(id, election, topology, nodes)
+                }
             }
         }
         let known = election.committed().epoch();
@@ -377,14 +402,17 @@ impl Checker {
 
     fn sent(&mut self, from: NodeId, to: NodeId, message: &ElectionMessage, disk: &HardState) {
         let (vote, durable) = match message {
-            ElectionMessage::VoteRequest { term, .. } => {
-                (Some((*term, from)), disk.term > *term || disk.term == *term && disk.vote == Some(from))
-            }
-            ElectionMessage::VoteAnswer { term, granted: true } => {
-                (Some((*term, to)), disk.term > *term || disk.term == *term && disk.vote == Some(to))
-            }
+            ElectionMessage::VoteRequest { term, .. } => (
+                Some((*term, from)),
+                disk.term > *term || disk.term == *term && disk.vote == Some(from),
+            ),
+            ElectionMessage::VoteAnswer { term, granted: true } => (
+                Some((*term, to)),
+                disk.term > *term || disk.term == *term && disk.vote == Some(to),
+            ),
             ElectionMessage::Progress { newest, .. } => {
-                let accepted = disk.accepted.as_ref().map(AcceptedTopology::position).unwrap_or_default();
+                let accepted =
+                    disk.accepted.as_ref().map(AcceptedTopology::position).unwrap_or_default();
                 (None, newest.term == 0 || accepted >= *newest)
             }
             _ => (None, true),
@@ -407,18 +435,31 @@ impl Checker {
         }
     }
 
-    fn was_committed(&mut self, id: NodeId, election: &Election, topology: &Topology, nodes: &BTreeMap<NodeId, Node>) {
+    fn was_committed(
+        &mut self,
+        id: NodeId,
+        election: &Election,
+        topology: &Topology,
+        nodes: &BTreeMap<NodeId, Node>,
+    ) {
         let epoch = topology.epoch();
         if let Some(other) = self.committed.get(&epoch) {
             if other != topology.record() {
-                self.wrong.push(format!("two topologies are committed as {epoch:?}, one by {id:?}"));
+                self.wrong
+                    .push(format!("two topologies are committed as {epoch:?}, one by {id:?}"));
             }
             return;
         }
-        // The leader learns of a commit first. Majorities of the old and new voters must have it on disk.
+        // The leader learns of a commit first. Majorities of the old and new voters must have it on
+        // disk.
         let place = TopologyOrder { term: election.hard_state().term, epoch };
-        let has =
-            |voter: &&NodeId| nodes[*voter].disk.accepted.as_ref().is_some_and(|accepted| accepted.position() >= place);
+        let has = |voter: &&NodeId| {
+            nodes[*voter]
+                .disk
+                .accepted
+                .as_ref()
+                .is_some_and(|accepted| accepted.position() >= place)
+        };
         let before = epoch.0.checked_sub(1).and_then(|before| self.committed.get(&Epoch(before)));
         let Some(before) = before else {
             self.wrong.push(format!("{epoch:?} is committed, and nothing before it"));
@@ -427,7 +468,8 @@ impl Checker {
         for voters in [&before.voters, &topology.record().voters] {
             let count = voters.iter().filter(has).count();
             if self.checks_disks && count <= voters.len() / 2 {
-                self.wrong.push(format!("{epoch:?} is committed by {id:?} with {count} of {voters:?}"));
+                self.wrong
+                    .push(format!("{epoch:?} is committed by {id:?} with {count} of {voters:?}"));
             }
         }
         self.committed.insert(epoch, topology.record().clone());

@@ -1,6 +1,7 @@
 //! Runs the golden scripts in `../scripts/`: see [`crate::protocol::testing`].
 //!
-//! Hints live for ten seconds. In the output, `#1 n2 apple v10` is hint number 1: version 10 of a key, for node 2.
+//! Hints live for ten seconds. In the output, `#1 n2 apple v10` is hint number 1: version 10 of a
+//! key, for node 2.
 
 use goldenscript::Context;
 
@@ -40,7 +41,11 @@ struct Keeper {
 impl Default for Keeper {
     fn default() -> Keeper {
         Keeper {
-            hints: Hints::new(HintOptions { capacity: 1_000, ttl: Duration::from_secs(10), ..HintOptions::default() }),
+            hints: Hints::new(HintOptions {
+                capacity: 1_000,
+                ttl: Duration::from_secs(10),
+                ..HintOptions::default()
+            }),
             now: Time(0),
         }
     }
@@ -54,8 +59,16 @@ impl Scripted for Keeper {
         match command {
             Command::Window(window) => hints.window = window,
             Command::Keep(target, key, time) => {
-                let outcome = hints.keep(NodeId(target), Key::new(key.as_bytes()).unwrap(), entry(time), PUT, self.now);
-                output.push(outcome.map_or(format!("kept as #{}", hints.counts.created), |it| it.name().to_owned()));
+                let outcome = hints.keep(
+                    NodeId(target),
+                    Key::new(key.as_bytes()).unwrap(),
+                    entry(time),
+                    PUT,
+                    self.now,
+                );
+                output.push(outcome.map_or(format!("kept as #{}", hints.counts.created), |it| {
+                    it.name().to_owned()
+                }));
             }
             Command::Due => {
                 let due = hints.due(self.now, |_| true);
@@ -63,19 +76,27 @@ impl Scripted for Keeper {
                 output.extend(due.is_empty().then(|| "nothing".to_owned()));
             }
             Command::Delivered(id) => {
-                let sending = |(target, queue): (&NodeId, &HintQueue)| Some((*target, *queue.in_flight.get(&id)?));
+                let sending = |(target, queue): (&NodeId, &HintQueue)| {
+                    Some((*target, *queue.in_flight.get(&id)?))
+                };
                 if let Some((target, sent)) = hints.queues.iter().find_map(sending) {
                     hints.on_answer(self.now, target, sent);
                 }
                 hints.end(id, HintOutcome::Delivered);
             }
-            Command::NextCheck => {
-                output.push(format!("in {} ms", hints.next_check(self.now).since(self.now).as_micros() / 1_000))
-            }
+            Command::NextCheck => output.push(format!(
+                "in {} ms",
+                hints.next_check(self.now).since(self.now).as_micros() / 1_000
+            )),
             Command::Retry(id) => hints.retry(id),
             Command::Ring(nodes) => {
-                let member = |id: &u32| Member { id: NodeId(*id), label: format!("n{id}").into(), vnodes: 8 };
-                let (members, empty) = (nodes.iter().map(member).collect(), Topology::empty(nodes.len() as u8, 8));
+                let member = |id: &u32| Member {
+                    id: NodeId(*id),
+                    label: format!("n{id}").into(),
+                    vnodes: 8,
+                };
+                let (members, empty) =
+                    (nodes.iter().map(member).collect(), Topology::empty(nodes.len() as u8, 8));
                 hints.redirect(&Topology::new(TopologyRecord {
                     next_node: NodeId(9),
                     members,
@@ -85,7 +106,10 @@ impl Scripted for Keeper {
             Command::Advance(millis) => {
                 self.now = self.now.plus(Duration::from_millis(millis));
                 for id in hints.expired(self.now) {
-                    output.push(format!("expired {}", describe(id, &hints.end(id, HintOutcome::Expired).unwrap())));
+                    output.push(format!(
+                        "expired {}",
+                        describe(id, &hints.end(id, HintOutcome::Expired).unwrap())
+                    ));
                 }
             }
             Command::Status => {
@@ -99,5 +123,10 @@ impl Scripted for Keeper {
 }
 
 fn describe(id: u64, Hint { target, key, entry, .. }: &Hint) -> String {
-    format!("#{id} n{} {} v{}", target.0, String::from_utf8_lossy(key.bytes()), entry.version.time.0)
+    format!(
+        "#{id} n{} {} v{}",
+        target.0,
+        String::from_utf8_lossy(key.bytes()),
+        entry.version.time.0
+    )
 }

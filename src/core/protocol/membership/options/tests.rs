@@ -18,18 +18,23 @@ fn bounds_follow_options() {
     let slow = MembershipOptions { interval: Duration::from_millis(200), ..DEFAULT() };
     assert_eq!(slow.dissemination(100), Duration::from_millis(1_800));
     let patient = MembershipOptions { suspicion: Duration::SECOND, ..DEFAULT() };
-    assert_eq!(patient.detection_bound(2).minus(DEFAULT().detection_bound(2)), Duration::from_millis(400));
+    assert_eq!(
+        patient.detection_bound(2).minus(DEFAULT().detection_bound(2)),
+        Duration::from_millis(400)
+    );
 }
 
 /// Otherwise no suspect could refute in time, or an isolated observer would accuse everybody.
 #[test]
 fn default_options_are_consistent() {
-    let MembershipOptions { interval, detector, suspicion, isolation, probe_one_in, forget_after } = DEFAULT();
+    let MembershipOptions { interval, detector, suspicion, isolation, probe_one_in, forget_after } =
+        DEFAULT();
     assert!(Duration::from_millis(1) <= interval && interval <= Duration::from_secs(60));
     assert!(suspicion >= interval.times(4) && forget_after >= suspicion);
     assert!(isolation >= interval.times(2) && isolation < DEFAULT().conviction());
     assert!(probe_one_in > 0);
-    let DetectorOptions { convict_at, first_interval, least_mean, most_mean, longest_interval } = detector;
+    let DetectorOptions { convict_at, first_interval, least_mean, most_mean, longest_interval } =
+        detector;
     assert!(convict_at.is_finite() && convict_at > 0.0);
     assert!([interval, least_mean, first_interval, most_mean, longest_interval].is_sorted());
 }

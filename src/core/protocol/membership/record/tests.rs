@@ -2,7 +2,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Few values, so that incarnations and heartbeats often collide. Each heartbeat has one epoch and one condition.
+/// Few values, so that incarnations and heartbeats often collide. Each heartbeat has one epoch and
+/// one condition.
 fn records() -> impl Strategy<Value = MemberRecord> {
     let state = prop_oneof![
         Just(MemberState::Up),
@@ -10,17 +11,19 @@ fn records() -> impl Strategy<Value = MemberRecord> {
         Just(MemberState::Down),
         Just(MemberState::Left)
     ];
-    (0..3u64, 0..3u64, state, any::<bool>()).prop_map(|(incarnation, heartbeat, state, removed)| MemberRecord {
-        incarnation,
-        heartbeat,
-        state,
-        removed,
-        epoch: Epoch(heartbeat * 10 + incarnation),
-        condition: DataHealth {
-            has_foreign_data: heartbeat == 1,
-            recovering: incarnation == 1,
-            lost_vote: heartbeat == 2,
-        },
+    (0..3u64, 0..3u64, state, any::<bool>()).prop_map(|(incarnation, heartbeat, state, removed)| {
+        MemberRecord {
+            incarnation,
+            heartbeat,
+            state,
+            removed,
+            epoch: Epoch(heartbeat * 10 + incarnation),
+            condition: DataHealth {
+                has_foreign_data: heartbeat == 1,
+                recovering: incarnation == 1,
+                lost_vote: heartbeat == 2,
+            },
+        }
     })
 }
 
@@ -30,7 +33,10 @@ fn merged(mut a: MemberRecord, b: MemberRecord) -> MemberRecord {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(3_000) })]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(3_000)
+    })]
 
     #[test]
     fn merge_is_commutative_associative_idempotent(a in records(), b in records(), c in records()) {
@@ -39,7 +45,8 @@ proptest! {
         prop_assert_eq!(merged(a, a), a);
     }
 
-    /// A record without news does not change a live member. After a merge, neither input has news for the result.
+    /// A record without news does not change a live member. After a merge, neither input has news
+    /// for the result.
     #[test]
     fn has_news_agrees_with_merge(a in records(), b in records()) {
         let both = merged(a, b);
@@ -56,7 +63,11 @@ proptest! {
     fn update_round_trips(record in records(), node: u32, first_hand: bool) {
         let first_hand = first_hand && record.state == MemberState::Suspect && !record.removed;
         let state = if record.removed { MemberState::Down } else { record.state };
-        let update = MemberUpdate { node: NodeId(node), record: MemberRecord { state, ..record }, first_hand };
+        let update = MemberUpdate {
+            node: NodeId(node),
+            record: MemberRecord { state, ..record },
+            first_hand,
+        };
         let bytes = postcard::to_stdvec(&update).unwrap();
         prop_assert_eq!(postcard::from_bytes::<MemberUpdate>(&bytes).unwrap(), update);
     }

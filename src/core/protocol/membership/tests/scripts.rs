@@ -1,7 +1,7 @@
 //! Runs the golden scripts in `../scripts/`: see [`crate::protocol::testing`].
 //!
-//! The script decides when rounds run, disks sync and messages arrive. In the output, `n2 suspect #3` is the record of
-//! node 2 in its third incarnation.
+//! The script decides when rounds run, disks sync and messages arrive. In the output,
+//! `n2 suspect #3` is the record of node 2 in its third incarnation.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,7 +10,11 @@ use goldenscript::Context;
 use super::*;
 use crate::protocol::testing::{Scripted, scripts};
 
-scripts!(Cluster, "membership", [durable_incarnation, news_of_a_death, quiet_round, refutation, removal]);
+scripts!(
+    Cluster,
+    "membership",
+    [durable_incarnation, news_of_a_death, quiet_round, refutation, removal]
+);
 
 #[derive(goldenscript::Command)]
 enum Command {
@@ -38,7 +42,8 @@ enum Command {
     Deliver,
     /// Runs all nodes silently for that many milliseconds.
     Run(u64),
-    /// Delivers a digest with a made-up first-hand record: `tell 2 1 about=3 state=down incarnation=1`.
+    /// Delivers a digest with a made-up first-hand record:
+    /// `tell 2 1 about=3 state=down incarnation=1`.
     Tell {
         from: u32,
         to: u32,
@@ -79,20 +84,39 @@ impl Scripted for Cluster {
             Command::Start { node, contact, incarnation } => self.start(node, contact, incarnation),
             Command::Kill(node) => _ = self.nodes.remove(&node),
             Command::Sync(node) => self.sync(node),
-            Command::Round { node, times } => (0..times.unwrap_or(1)).for_each(|_| self.round(node)),
+            Command::Round { node, times } => {
+                (0..times.unwrap_or(1)).for_each(|_| self.round(node))
+            }
             Command::Deliver => self.deliver(),
             Command::Run(millis) => self.run_silently(Duration::from_millis(millis)),
             Command::Tell { from, to, about, state, incarnation } => {
-                let state = MemberState::ALL.into_iter().find(|it| it.name() == state).expect("a member state");
+                let state = MemberState::ALL
+                    .into_iter()
+                    .find(|it| it.name() == state)
+                    .expect("a member state");
                 let record = MemberRecord { state, incarnation, ..MemberRecord::default() };
                 let update = MemberUpdate { node: NodeId(about), record, first_hand: true };
-                self.receive(from, to, &self.nodes[&from].message(GossipKind::Digest).encode(&[update]));
+                self.receive(
+                    from,
+                    to,
+                    &self.nodes[&from].message(GossipKind::Digest).encode(&[update]),
+                );
             }
-            Command::Remove(at, node) => self.act(at, |at, now, _, out| at.remove(NodeId(node), now, out)),
+            Command::Remove(at, node) => {
+                self.act(at, |at, now, _, out| at.remove(NodeId(node), now, out))
+            }
             Command::View(node) => {
-                let describe = |it: MemberView| format!("n{} {} #{}", it.node.0, it.state.name(), it.incarnation);
-                self.output
-                    .push(self.nodes[&node].view(self.now).into_iter().map(describe).collect::<Vec<_>>().join(", "));
+                let describe = |it: MemberView| {
+                    format!("n{} {} #{}", it.node.0, it.state.name(), it.incarnation)
+                };
+                self.output.push(
+                    self.nodes[&node]
+                        .view(self.now)
+                        .into_iter()
+                        .map(describe)
+                        .collect::<Vec<_>>()
+                        .join(", "),
+                );
             }
         }
         std::mem::take(&mut self.output)
@@ -103,7 +127,8 @@ impl Cluster {
     fn start(&mut self, id: u32, contact: u32, incarnation: u64) {
         let (label, known, options) =
             (format!("n{id}").into(), [(NodeId(contact), None)], MembershipOptions::default());
-        self.nodes.insert(id, Membership::new(NodeId(id), label, incarnation, known, options, self.now));
+        self.nodes
+            .insert(id, Membership::new(NodeId(id), label, incarnation, known, options, self.now));
     }
 
     fn sync(&mut self, id: u32) {
@@ -128,7 +153,9 @@ impl Cluster {
 
     fn run_silently(&mut self, time: Duration) {
         let end = self.now.plus(time);
-        while let Some((&id, _)) = self.nodes.iter().find(|(_, node)| node.wake_at() == self.next_round().min(end)) {
+        while let Some((&id, _)) =
+            self.nodes.iter().find(|(_, node)| node.wake_at() == self.next_round().min(end))
+        {
             self.round(id);
             self.unsynced.clone().into_keys().for_each(|id| self.sync(id));
             self.deliver();
@@ -147,13 +174,16 @@ impl Cluster {
         id: u32,
         call: impl FnOnce(&mut Membership, Time, &mut dyn FnMut() -> u64, &mut MembershipOutbox),
     ) {
-        let (Some(node), mut out) = (self.nodes.get_mut(&id), MembershipOutbox::default()) else { return };
+        let (Some(node), mut out) = (self.nodes.get_mut(&id), MembershipOutbox::default()) else {
+            return;
+        };
         let mut rng = || {
             self.draws += 1;
             self.draws
         };
         call(node, self.now, &mut rng, &mut out);
-        self.output.extend(out.events.iter().map(|event| format!("n{id} {}", describe_event(event))));
+        self.output
+            .extend(out.events.iter().map(|event| format!("n{id} {}", describe_event(event))));
         if let Some(incarnation) = out.persist_incarnation {
             self.output.push(format!("n{id} persists #{incarnation}"));
             self.unsynced.insert(id, incarnation);
@@ -169,18 +199,29 @@ fn describe_event(event: &MembershipEvent) -> String {
     match event {
         MembershipEvent::Joined { node } => format!("sees n{} JOIN", node.0),
         MembershipEvent::Suspected { node, .. } => format!("SUSPECTS n{}", node.0),
-        MembershipEvent::Refuted { node, incarnation } => format!("sees n{} REFUTE with #{incarnation}", node.0),
+        MembershipEvent::Refuted { node, incarnation } => {
+            format!("sees n{} REFUTE with #{incarnation}", node.0)
+        }
         MembershipEvent::Died { node } => format!("sees n{} DIE", node.0),
-        MembershipEvent::Returned { node, incarnation } => format!("sees n{} RETURN with #{incarnation}", node.0),
+        MembershipEvent::Returned { node, incarnation } => {
+            format!("sees n{} RETURN with #{incarnation}", node.0)
+        }
         MembershipEvent::Left { node } => format!("sees n{} LEAVE", node.0),
         MembershipEvent::Removed { node } => format!("sees n{} REMOVED", node.0),
-        MembershipEvent::Raised { incarnation } => format!("RAISES its incarnation to #{incarnation}"),
+        MembershipEvent::Raised { incarnation } => {
+            format!("RAISES its incarnation to #{incarnation}")
+        }
     }
 }
 
 fn describe_message(from: u32, bytes: &[u8]) -> String {
     let describe = |MemberUpdate { node, record, .. }: &MemberUpdate| {
-        format!("n{} {} #{}", node.0, if record.removed { "removed" } else { record.state.name() }, record.incarnation)
+        format!(
+            "n{} {} #{}",
+            node.0,
+            if record.removed { "removed" } else { record.state.name() },
+            record.incarnation
+        )
     };
     let mut updates = Vec::new();
     let head = Gossip::decode(NodeId(from), bytes, &mut updates).unwrap().head;

@@ -1,4 +1,5 @@
-//! A gossiping cluster with an unreliable network and slow disks. Safety invariants are checked after every event.
+//! A gossiping cluster with an unreliable network and slow disks. Safety invariants are checked
+//! after every event.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -90,7 +91,8 @@ impl World {
         let known = known.iter().map(|known| (NodeId(*known), None));
         let incarnation = self.disks.get(&node).copied().unwrap_or(0);
         let label = Arc::from(format!("n{node}"));
-        let membership = Membership::new(NodeId(node), label, incarnation, known, self.options, Time(self.now));
+        let membership =
+            Membership::new(NodeId(node), label, incarnation, known, self.options, Time(self.now));
         let host = Host { membership, events: Vec::new(), life: self.lives, paused_until: 0 };
         self.hosts.insert(node, host);
         self.schedule(self.now, node, Happening::Wake);
@@ -111,7 +113,11 @@ impl World {
         }
     }
 
-    pub(super) fn call(&mut self, node: u32, act: impl FnOnce(&mut Membership, Time, &mut Rng, &mut MembershipOutbox)) {
+    pub(super) fn call(
+        &mut self,
+        node: u32,
+        act: impl FnOnce(&mut Membership, Time, &mut Rng, &mut MembershipOutbox),
+    ) {
         let mut out = MembershipOutbox::default();
         let host = self.hosts.get_mut(&node).unwrap();
         act(&mut host.membership, Time(self.now), &mut self.rng, &mut out);
@@ -174,7 +180,11 @@ impl World {
 
     fn carry_out(&mut self, node: u32, out: MembershipOutbox) {
         let now = self.now;
-        self.hosts.get_mut(&node).unwrap().events.extend(out.events.into_iter().map(|event| (now, event)));
+        self.hosts
+            .get_mut(&node)
+            .unwrap()
+            .events
+            .extend(out.events.into_iter().map(|event| (now, event)));
         if let Some(incarnation) = out.persist_incarnation {
             let at = now + MS + self.rng.below(4 * MS);
             self.schedule(at, node, Happening::Durable { incarnation });
@@ -208,15 +218,23 @@ impl World {
         self.queue.push(Reverse((at, self.sequence, node, host.life, happening)));
     }
 
-    /// Checks that `node` sees only incarnations that their owners persisted (MEM-3), and no removed node up (MEM-4).
+    /// Checks that `node` sees only incarnations that their owners persisted (MEM-3), and no
+    /// removed node up (MEM-4).
     fn check(&self, node: u32) {
         let membership = &self.hosts[&node].membership;
         for member in &membership.members {
             let highest = self.highest.get(&member.node.0).copied().unwrap_or(0);
-            assert!(member.record.incarnation <= highest, "n{node} has n{} above its own incarnation", member.node.0);
+            assert!(
+                member.record.incarnation <= highest,
+                "n{node} has n{} above its own incarnation",
+                member.node.0
+            );
             assert!(!member.record.removed || !membership.is_up(member.node));
         }
-        assert!(membership.incarnation() <= self.disks.get(&node).copied().unwrap_or(0), "told before it was durable");
+        assert!(
+            membership.incarnation() <= self.disks.get(&node).copied().unwrap_or(0),
+            "told before it was durable"
+        );
     }
 
     pub(super) fn state(&self, observer: u32, node: u32) -> Option<MemberState> {
@@ -224,7 +242,8 @@ impl World {
         view.iter().find(|member| member.node.0 == node).map(|member| member.state)
     }
 
-    /// Returns true if all running nodes agree on the members, their true states and their incarnations.
+    /// Returns true if all running nodes agree on the members, their true states and their
+    /// incarnations.
     pub(super) fn all_agree(&self) -> bool {
         let expected: Vec<(u32, bool)> = self
             .disks
@@ -233,9 +252,12 @@ impl World {
             .map(|n| (*n, self.hosts.contains_key(n)))
             .collect();
         let mut incarnations = BTreeSet::new();
-        for host in self.hosts.iter().filter(|(node, _)| !self.removed.contains(node)).map(|(_, host)| host) {
+        for host in
+            self.hosts.iter().filter(|(node, _)| !self.removed.contains(node)).map(|(_, host)| host)
+        {
             let view = host.membership.view(Time(self.now));
-            let seen: Vec<(u32, bool)> = view.iter().map(|m| (m.node.0, m.state == MemberState::Up)).collect();
+            let seen: Vec<(u32, bool)> =
+                view.iter().map(|m| (m.node.0, m.state == MemberState::Up)).collect();
             let doubted = view.iter().any(|m| m.state == MemberState::Suspect || m.label.is_none());
             incarnations.insert(view.iter().map(|m| m.incarnation).collect::<Vec<_>>());
             if seen != expected || doubted {
@@ -250,6 +272,8 @@ impl World {
     }
 
     pub(super) fn all_events(&self) -> impl Iterator<Item = (u32, u64, MembershipEvent)> {
-        self.hosts.iter().flat_map(|(node, host)| host.events.iter().map(|(at, event)| (*node, *at, *event)))
+        self.hosts
+            .iter()
+            .flat_map(|(node, host)| host.events.iter().map(|(at, event)| (*node, *at, *event)))
     }
 }

@@ -16,8 +16,17 @@ fn update(node: u32) -> MemberUpdate {
 }
 
 fn message() -> Gossip<'static> {
-    let head = GossipHeader { kind: GossipKind::Answer, sender: update(5), first: NodeId(0), last: NodeId(u32::MAX) };
-    Gossip { head, labels: vec![(NodeId(2), "n2"), (NodeId(9), "rack-1.a")], wants: vec![NodeId(7)] }
+    let head = GossipHeader {
+        kind: GossipKind::Answer,
+        sender: update(5),
+        first: NodeId(0),
+        last: NodeId(u32::MAX),
+    };
+    Gossip {
+        head,
+        labels: vec![(NodeId(2), "n2"), (NodeId(9), "rack-1.a")],
+        wants: vec![NodeId(7)],
+    }
 }
 
 fn decode(bytes: &[u8]) -> Result<(Gossip<'_>, Vec<MemberUpdate>), InvalidGossip> {
@@ -80,8 +89,12 @@ fn bad_count_length_or_version_is_rejected() {
 #[test]
 fn largest_message_fits_limit() {
     let most = |node: u32| {
-        let record =
-            MemberRecord { incarnation: u64::MAX, heartbeat: u64::MAX, epoch: Epoch(u64::MAX), ..update(0).record };
+        let record = MemberRecord {
+            incarnation: u64::MAX,
+            heartbeat: u64::MAX,
+            epoch: Epoch(u64::MAX),
+            ..update(0).record
+        };
         MemberUpdate { node: NodeId(node), record, first_hand: true }
     };
     let updates: Vec<MemberUpdate> = (0..1_024).map(|n| most(u32::MAX - 2_000 + n)).collect();
@@ -96,7 +109,10 @@ fn largest_message_fits_limit() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(2_000) })]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(2_000)
+    })]
 
     /// Also tries arbitrary bytes with a valid checksum.
     #[test]

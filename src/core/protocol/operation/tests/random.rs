@@ -19,16 +19,25 @@ fn levels() -> impl Strategy<Value = (Level, Level)> {
 }
 
 fn config(cases: u32) -> ProptestConfig {
-    ProptestConfig { failure_persistence: None, max_shrink_iters: 20_000, ..ProptestConfig::with_cases(cases) }
+    ProptestConfig {
+        failure_persistence: None,
+        max_shrink_iters: 20_000,
+        ..ProptestConfig::with_cases(cases)
+    }
 }
 
 proptest! {
     #![proptest_config(config(6_000))]
 
-    /// Operations keep their quorum and deadline guarantees under any faults (KV-2 to KV-6, KV-11, MOVE-1).
+    /// Operations keep their quorum and deadline guarantees under any faults (KV-2 to KV-6, KV-11,
+    /// MOVE-1).
     #[test]
     #[ignore = "slow"]
-    fn invariants_hold_under_all_faults(choices in choices(900), rings in 0..8u8, (reads, writes) in levels()) {
+    fn invariants_hold_under_all_faults(
+        choices in choices(900),
+        rings in 0..8u8,
+        (reads, writes) in levels(),
+    ) {
         World::new(Choices::new(choices), Faults::All, some_rings(rings), reads, writes).run();
     }
 }
@@ -36,11 +45,15 @@ proptest! {
 proptest! {
     #![proptest_config(config(1_000))]
 
-    /// KV-12: ring changes, stale coordinators and reordering alone fail no operation, and no operation waits for a
-    /// timer.
+    /// KV-12: ring changes, stale coordinators and reordering alone fail no operation, and no
+    /// operation waits for a timer.
     #[test]
     #[ignore = "slow"]
-    fn operations_succeed_without_faults(choices in choices(600), rings in 0..8u8, (reads, writes) in levels()) {
+    fn operations_succeed_without_faults(
+        choices in choices(600),
+        rings in 0..8u8,
+        (reads, writes) in levels(),
+    ) {
         World::new(Choices::new(choices), Faults::None, some_rings(rings), reads, writes).run();
     }
 
@@ -50,7 +63,8 @@ proptest! {
         rings in 0..8u8,
         (reads, writes) in levels(),
     ) {
-        World::new(Choices::new(choices), Faults::All, some_rings(rings), reads, writes).run_inline();
+        World::new(Choices::new(choices), Faults::All, some_rings(rings), reads, writes)
+            .run_inline();
     }
 }
 
@@ -62,7 +76,8 @@ fn random_worlds_cover_every_outcome() {
     for world in 0..250 {
         let choices = (0..600).map(|_| rng.next_u64() as u16);
         let rng = Choices::new(choices.collect());
-        let mut world = World::new(rng, Faults::All, some_rings(world % 8), Level::Quorum, Level::Quorum);
+        let mut world =
+            World::new(rng, Faults::All, some_rings(world % 8), Level::Quorum, Level::Quorum);
         world.run();
         world.met.into_iter().for_each(|(what, times)| *met.entry(what).or_default() += times);
     }

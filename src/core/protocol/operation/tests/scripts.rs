@@ -1,8 +1,9 @@
 //! Runs the golden scripts in `../scripts/`: see [`crate::protocol::testing`].
 //!
-//! The script plays the replicas and the clock. After each command the operation is polled until it waits, unless the
-//! command has the tag `[no_poll]`. Every operation starts at time 0 with a deadline of one second. In the output, `v10`
-//! is a version, `e1` an epoch, and bare numbers are nodes.
+//! The script plays the replicas and the clock. After each command the operation is polled until it
+//! waits, unless the command has the tag `[no_poll]`. Every operation starts at time 0 with a
+//! deadline of one second. In the output, `v10` is a version, `e1` an epoch, and bare numbers are
+//! nodes.
 
 use std::str::FromStr;
 
@@ -51,8 +52,8 @@ const DEADLINE: Time = Time::after_start(Duration::SECOND);
 
 #[derive(goldenscript::Command)]
 enum Command {
-    /// Starts a put of v10: `put "2 of 1,2,3"`. A second set is that of the new owners during a ring change. `dead`
-    /// lists the replicas that are believed dead.
+    /// Starts a put of v10: `put "2 of 1,2,3"`. A second set is that of the new owners during a
+    /// ring change. `dead` lists the replicas that are believed dead.
     Put {
         current: ReplicaSet,
         next: Option<ReplicaSet>,
@@ -61,8 +62,8 @@ enum Command {
         #[arg(key, optional)]
         dead: Nodes,
     },
-    /// Starts a get, with the arguments of `put`. Repairs go to the sets that are read, unless `write` or `write_next`
-    /// replace them. `blocking=false` is a level below a majority.
+    /// Starts a get, with the arguments of `put`. Repairs go to the sets that are read, unless
+    /// `write` or `write_next` replace them. `blocking=false` is a level below a majority.
     Get {
         current: ReplicaSet,
         next: Option<ReplicaSet>,
@@ -77,7 +78,8 @@ enum Command {
         #[arg(key)]
         blocking: Option<bool>,
     },
-    /// Starts an update: `update incr "2 of 1,2,3"`. The goal is `incr`, `get`, `put` (of v10), or `if_absent`.
+    /// Starts an update: `update incr "2 of 1,2,3"`. The goal is `incr`, `get`, `put` (of v10), or
+    /// `if_absent`.
     Update { goal: String, current: ReplicaSet, next: Option<ReplicaSet> },
     /// Gives an update a ballot, in the epoch of its plan or in `epoch`.
     Ballot {
@@ -87,8 +89,8 @@ enum Command {
     },
     /// Makes a put or a get heed ballots.
     HeedBallots,
-    /// Delivers a replica's reply: `reply 2 version 10`. [`answer`] lists the kinds. `key` overrides the operation's
-    /// key. `ids` is the lineage of a value, and `text` its bytes.
+    /// Delivers a replica's reply: `reply 2 version 10`. [`answer`] lists the kinds. `key`
+    /// overrides the operation's key. `ids` is the lineage of a value, and `text` its bytes.
     Reply {
         from: u32,
         kind: String,
@@ -104,7 +106,8 @@ enum Command {
         #[arg(key = "key")]
         other_key: Option<String>,
     },
-    /// Gives the operation a new plan. A put takes `version`, if the new topology clears its old one.
+    /// Gives the operation a new plan. A put takes `version`, if the new topology clears its old
+    /// one.
     Replan {
         current: ReplicaSet,
         next: Option<ReplicaSet>,
@@ -149,7 +152,11 @@ impl Scripted for Driver {
             return vec![self.operation().versions_seen().to_string()];
         }
         self.apply(command);
-        if context.tags.contains("no_poll") { vec!["(not polled)".to_owned()] } else { vec![self.poll()] }
+        if context.tags.contains("no_poll") {
+            vec!["(not polled)".to_owned()]
+        } else {
+            vec![self.poll()]
+        }
     }
 }
 
@@ -163,17 +170,28 @@ impl Driver {
         match command {
             Command::Put { current, next, epoch, dead } => {
                 let plan = write_plan(epoch.unwrap_or(1), current.0, set(next));
-                self.operation = Some(Operation::put(plan, key(), entry(10), dead.list(), Time(0), DEADLINE));
+                self.operation =
+                    Some(Operation::put(plan, key(), entry(10), dead.list(), Time(0), DEADLINE));
             }
             Command::Get { current, next, epoch, dead, write, write_next, blocking } => {
-                let plan = read_plan(epoch.unwrap_or(1), current.0, set(next), blocking.unwrap_or(true));
-                let repair = write_plan(plan.epoch.0, write.unwrap_or(current).0, set(write_next.or(next)));
-                self.operation =
-                    Some(Operation::get(plan, repair, key(), CacheMode::Fill, dead.list(), Time(0), DEADLINE));
+                let plan =
+                    read_plan(epoch.unwrap_or(1), current.0, set(next), blocking.unwrap_or(true));
+                let repair =
+                    write_plan(plan.epoch.0, write.unwrap_or(current).0, set(write_next.or(next)));
+                self.operation = Some(Operation::get(
+                    plan,
+                    repair,
+                    key(),
+                    CacheMode::Fill,
+                    dead.list(),
+                    Time(0),
+                    DEADLINE,
+                ));
             }
             Command::Update { goal, current, next } => {
                 let plan = *self.plan.insert(write_plan(1, current.0, set(next)));
-                self.operation = Some(Operation::update(plan, key(), goal_of(&goal), NodeList::NONE, DEADLINE));
+                self.operation =
+                    Some(Operation::update(plan, key(), goal_of(&goal), NodeList::NONE, DEADLINE));
                 self.operation().begin();
             }
             Command::Ballot { time, epoch } => {
@@ -189,7 +207,9 @@ impl Driver {
                 let mut answer = answer(&kind, number, [version(floor), ballot], &key);
                 if let Ok(Reply::Value { entry: Some(entry), .. }) = &mut answer {
                     entry.lineage =
-                        (Vec::from_iter(ids.0.iter().map(|id| version((*id).into()))), None).try_into().ok();
+                        (Vec::from_iter(ids.0.iter().map(|id| version((*id).into()))), None)
+                            .try_into()
+                            .ok();
                     entry.value = text.map(|text| text.as_bytes().into()).or(entry.value.take());
                 }
                 self.operation().on_reply(NodeId(from), answer);
@@ -221,21 +241,41 @@ impl Driver {
         let is_update = matches!(self.operation(), Operation::Update(_));
         for _ in 0..100 {
             let text = match self.operation().poll() {
-                Step::Wait => return steps.into_iter().chain([self.waiting()]).collect::<Vec<_>>().join("; "),
-                Step::Drained => return steps.into_iter().chain(["drained".to_owned()]).collect::<Vec<_>>().join("; "),
+                Step::Wait => {
+                    return steps
+                        .into_iter()
+                        .chain([self.waiting()])
+                        .collect::<Vec<_>>()
+                        .join("; ");
+                }
+                Step::Drained => {
+                    return steps
+                        .into_iter()
+                        .chain(["drained".to_owned()])
+                        .collect::<Vec<_>>()
+                        .join("; ");
+                }
                 // The update repeats this step until it gets a ballot.
                 step @ Step::NewBallot { .. } => {
-                    return steps.into_iter().chain([describe(&step)]).collect::<Vec<_>>().join("; ");
+                    return steps
+                        .into_iter()
+                        .chain([describe(&step)])
+                        .collect::<Vec<_>>()
+                        .join("; ");
                 }
                 Step::Replan(topology) if is_update => {
                     self.operation().replan_update();
                     describe(&Step::Replan(topology))
                 }
-                Step::Answer(outcome) => describe_outcome(&outcome) + &describe_effect(self.operation().effect()),
+                Step::Answer(outcome) => {
+                    describe_outcome(&outcome) + &describe_effect(self.operation().effect())
+                }
                 step => describe(&step),
             };
             match (steps.last_mut(), text.split_once(" to ")) {
-                (Some(last), Some((request, to))) if last.starts_with(&format!("{request} to ")) => {
+                (Some(last), Some((request, to)))
+                    if last.starts_with(&format!("{request} to ")) =>
+                {
                     *last += &format!(",{to}");
                 }
                 _ => steps.push(text),
@@ -254,7 +294,9 @@ fn goal_of(name: &str) -> Goal {
         "get" => return Goal::Get { ballot: Version::ZERO },
         "put" => return Goal::Put(Entry::new(Some(b"mine"[..].into()), version(10), None)),
         "incr" => KeyChange::Increment(1),
-        "if_absent" => KeyChange::Write { value: Some(b"mine"[..].into()), condition: Condition::Absent },
+        "if_absent" => {
+            KeyChange::Write { value: Some(b"mine"[..].into()), condition: Condition::Absent }
+        }
         _ => panic!("no such goal: {name}"),
     };
     Goal::Change { change, expires: None }
@@ -263,7 +305,11 @@ fn goal_of(name: &str) -> Goal {
 fn describe_effect(effect: Option<&Effect>) -> String {
     match effect {
         Some(Effect::Written { id, value }) => {
-            format!(", wrote {} as v{}", String::from_utf8_lossy(value.as_deref().unwrap_or_default()), id.time.0)
+            format!(
+                ", wrote {} as v{}",
+                String::from_utf8_lossy(value.as_deref().unwrap_or_default()),
+                id.time.0
+            )
         }
         Some(Effect::Unchanged(_)) => ", wrote nothing".to_owned(),
         Some(Effect::Read) | None => String::new(),
@@ -271,17 +317,29 @@ fn describe_effect(effect: Option<&Effect>) -> String {
 }
 
 /// Returns the answer for `reply NODE KIND [NUMBER]`.
-fn answer(kind: &str, number: Option<u64>, [floor, ballot]: [Version; 2], key: &Key) -> Result<Reply, Refusal> {
+fn answer(
+    kind: &str,
+    number: Option<u64>,
+    [floor, ballot]: [Version; 2],
+    key: &Key,
+) -> Result<Reply, Refusal> {
     let (token, floor) = (key.token(), if floor.time == Time(0) { Version::ZERO } else { floor });
     match (kind, number) {
         // The number is a newer version that the replica has.
         ("stored", newer) => Ok(Reply::Stored { token, newer: newer.map(version), ballot }),
-        ("value", Some(time)) => Ok(Reply::Value { token, entry: Some(entry(time)), floor, ballot }),
-        ("tombstone", Some(time)) => {
-            Ok(Reply::Value { token, entry: Some(Entry { value: None, ..entry(time) }), floor, ballot })
+        ("value", Some(time)) => {
+            Ok(Reply::Value { token, entry: Some(entry(time)), floor, ballot })
         }
+        ("tombstone", Some(time)) => Ok(Reply::Value {
+            token,
+            entry: Some(Entry { value: None, ..entry(time) }),
+            floor,
+            ballot,
+        }),
         ("no_value", None) => Ok(Reply::Value { token, entry: None, floor, ballot }),
-        ("version", Some(time)) => Ok(Reply::Version { token, version: Some(version(time)), floor, ballot }),
+        ("version", Some(time)) => {
+            Ok(Reply::Version { token, version: Some(version(time)), floor, ballot })
+        }
         ("no_version", None) => Ok(Reply::Version { token, version: None, floor, ballot }),
         ("done", None) => Ok(Reply::Done),
         // The number is the replica's epoch.
@@ -323,7 +381,8 @@ impl FromStr for ReplicaSet {
     type Err = Box<dyn std::error::Error>;
 
     fn from_str(text: &str) -> Result<ReplicaSet, Self::Err> {
-        let (quorum, nodes) = text.split_once(" of ").ok_or("expected a set such as `2 of 1,2,3`")?;
+        let (quorum, nodes) =
+            text.split_once(" of ").ok_or("expected a set such as `2 of 1,2,3`")?;
         Ok(ReplicaSet(need(&nodes.parse::<Nodes>()?.0, quorum.parse()?)))
     }
 }

@@ -1,5 +1,6 @@
-//! A model with one key, naive replicas, an unreliable network and a leader that changes the ring. The guarantees are
-//! checked at every step. A list of numbers drives all choices, so that a failing run can be shrunk.
+//! A model with one key, naive replicas, an unreliable network and a leader that changes the ring.
+//! The guarantees are checked at every step. A list of numbers drives all choices, so that a
+//! failing run can be shrunk.
 //!
 //! Epochs count in fives: the stable epoch of each ring, then the four stages towards the next.
 
@@ -131,7 +132,8 @@ pub(super) struct World {
     reported: Option<Version>,
     /// The newest purged tombstone. A read that finds nothing counts as having found it.
     collected: Option<Version>,
-    /// Every version that a replica has applied, and those of failed puts, which none may apply (KV-6).
+    /// Every version that a replica has applied, and those of failed puts, which none may apply
+    /// (KV-6).
     applied: BTreeSet<Version>,
     forbidden: BTreeSet<Version>,
     pub(super) met: BTreeMap<&'static str, u64>,
@@ -141,9 +143,21 @@ pub(super) struct World {
 
 impl World {
     /// `rings` are the replica sets of the key, each the outcome of one ring change.
-    pub(super) fn new(rng: Choices, faults: Faults, rings: Vec<Vec<u32>>, reads: Level, writes: Level) -> World {
+    pub(super) fn new(
+        rng: Choices,
+        faults: Faults,
+        rings: Vec<Vec<u32>>,
+        reads: Level,
+        writes: Level,
+    ) -> World {
         let everyone: BTreeSet<u32> = rings.iter().flatten().copied().collect();
-        let fresh = || Node { epoch: STAGES, entry: None, floor: Version::ZERO, mode: Mode::Up, discarded: None };
+        let fresh = || Node {
+            epoch: STAGES,
+            entry: None,
+            floor: Version::ZERO,
+            mode: Mode::Up,
+            discarded: None,
+        };
         World {
             rng,
             faults,
@@ -172,7 +186,8 @@ impl World {
         if self.faults == Faults::None {
             self.deliver_all();
             for (index, running) in self.running.iter().enumerate() {
-                let fine = matches!(running.outcome, Some(Outcome::Stored { .. } | Outcome::Found { .. }));
+                let fine =
+                    matches!(running.outcome, Some(Outcome::Stored { .. } | Outcome::Found { .. }));
                 self.check(fine && running.drained, "KV-12: failed without a fault", index);
             }
         }
@@ -244,7 +259,8 @@ impl World {
         write_plan(epoch, at(current), next.map(at))
     }
 
-    /// Rotates the preference order at random, because always reading the same replicas would hide stale ones.
+    /// Rotates the preference order at random, because always reading the same replicas would hide
+    /// stale ones.
     fn read_plan(&mut self, epoch: u64) -> ReadPlan {
         let turn = self.rng.roll(7);
         let (current, next, stage) = self.sets(epoch);
@@ -265,7 +281,8 @@ impl World {
         self.published.saturating_sub(lag).max(STAGES)
     }
 
-    /// Checks that a final read, with all nodes up and nothing in flight, finds the last reported version.
+    /// Checks that a final read, with all nodes up and nothing in flight, finds the last reported
+    /// version.
     fn read_after_all(&mut self) {
         let (old, new, _) = self.sets(self.published);
         for node in old.iter().chain(new.unwrap_or_default()).copied().collect::<Vec<_>>() {
@@ -273,8 +290,15 @@ impl World {
             self.fence(node, self.published);
         }
         let (plan, repair) = (self.read_plan(self.published), self.write_plan(self.published));
-        let machine =
-            Operation::get(plan, repair, key(), CacheMode::Fill, NodeList::NONE, self.now, self.now.plus(TIMEOUT));
+        let machine = Operation::get(
+            plan,
+            repair,
+            key(),
+            CacheMode::Fill,
+            NodeList::NONE,
+            self.now,
+            self.now.plus(TIMEOUT),
+        );
         self.start(machine, false, repair, self.reported);
         self.deliver_all();
         let last = self.running.last().unwrap();
@@ -293,7 +317,11 @@ impl World {
     fn fail(&self, promise: &str, index: usize) -> ! {
         let running = &self.running[index];
         let bound = running.bound;
-        panic!("{promise}: #{index} (at least {bound:?}) in\n{}\n{:?}", self.story.join("\n"), self.nodes);
+        panic!(
+            "{promise}: #{index} (at least {bound:?}) in\n{}\n{:?}",
+            self.story.join("\n"),
+            self.nodes
+        );
     }
 
     fn check_all_over(&self, promise: &str) {
@@ -351,8 +379,12 @@ impl Operation {
 
 fn describe_answer(answer: &Result<Reply, Refusal>) -> String {
     match answer {
-        Ok(Reply::Value { entry, .. }) => format!("value {:?}", entry.as_ref().map(|entry| entry.version.to_string())),
-        Ok(Reply::Version { version, .. }) => format!("version {:?}", version.map(|version| version.to_string())),
+        Ok(Reply::Value { entry, .. }) => {
+            format!("value {:?}", entry.as_ref().map(|entry| entry.version.to_string()))
+        }
+        Ok(Reply::Version { version, .. }) => {
+            format!("version {:?}", version.map(|version| version.to_string()))
+        }
         Err(Refusal::Stale { topology }) => format!("stale, {:?}", topology.epoch()),
         other => format!("{other:?}"),
     }

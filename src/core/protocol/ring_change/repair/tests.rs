@@ -6,7 +6,9 @@ fn range(first: u64, last: u64) -> TokenRange {
 
 #[test]
 fn cut_parts_cover_range() {
-    for (first, last, parts) in [(0, u64::MAX, 16), (7, 7, 1), (5, 8, 4), (0, 16, 9), (u64::MAX - 40, u64::MAX, 14)] {
+    for (first, last, parts) in
+        [(0, u64::MAX, 16), (7, 7, 1), (5, 8, 4), (0, 16, 9), (u64::MAX - 40, u64::MAX, 14)]
+    {
         let cuts = cut(&[range(first, last)], 16);
         assert_eq!(cuts.len(), parts, "{first} {last}");
         let flat: Vec<TokenRange> = cuts.iter().flat_map(|part| part.iter().copied()).collect();

@@ -1,8 +1,9 @@
 //! Runs the golden scripts in `../scripts/`: see [`crate::protocol::testing`].
 //!
-//! The script starts changes and injects faults; a [`FakeReplica`] replies for each node. Requests are served in
-//! rounds, and identical exchanges in a round share a line. Plain "done" replies and unanswered resends are hidden. In
-//! the output, `apple@10` is a key at version 10, `e1` an epoch, and bare numbers are nodes.
+//! The script starts changes and injects faults; a [`FakeReplica`] replies for each node. Requests
+//! are served in rounds, and identical exchanges in a round share a line. Plain "done" replies and
+//! unanswered resends are hidden. In the output, `apple@10` is a key at version 10, `e1` an epoch,
+//! and bare numbers are nodes.
 
 use goldenscript::Context;
 
@@ -12,7 +13,18 @@ use crate::protocol::testing::{Scripted, entry, ids, list, millis, scripts, vers
 scripts!(
     Driver,
     "ring_change",
-    [clear, hand_off, join, join_aborted, new_leader, remove, repair, repair_floor, restore, retire_by_digests]
+    [
+        clear,
+        hand_off,
+        join,
+        join_aborted,
+        new_leader,
+        remove,
+        repair,
+        repair_floor,
+        restore,
+        retire_by_digests
+    ]
 );
 
 #[derive(goldenscript::Command)]
@@ -67,7 +79,8 @@ enum Command {
     RestoreOnline(u32),
     /// Forgets the change, and resumes it from the published topology as a new leader would.
     Resume,
-    /// Runs the change to its end, or `until` it is about to send a request that begins with this text.
+    /// Runs the change to its end, or `until` it is about to send a request that begins with this
+    /// text.
     Run {
         #[arg(key)]
         until: Option<String>,
@@ -100,7 +113,9 @@ impl Scripted for Driver {
             }
             Command::Down(node) => self.replica(node).is_down = true,
             Command::Up(node) => self.replica(node).is_down = false,
-            Command::Wipe(node) => *self.replica(node) = FakeReplica { is_recovering: true, ..FakeReplica::default() },
+            Command::Wipe(node) => {
+                *self.replica(node) = FakeReplica { is_recovering: true, ..FakeReplica::default() }
+            }
             Command::Show => return self.show(),
             Command::Add => {
                 let node = self.topology().record().next_node;
@@ -168,7 +183,10 @@ impl Driver {
 
     fn show(&self) -> Vec<String> {
         let held = |replica: &FakeReplica| describe_entries(&replica.within(&[TokenRange::ALL]));
-        self.replicas.iter().map(|(node, replica)| format!("{} has {}", node.0, held(replica))).collect()
+        self.replicas
+            .iter()
+            .map(|(node, replica)| format!("{} has {}", node.0, held(replica)))
+            .collect()
     }
 
     fn start(&mut self, change: Change) {
@@ -184,7 +202,9 @@ impl Driver {
     /// Plays the leader. The clock advances only while nobody answers.
     fn drive(&mut self, until: Option<&str>) -> Vec<String> {
         let (mut lines, mut shown_time) = (Vec::new(), self.now);
-        let is_stop = |request: &Request| until.is_some_and(|text| describe_request(request).starts_with(text));
+        let is_stop = |request: &Request| {
+            until.is_some_and(|text| describe_request(request).starts_with(text))
+        };
         for _ in 0..1_000 {
             let step = self.change().poll();
             let is_over = matches!(step, ChangeStep::Done(_));
@@ -201,7 +221,9 @@ impl Driver {
                     self.change().on_time(now);
                     self.now = now;
                 }
-                ChangeStep::Wait if self.round.iter().any(|(_, _, request)| is_stop(request)) => return lines,
+                ChangeStep::Wait if self.round.iter().any(|(_, _, request)| is_stop(request)) => {
+                    return lines;
+                }
                 ChangeStep::Wait => effects = self.answer_round(),
                 ChangeStep::Done(outcome) => effects.push(describe_outcome(&outcome)),
             }
@@ -262,13 +284,17 @@ fn describe_request(request: &Request) -> String {
         Request::Fence { topology } => format!("fence e{}", topology.epoch().0),
         Request::Page { values: true, .. } => "page of values".to_owned(),
         Request::Page { .. } => "page of versions".to_owned(),
-        Request::Confirm { versions, .. } => format!("confirm {}", words(versions.iter().map(describe_version))),
+        Request::Confirm { versions, .. } => {
+            format!("confirm {}", words(versions.iter().map(describe_version)))
+        }
         Request::Entries { keys, .. } => format!("fetch {}", words(keys.iter().map(name))),
         Request::Absorb { entries, .. } => format!("absorb {}", describe_entries(entries)),
         Request::Floors { .. } => "floors".to_owned(),
         Request::Sync { .. } => "sync".to_owned(),
         Request::Digest { .. } => "digest".to_owned(),
-        Request::Promise { version, .. } => format!("promise to refuse writes up to @{}, and sync", version.time.0),
+        Request::Promise { version, .. } => {
+            format!("promise to refuse writes up to @{}, and sync", version.time.0)
+        }
         Request::RaiseFloor { version, .. } => format!("raise the floor to @{}", version.time.0),
         Request::Expire { by, .. } => format!("free what has expired by @{}", by.0),
         Request::Restored { .. } => "answer reads again".to_owned(),
@@ -280,12 +306,16 @@ fn describe_request(request: &Request) -> String {
 fn describe_reply(reply: &Reply) -> Option<String> {
     Some(match reply {
         Reply::Fenced { condition, .. } if condition.recovering => "recovering".to_owned(),
-        Reply::Fenced { condition, .. } if condition.has_foreign_data => "holds keys that it does not own".to_owned(),
+        Reply::Fenced { condition, .. } if condition.has_foreign_data => {
+            "holds keys that it does not own".to_owned()
+        }
         Reply::Page { entries, .. } => describe_entries(entries),
         Reply::Versions { versions, .. } => words(versions.iter().map(describe_version)),
         Reply::Missing { keys, .. } => format!("lacks {}", words(keys.iter().map(name))),
         Reply::Digests { digests, .. } => {
-            list(digests.iter().map(|it| format!("keys={} tombstones={} sum={}", it.versions, it.tombstones, it.sum)))
+            list(digests.iter().map(|it| {
+                format!("keys={} tombstones={} sum={}", it.versions, it.tombstones, it.sum)
+            }))
         }
         _ => return None,
     })

@@ -12,8 +12,8 @@ use crate::protocol::witness::{WalClaim, WalMark};
 use crate::ring::Member;
 use crate::ring::topology::{MAX_VOTERS, Stage, Topology};
 use crate::types::{
-    CacheMode, Entry, Epoch, Intent, Key, Lineage, NodeId, RangeDigest, RangeFloor, RunId, Time, Token, TokenRange,
-    TransactionId, Version,
+    CacheMode, Entry, Epoch, Intent, Key, Lineage, NodeId, RangeDigest, RangeFloor, RunId, Time,
+    Token, TokenRange, TransactionId, Version,
 };
 
 pub(super) const EPOCH: Epoch = Epoch(300);
@@ -61,15 +61,24 @@ pub(super) fn book() -> PeerList {
         address: address.to_owned(),
         since: Time(u64::MAX),
     };
-    PeerList(vec![listing(1, "127.0.0.1:7001"), listing(2, "[::1]:7002"), listing(300, &"h".repeat(255))])
+    PeerList(vec![
+        listing(1, "127.0.0.1:7001"),
+        listing(2, "[::1]:7002"),
+        listing(300, &"h".repeat(255)),
+    ])
 }
 
 pub(super) fn envelopes() -> Vec<Envelope> {
     let requests = requests().into_iter().map(Body::Request);
-    let answers = replies().into_iter().map(Ok).chain(refusals().into_iter().map(Err)).map(Body::Answer);
+    let answers =
+        replies().into_iter().map(Ok).chain(refusals().into_iter().map(Err)).map(Body::Answer);
     let elections = elections().into_iter().map(agent::AgentMessage::Election);
     let agents = agents().into_iter().chain(elections).map(Body::Agent);
-    let bodies = requests.chain(answers).chain(agents).chain([Body::RolledBack { run: RunId(4) }]).enumerate();
+    let bodies = requests
+        .chain(answers)
+        .chain(agents)
+        .chain([Body::RolledBack { run: RunId(4) }])
+        .enumerate();
     let mark = WalMark { epoch: EPOCH, sequence: u64::MAX };
     let claim = WalClaim { first: mark, synced: mark };
     bodies
@@ -98,7 +107,12 @@ fn abouts() -> [RequestId; 4] {
             sent: Time(7),
         },
         RequestId::Hint { run: RunId(1), id: 1 << 40, sent: Time(7) },
-        RequestId::Change { run: RunId(2), change: ChangeId { term: 5, number: 6 }, id: 7, receiver: Some(RunId(3)) },
+        RequestId::Change {
+            run: RunId(2),
+            change: ChangeId { term: 5, number: 6 },
+            id: 7,
+            receiver: Some(RunId(3)),
+        },
         RequestId::Agent,
     ]
 }
@@ -107,10 +121,12 @@ fn requests() -> Vec<Request> {
     let (epoch, key, version) = (EPOCH, key(5), VERSION);
     let versions = vec![(key.clone(), version), (self::key(40), Version::ZERO)];
     let put = |form, origin| Request::Put { epoch, key: key.clone(), entry: entry(form), origin };
-    let updated = Entry { lineage: Some(Lineage::of(Version::ZERO).followed_by(version)), ..entry(1) };
+    let updated =
+        Entry { lineage: Some(Lineage::of(Version::ZERO).followed_by(version)), ..entry(1) };
     let transaction = TransactionId::new(version, key.token());
     let intent = Intent { transaction, value: entry(1).value, expires: Some(version.time) };
-    let placed = Entry { lineage: Some(Lineage::of(version).with_intent(Some(intent))), ..entry(1) };
+    let placed =
+        Entry { lineage: Some(Lineage::of(version).with_intent(Some(intent))), ..entry(1) };
     vec![
         put(0, Origin::Client),
         put(1, Origin::Hint),
@@ -122,7 +138,11 @@ fn requests() -> Vec<Request> {
         Request::Page { epoch, ranges: [].into(), after: Some(key.clone()), values: false },
         Request::Entries { epoch, keys: vec![key.clone(), self::key(1_024)] },
         Request::Drop { epoch, deleted: versions.clone() },
-        Request::Absorb { epoch, floors: floors(), entries: vec![(key.clone(), entry(0)), (key.clone(), entry(2))] },
+        Request::Absorb {
+            epoch,
+            floors: floors(),
+            entries: vec![(key.clone(), entry(0)), (key.clone(), entry(2))],
+        },
         Request::Confirm { epoch, versions },
         Request::Sync { epoch, floors: floors() },
         Request::Digest { epoch, groups: vec![ranges(), [].into()] },
@@ -136,7 +156,10 @@ fn requests() -> Vec<Request> {
         Request::Put { epoch, key: key.clone(), entry: updated, origin: Origin::Accept },
         Request::Entries { epoch, keys: vec![key.ballot(), key.clone()] },
         Request::Put { epoch, key: key.clone(), entry: placed, origin: Origin::Accept },
-        Request::Entries { epoch, keys: vec![Key::record(transaction), Key::record(transaction).ballot()] },
+        Request::Entries {
+            epoch,
+            keys: vec![Key::record(transaction), Key::record(transaction).ballot()],
+        },
     ]
 }
 
@@ -145,15 +168,29 @@ fn replies() -> Vec<Reply> {
     vec![
         Reply::Stored { token: Token(u64::MAX), newer: None, ballot: Version::ZERO },
         Reply::Stored { token: Token(u64::MAX), newer: Some(VERSION), ballot: VERSION },
-        Reply::Value { token: Token(1), entry: Some(entry(1)), floor: Version::ZERO, ballot: Version::ZERO },
+        Reply::Value {
+            token: Token(1),
+            entry: Some(entry(1)),
+            floor: Version::ZERO,
+            ballot: Version::ZERO,
+        },
         Reply::Value { token: Token(1), entry: None, floor: Version::MAX, ballot: Version::ZERO },
-        Reply::Version { token: Token(0), version: Some(VERSION), floor: VERSION, ballot: Version::ZERO },
+        Reply::Version {
+            token: Token(0),
+            version: Some(VERSION),
+            floor: VERSION,
+            ballot: Version::ZERO,
+        },
         Reply::Fenced {
             epoch: EPOCH,
             condition: DataHealth { has_foreign_data: true, recovering: false, lost_vote: true },
             newest: VERSION,
         },
-        Reply::Page { entries: vec![(key(22), entry(1)), (key(23), entry(0))], more: true, floors: floors() },
+        Reply::Page {
+            entries: vec![(key(22), entry(1)), (key(23), entry(0))],
+            more: true,
+            floors: floors(),
+        },
         Reply::Versions { versions: vec![(key(1), VERSION)], more: false },
         Reply::Absorbed { arrived: 1, fresh: 2, bytes: 1 << 33, fresh_bytes: 4, applied: 5 },
         Reply::Missing { keys: vec![key(3)], deleted: vec![(key(4), VERSION)] },
@@ -194,7 +231,11 @@ fn elections() -> Vec<election::ElectionMessage> {
         election::ElectionMessage::VoteAnswer { term, granted: false },
         election::ElectionMessage::Heartbeat { term, committed: Some(EPOCH) },
         election::ElectionMessage::Heartbeat { term, committed: None },
-        election::ElectionMessage::Propose { term, topology: topology(), former: vec![NodeId(1), NodeId(2)] },
+        election::ElectionMessage::Propose {
+            term,
+            topology: topology(),
+            former: vec![NodeId(1), NodeId(2)],
+        },
         election::ElectionMessage::Progress { term, newest },
     ]
 }
@@ -212,9 +253,14 @@ pub(super) fn unsound() -> Vec<Body> {
         Request::Discard { epoch, ranges: backward() },
         Request::Digest { epoch, groups: vec![ranges(), overlapping()] },
         Request::Sync { epoch, floors: floors(range(2, 1), VERSION) },
-        Request::Absorb { epoch, floors: floors(TokenRange::ALL, Version::MAX), entries: Vec::new() },
+        Request::Absorb {
+            epoch,
+            floors: floors(TokenRange::ALL, Version::MAX),
+            entries: Vec::new(),
+        },
     ];
-    let page = Reply::Page { entries: Vec::new(), more: false, floors: floors(range(2, 1), VERSION) };
+    let page =
+        Reply::Page { entries: Vec::new(), more: false, floors: floors(range(2, 1), VERSION) };
     let former = (0..=MAX_VOTERS as u32).map(NodeId).collect();
     let propose = election::ElectionMessage::Propose { term: 1, topology: topology(), former };
     let others = [Body::Answer(Ok(page)), Body::Agent(agent::AgentMessage::Election(propose))];

@@ -4,7 +4,10 @@ use super::super::{Stage, Topology};
 use super::*;
 
 fn members(nodes: impl IntoIterator<Item = u32>) -> Vec<Member> {
-    nodes.into_iter().map(|id| Member { id: NodeId(id), label: format!("n{id}").into(), vnodes: 1 }).collect()
+    nodes
+        .into_iter()
+        .map(|id| Member { id: NodeId(id), label: format!("n{id}").into(), vnodes: 1 })
+        .collect()
 }
 
 fn record(voters: &[u32], nodes: &[u32]) -> TopologyRecord {
@@ -42,7 +45,8 @@ fn voters_follow_membership() {
         (&[1, 2, 3], &[1, 2, 3, 4], &[], None),
         (&[1, 2, 3], &[1, 2, 3, 4, 5], &[4], None),
         (&[1, 2, 3], &[1, 2, 3, 4, 5], &[], Some(vec![1, 2, 3, 4, 5])),
-        // A departed voter is replaced. Failing that, another is dropped: a dead one, or else the highest id.
+        // A departed voter is replaced. Failing that, another is dropped: a dead one, or else the
+        // highest id.
         (&[1, 2, 3], &[1, 3, 4], &[], Some(vec![1, 3, 4])),
         (&[1, 2, 3], &[1, 3, 4], &[4], Some(vec![1])),
         (&[1, 2, 3], &[1, 3], &[], Some(vec![1])),
@@ -58,11 +62,16 @@ fn voters_follow_membership() {
         (&[1], &[2], &[], Some(vec![2])),
         (&[1], &[], &[], None),
     ] {
-        assert_eq!(next(&record(voters, nodes), dead), expected, "voters {voters:?} of {nodes:?}, dead {dead:?}");
+        assert_eq!(
+            next(&record(voters, nodes), dead),
+            expected,
+            "voters {voters:?} of {nodes:?}, dead {dead:?}"
+        );
     }
 }
 
-/// During a ring change, a leaving voter is replaced at once. A joining node becomes a voter only after it has joined.
+/// During a ring change, a leaving voter is replaced at once. A joining node becomes a voter only
+/// after it has joined.
 #[test]
 fn voters_must_be_in_both_rings() {
     let mut changing = record(&[1, 2, 3], &[1, 2, 3, 4]);
@@ -71,7 +80,8 @@ fn voters_must_be_in_both_rings() {
     assert_eq!(next(&changing, &[4]), Some(vec![1]), "5 may never come");
 }
 
-/// A voter that has lost its vote is dropped like one that leaves. It is not chosen again while it is a member.
+/// A voter that has lost its vote is dropped like one that leaves. It is not chosen again while it
+/// is a member.
 #[test]
 fn node_with_lost_vote_is_excluded() {
     for (voters, nodes, forgetful, expected) in [
@@ -83,7 +93,8 @@ fn node_with_lost_vote_is_excluded() {
         (&[1, 2, 3], &[1, 2, 3], &[1, 2], Some(vec![3])),
         (&[1, 2, 3], &[1, 2, 3], &[1, 2, 3], None),
     ] {
-        let next = record(voters, nodes).next_voters(&|_| true, &|node| forgetful.contains(&node.0));
+        let next =
+            record(voters, nodes).next_voters(&|_| true, &|node| forgetful.contains(&node.0));
         let next = next.map(|next| next.into_iter().map(|node| node.0).collect::<Vec<_>>());
         assert_eq!(next, expected, "voters {voters:?} of {nodes:?}, forgetful {forgetful:?}");
     }
@@ -92,15 +103,28 @@ fn node_with_lost_vote_is_excluded() {
 /// Tries every set of voters with every set of members.
 #[test]
 fn voters_converge_in_one_step() {
-    let subsets = || (0..1_u32 << 6).map(|mask| (1..=6).filter(|node| mask & (1 << (node - 1)) != 0).collect());
+    let subsets = || {
+        (0..1_u32 << 6).map(|mask| (1..=6).filter(|node| mask & (1 << (node - 1)) != 0).collect())
+    };
     for voters in subsets().filter(|voters: &Vec<u32>| (1..=MAX_VOTERS).contains(&voters.len())) {
         for nodes in subsets().filter(|nodes: &Vec<u32>| !nodes.is_empty()) {
             let mut record = record(&voters, &nodes);
             record.voters = record.next_voters(&|_| true, &|_| false).unwrap_or(record.voters);
-            assert_eq!(record.next_voters(&|_| true, &|_| false), None, "from {voters:?} over {nodes:?}");
+            assert_eq!(
+                record.next_voters(&|_| true, &|_| false),
+                None,
+                "from {voters:?} over {nodes:?}"
+            );
             let members: Vec<_> = record.members.iter().map(|member| member.id).collect();
-            assert!(record.voters.iter().all(|voter| members.contains(voter)), "from {voters:?} over {nodes:?}");
-            assert_eq!(record.voters.len(), wanted(members.len()), "from {voters:?} over {nodes:?}");
+            assert!(
+                record.voters.iter().all(|voter| members.contains(voter)),
+                "from {voters:?} over {nodes:?}"
+            );
+            assert_eq!(
+                record.voters.len(),
+                wanted(members.len()),
+                "from {voters:?} over {nodes:?}"
+            );
         }
     }
 }

@@ -2,7 +2,8 @@ use super::*;
 use crate::storage::disk::{CrashEffect, FaultyDisk, MemoryDisk};
 use crate::types::sync::Arc;
 
-const BEFORE: [&str; 4] = ["FORMAT", "_BOOTS", "a/00000000000000000001.wal", "b/00000000000000000001.wal"];
+const BEFORE: [&str; 4] =
+    ["FORMAT", "_BOOTS", "a/00000000000000000001.wal", "b/00000000000000000001.wal"];
 const AFTER: [&str; 3] = ["FORMAT", "a/00000000000000000001.wal", "c/00000000000000000007.wal"];
 
 fn directory(names: &[&str], bytes: &[u8]) -> MemoryDisk {
@@ -21,7 +22,8 @@ fn rewrite(disk: &dyn Disk) -> io::Result<()> {
     commit(disk)
 }
 
-/// Returns the disk images after a kill or power loss at each step of `work`. The last three follow its completion.
+/// Returns the disk images after a kill or power loss at each step of `work`. The last three follow
+/// its completion.
 fn crashes(start: &MemoryDisk, work: fn(&dyn Disk) -> io::Result<()>) -> Vec<MemoryDisk> {
     let mut images = Vec::new();
     for step in 0.. {
@@ -29,7 +31,11 @@ fn crashes(start: &MemoryDisk, work: fn(&dyn Disk) -> io::Result<()>) -> Vec<Mem
         let disk = FaultyDisk::new(Arc::new(below.clone()));
         disk.crash_at(step, CrashEffect::Nothing);
         assert!(work(&disk).is_ok() || disk.crashed());
-        images.extend([below.after_kill(), below.after_power_loss(), below.after_power_loss_keeping_names()]);
+        images.extend([
+            below.after_kill(),
+            below.after_power_loss(),
+            below.after_power_loss_keeping_names(),
+        ]);
         if !disk.crashed() {
             break;
         }
@@ -37,8 +43,8 @@ fn crashes(start: &MemoryDisk, work: fn(&dyn Disk) -> io::Result<()>) -> Vec<Mem
     images
 }
 
-/// Crashes at every step of the rewrite, and again at every step of its recovery. Either the old files or the new files
-/// remain.
+/// Crashes at every step of the rewrite, and again at every step of its recovery. Either the old
+/// files or the new files remain.
 #[test]
 fn rewrite_is_atomic_across_crashes() {
     let state = |disk: &MemoryDisk| (disk.dump(), disk.list("").unwrap());

@@ -5,7 +5,9 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
-use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, mkdirat, openat, renameat, statat, unlinkat};
+use rustix::fs::{
+    AtFlags, CWD, Dir, FileType, Mode, OFlags, mkdirat, openat, renameat, statat, unlinkat,
+};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::path::Arg;
 
@@ -13,7 +15,8 @@ use super::{RealFile, check_name, is_system_entry};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::types::sync::Arc;
 
-/// The files under one directory. The directory is held open, so renaming it or changing the working directory is safe.
+/// The files under one directory. The directory is held open, so renaming it or changing the
+/// working directory is safe.
 #[derive(Debug)]
 pub struct RealDisk {
     root: OwnedFd,
@@ -38,15 +41,21 @@ impl RealDisk {
 
     /// Returns `true` if `name` is a regular file with no other hard links.
     pub(in crate::storage) fn is_plain(&self, name: &str) -> io::Result<bool> {
-        let found = self.in_parent(name, |parent, name| Ok(statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?))?;
+        let found = self
+            .in_parent(name, |parent, name| Ok(statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?))?;
         Ok(FileType::from_raw_mode(found.st_mode) == FileType::RegularFile && found.st_nlink <= 1)
     }
 
     fn file(&self, name: &str, flags: OFlags) -> io::Result<File> {
-        // Opening a FIFO or a device could block, or take over a terminal. Regular files ignore both flags.
+        // Opening a FIFO or a device could block, or take over a terminal. Regular files ignore
+        // both flags.
         let flags = flags | OFlags::NONBLOCK | OFlags::NOCTTY;
         let file = self.in_parent(name, |parent, name| open_entry(parent, name, flags))?;
-        if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("it is not a regular file")) }
+        if file.metadata()?.is_file() {
+            Ok(file)
+        } else {
+            Err(io::Error::other("it is not a regular file"))
+        }
     }
 
     /// Opens a directory, `""` for the root.
@@ -79,8 +88,13 @@ impl RealDisk {
 
     /// Calls `work` with the parent directory and the last component of `name`.
     ///
-    /// Components are opened one by one, because `O_NOFOLLOW` applies only to the last one in a path.
-    fn in_parent<T>(&self, name: &str, work: impl FnOnce(BorrowedFd<'_>, &str) -> io::Result<T>) -> io::Result<T> {
+    /// Components are opened one by one, because `O_NOFOLLOW` applies only to the last one in a
+    /// path.
+    fn in_parent<T>(
+        &self,
+        name: &str,
+        work: impl FnOnce(BorrowedFd<'_>, &str) -> io::Result<T>,
+    ) -> io::Result<T> {
         check_name(name)?;
         match name.rsplit_once('/') {
             Some((dir, last)) => work(self.directory(dir)?.as_fd(), last),
@@ -105,14 +119,18 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.in_parent(dir, |parent, name| match mkdirat(parent, name, Mode::from_raw_mode(0o777)) {
-            Err(Errno::EXIST) if is_dir(parent, name)? => Ok(()),
-            outcome => Ok(outcome?),
+        self.in_parent(dir, |parent, name| {
+            match mkdirat(parent, name, Mode::from_raw_mode(0o777)) {
+                Err(Errno::EXIST) if is_dir(parent, name)? => Ok(()),
+                outcome => Ok(outcome?),
+            }
         })
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.in_parent(from, |old, from| self.in_parent(to, |new, to| Ok(renameat(old, from, new, to)?)))
+        self.in_parent(from, |old, from| {
+            self.in_parent(to, |new, to| Ok(renameat(old, from, new, to)?))
+        })
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

@@ -1,4 +1,5 @@
-//! Real files on Windows, addressed by absolute paths. Windows cannot rename a directory that has open files.
+//! Real files on Windows, addressed by absolute paths. Windows cannot rename a directory that has
+//! open files.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -9,7 +10,8 @@ use super::{RealFile, check_name, is_system_entry};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::types::sync::Arc;
 
-/// The files under one directory. Its path is made absolute up front, in case the working directory changes.
+/// The files under one directory. Its path is made absolute up front, in case the working directory
+/// changes.
 #[derive(Debug)]
 pub struct PathDisk {
     root: PathBuf,
@@ -34,13 +36,19 @@ impl PathDisk {
         Ok(path)
     }
 
-    /// Opens the lock file for reading and writing, and creates it if it is missing. While it is open, nobody can
-    /// delete or rename it.
+    /// Opens the lock file for reading and writing, and creates it if it is missing. While it is
+    /// open, nobody can delete or rename it.
     pub(in crate::storage) fn open_lock_file(&self, name: &str) -> io::Result<File> {
         /// `FILE_SHARE_READ | FILE_SHARE_WRITE`, without `FILE_SHARE_DELETE`.
         const SHARING: u32 = 0x1 | 0x2;
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false).share_mode(SHARING).open(self.path(name)?)
+        options
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .share_mode(SHARING)
+            .open(self.path(name)?)
     }
 
     /// Returns `None`: Windows cannot lock a directory.
@@ -48,7 +56,8 @@ impl PathDisk {
         Ok(None)
     }
 
-    /// Returns `true` if `name` is a regular file. The standard library cannot count its hard links on Windows.
+    /// Returns `true` if `name` is a regular file. The standard library cannot count its hard links
+    /// on Windows.
     pub(in crate::storage) fn is_plain(&self, name: &str) -> io::Result<bool> {
         check_name(name)?;
         Ok(self.root.join(name).symlink_metadata()?.is_file())
@@ -57,7 +66,9 @@ impl PathDisk {
 
 impl Disk for PathDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        RealFile::shared(OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name)?)?)
+        RealFile::shared(
+            OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name)?)?,
+        )
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
@@ -79,7 +90,11 @@ impl Disk for PathDisk {
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
         match fs::create_dir(self.path(dir)?) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && self.path(dir)?.is_dir() => Ok(()),
+            Err(error)
+                if error.kind() == io::ErrorKind::AlreadyExists && self.path(dir)?.is_dir() =>
+            {
+                Ok(())
+            }
             outcome => outcome,
         }
     }
@@ -110,17 +125,26 @@ pub(super) trait FileExt {
 
 impl FileExt for File {
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        repeat(bytes.len(), io::ErrorKind::WriteZero, |done| self.seek_write(&bytes[done..], offset + done as u64))
+        repeat(bytes.len(), io::ErrorKind::WriteZero, |done| {
+            self.seek_write(&bytes[done..], offset + done as u64)
+        })
     }
 
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let length = buffer.len();
-        repeat(length, io::ErrorKind::UnexpectedEof, |done| self.seek_read(&mut buffer[done..], offset + done as u64))
+        repeat(length, io::ErrorKind::UnexpectedEof, |done| {
+            self.seek_read(&mut buffer[done..], offset + done as u64)
+        })
     }
 }
 
-/// Calls `transfer` with the bytes done so far until it reaches `length`. Fails with `stuck` if it makes no progress.
-fn repeat(length: usize, stuck: io::ErrorKind, mut transfer: impl FnMut(usize) -> io::Result<usize>) -> io::Result<()> {
+/// Calls `transfer` with the bytes done so far until it reaches `length`. Fails with `stuck` if it
+/// makes no progress.
+fn repeat(
+    length: usize,
+    stuck: io::ErrorKind,
+    mut transfer: impl FnMut(usize) -> io::Result<usize>,
+) -> io::Result<()> {
     let mut done = 0;
     while done < length {
         match transfer(done) {

@@ -46,7 +46,11 @@ fn compaction_keeps_only_newest_versions() {
     let (before, bytes, digest) =
         (contents(&store), store.stats().log_bytes, store.digests(&[[TokenRange::ALL]], Time(0)));
     assert!(compact_all(&store) > 0);
-    assert!(store.stats().log_bytes < bytes / 5, "{} of {bytes} bytes are left", store.stats().log_bytes);
+    assert!(
+        store.stats().log_bytes < bytes / 5,
+        "{} of {bytes} bytes are left",
+        store.stats().log_bytes
+    );
     assert_eq!(contents(&store), before);
     assert_sound(&store);
     let store = reopened(&disk);
@@ -73,7 +77,12 @@ fn compaction_steps_interleave_with_writes() {
         steps += 1;
         // Overwrite keys whether or not they have been copied yet. Both copies must become garbage.
         put(&store, 10_000 + steps * 371 % 4_000, &entry(30_000 + steps));
-        store.discard(Epoch(0), &[TokenRange { first: key(steps).token(), last: key(steps).token() }]).unwrap();
+        store
+            .discard(
+                Epoch(0),
+                &[TokenRange { first: key(steps).token(), last: key(steps).token() }],
+            )
+            .unwrap();
     }
     assert!((10..1_000).contains(&steps), "compacted in {steps} steps");
     let before = contents(&store);
@@ -83,8 +92,8 @@ fn compaction_steps_interleave_with_writes() {
     assert_eq!(contents(&store), before);
 }
 
-/// The tombstone is below its floor, but the compaction does not include the oldest segment. The deleted value may
-/// still be there.
+/// The tombstone is below its floor, but the compaction does not include the oldest segment. The
+/// deleted value may still be there.
 #[test]
 fn partial_compaction_keeps_tombstone() {
     let disk = MemoryDisk::new();
@@ -136,7 +145,9 @@ fn put_over_tombstone_survives_compaction() {
     assert!(steps > 1, "nothing came between the question what lives and the end");
     assert_sound(&store);
     assert_eq!(
-        (0..3_000).filter(|number| get(&store, *number).is_some_and(|entry| entry.value.is_some())).count(),
+        (0..3_000)
+            .filter(|number| get(&store, *number).is_some_and(|entry| entry.value.is_some()))
+            .count(),
         3_000
     );
     assert_eq!((get(&store, 5_999), store.stats().keys), (None, 3_000));
@@ -185,7 +196,10 @@ fn compaction_purges_tombstones_below_floor() {
     store.sync().unwrap();
     for store in [store, open(&disk.after_power_loss(), SEGMENT).0] {
         assert_eq!(get(&store, 0), None);
-        assert!(matches!(store.put(Epoch(0), &key(0), &entry(219)), Err(StoreRefusal::BelowFloor(_))));
+        assert!(matches!(
+            store.put(Epoch(0), &key(0), &entry(219)),
+            Err(StoreRefusal::BelowFloor(_))
+        ));
         assert_eq!(get(&store, 39), Some(tombstone(239)));
         assert_sound(&store);
     }
@@ -197,7 +211,14 @@ fn compaction_drops_obsolete_control_records() {
     let (store, _) = open(&disk, 4 * SEGMENT);
     for epoch in 1..6 {
         put(&store, epoch, &entry(epoch));
-        store.raise_epoch(Epoch(epoch), format!("topology {epoch}").as_bytes(), &[], version(epoch / 2)).unwrap();
+        store
+            .raise_epoch(
+                Epoch(epoch),
+                format!("topology {epoch}").as_bytes(),
+                &[],
+                version(epoch / 2),
+            )
+            .unwrap();
         store.discard(Epoch(epoch), &[TokenRange::ALL]).unwrap();
         store.log_clock(Time(epoch)).unwrap();
         store.set_recovering(epoch % 2 == 1).unwrap();
@@ -209,7 +230,11 @@ fn compaction_drops_obsolete_control_records() {
     waste(&store, 1_000, 1_500);
     assert_eq!(controls(&store), [5, 3, 5, 0, 20]);
     assert_eq!(compact_all(&store), 1);
-    assert_eq!(controls(&store), [1, 1, 0, 0, 5], "the newest of each kind, and the compaction's own clock record");
+    assert_eq!(
+        controls(&store),
+        [1, 1, 0, 0, 5],
+        "the newest of each kind, and the compaction's own clock record"
+    );
     for floor in 60..65 {
         store.raise_floor(store.epoch(), &[upper_half()], version(floor)).unwrap();
     }
@@ -218,7 +243,11 @@ fn compaction_drops_obsolete_control_records() {
     assert_eq!(controls(&store), [1, 1, 0, 5, 5]);
     assert_eq!(compact_all(&store), 1);
     assert_eq!(controls(&store), [1, 1, 0, 1, 5]);
-    assert_eq!(store.ballot().unwrap().as_deref(), Some(b"ballot 5".as_slice()), "moved, and still found");
+    assert_eq!(
+        store.ballot().unwrap().as_deref(),
+        Some(b"ballot 5".as_slice()),
+        "moved, and still found"
+    );
     assert_sound(&store);
     let (store, restored) = open(&disk.after_kill(), 4 * SEGMENT);
     assert_eq!(store.epoch(), Epoch(5));
@@ -229,7 +258,8 @@ fn compaction_drops_obsolete_control_records() {
     assert_sound(&store);
 }
 
-/// Counts the WAL's control records: topologies, clears, discards, floors, and the rest (clock, recovery, election).
+/// Counts the WAL's control records: topologies, clears, discards, floors, and the rest (clock,
+/// recovery, election).
 fn controls(store: &Store) -> [usize; 5] {
     let mut counts = [0; 6];
     let count = &mut |_: Location, record: Record| {
@@ -248,7 +278,8 @@ fn controls(store: &Store) -> [usize; 5] {
     [counts[0], counts[1], counts[2], counts[3], counts[4]]
 }
 
-/// A floor whose range was discarded in part is kept for the rest, and then the discard must be kept too.
+/// A floor whose range was discarded in part is kept for the rest, and then the discard must be
+/// kept too.
 #[test]
 fn compaction_does_not_restore_discarded_floor() {
     let disk = MemoryDisk::new();
@@ -262,7 +293,10 @@ fn compaction_does_not_restore_discarded_floor() {
     assert_sound(&store);
     let store = reopened(&disk);
     let number = (0..).find(|number| upper_half().contains(key(*number).token())).unwrap();
-    assert!(matches!(put(&store, number, &entry(7)), PutResult::Applied { .. }), "the floor went with the range");
+    assert!(
+        matches!(put(&store, number, &entry(7)), PutResult::Applied { .. }),
+        "the floor went with the range"
+    );
     assert_sound(&store);
 }
 
@@ -288,8 +322,8 @@ fn power_loss_after_compaction_keeps_synced_keys() {
     }
 }
 
-/// B12: a session resumes after the newest version in the WAL. It must not reuse a version whose record a compaction
-/// has dropped.
+/// B12: a session resumes after the newest version in the WAL. It must not reuse a version whose
+/// record a compaction has dropped.
 #[test]
 fn compaction_keeps_clock_of_discarded_version() {
     let disk = MemoryDisk::new();
@@ -304,8 +338,8 @@ fn compaction_keeps_clock_of_discarded_version() {
     assert_eq!(restored.clock, Time(900_000));
 }
 
-/// The newest version is discarded at the end of a compaction, when its copy is written but not yet in the table. The
-/// clock must still be restored.
+/// The newest version is discarded at the end of a compaction, when its copy is written but not yet
+/// in the table. The clock must still be restored.
 #[test]
 fn discard_racing_compaction_keeps_clock() {
     let disk = MemoryDisk::new();
@@ -317,7 +351,10 @@ fn discard_racing_compaction_keeps_clock() {
     put(&store, other, &entry(1));
     [1, 500, 1_000].into_iter().for_each(|from| waste(&store, 1_000, from));
     store.maintain(Time(0)).unwrap();
-    assert!(store.compacting.lock().unwrap().running.is_some(), "the next step ends the compaction");
+    assert!(
+        store.compacting.lock().unwrap().running.is_some(),
+        "the next step ends the compaction"
+    );
     let place = || store.table.lock(key(0).token()).get(&key(0)).map(|slot| slot.at);
     let before = place();
     std::thread::scope(|scope| {
@@ -374,7 +411,10 @@ fn damage_found_by_a_read_or_a_compaction_stops_the_log() {
         file.truncate(0).unwrap();
         file.append(&bytes).unwrap();
 
-        assert!(store.peek(&key(100)).is_err() && store.failure().is_none(), "looking changes nothing");
+        assert!(
+            store.peek(&key(100)).is_err() && store.failure().is_none(),
+            "looking changes nothing"
+        );
         if is_read {
             store.get(store.epoch(), &key(100), CacheMode::Fill).unwrap_err();
         } else {
@@ -421,7 +461,8 @@ fn close_segment_starts_new_segment() {
     assert_eq!(store.wal.segments().len(), 2);
 }
 
-/// The compaction has dropped the old value, so recovery must not cut the new one off as a torn tail.
+/// The compaction has dropped the old value, so recovery must not cut the new one off as a torn
+/// tail.
 #[test]
 fn damage_after_compaction_is_noticed() {
     let disk = MemoryDisk::new();
@@ -445,21 +486,27 @@ fn damage_after_compaction_is_noticed() {
     let (name, mut bytes, offset) = find(&new).unwrap();
     bytes[offset] ^= 1;
     disk.plant(&name, &bytes);
-    let opened = open_on(Arc::new(disk.clone()), options(SEGMENT)).map(|(_, recovered)| recovered.wal);
+    let opened =
+        open_on(Arc::new(disk.clone()), options(SEGMENT)).map(|(_, recovered)| recovered.wal);
     assert!(matches!(opened, Err(StorageError::Damaged { .. })), "{opened:?}");
 }
 
-/// Returns a store with 100 values of 1,000 bytes in its first segment, which is open and has been searched.
+/// Returns a store with 100 values of 1,000 bytes in its first segment, which is open and has been
+/// searched.
 fn tenth_of_a_segment(disk: &MemoryDisk) -> Store {
     let (store, _) = open(disk, 700_000);
     for number in 0..100 {
-        commit(&store, put(&store, number, &Entry::new(Some(value(number, 1_000)), version(1), None)));
+        commit(
+            &store,
+            put(&store, number, &Entry::new(Some(value(number, 1_000)), version(1), None)),
+        );
     }
     assert_eq!(compact_all(&store), 0);
     store
 }
 
-/// Maintains the store as a node does after its last write: once, and then only while a compaction runs.
+/// Maintains the store as a node does after its last write: once, and then only while a compaction
+/// runs.
 fn maintain_once(store: &Store) {
     store.maintain(Time(0)).unwrap();
     while store.is_compacting() {
@@ -471,7 +518,9 @@ fn maintain_once(store: &Store) {
 fn clear_frees_space_without_further_writes() {
     let disk = MemoryDisk::new();
     let store = tenth_of_a_segment(&disk);
-    store.commit(store.raise_epoch(store.epoch().next(), b"ring", &[], version(1)).unwrap()).unwrap();
+    store
+        .commit(store.raise_epoch(store.epoch().next(), b"ring", &[], version(1)).unwrap())
+        .unwrap();
     maintain_once(&store);
     assert!(store.stats().log_bytes < 1_000, "{} bytes are left", store.stats().log_bytes);
     assert_eq!(contents(&reopened(&disk)), []);

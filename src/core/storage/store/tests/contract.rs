@@ -7,24 +7,44 @@ use super::*;
 #[test]
 fn staged_put_is_visible_before_commit() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
-    let PutResult::Applied { position, known: false } = put(&store, 1, &entry(10)) else { panic!("not applied") };
+    let PutResult::Applied { position, known: false } = put(&store, 1, &entry(10)) else {
+        panic!("not applied")
+    };
     let found = store.version(Epoch(0), &key(1)).unwrap();
     assert_eq!((found.found, found.staged), (Some(version(10)), Some(position)));
     let found = store.get(Epoch(0), &key(1), CacheMode::Fill).unwrap();
     assert_eq!((found.found, found.staged), (Some(entry(10)), Some(position)));
-    assert_eq!(store.version(Epoch(0), &key(1)).unwrap().staged, None, "what is read is written first");
-    assert_eq!(put(&store, 1, &entry(10)), PutResult::Superseded { held: version(10), staged: None });
-    let PutResult::Applied { position, .. } = put(&store, 2, &tombstone(10)) else { panic!("not applied") };
-    assert_eq!(put(&store, 2, &tombstone(10)), PutResult::Superseded { held: version(10), staged: Some(position) });
+    assert_eq!(
+        store.version(Epoch(0), &key(1)).unwrap().staged,
+        None,
+        "what is read is written first"
+    );
+    assert_eq!(
+        put(&store, 1, &entry(10)),
+        PutResult::Superseded { held: version(10), staged: None }
+    );
+    let PutResult::Applied { position, .. } = put(&store, 2, &tombstone(10)) else {
+        panic!("not applied")
+    };
+    assert_eq!(
+        put(&store, 2, &tombstone(10)),
+        PutResult::Superseded { held: version(10), staged: Some(position) }
+    );
 
     store.commit(position).unwrap();
     assert_eq!(store.get(Epoch(0), &key(1), CacheMode::Fill).unwrap().staged, None);
-    assert_eq!(put(&store, 1, &entry(9)), PutResult::Superseded { held: version(10), staged: None });
+    assert_eq!(
+        put(&store, 1, &entry(9)),
+        PutResult::Superseded { held: version(10), staged: None }
+    );
     assert!(matches!(put(&store, 1, &tombstone(11)), PutResult::Applied { known: true, .. }));
     let deleted = store.get(Epoch(0), &key(1), CacheMode::Fill).unwrap();
     assert_eq!(deleted.found, Some(tombstone(11)));
     assert!(deleted.staged.is_some());
-    assert!(matches!(put(&store, 1, &entry(12)), PutResult::Applied { known: true, .. }), "a tombstone is known too");
+    assert!(
+        matches!(put(&store, 1, &entry(12)), PutResult::Applied { known: true, .. }),
+        "a tombstone is known too"
+    );
     assert_sound(&store);
 }
 
@@ -67,9 +87,14 @@ fn raise_epoch_discards_clears_and_persists() {
     let position = store.raise_epoch(Epoch(3), b"three", &[upper_half()], version(30)).unwrap();
     let again = store.raise_epoch(Epoch(3), b"other", &[TokenRange::ALL], version(99)).unwrap();
     let lower = store.raise_epoch(Epoch(2), b"other", &[TokenRange::ALL], version(99)).unwrap();
-    assert_eq!([again, lower], [position, position], "not newer: nothing done, but still to be waited for");
+    assert_eq!(
+        [again, lower],
+        [position, position],
+        "not newer: nothing done, but still to be waited for"
+    );
     let kept = |number: &u64| *number > 20 && !upper_half().contains(key(*number).token());
-    let mut expected: Vec<_> = (0..40).filter(kept).map(|number| (key(number), entry(10 + number))).collect();
+    let mut expected: Vec<_> =
+        (0..40).filter(kept).map(|number| (key(number), entry(10 + number))).collect();
     expected.sort_by(|one, other| one.0.cmp(&other.0));
     assert!(!expected.is_empty());
     assert_eq!(contents(&store), expected);
@@ -82,11 +107,15 @@ fn raise_epoch_discards_clears_and_persists() {
     assert_eq!(restored.newest, Some(version(49)));
     assert_eq!(contents(&store), expected);
     let refused = store.put(Epoch(3), &key(0), &entry(30));
-    assert!(matches!(refused, Err(StoreRefusal::BelowFloor(floor)) if floor == version(30)), "cleared is cleared");
+    assert!(
+        matches!(refused, Err(StoreRefusal::BelowFloor(floor)) if floor == version(30)),
+        "cleared is cleared"
+    );
     assert!(matches!(put(&store, 0, &entry(31)), PutResult::Applied { known: false, .. }));
 }
 
-/// `put` refuses every new version at or below the floor. `absorb` refuses one only if the key is missing.
+/// `put` refuses every new version at or below the floor. `absorb` refuses one only if the key is
+/// missing.
 #[test]
 fn floor_refuses_old_versions() {
     let disk = MemoryDisk::new();
@@ -95,15 +124,29 @@ fn floor_refuses_old_versions() {
     let ranges = [TokenRange { first: key(1).token(), last: key(1).token() }, TokenRange::ALL];
     let [narrow, all] = ranges;
     let position = store.raise_floor(store.epoch(), &[all], version(20)).unwrap();
-    assert_eq!(store.raise_floor(store.epoch(), &[narrow], version(15)).unwrap(), position, "a lower one is ignored");
+    assert_eq!(
+        store.raise_floor(store.epoch(), &[narrow], version(15)).unwrap(),
+        position,
+        "a lower one is ignored"
+    );
     assert!(matches!(store.put(Epoch(0), &key(1), &entry(11)), Err(StoreRefusal::BelowFloor(_))));
-    assert!(matches!(put(&store, 1, &entry(10)), PutResult::Superseded { .. }), "it changes nothing");
+    assert!(
+        matches!(put(&store, 1, &entry(10)), PutResult::Superseded { .. }),
+        "it changes nothing"
+    );
     let absorbed = store.absorb(Epoch(0), &key(1), &entry(11)).unwrap();
     assert!(matches!(absorbed, PutResult::Applied { known: true, .. }));
-    assert!(matches!(store.absorb(Epoch(0), &key(2), &entry(20)), Err(StoreRefusal::BelowFloor(_))));
+    assert!(matches!(
+        store.absorb(Epoch(0), &key(2), &entry(20)),
+        Err(StoreRefusal::BelowFloor(_))
+    ));
     for (time, refused) in [(19, true), (20, true), (21, false)] {
         let put = store.put(Epoch(0), &key(2), &entry(time));
-        assert_eq!(matches!(put, Err(StoreRefusal::BelowFloor(floor)) if floor == version(20)), refused, "{time}");
+        assert_eq!(
+            matches!(put, Err(StoreRefusal::BelowFloor(floor)) if floor == version(20)),
+            refused,
+            "{time}"
+        );
     }
     assert_sound(&store);
     store.sync().unwrap();
@@ -119,8 +162,14 @@ fn discard_resets_floor() {
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(20)).unwrap();
     store.raise_epoch(Epoch(1), b"", &[], version(5)).unwrap();
     store.discard(Epoch(1), &[TokenRange::ALL]).unwrap();
-    assert!(matches!(put(&store, 1, &entry(10)), PutResult::Applied { .. }), "the floor went with the range");
-    assert!(matches!(store.put(Epoch(1), &key(2), &entry(5)), Err(StoreRefusal::BelowFloor(_))), "cleared stays");
+    assert!(
+        matches!(put(&store, 1, &entry(10)), PutResult::Applied { .. }),
+        "the floor went with the range"
+    );
+    assert!(
+        matches!(store.put(Epoch(1), &key(2), &entry(5)), Err(StoreRefusal::BelowFloor(_))),
+        "cleared stays"
+    );
     assert_sound(&store);
 }
 
@@ -131,16 +180,32 @@ fn promise_refuses_put_but_allows_absorb() {
     put(&store, 1, &entry(10));
     store.promise(Epoch(0), &[TokenRange::ALL], version(20)).unwrap();
     let position = store.promise(Epoch(0), &[upper_half()], version(15)).unwrap();
-    assert_eq!(store.promise(Epoch(0), &[TokenRange::ALL], version(20)).unwrap(), position, "it is promised already");
-    assert!(matches!(store.promise(Epoch(1), &[TokenRange::ALL], version(30)), Err(StoreRefusal::Epoch(_))));
+    assert_eq!(
+        store.promise(Epoch(0), &[TokenRange::ALL], version(20)).unwrap(),
+        position,
+        "it is promised already"
+    );
+    assert!(matches!(
+        store.promise(Epoch(1), &[TokenRange::ALL], version(30)),
+        Err(StoreRefusal::Epoch(_))
+    ));
     store.sync().unwrap();
     for store in [store, open(&disk.after_power_loss(), 4_096).0] {
         for (number, time) in [(1, 11), (2, 20)] {
             let refused = store.put(Epoch(0), &key(number), &entry(time));
-            assert!(matches!(refused, Err(StoreRefusal::BelowFloor(upto)) if upto == version(20)), "{refused:?}");
+            assert!(
+                matches!(refused, Err(StoreRefusal::BelowFloor(upto)) if upto == version(20)),
+                "{refused:?}"
+            );
         }
-        assert!(matches!(put(&store, 1, &entry(10)), PutResult::Superseded { .. }), "it changes nothing");
-        assert!(matches!(store.absorb(Epoch(0), &key(2), &entry(12)), Ok(PutResult::Applied { .. })));
+        assert!(
+            matches!(put(&store, 1, &entry(10)), PutResult::Superseded { .. }),
+            "it changes nothing"
+        );
+        assert!(matches!(
+            store.absorb(Epoch(0), &key(2), &entry(12)),
+            Ok(PutResult::Applied { .. })
+        ));
         assert!(matches!(put(&store, 3, &entry(21)), PutResult::Applied { .. }));
         assert_sound(&store);
     }
@@ -161,7 +226,10 @@ fn tombstone_below_floor_is_hidden() {
     assert_eq!(store.versions(&[TokenRange::ALL], None, 9).0, [(key(2), version(30))]);
     assert!(!store.lacks(Epoch(0), &key(1), version(10)).unwrap().found, "it was deleted for good");
     assert!(store.lacks(Epoch(0), &key(1), version(21)).unwrap().found);
-    assert!(matches!(store.absorb(Epoch(0), &key(1), &entry(15)), Err(StoreRefusal::BelowFloor(_))));
+    assert!(matches!(
+        store.absorb(Epoch(0), &key(1), &entry(15)),
+        Err(StoreRefusal::BelowFloor(_))
+    ));
     assert_eq!(store.stats().tombstones, 2, "it is there until a compaction");
     assert_sound(&store);
 }
@@ -176,14 +244,26 @@ fn drop_deleted_prevents_resurrection() {
     store.promise(Epoch(0), &[TokenRange::ALL], version(30)).unwrap();
     assert!(store.drop_deleted(Epoch(0), &key(1), version(20)).unwrap().is_some());
     assert!(store.drop_deleted(Epoch(0), &key(1), version(20)).unwrap().is_none(), "it is gone");
-    assert!(store.drop_deleted(Epoch(0), &key(2), version(20)).unwrap().is_none(), "a tombstone keeps it deleted");
+    assert!(
+        store.drop_deleted(Epoch(0), &key(2), version(20)).unwrap().is_none(),
+        "a tombstone keeps it deleted"
+    );
     assert!(store.drop_deleted(Epoch(0), &key(3), version(9)).unwrap().is_none(), "it is newer");
-    assert!(matches!(store.drop_deleted(Epoch(1), &key(3), version(20)), Err(StoreRefusal::Epoch(Epoch(0)))));
+    assert!(matches!(
+        store.drop_deleted(Epoch(1), &key(3), version(20)),
+        Err(StoreRefusal::Epoch(Epoch(0)))
+    ));
     store.sync().unwrap();
     for store in [store, open(&disk.after_power_loss(), 4_096).0] {
-        assert_eq!((get(&store, 1), get(&store, 2), get(&store, 3)), (None, Some(tombstone(10)), Some(entry(10))));
+        assert_eq!(
+            (get(&store, 1), get(&store, 2), get(&store, 3)),
+            (None, Some(tombstone(10)), Some(entry(10)))
+        );
         let refused = store.absorb(Epoch(0), &key(1), &entry(20));
-        assert!(matches!(refused, Err(StoreRefusal::BelowFloor(floor)) if floor == version(20)), "{refused:?}");
+        assert!(
+            matches!(refused, Err(StoreRefusal::BelowFloor(floor)) if floor == version(20)),
+            "{refused:?}"
+        );
         let bound = store.put(Epoch(0), &key(1), &entry(30));
         assert!(
             matches!(bound, Err(StoreRefusal::BelowFloor(upto)) if upto == version(30)),
@@ -224,9 +304,16 @@ fn inherit_drops_entries_below_donor_floor() {
     let other = (0..).find(|other| !upper_half().contains(key(*other).token())).unwrap();
     put(&heir, other, &entry(19));
     heir.inherit(Epoch(0), &floors).unwrap();
-    assert_eq!((get(&heir, number), get(&heir, other)), (None, Some(entry(19))), "there is no floor below it");
+    assert_eq!(
+        (get(&heir, number), get(&heir, other)),
+        (None, Some(entry(19))),
+        "there is no floor below it"
+    );
     for number in [number, other] {
-        assert!(matches!(heir.put(Epoch(0), &key(number), &entry(30)), Err(StoreRefusal::BelowFloor(_))));
+        assert!(matches!(
+            heir.put(Epoch(0), &key(number), &entry(30)),
+            Err(StoreRefusal::BelowFloor(_))
+        ));
     }
     // The donor's entries arrive afterwards, and a repeated call keeps them.
     heir.absorb(Epoch(0), &key(number), &entry(18)).unwrap();
@@ -234,11 +321,15 @@ fn inherit_drops_entries_below_donor_floor() {
     assert_eq!(get(&heir, number), Some(entry(18)));
     assert!(heir.holds_any(|range| upper_half().contains(range.last)));
     heir.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
-    assert!(!heir.holds_any(|_| true) && heir.floors(&[TokenRange::ALL]).is_empty(), "they go with the range");
+    assert!(
+        !heir.holds_any(|_| true) && heir.floors(&[TokenRange::ALL]).is_empty(),
+        "they go with the range"
+    );
     assert_sound(&heir);
 }
 
-/// The staged records span several segments. A process crash must lose them, even after they were inspected.
+/// The staged records span several segments. A process crash must lose them, even after they were
+/// inspected.
 #[test]
 fn looking_leaves_records_staged() {
     let disk = MemoryDisk::new();
@@ -259,13 +350,15 @@ fn looking_leaves_records_staged() {
     assert_eq!(contents(&open(&disk.after_kill(), 300).0), [(key(0), entry(1))]);
 }
 
-/// The WAL has several segments, overwritten records, a value larger than one read, and a record that is only staged.
+/// The WAL has several segments, overwritten records, a value larger than one read, and a record
+/// that is only staged.
 #[test]
 fn each_entry_gives_the_same_as_pages() {
     let (store, _) = open(&MemoryDisk::new(), 1 << 20);
     for time in 1..=300 {
         let length = if time == 250 { 300_000 } else { 10_000 };
-        let applied = put(&store, time % 200, &Entry::new(Some(value(time, length)), version(time), None));
+        let applied =
+            put(&store, time % 200, &Entry::new(Some(value(time, length)), version(time), None));
         commit(&store, applied);
     }
     put(&store, 7, &tombstone(301));
@@ -276,7 +369,8 @@ fn each_entry_gives_the_same_as_pages() {
     assert!(entries.len() == 200 && entries == contents(&store));
 }
 
-/// A crash may end the WAL right after the discard, so recovering the ballot must not depend on a later record.
+/// A crash may end the WAL right after the discard, so recovering the ballot must not depend on a
+/// later record.
 #[test]
 fn discard_of_one_token_keeps_its_ballot() {
     let disk = MemoryDisk::new();
@@ -332,7 +426,10 @@ fn clock_and_recovering_flag_are_restored() {
     store.sync().unwrap();
     let disk = disk.after_power_loss();
     let (store, restored) = open(&disk, 4_096);
-    assert_eq!((restored.clock, restored.recovering, restored.newest), (Time(70), true, Some(version(41))));
+    assert_eq!(
+        (restored.clock, restored.recovering, restored.newest),
+        (Time(70), true, Some(version(41)))
+    );
     assert_eq!(restored.wal.records, 4);
     store.set_recovering(false).unwrap();
     store.sync().unwrap();
@@ -393,7 +490,9 @@ fn page_respects_byte_and_key_limits() {
     for number in 0..10 {
         put(&store, number, &Entry { value: Some(value(number, 1_000)), ..entry(10) });
     }
-    let page = |after: Option<&Key>, limit, bytes| store.entries(&[TokenRange::ALL], after, limit, bytes).unwrap();
+    let page = |after: Option<&Key>, limit, bytes| {
+        store.entries(&[TokenRange::ALL], after, limit, bytes).unwrap()
+    };
     assert_eq!(page(None, 500, 3_500).0.len(), 3);
     assert!(page(None, 500, 3_500).1);
     assert_eq!(page(None, 500, 10).0.len(), 1);
@@ -423,7 +522,9 @@ fn failed_log_refuses_writes() {
     let (store, _) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(4_096)).unwrap();
     commit(&store, put(&store, 1, &entry(10)));
     faulty.set_room(Some(5));
-    let PutResult::Applied { position, .. } = put(&store, 2, &entry(11)) else { panic!("not applied") };
+    let PutResult::Applied { position, .. } = put(&store, 2, &entry(11)) else {
+        panic!("not applied")
+    };
     assert_eq!(store.commit(position).unwrap_err().code(), "KV-E120");
     assert_eq!(store.failure().unwrap().code(), "KV-E120");
     assert!(matches!(store.put(Epoch(0), &key(3), &entry(12)), Err(StoreRefusal::Wal(_))));
@@ -448,7 +549,9 @@ fn verify_reports_each_inconsistency() {
             let slot = shard.get(&key(1)).unwrap();
             shard.insert(&key(1), Slot { expires: Some(Time(1)), ..slot });
         }),
-        ("the floor at token", |store| store.table.lock(Token(0)).raise_floor(TokenRange::ALL, version(50))),
+        ("the floor at token", |store| {
+            store.table.lock(Token(0)).raise_floor(TokenRange::ALL, version(50))
+        }),
         ("in the cache: found another value", |store| store.cache().replace(&key(1), &value(2, 2))),
         ("in the cache: found another value", |store| store.cache().put(&key(99), &value(2, 2))),
         ("misses, expected", |store| store.cache().count_miss()),
@@ -458,7 +561,9 @@ fn verify_reports_each_inconsistency() {
         ("epoch, topology", |store| store.epoch.store(9, Ordering::Release)),
         ("the control records", |store| {
             let at = store.table.lock(key(1).token()).get(&key(1)).unwrap().at;
-            store.control().add(at, &RecordBody::Floor { range: TokenRange::ALL, version: Version::ZERO });
+            store
+                .control()
+                .add(at, &RecordBody::Floor { range: TokenRange::ALL, version: Version::ZERO });
         }),
     ];
     for (expected, damage) in damages {
@@ -488,10 +593,14 @@ fn versions() -> impl Strategy<Value = Vec<(u64, Entry)>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 200,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
-    /// KV-8, KV-9 and the tie rule: merging versions is commutative, associative and idempotent. Restarts and the cache
-    /// size do not change the result.
+    /// KV-8, KV-9 and the tie rule: merging versions is commutative, associative and idempotent.
+    /// Restarts and the cache size do not change the result.
     #[test]
     fn puts_converge_in_any_order(
         (versions, shuffled) in versions().prop_flat_map(|versions| {
@@ -527,8 +636,14 @@ proptest! {
         let best: Vec<_> = best.into_iter().collect();
         prop_assert_eq!(contents(&one), best.clone());
         prop_assert_eq!(contents(&other), best);
-        prop_assert_eq!(one.digests(&[[upper_half()]], Time(0)), other.digests(&[[upper_half()]], Time(0)));
-        prop_assert_eq!(one.digests(&[[TokenRange::ALL]], Time(0)), other.digests(&[[TokenRange::ALL]], Time(0)));
+        prop_assert_eq!(
+            one.digests(&[[upper_half()]], Time(0)),
+            other.digests(&[[upper_half()]], Time(0))
+        );
+        prop_assert_eq!(
+            one.digests(&[[TokenRange::ALL]], Time(0)),
+            other.digests(&[[TokenRange::ALL]], Time(0))
+        );
         assert_sound(&one);
         assert_sound(&other);
     }
@@ -557,7 +672,10 @@ fn rolled_back_store_absorbs_below_floor() {
     let (store, _) = open(&disk, 1 << 20);
     assert!(!absorbs(&store, 2, 2), "it was cleared");
     assert!(!absorbs(&store, 1, 5), "the tombstone is still there");
-    assert!(store.put(Epoch(1), &key(2), &entry(5)).is_err(), "a late put is no copy from a replica");
+    assert!(
+        store.put(Epoch(1), &key(2), &entry(5)).is_err(),
+        "a late put is no copy from a replica"
+    );
     assert!(absorbs(&store, 1, 7) && absorbs(&store, 2, 5));
 
     store.set_recovering(false).unwrap();
@@ -566,7 +684,8 @@ fn rolled_back_store_absorbs_below_floor() {
     assert_sound(&store);
 }
 
-/// A value that expires is replaced by a tombstone of the same version, at different times on different replicas.
+/// A value that expires is replaced by a tombstone of the same version, at different times on
+/// different replicas.
 #[test]
 fn shard_digest_is_missing_while_a_value_can_expire() {
     let (store, _) = open(&MemoryDisk::new(), 1 << 20);

@@ -5,8 +5,8 @@ use crate::storage::disk::CrashEffect;
 
 const SEGMENT: u32 = 512;
 
-/// Writes a WAL worth compacting: overwritten and deleted keys, discards, floors, a topology. Every tenth step fsyncs,
-/// including the last.
+/// Writes a WAL worth compacting: overwritten and deleted keys, discards, floors, a topology. Every
+/// tenth step fsyncs, including the last.
 fn write(store: &Store) {
     store.raise_epoch(Epoch(1), b"one", &[], version(2)).unwrap();
     for time in 10..90 {
@@ -30,7 +30,10 @@ fn write_unsynced(store: &Store) {
 
 /// Any tombstone at or below the floor may have been purged.
 fn without_droppable(contents: Vec<(Key, Entry)>) -> Vec<(Key, Entry)> {
-    contents.into_iter().filter(|(_, entry)| entry.value.is_some() || entry.version > version(30)).collect()
+    contents
+        .into_iter()
+        .filter(|(_, entry)| entry.value.is_some() || entry.version > version(30))
+        .collect()
 }
 
 #[test]
@@ -40,7 +43,8 @@ fn compaction_survives_crash_at_every_step() {
         for step in 0.. {
             let memory = MemoryDisk::new();
             let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
-            let (store, _) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SEGMENT)).unwrap();
+            let (store, _) =
+                open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SEGMENT)).unwrap();
             write(&store);
             let synced = without_droppable(contents(&store));
             write_unsynced(&store);
@@ -59,9 +63,15 @@ fn compaction_survives_crash_at_every_step() {
             ];
             for (image, at_least) in images {
                 let (again, restored) = open(&image, SEGMENT);
-                assert_eq!((again.epoch(), restored.topology.as_deref()), (Epoch(2), Some(b"two".as_slice())));
+                assert_eq!(
+                    (again.epoch(), restored.topology.as_deref()),
+                    (Epoch(2), Some(b"two".as_slice()))
+                );
                 let held = without_droppable(contents(&again));
-                assert!(held == *at_least || held == written, "{effect:?} at step {step}: {held:?}");
+                assert!(
+                    held == *at_least || held == written,
+                    "{effect:?} at step {step}: {held:?}"
+                );
                 assert_sound(&again);
                 compact_all(&again);
                 assert_eq!(without_droppable(contents(&again)), held);
@@ -94,7 +104,11 @@ fn disk_fault_during_compaction_loses_nothing() {
         for _ in 0..40 {
             let _ = store.maintain(Time(0));
         }
-        assert_eq!(without_droppable(contents(&store)), before, "what was written can be read, failed or not");
+        assert_eq!(
+            without_droppable(contents(&store)),
+            before,
+            "what was written can be read, failed or not"
+        );
         let (again, _) = open(&memory.after_power_loss(), SEGMENT);
         assert_eq!(without_droppable(contents(&again)), before, "step {step}");
         assert_sound(&again);

@@ -28,14 +28,22 @@ const KEYS: u64 = 14;
 const SHARDS: usize = 4;
 
 fn entries() -> impl Strategy<Value = Entry> {
-    let value = prop_oneof![1 => Just(None), 3 => (0_u64..3, 1_usize..60).prop_map(|(v, len)| Some(value(v, len)))];
+    let value = prop_oneof![
+        1 => Just(None),
+        3 => (0_u64..3, 1_usize..60).prop_map(|(v, len)| Some(value(v, len))),
+    ];
     let expires = prop_oneof![4 => Just(None), 1 => (1_u64..3).prop_map(|t| Some(Time(t)))];
-    (value, 1_u64..60, expires).prop_map(|(value, time, expires)| Entry::new(value, version(time), expires))
+    (value, 1_u64..60, expires)
+        .prop_map(|(value, time, expires)| Entry::new(value, version(time), expires))
 }
 
 fn eighths() -> impl Strategy<Value = Vec<TokenRange>> {
-    let eighth = |index: u64| TokenRange { first: Token(index << 61), last: Token((index << 61) | (u64::MAX >> 3)) };
-    prop::collection::btree_set(0_u64..8, 0..4).prop_map(move |of| of.into_iter().map(eighth).collect())
+    let eighth = |index: u64| TokenRange {
+        first: Token(index << 61),
+        last: Token((index << 61) | (u64::MAX >> 3)),
+    };
+    prop::collection::btree_set(0_u64..8, 0..4)
+        .prop_map(move |of| of.into_iter().map(eighth).collect())
 }
 
 fn range() -> impl Strategy<Value = TokenRange> {
@@ -51,7 +59,12 @@ fn action() -> impl Strategy<Value = Action> {
     let put = (0..KEYS, entries(), prop_oneof![19 => Just(0_u64), 1 => Just(1)], any::<bool>());
     let raise = (0_u64..3, eighths(), prop_oneof![3 => Just(0_u64), 1 => 1_u64..30]);
     prop_oneof![
-        40 => put.prop_map(|(number, entry, epoch_off, is_new)| Action::Put { number, entry, epoch_off, is_new }),
+        40 => put.prop_map(|(number, entry, epoch_off, is_new)| Action::Put {
+            number,
+            entry,
+            epoch_off,
+            is_new,
+        }),
         12 => (0..KEYS).prop_map(Action::Get),
         6 => Just(Action::Commit),
         3 => Just(Action::Sync),
@@ -60,7 +73,8 @@ fn action() -> impl Strategy<Value = Action> {
         3 => (range(), 1_u64..40).prop_map(|(range, floor)| Action::RaiseFloor(range, floor)),
         3 => (range(), 1_u64..40).prop_map(|(range, upto)| Action::Promise(range, upto)),
         2 => (0..KEYS, 1_u64..60).prop_map(|(number, floor)| Action::DropDeleted(number, floor)),
-        1 => (0_u64..50, any::<bool>()).prop_map(|(time, recovering)| Action::Notes(time, recovering)),
+        1 => (0_u64..50, any::<bool>())
+            .prop_map(|(time, recovering)| Action::Notes(time, recovering)),
         20 => (1_u8..12).prop_map(Action::Maintain),
         1 => Just(Action::Verify),
         1 => Just(Action::Kill),
@@ -108,7 +122,8 @@ impl State {
 
     fn is_droppable(&self, key: &Key, entry: &Entry) -> bool {
         let floor = self.floor(key.token());
-        entry.version <= floor && (entry.value.is_none() || entry.expires.is_some_and(|at| at <= floor.time))
+        entry.version <= floor
+            && (entry.value.is_none() || entry.expires.is_some_and(|at| at <= floor.time))
     }
 
     fn held(&self, key: &Key) -> Option<&Entry> {
@@ -199,7 +214,9 @@ impl Machine {
 
     fn apply(&mut self, action: Action) {
         match action {
-            Action::Put { number, entry, epoch_off, is_new } => self.put(&key(number), &entry, epoch_off, is_new),
+            Action::Put { number, entry, epoch_off, is_new } => {
+                self.put(&key(number), &entry, epoch_off, is_new)
+            }
             Action::Get(number) => self.get(&key(number)),
             Action::Commit => {
                 if let Some(position) = self.position {
@@ -214,12 +231,14 @@ impl Machine {
             Action::Discard(ranges) => self.discard(&ranges),
             Action::RaiseEpoch { by, discard, cleared } => self.raise_epoch(by, &discard, cleared),
             Action::RaiseFloor(range, floor) => {
-                let position = self.store.raise_floor(self.state.epoch, &[range], version(floor)).unwrap();
+                let position =
+                    self.store.raise_floor(self.state.epoch, &[range], version(floor)).unwrap();
                 self.wait_for(position);
                 self.record(|state| state.floors.push((range, Some(version(floor)))));
             }
             Action::Promise(range, upto) => {
-                let position = self.store.promise(self.state.epoch, &[range], version(upto)).unwrap();
+                let position =
+                    self.store.promise(self.state.epoch, &[range], version(upto)).unwrap();
                 self.wait_for(position);
                 self.record(|state| state.promises.push((range, Some(version(upto)))));
             }
@@ -247,7 +266,11 @@ impl Machine {
 
     fn put(&mut self, key: &Key, entry: &Entry, epoch_off: u64, is_new: bool) {
         let epoch = Epoch(self.state.epoch.0 + epoch_off);
-        let applied = if is_new { self.store.put(epoch, key, entry) } else { self.store.absorb(epoch, key, entry) };
+        let applied = if is_new {
+            self.store.put(epoch, key, entry)
+        } else {
+            self.store.absorb(epoch, key, entry)
+        };
         if epoch_off > 0 {
             assert!(matches!(applied, Err(StoreRefusal::Epoch(own)) if own == self.state.epoch));
             return;
@@ -261,15 +284,23 @@ impl Machine {
         match held {
             Some(held) if !entry.supersedes(held) => {
                 assert!(
-                    matches!(applied, Ok(PutResult::Superseded { held: told, .. }) if told == held.version),
+                    matches!(
+                        applied,
+                        Ok(PutResult::Superseded { held: told, .. }) if told == held.version
+                    ),
                     "{applied:?}"
                 );
             }
             _ if entry.version <= bound => {
-                assert!(matches!(applied, Err(StoreRefusal::BelowFloor(told)) if told == bound), "{applied:?}");
+                assert!(
+                    matches!(applied, Err(StoreRefusal::BelowFloor(told)) if told == bound),
+                    "{applied:?}"
+                );
             }
             _ => {
-                let Ok(PutResult::Applied { position, known }) = applied else { panic!("{applied:?} by {entry:?}") };
+                let Ok(PutResult::Applied { position, known }) = applied else {
+                    panic!("{applied:?} by {entry:?}")
+                };
                 assert_eq!(known, held.is_some());
                 self.wait_for(position);
                 if let Some(at) = self.cached.iter().position(|(cached, _)| cached == key) {
@@ -311,7 +342,10 @@ impl Machine {
     fn drop_deleted(&mut self, key: &Key, floor: Version) {
         let dropped = self.store.drop_deleted(self.state.epoch, key, floor).unwrap();
         let held = self.state.held(key);
-        assert_eq!(dropped.is_some(), held.is_some_and(|entry| entry.value.is_some() && entry.version <= floor));
+        assert_eq!(
+            dropped.is_some(),
+            held.is_some_and(|entry| entry.value.is_some() && entry.version <= floor)
+        );
         if let Some(position) = dropped {
             self.wait_for(position);
             self.record(|state| {
@@ -344,10 +378,15 @@ impl Machine {
         self.store.maintain(Time(0)).unwrap();
         // A compaction may drop only purgeable entries, and syncs the WAL if it does.
         let held = in_table(&self.store);
-        let gone: Vec<Key> = self.state.versions.keys().filter(|key| !held.contains_key(key)).cloned().collect();
+        let gone: Vec<Key> =
+            self.state.versions.keys().filter(|key| !held.contains_key(key)).cloned().collect();
         for key in gone {
             let dropped = self.state.versions.remove(&key).unwrap();
-            assert!(self.state.is_droppable(&key, &dropped), "{key:?} at {} is gone", dropped.version);
+            assert!(
+                self.state.is_droppable(&key, &dropped),
+                "{key:?} at {} is gone",
+                dropped.version
+            );
             self.cache(&key, None);
             self.synced();
         }
@@ -359,12 +398,15 @@ impl Machine {
         let mut versions: BTreeMap<Key, Entry> = contents(&store).into_iter().collect();
         for (key, slot) in in_table(&store) {
             // The WAL may no longer hold the value of a purgeable entry.
-            versions.entry(key).or_insert_with(|| slot.entry((!slot.tombstone).then(Value::default)));
+            versions
+                .entry(key)
+                .or_insert_with(|| slot.entry((!slot.tombstone).then(Value::default)));
         }
         let is_this = |state: &&State| {
             let of_keys = (0..KEYS).map(|number| key(number).token());
             let floors = (0..8).map(|eighth| Token(eighth << 61)).chain(of_keys).all(|token| {
-                let (shard, only) = (store.table.lock(token), TokenRange { first: token, last: token });
+                let (shard, only) =
+                    (store.table.lock(token), TokenRange { first: token, last: token });
                 shard.floors.pieces(only).eq([(only, state.raised(token))])
                     && shard.cleared.pieces(only).eq([(only, state.cleared(token))])
                     && shard.bound(token) == state.bound(token)
@@ -389,25 +431,38 @@ impl Machine {
 
     fn check(&mut self) {
         let lasting = self.state.lasting();
-        let versions: Vec<_> = lasting.into_iter().map(|(key, entry)| (key.clone(), entry.version)).collect();
+        let versions: Vec<_> =
+            lasting.into_iter().map(|(key, entry)| (key.clone(), entry.version)).collect();
         assert_eq!(self.store.versions(&[TokenRange::ALL], None, usize::MAX), (versions, false));
         let stats = self.store.stats();
-        let tombstones = self.state.versions.values().filter(|entry| entry.value.is_none()).count() as u64;
+        let tombstones =
+            self.state.versions.values().filter(|entry| entry.value.is_none()).count() as u64;
         assert_eq!(stats.tombstones, tombstones);
         let values = || self.state.lasting().into_iter().filter(|(_, entry)| entry.value.is_some());
         assert_eq!(stats.keys, values().count() as u64);
         let expiring = values().filter(|(_, entry)| entry.expires.is_some()).count() as u64;
         assert_eq!(stats.expiring, expiring);
-        assert_eq!((stats.reads, stats.hits, stats.misses), (self.reads, self.hits, self.reads - self.hits));
+        assert_eq!(
+            (stats.reads, stats.hits, stats.misses),
+            (self.reads, self.hits, self.reads - self.hits)
+        );
         for number in 0..KEYS {
-            let cached = self.cached.iter().find(|(held, _)| *held == key(number)).map(|(_, value)| value.clone());
+            let cached = self
+                .cached
+                .iter()
+                .find(|(held, _)| *held == key(number))
+                .map(|(_, value)| value.clone());
             assert_eq!(self.store.cached(&key(number)), cached);
         }
     }
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 400,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     /// The histories include compactions, kills and power losses.
     #[test]

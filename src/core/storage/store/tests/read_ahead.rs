@@ -78,7 +78,8 @@ fn failed_read_ahead_fails_no_page() {
 
     // The corrupt record is the first in the WAL, and belongs to a later page.
     assert!(first_page.iter().all(|(found, _)| *found != key(1)));
-    let (name, mut bytes) = disk.dump().into_iter().find(|(name, _)| name.ends_with(".wal")).unwrap();
+    let (name, mut bytes) =
+        disk.dump().into_iter().find(|(name, _)| name.ends_with(".wal")).unwrap();
     bytes[HEADER_BYTES + 50] ^= 1;
     let file = disk.open(&name).unwrap();
     file.truncate(0).and_then(|()| file.append(&bytes)).unwrap();
@@ -89,7 +90,11 @@ fn failed_read_ahead_fails_no_page() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 64,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     /// Two streams take turns, repeat pages and restart, between writes, discards and compactions.
     #[test]
@@ -106,13 +111,21 @@ proptest! {
             match dice {
                 0..=2 => commit(&store, put(&store, number, &entry(time))),
                 3 => commit(&store, put(&store, number, &tombstone(time))),
-                4 => drop(store.discard(store.epoch(), &[TokenRange::single(key(number).token())]).unwrap()),
+                4 => drop(
+                    store
+                        .discard(store.epoch(), &[TokenRange::single(key(number).token())])
+                        .unwrap(),
+                ),
                 5 => store.maintain(Time(time)).unwrap(),
                 _ => {
                     let (ranges, after) = &mut streams[number as usize % 2];
-                    let (entries, more) = store.stream_page(ranges, after.as_ref(), &limits).unwrap();
+                    let (entries, more) =
+                        store.stream_page(ranges, after.as_ref(), &limits).unwrap();
                     let last = entries.last().filter(|_| more).map(|(key, _)| key.clone());
-                    prop_assert_eq!((entries, more), store.entries(ranges, after.as_ref(), page_keys, page_bytes).unwrap());
+                    prop_assert_eq!(
+                        (entries, more),
+                        store.entries(ranges, after.as_ref(), page_keys, page_bytes).unwrap()
+                    );
                     if number > 5 {
                         *after = last;
                     }

@@ -46,7 +46,8 @@ fn run(store: &Store, act: impl Fn(u32, &mut Rng, u64) + Sync) {
     });
     // Most puts were not committed, so a kill would lose the latest ones.
     store.wal.write().unwrap();
-    // The number of segments left depends on the interleaving. Without compaction, all would remain.
+    // The number of segments left depends on the interleaving. Without compaction, all would
+    // remain.
     let segments = store.wal.segments();
     let begun = segments.last().unwrap().segment;
     assert!(segments.len() < begun as usize / 2, "{} of {begun} segments are left", segments.len());
@@ -58,7 +59,9 @@ fn versions_are_monotonic_under_concurrent_compactions() {
     let (store, _) = open(&disk, 4_096);
     let reads = AtomicUsize::new(0);
     run(&store, |thread, random, step| {
-        let Some((number, written)) = write(&store, thread, random, step) else { panic!("refused") };
+        let Some((number, written)) = write(&store, thread, random, step) else {
+            panic!("refused")
+        };
         let seen = store.version(Epoch(0), &key(number)).unwrap().found;
         let read = get(&store, number).map(|entry| entry.version);
         reads.fetch_add(1, Ordering::Relaxed);
@@ -112,7 +115,8 @@ fn raise_epoch_fences_concurrent_puts() {
             let (store, stop, puts) = (&store, &stop, &puts);
             scope.spawn(move || {
                 for step in 1.. {
-                    let version = Version { time: Time(step), coordinator: NodeId(thread), counter: 0 };
+                    let version =
+                        Version { time: Time(step), coordinator: NodeId(thread), counter: 0 };
                     let put = Entry::new(Some(value(step, 3)), version, None);
                     let _ = store.put(store.epoch(), &key(step % 64), &put);
                     puts.fetch_add(1, Ordering::Relaxed);
@@ -145,8 +149,8 @@ fn raise_epoch_fences_concurrent_puts() {
     assert_sound(&store);
 }
 
-/// A shard accepts puts until the discard reaches it. If the record for that shard were logged earlier, a replay would
-/// keep puts that the discard dropped.
+/// A shard accepts puts until the discard reaches it. If the record for that shard were logged
+/// earlier, a replay would keep puts that the discard dropped.
 #[test]
 fn discard_is_logged_shard_by_shard() {
     let (store, _) = open(&MemoryDisk::new(), 1 << 20);
@@ -157,7 +161,9 @@ fn discard_is_logged_shard_by_shard() {
     std::thread::scope(|scope| {
         let held_up = store.table.lock(last.last);
         let discard = scope.spawn(|| store.discard(Epoch(0), &[TokenRange::ALL]).map(|_| ()));
-        wait_until("the discard passes the middle", || store.table.lock(Token(2 << 62)).keys() == 0);
+        wait_until("the discard passes the middle", || {
+            store.table.lock(Token(2 << 62)).keys() == 0
+        });
         store.sync().unwrap();
         let check = &mut |_: Location, record: Record| {
             if let RecordBody::Discard { ranges, .. } = record.body {

@@ -7,11 +7,14 @@ use super::*;
 use crate::types::NodeId;
 
 impl Slots {
-    /// Returns true if every key can be found, and exactly the keys with a TTL have a stored expiry.
+    /// Returns true if every key can be found, and exactly the keys with a TTL have a stored
+    /// expiry.
     pub(in super::super) fn is_whole(&self) -> bool {
         let flagged = self.map.iter().filter(|(_, packed)| packed.at.length & EXPIRES != 0);
         let expiring: Vec<&Key> = flagged.map(|(key, _)| key).collect();
-        self.map.iter().all(|(key, packed)| self.map.get(key).is_some_and(|found| ptr::eq(found, packed)))
+        self.map
+            .iter()
+            .all(|(key, packed)| self.map.get(key).is_some_and(|found| ptr::eq(found, packed)))
             && expiring.iter().all(|key| self.expiries.contains_key(key))
             && expiring.len() == self.expiries.len()
     }
@@ -25,7 +28,8 @@ fn slot() -> impl Strategy<Value = Slot> {
         coordinator: NodeId(coordinator),
         counter,
     });
-    let expires = prop_oneof![2 => Just(None), 1 => any::<u64>().prop_map(Some), 1 => Just(Some(u64::MAX))];
+    let expires =
+        prop_oneof![2 => Just(None), 1 => any::<u64>().prop_map(Some), 1 => Just(Some(u64::MAX))];
     let at = (any::<u32>(), any::<u32>(), 0..=MAX_RECORD_BYTES as u32);
     let at = at.prop_map(|(segment, offset, length)| Location { segment, offset, length });
     (version, expires, any::<[bool; 3]>(), at).prop_map(
@@ -65,7 +69,11 @@ fn twins() -> Vec<Key> {
 const KEYS: usize = 40;
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 512,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     #[ignore = "slow"]
@@ -75,12 +83,19 @@ proptest! {
         for action in actions {
             match action {
                 Action::Insert(k, slot) => {
-                    prop_assert_eq!(slots.insert(&keys[k], slot), naive.insert(keys[k].clone(), slot));
+                    prop_assert_eq!(
+                        slots.insert(&keys[k], slot),
+                        naive.insert(keys[k].clone(), slot)
+                    );
                 }
-                Action::Remove(k) => prop_assert_eq!(slots.remove(&keys[k]), naive.remove(&keys[k])),
+                Action::Remove(k) => {
+                    prop_assert_eq!(slots.remove(&keys[k]), naive.remove(&keys[k]))
+                }
                 Action::Sort => {
                     slots.sort();
-                    prop_assert!(slots.sorted(TokenRange::ALL, None).map(|(key, _)| key).eq(naive.keys()));
+                    prop_assert!(
+                        slots.sorted(TokenRange::ALL, None).map(|(key, _)| key).eq(naive.keys())
+                    );
                 }
             }
             prop_assert!(slots.is_whole(), "{:?}", slots);
@@ -89,7 +104,8 @@ proptest! {
         for key in &keys {
             prop_assert_eq!(slots.get(key), naive.get(key).copied());
         }
-        let held: BTreeMap<Key, Slot> = slots.within(TokenRange::ALL).map(|(key, slot)| (key.clone(), slot)).collect();
+        let held: BTreeMap<Key, Slot> =
+            slots.within(TokenRange::ALL).map(|(key, slot)| (key.clone(), slot)).collect();
         prop_assert_eq!(held, naive);
     }
 }
@@ -114,5 +130,9 @@ fn expiries_shrink_after_removals() {
         slots.remove(&key(number));
     }
     assert!(slots.expiries.capacity() < 1_200 * 4, "{}", slots.expiries.capacity());
-    assert!((0..1_200).all(|number| slots.get(&key(number)).is_some_and(|slot| slot.expires == Some(Time(1)))));
+    assert!(
+        (0..1_200).all(|number| slots
+            .get(&key(number))
+            .is_some_and(|slot| slot.expires == Some(Time(1))))
+    );
 }

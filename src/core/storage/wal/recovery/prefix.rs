@@ -1,8 +1,8 @@
 //! `--recover prefix`: keeps the WAL up to the corruption, and records that the rest was lost.
 //!
-//! A marker file exists while this runs. Any recovery that finds the marker logs the loss, so a crash between
-//! truncating and logging cannot hide it. No data is deleted: the corrupt file is copied, and later segments are
-//! renamed.
+//! A marker file exists while this runs. Any recovery that finds the marker logs the loss, so a
+//! crash between truncating and logging cannot hide it. No data is deleted: the corrupt file is
+//! copied, and later segments are renamed.
 
 use std::io;
 
@@ -17,7 +17,12 @@ use crate::types::Epoch;
 /// Sets everything from `damage` on aside, and returns the name of the corrupt file's copy.
 ///
 /// The caller then fsyncs the directory, and truncates the corrupt file to its valid prefix.
-pub fn set_aside(disk: &dyn Disk, directory: &str, wal: &WalFiles, damage: &WalDamage) -> Result<String, StorageError> {
+pub fn set_aside(
+    disk: &dyn Disk,
+    directory: &str,
+    wal: &WalFiles,
+    damage: &WalDamage,
+) -> Result<String, StorageError> {
     let first = wal.segments[damage.index];
     let damaged = files::segment_name(directory, first);
     let copy = unused_name(wal, &damaged);
@@ -26,14 +31,16 @@ pub fn set_aside(disk: &dyn Disk, directory: &str, wal: &WalFiles, damage: &WalD
         if wal.loss != Some(LossMarker::Promises) {
             disk.create(&files::marker_name(directory, LossMarker::Promises))?;
         }
-        // Make the marker durable before removing the evidence. An earlier attempt may have crashed before this line.
+        // Make the marker durable before removing the evidence. An earlier attempt may have crashed
+        // before this line.
         disk.sync_dir(directory)?;
 
         if damage.has_valid_prefix {
             let temporary = files::temporary_name(directory, first);
             copy_file(disk, &damaged, &temporary)?;
             disk.rename(&temporary, &copy)?;
-            // Without the later segments the corruption may look like a torn write, which any recovery would truncate.
+            // Without the later segments the corruption may look like a torn write, which any
+            // recovery would truncate.
             disk.sync_dir(directory)?;
         }
 

@@ -22,7 +22,8 @@ pub struct WalScan {
     pub segments: Vec<Segment>,
     /// Leftover compaction inputs, which a compacted segment covers.
     pub superseded: Vec<String>,
-    /// The offsets of the records in the last valid segment that no later record proves to be fsynced.
+    /// The offsets of the records in the last valid segment that no later record proves to be
+    /// fsynced.
     pub unproven: VecDeque<u32>,
     /// The epoch of the last record.
     pub epoch: Epoch,
@@ -40,7 +41,8 @@ pub struct WalDamage {
 }
 
 impl WalScan {
-    /// Reads the segments that begin with the sequence numbers `firsts`, and passes the valid records to `replay`.
+    /// Reads the segments that begin with the sequence numbers `firsts`, and passes the valid
+    /// records to `replay`.
     pub fn run(
         disk: &dyn Disk,
         identity: &WalIdentity,
@@ -48,13 +50,17 @@ impl WalScan {
         interrupt: &InterruptFlag,
         replay: &mut dyn FnMut(Location, Record),
     ) -> Result<WalScan, StorageError> {
-        // Load all headers first, so that a foreign file or a newer format is rejected before any record is replayed.
-        let load = |(index, first): (usize, &u64)| Segment::load(disk, identity, wal::ordinal(index), *first);
+        // Load all headers first, so that a foreign file or a newer format is rejected before any
+        // record is replayed.
+        let load = |(index, first): (usize, &u64)| {
+            Segment::load(disk, identity, wal::ordinal(index), *first)
+        };
         let segments = firsts.iter().enumerate().map(load).collect::<Result<Vec<_>, _>>()?;
 
         let mut scan = WalScan::default();
         for (index, segment) in segments.into_iter().enumerate() {
-            // A crash can leave the inputs of a compaction beside its output, which has all their live records.
+            // A crash can leave the inputs of a compaction beside its output, which has all their
+            // live records.
             let compacted_upto = scan.segments.last().and_then(|last| last.header.compacted_upto);
             if let Ok(input) = &segment
                 && compacted_upto.is_some_and(|upto| input.header.first_sequence <= upto)
@@ -63,15 +69,21 @@ impl WalScan {
                 continue;
             }
 
-            let segment = segment.and_then(|segment| scan.check_sequence(segment, &identity.directory));
+            let segment =
+                segment.and_then(|segment| scan.check_sequence(segment, &identity.directory));
             let has_valid_prefix = segment.is_ok();
             let is_last = index + 1 == firsts.len();
             let damage = match segment {
-                Ok(segment) => scan.read(SegmentReader::open(disk, segment)?, is_last, interrupt, replay)?,
+                Ok(segment) => {
+                    scan.read(SegmentReader::open(disk, segment)?, is_last, interrupt, replay)?
+                }
                 Err(error) => Some(error),
             };
             if let Some(error) = damage {
-                return Ok(WalScan { damage: Some(WalDamage { error, index, has_valid_prefix }), ..scan });
+                return Ok(WalScan {
+                    damage: Some(WalDamage { error, index, has_valid_prefix }),
+                    ..scan
+                });
             }
         }
         Ok(scan)
@@ -86,12 +98,15 @@ impl WalScan {
         } else if next > after {
             Err(StorageError::MissingSegment { directory: directory.to_owned(), after })
         } else {
-            let why = format!("it begins at sequence number {next}, but the previous segment ends at {after}");
+            let why = format!(
+                "it begins at sequence number {next}, but the previous segment ends at {after}"
+            );
             Err(StorageError::damaged(&segment.name, 0, why))
         }
     }
 
-    /// Replays the valid prefix of a segment and adds it to `segments`. Returns the corruption after it, if any.
+    /// Replays the valid prefix of a segment and adds it to `segments`. Returns the corruption
+    /// after it, if any.
     fn read(
         &mut self,
         mut reader: SegmentReader,
@@ -108,14 +123,18 @@ impl WalScan {
             let next = self.report.last_sequence + 1;
             let expected = next..=header.compacted_upto.unwrap_or(next);
             match reader.next()? {
-                _ if self.report.records >= SHORT_WAL_RECORDS && interrupt.load(Ordering::Relaxed) => {
+                _ if self.report.records >= SHORT_WAL_RECORDS
+                    && interrupt.load(Ordering::Relaxed) =>
+                {
                     return Err(StorageError::Interrupted);
                 }
                 ScanItem::Record(at, record) if expected.contains(&record.sequence) => {
                     self.report.last_sequence = record.sequence;
                     self.epoch = record.epoch;
                     self.report.records += 1;
-                    while self.unproven.len() as u64 >= record.sequence.saturating_sub(record.synced).max(1) {
+                    while self.unproven.len() as u64
+                        >= record.sequence.saturating_sub(record.synced).max(1)
+                    {
                         self.unproven.pop_front();
                     }
                     self.unproven.push_back(at.offset);
@@ -129,8 +148,11 @@ impl WalScan {
 
         let why = match error {
             None => reader.segment.lacks_trailer.then(|| "the file is truncated".to_owned()),
-            // A crash cannot produce a record that passes its checksum but is malformed or out of sequence.
-            Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => Some(error.to_string()),
+            // A crash cannot produce a record that passes its checksum but is malformed or out of
+            // sequence.
+            Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => {
+                Some(error.to_string())
+            }
             // A closed or compacted segment was synced as a whole, so no crash can have torn it.
             Some(error) if !is_last || header.compacted_upto.is_some() => Some(error.to_string()),
             Some(error) => self.classify_hole(&reader.rest()?, reader.segment.seed, error),
@@ -138,7 +160,8 @@ impl WalScan {
 
         let file = reader.segment.name.to_string();
         let offset = u64::from(valid_bytes);
-        // The next segment starts after the compacted range, even if compaction dropped the last records in it.
+        // The next segment starts after the compacted range, even if compaction dropped the last
+        // records in it.
         self.report.last_sequence = header.compacted_upto.unwrap_or(self.report.last_sequence);
         let lacks_trailer = header.has_trailer() && why.is_some();
         self.segments.push(Segment { bytes: valid_bytes, lacks_trailer, ..reader.segment });
@@ -148,32 +171,37 @@ impl WalScan {
         }))
     }
 
-    /// Classifies `rest`, the tail from an invalid record on. Returns the reason if it is corruption; otherwise adds a
-    /// torn write to the report.
+    /// Classifies `rest`, the tail from an invalid record on. Returns the reason if it is
+    /// corruption; otherwise adds a torn write to the report.
     fn classify_hole(&mut self, rest: &[u8], seed: u64, error: RecordError) -> Option<String> {
         let after = self.report.last_sequence;
         if let Some(distance) = find_sync_proof(rest, seed, after + 1) {
-            return Some(format!("{error}; a record {distance} bytes later shows that it was synced"));
+            return Some(format!(
+                "{error}; a record {distance} bytes later shows that it was synced"
+            ));
         }
 
         // A tail shorter than a header counts as one partial record.
-        let length = RecordHeader::read(rest).map_or(Ok(FRAME_BYTES), |header| header.checked_length());
+        let length =
+            RecordHeader::read(rest).map_or(Ok(FRAME_BYTES), |header| header.checked_length());
         let is_one_record = length.is_ok_and(|length| rest.len() <= length);
         self.report.torn = Some(TornTail { bytes: rest.len() as u64, after, is_one_record });
         None
     }
 }
 
-/// Returns the offset in `rest` of a valid record whose `synced` field covers the sequence number `hole`.
+/// Returns the offset in `rest` of a valid record whose `synced` field covers the sequence number
+/// `hole`.
 ///
-/// `rest` starts at the invalid record, so record boundaries are unknown and every offset is tried. Sequence numbers
-/// grow by at most one per [`FRAME_BYTES`], which rules out most offsets without computing a checksum. The search is
-/// linear unless stored values were crafted to slow it down.
+/// `rest` starts at the invalid record, so record boundaries are unknown and every offset is tried.
+/// Sequence numbers grow by at most one per [`FRAME_BYTES`], which rules out most offsets without
+/// computing a checksum. The search is linear unless stored values were crafted to slow it down.
 fn find_sync_proof(rest: &[u8], seed: u64, hole: u64) -> Option<usize> {
     (1..rest.len()).find(|&at| {
         let highest = hole.saturating_add((at / FRAME_BYTES) as u64 + 1);
         RecordHeader::read(&rest[at..]).is_ok_and(|header| {
-            let says_synced = header.is_plausible() && header.synced >= hole && header.sequence <= highest;
+            let says_synced =
+                header.is_plausible() && header.synced >= hole && header.sequence <= highest;
             says_synced && header.verify(&rest[at..], seed).is_ok()
         })
     })

@@ -1,4 +1,5 @@
-//! Tests recovery from truncation, bit flips and crashes during recovery, and WALs that recovery must reject.
+//! Tests recovery from truncation, bit flips and crashes during recovery, and WALs that recovery
+//! must reject.
 
 use std::sync::Arc;
 
@@ -6,7 +7,8 @@ use crate::storage::StorageError;
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault};
 use crate::storage::record::{self, HEADER_BYTES, Record, SegmentHeader};
 use crate::storage::wal::testing::{
-    UID, all_bodies, bodies, body, crash_states, durable, identity, open, open_on, options, recover_prefix, written,
+    UID, all_bodies, bodies, body, crash_states, durable, identity, open, open_on, options,
+    recover_prefix, written,
 };
 use crate::storage::wal::{SyncPolicy, TornTail, Wal, WalIdentity, WalOptions};
 use crate::types::Epoch;
@@ -60,14 +62,15 @@ fn ends(disk: &MemoryDisk) -> Vec<(u32, Record)> {
     replayed.into_iter().map(|(at, record)| (at.offset + at.length, record)).collect()
 }
 
-/// The oracle for telling a torn write from corruption (WAL-5), independent of the implementation. In one segment,
-/// records 1 to `good` and `behind` are valid and `good + 1` is not. Returns the records kept, or a rejection.
+/// The oracle for telling a torn write from corruption (WAL-5), independent of the implementation.
+/// In one segment, records 1 to `good` and `behind` are valid and `good + 1` is not. Returns the
+/// records kept, or a rejection.
 fn expected(good: u64, behind: impl IntoIterator<Item = u64>) -> Result<u64, &'static str> {
     if behind.into_iter().any(|synced| synced > good) { Err("KV-E101") } else { Ok(good) }
 }
 
-/// WAL-1: a WAL truncated at any byte recovers the records before that byte. Only later records show that a record was
-/// synced, so a truncated WAL looks like one that was never longer.
+/// WAL-1: a WAL truncated at any byte recovers the records before that byte. Only later records
+/// show that a record was synced, so a truncated WAL looks like one that was never longer.
 #[test]
 fn truncated_log_keeps_complete_records() {
     let disk = written(40, 1 << 20, &[12, 30]);
@@ -90,7 +93,11 @@ fn truncated_log_keeps_complete_records() {
             "cut at {cut}"
         );
         assert_eq!((recovered.records, recovered.last_sequence), (kept, kept));
-        assert_eq!(image.dump()[&name], bytes[..good as usize], "cut at {cut}: and the file is cut to match");
+        assert_eq!(
+            image.dump()[&name],
+            bytes[..good as usize],
+            "cut at {cut}: and the file is cut to match"
+        );
         assert_eq!(image.after_power_loss().dump(), image.dump(), "cut at {cut}: durably");
     }
 }
@@ -105,13 +112,17 @@ fn truncated_closed_segment_is_refused() {
             let error = error(&with_file(&disk, &name, &bytes[..cut]), one_segment());
             // A truncation at a record boundary shows up as missing records.
             assert!(matches!(error.code().name(), "KV-E101" | "KV-E102"), "cut at {cut}: {error}");
-            is_refused(&format!("cut at {cut}"), &with_file(&disk, &name, &bytes[..cut]), error.code().name());
+            is_refused(
+                &format!("cut at {cut}"),
+                &with_file(&disk, &name, &bytes[..cut]),
+                error.code().name(),
+            );
         }
     }
 }
 
-/// Flips every bit. Corruption is not mistaken for a torn write (WAL-5): the WAL is rejected if the bit is in the
-/// header, or if a later record shows that the corrupt record was synced.
+/// Flips every bit. Corruption is not mistaken for a torn write (WAL-5): the WAL is rejected if the
+/// bit is in the header, or if a later record shows that the corrupt record was synced.
 #[test]
 fn bit_flip_is_truncated_unless_synced() {
     for syncs in [&[][..], &[5, 9], &[3, 6, 12]] {
@@ -153,14 +164,16 @@ fn bit_flip_in_closed_segment_is_refused() {
     }
 }
 
-/// Tries holes of every position and length. Zeroed records are truncated unless a later record shows that they were
-/// synced (WAL-5). A WAL with records removed from its middle is always rejected.
+/// Tries holes of every position and length. Zeroed records are truncated unless a later record
+/// shows that they were synced (WAL-5). A WAL with records removed from its middle is always
+/// rejected.
 #[test]
 fn hole_is_truncated_unless_synced() {
     let disk = written(14, 1 << 20, &[4, 9]);
     let (name, ends) = (segment(&disk, 0), ends(&disk));
     let bytes = disk.dump()[&name].clone();
-    let start = |index: usize| index.checked_sub(1).map_or(HEADER_BYTES, |before| ends[before].0 as usize);
+    let start =
+        |index: usize| index.checked_sub(1).map_or(HEADER_BYTES, |before| ends[before].0 as usize);
     for first in 0..ends.len() {
         for last in first..ends.len() {
             let (from, to) = (start(first), ends[last].0 as usize);
@@ -171,13 +184,18 @@ fn hole_is_truncated_unless_synced() {
             match expected {
                 Err(code) => is_refused(&context, &with_file(&disk, &name, &zeros), code),
                 Ok(kept) => {
-                    let (_, _, replayed) = open(&with_file(&disk, &name, &zeros), one_segment()).unwrap();
+                    let (_, _, replayed) =
+                        open(&with_file(&disk, &name, &zeros), one_segment()).unwrap();
                     assert_eq!(bodies(&replayed), all_bodies(kept), "{context}");
                 }
             }
             if last + 1 < ends.len() {
                 let joined = [&bytes[..from], &bytes[to..]].concat();
-                is_refused(&format!("{context}: taken out"), &with_file(&disk, &name, &joined), "KV-E101");
+                is_refused(
+                    &format!("{context}: taken out"),
+                    &with_file(&disk, &name, &joined),
+                    "KV-E101",
+                );
             }
         }
     }
@@ -203,7 +221,8 @@ fn recovery_survives_repeated_crashes() {
         let reopen = |disk: Arc<FaultyDisk>| open_on(disk, one_segment()).map(|_| ());
         for (context, image) in crash_states(&start, reopen, reopen, 3) {
             let opened = open(&image, one_segment());
-            let (_, _, replayed) = opened.unwrap_or_else(|error| panic!("{what}, {context}: {error}"));
+            let (_, _, replayed) =
+                opened.unwrap_or_else(|error| panic!("{what}, {context}: {error}"));
             assert_eq!(bodies(&replayed), expected, "{what}, {context}");
         }
     }
@@ -233,7 +252,11 @@ fn read_error_fails_open_without_changes() {
             refused += 1;
         }
         let segments = before.keys().filter(|name| name.ends_with(".wal")).count() as u64;
-        assert_eq!(refused, segments * 2 + 2, "headers, records, the search behind the torn one, the unproven end");
+        assert_eq!(
+            refused,
+            segments * 2 + 2,
+            "headers, records, the search behind the torn one, the unproven end"
+        );
         disk.plant(&last, &before[&last]);
     }
 }
@@ -242,12 +265,16 @@ fn read_error_fails_open_without_changes() {
 fn large_records_replay_across_read_windows() {
     let disk = MemoryDisk::new();
     let (wal, ..) = open(&disk, one_segment()).unwrap();
-    let large = |number: u64| record::RecordBody::Topology { encoded: vec![number as u8; 700_000 + number as usize] };
+    let large = |number: u64| record::RecordBody::Topology {
+        encoded: vec![number as u8; 700_000 + number as usize],
+    };
     for number in 1..=9 {
         wal.append(Epoch(1), &large(number)).unwrap();
         wal.append(Epoch(1), &body(number)).unwrap();
     }
     wal.sync().unwrap();
     let (_, _, replayed) = open(&disk, one_segment()).unwrap();
-    assert!(bodies(&replayed).into_iter().eq((1..=9).flat_map(|number| [large(number), body(number)])));
+    assert!(
+        bodies(&replayed).into_iter().eq((1..=9).flat_map(|number| [large(number), body(number)]))
+    );
 }

@@ -1,4 +1,5 @@
-//! Tests for compaction. Kept records stay readable throughout. A crash leaves either the inputs or the output.
+//! Tests for compaction. Kept records stay readable throughout. A crash leaves either the inputs or
+//! the output.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,8 @@ use super::*;
 use crate::storage::disk::CrashEffect;
 use crate::storage::wal::testing::identity;
 
-/// Compacts `segments`, keeping the records that `keep` accepts. Returns their old and new locations.
+/// Compacts `segments`, keeping the records that `keep` accepts. Returns their old and new
+/// locations.
 fn compaction(
     wal: &Wal,
     segments: &[u32],
@@ -88,7 +90,8 @@ fn compaction_preserves_sequence_numbers_and_order() {
     }
 }
 
-/// A follower reads each written record once. After a compaction it starts again from the beginning.
+/// A follower reads each written record once. After a compaction it starts again from the
+/// beginning.
 #[test]
 fn follower_resumes_until_compaction() {
     let disk = written(60, 400, &[]);
@@ -119,7 +122,10 @@ fn follower_resumes_until_compaction() {
 fn follower_counts_the_records_that_it_skips() {
     let disk = written(60, 400, &[]);
     let (name, bytes) = disk.dump().into_iter().rfind(|(name, _)| name.ends_with(".wal")).unwrap();
-    disk.open(&name).unwrap().append(&bytes[record::HEADER_BYTES..][..record::FRAME_BYTES + 1]).unwrap();
+    disk.open(&name)
+        .unwrap()
+        .append(&bytes[record::HEADER_BYTES..][..record::FRAME_BYTES + 1])
+        .unwrap();
     for last in [0, 1, 2, 20] {
         let new = WalFollower::default().read(&disk, &identity(), last);
         assert_eq!(new.count, 60);
@@ -134,7 +140,9 @@ fn scan_and_follower_notice_missing_trailer() {
     let kept = compaction(&wal, &closed(&wal)[..2], even).unwrap().len();
     let (name, bytes) = disk.dump().into_iter().find(|(name, _)| name.ends_with(".wal")).unwrap();
     disk.plant(&name, &bytes[..bytes.len() - record::TRAILER_BYTES]);
-    assert!(wal.scan(&mut |_, _| {}).unwrap_err().to_string().contains("does not end with its trailer"));
+    assert!(
+        wal.scan(&mut |_, _| {}).unwrap_err().to_string().contains("does not end with its trailer")
+    );
     assert_eq!(WalFollower::default().read(&disk, &identity(), 0).count, kept);
 }
 
@@ -145,7 +153,8 @@ fn stale_location_returns_error() {
     let mut stale: Vec<Location> = Vec::new();
     let mut live: Vec<Location> = replayed.iter().map(|(at, _)| *at).collect();
     for round in 0..5 {
-        let moved = compaction(&wal, &closed(&wal)[..2], |record| record.sequence % 6 != round).unwrap();
+        let moved =
+            compaction(&wal, &closed(&wal)[..2], |record| record.sequence % 6 != round).unwrap();
         stale.extend(moved.keys().copied());
         live = live.iter().map(|at| moved.get(at).copied().unwrap_or(*at)).collect();
         for at in &stale {
@@ -160,8 +169,11 @@ fn repeated_compactions_can_empty_segment() {
     let disk = written(60, 400, &[]);
     let (wal, _, replayed) = open(&disk, small()).unwrap();
     let active = wal.segments().last().unwrap().segment;
-    let tail: Vec<RecordBody> =
-        replayed.iter().filter(|(at, _)| at.segment == active).map(|(_, record)| record.body.clone()).collect();
+    let tail: Vec<RecordBody> = replayed
+        .iter()
+        .filter(|(at, _)| at.segment == active)
+        .map(|(_, record)| record.body.clone())
+        .collect();
     for divisor in [2, 3, 61] {
         compaction(&wal, &closed(&wal), |record| record.sequence.is_multiple_of(divisor)).unwrap();
         assert_eq!(closed(&wal).len(), 1);
@@ -251,7 +263,8 @@ fn damaged_record_fails_compaction_only_if_kept() {
     let file = disk.open(name).unwrap();
     file.truncate(0).unwrap();
     file.append(&bytes).unwrap();
-    let first: Vec<Location> = replayed.iter().map(|(at, _)| *at).filter(|at| at.segment == 0).collect();
+    let first: Vec<Location> =
+        replayed.iter().map(|(at, _)| *at).filter(|at| at.segment == 0).collect();
     let (bad, good) = first.split_last().unwrap();
     let keep = |places: &[Location]| {
         let mut compaction = wal.start_compaction(&closed(&wal)[..1])?;
@@ -281,7 +294,8 @@ fn compaction_copies_large_and_sparse_records() {
     let places: Vec<Location> =
         (0..200).map(|number| append(number * 97 % 40_000 * (number % 5 / 4 * 9 + 1))).collect();
     append(1 << 20);
-    let chosen: Vec<Location> = places.iter().copied().filter(|at| at.segment == 0 && at.offset % 7 > 2).collect();
+    let chosen: Vec<Location> =
+        places.iter().copied().filter(|at| at.segment == 0 && at.offset % 7 > 2).collect();
     let before: Vec<Record> = chosen.iter().map(|at| wal.read(*at).unwrap()).collect();
     let mut compaction = wal.start_compaction(&closed(&wal)[..1]).unwrap();
     chosen.iter().for_each(|at| compaction.keep(*at).unwrap());
@@ -292,27 +306,34 @@ fn compaction_copies_large_and_sparse_records() {
     assert_eq!(after, before);
 }
 
-/// Crashes at each step of a compaction and of its recovery. Either the inputs or the output remain complete (WAL-2,
-/// WAL-4).
+/// Crashes at each step of a compaction and of its recovery. Either the inputs or the output remain
+/// complete (WAL-2, WAL-4).
 #[test]
 fn compaction_is_atomic_across_crashes() {
     let start = durable(&written(40, 400, &[]));
-    let all: Vec<Record> = open(&start, small()).unwrap().2.into_iter().map(|(_, record)| record).collect();
+    let all: Vec<Record> =
+        open(&start, small()).unwrap().2.into_iter().map(|(_, record)| record).collect();
     let chosen: Vec<u64> = {
         let (wal, _, replayed) = open(&start.after_kill(), small()).unwrap();
         let chosen = &closed(&wal)[1..3];
-        replayed.iter().filter(|(at, _)| chosen.contains(&at.segment)).map(|(_, record)| record.sequence).collect()
+        replayed
+            .iter()
+            .filter(|(at, _)| chosen.contains(&at.segment))
+            .map(|(_, record)| record.sequence)
+            .collect()
     };
     let dropped = |record: &Record| chosen.contains(&record.sequence) && !even(record);
     let compacted: Vec<Record> = all.iter().filter(|record| !dropped(record)).cloned().collect();
     let (mut inputs, mut outputs) = (0, 0);
     let mut check = |context: &str, image: &MemoryDisk| {
-        let (wal, recovered, replayed) = open(image, small()).unwrap_or_else(|error| panic!("{context}: {error}"));
+        let (wal, recovered, replayed) =
+            open(image, small()).unwrap_or_else(|error| panic!("{context}: {error}"));
         let found: Vec<Record> = replayed.into_iter().map(|(_, record)| record).collect();
         assert!(found == all || found == compacted, "{context}: neither the inputs nor the output");
         *(if found == all { &mut inputs } else { &mut outputs }) += 1;
         assert_eq!((recovered.torn, recovered.last_sequence), (None, 40), "{context}");
-        compaction(&wal, &closed(&wal), |_| true).unwrap_or_else(|error| panic!("{context}: {error}"));
+        compaction(&wal, &closed(&wal), |_| true)
+            .unwrap_or_else(|error| panic!("{context}: {error}"));
         assert_eq!(open(image, small()).unwrap().2.len(), found.len(), "{context}");
     };
     let scenario = |disk: Arc<FaultyDisk>| {
@@ -338,7 +359,8 @@ fn error_from_rename_onward_fails_log() {
         let outcome = compaction(&wal, &closed(&wal)[..3], even);
         (outcome.err(), wal.failure(), faulty.steps() - opened)
     };
-    // Remove a leftover temporary file, create, append, fsync; then rename, fsync, remove twice, fsync.
+    // Remove a leftover temporary file, create, append, fsync; then rename, fsync, remove twice,
+    // fsync.
     assert_eq!(attempt(None), (None, None, 9));
     for step in 0..9 {
         let (error, failure, _) = attempt(Some(step));

@@ -1,4 +1,5 @@
-//! Crashes at every step of writing. Recovery must yield a prefix with all synced records (WAL-1, WAL-2, WAL-4).
+//! Crashes at every step of writing. Recovery must yield a prefix with all synced records (WAL-1,
+//! WAL-2, WAL-4).
 
 use super::*;
 use crate::storage::disk::{CrashEffect, RealDisk};
@@ -29,7 +30,9 @@ fn append_until_crash(disk: Arc<FaultyDisk>, policy: SyncPolicy, count: u64) -> 
             }
             progress.committed = number;
         }
-        if number.is_multiple_of(7) && wal.maintain(Time::after_start(Duration::from_secs(number))).is_err() {
+        if number.is_multiple_of(7)
+            && wal.maintain(Time::after_start(Duration::from_secs(number))).is_err()
+        {
             break;
         }
         progress.synced = progress.synced.max(wal.synced_sequence());
@@ -38,11 +41,11 @@ fn append_until_crash(disk: Arc<FaultyDisk>, policy: SyncPolicy, count: u64) -> 
     progress
 }
 
-/// Checks that `image` recovers exactly the records 1 to j for some j in `range`, that they are then durable, and that
-/// the WAL accepts appends.
+/// Checks that `image` recovers exactly the records 1 to j for some j in `range`, that they are
+/// then durable, and that the WAL accepts appends.
 fn check_image(context: &str, image: &MemoryDisk, range: std::ops::RangeInclusive<u64>) {
-    let (wal, recovered, replayed) =
-        open(image, options(SyncPolicy::Always, SEGMENT)).unwrap_or_else(|error| panic!("{context}: {error}"));
+    let (wal, recovered, replayed) = open(image, options(SyncPolicy::Always, SEGMENT))
+        .unwrap_or_else(|error| panic!("{context}: {error}"));
     let last = replayed.len() as u64;
     assert!(range.contains(&last), "{context}: recovered {last}, expected {range:?}");
     assert_eq!(bodies(&replayed), all_bodies(last), "{context}");
@@ -50,8 +53,13 @@ fn check_image(context: &str, image: &MemoryDisk, range: std::ops::RangeInclusiv
     assert_eq!((recovered.records, recovered.last_sequence), (last, last), "{context}");
     drop(wal);
 
-    let (wal, recovered, replayed) = open(&image.after_power_loss(), options(SyncPolicy::Always, SEGMENT)).unwrap();
-    assert_eq!((replayed.len() as u64, recovered.torn), (last, None), "{context}: what was recovered was lost again");
+    let (wal, recovered, replayed) =
+        open(&image.after_power_loss(), options(SyncPolicy::Always, SEGMENT)).unwrap();
+    assert_eq!(
+        (replayed.len() as u64, recovered.torn),
+        (last, None),
+        "{context}: what was recovered was lost again"
+    );
     let at = wal.append(Epoch(9), &body(last + 1)).unwrap();
     wal.commit(at.into()).unwrap();
     assert_eq!(wal.read(at).unwrap().sequence, last + 1, "{context}");
@@ -71,7 +79,12 @@ fn crash_keeps_durable_prefix() {
     for policy in POLICIES {
         let scenario = |disk| append_until_crash(disk, policy, 40);
         crash_everywhere(&MemoryDisk::new(), scenario, |context, progress, below, _| {
-            check_images(&format!("{policy:?}, {context}"), progress, below, policy == SyncPolicy::Always);
+            check_images(
+                &format!("{policy:?}, {context}"),
+                progress,
+                below,
+                policy == SyncPolicy::Always,
+            );
         });
     }
 }
@@ -83,8 +96,11 @@ fn crash_after_restart_keeps_durable_prefix() {
         &start,
         |disk| append_until_crash(disk, SyncPolicy::Interval, 20),
         |context, progress, below, _| {
-            let progress =
-                if progress.appended == 0 { Progress { appended: 20, committed: 20, synced: 20 } } else { progress };
+            let progress = if progress.appended == 0 {
+                Progress { appended: 20, committed: 20, synced: 20 }
+            } else {
+                progress
+            };
             check_images(context, progress, below, false);
         },
     );
@@ -127,7 +143,8 @@ fn torn_real_files_are_truncated() {
                 range = progress.synced..=progress.appended;
             }
             faulty.power_loss_torn(&mut random).unwrap();
-            let (_, recovered, replayed) = open_on(Arc::clone(&files), options(policy, SEGMENT)).unwrap();
+            let (_, recovered, replayed) =
+                open_on(Arc::clone(&files), options(policy, SEGMENT)).unwrap();
             let last = replayed.len() as u64;
             assert!(range.contains(&last), "round {round}: recovered {last}, expected {range:?}");
             assert_eq!((bodies(&replayed), recovered.last_sequence), (all_bodies(last), last));

@@ -51,13 +51,18 @@ fn concurrent_commits_lose_nothing() {
         assert_eq!(replayed.len() as u64, THREADS * EACH);
         for thread in 0..THREADS {
             let of_thread = replayed.iter().filter(|(_, record)| record.epoch == Epoch(thread));
-            let expected = (0..EACH).map(|number| RecordBody::Clock { time: Time(thread << 32 | number) });
-            assert!(of_thread.map(|(_, record)| record.body.clone()).eq(expected), "in each thread's order");
+            let expected =
+                (0..EACH).map(|number| RecordBody::Clock { time: Time(thread << 32 | number) });
+            assert!(
+                of_thread.map(|(_, record)| record.body.clone()).eq(expected),
+                "in each thread's order"
+            );
         }
     }
 }
 
-/// If two fsyncs overlap, only one of them reports a failure. The other would acknowledge lost data.
+/// If two fsyncs overlap, only one of them reports a failure. The other would acknowledge lost
+/// data.
 #[test]
 fn syncs_never_overlap() {
     let disk = Arc::new(OneSync(MemoryDisk::new()));

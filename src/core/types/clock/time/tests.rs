@@ -42,7 +42,10 @@ fn observing_older_version_is_noop() {
     let clock = ProcessClock::new();
     clock.observe(version_at(100, 0, 5));
     clock.observe(version_at(99, 9, 4_000));
-    assert_eq!(clock.version_at(Time(0)), Version { time: Time(100), coordinator: COORDINATOR, counter: 6 });
+    assert_eq!(
+        clock.version_at(Time(0)),
+        Version { time: Time(100), coordinator: COORDINATOR, counter: 6 }
+    );
 }
 
 #[test]
@@ -58,8 +61,9 @@ fn time_never_lags_observed_version() {
 fn versions_are_unique_across_threads() {
     let clock = ProcessClock::new();
     let mut all: Vec<Version> = std::thread::scope(|scope| {
-        let workers: Vec<_> =
-            (0..4).map(|_| scope.spawn(|| (0..5_000).map(|_| clock.version()).collect::<Vec<_>>())).collect();
+        let workers: Vec<_> = (0..4)
+            .map(|_| scope.spawn(|| (0..5_000).map(|_| clock.version()).collect::<Vec<_>>()))
+            .collect();
         workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
     });
     all.sort();
@@ -76,7 +80,8 @@ fn time_advances_after_step_back() {
     assert_eq!(clock.now_at(set_back, || second.plus(second)), before.plus(second));
 }
 
-/// A thread sleeps for a second after it has read the monotonic clock, and another thread writes meanwhile.
+/// A thread sleeps for a second after it has read the monotonic clock, and another thread writes
+/// meanwhile.
 #[test]
 fn descheduled_thread_does_not_skew_clock() {
     let (clock, second) = (ProcessClock::new(), Duration::SECOND);
@@ -93,7 +98,10 @@ fn descheduled_thread_does_not_skew_clock() {
 fn time_advances_from_future_version() {
     let (clock, ahead) = (ProcessClock::new(), wall_clock().plus(Duration::from_secs(3_600)));
     clock.observe(Version { time: ahead, ..Version::ZERO });
-    assert!(clock.now_at(wall_clock(), || clock.elapsed().plus(Duration::SECOND)) >= ahead.plus(Duration::SECOND));
+    assert!(
+        clock.now_at(wall_clock(), || clock.elapsed().plus(Duration::SECOND))
+            >= ahead.plus(Duration::SECOND)
+    );
 }
 
 #[test]

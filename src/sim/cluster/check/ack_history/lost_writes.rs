@@ -1,18 +1,19 @@
 //! Detects acknowledged writes that were unintentionally overwritten.
 //!
-//! The newest version wins, so one of any two acknowledged writes to a key is hidden. Usually the overwrite is
-//! intended. Two cases are not, and are counted and reported:
+//! The newest version wins, so one of any two acknowledged writes to a key is hidden. Usually the
+//! overwrite is intended. Two cases are not, and are counted and reported:
 //!
-//! - Lost to clock skew (KV-10): a write that ended before this one began has the newer version. That write was
-//!   acknowledged, or it was indeterminate and some replica has it.
-//! - Lost to a conflict: the writes have different values, and neither could see the other. That is, no replica
-//!   confirmed both, and none that confirmed the later one held the earlier one, or a newer version, when it began. The
-//!   lower version is lost.
+//! - Lost to clock skew (KV-10): a write that ended before this one began has the newer version.
+//!   That write was acknowledged, or it was indeterminate and some replica has it.
+//! - Lost to a conflict: the writes have different values, and neither could see the other. That
+//!   is, no replica confirmed both, and none that confirmed the later one held the earlier one, or
+//!   a newer version, when it began. The lower version is lost.
 //!
 //! Two majorities share a replica, so there are no conflicts at quorum.
 //!
-//! Caveats: a write is compared, when it is acknowledged, only with the newest acknowledged version. The writes that
-//! this version had overwritten are not counted again. A recovered write has the times of its version.
+//! Caveats: a write is compared, when it is acknowledged, only with the newest acknowledged
+//! version. The writes that this version had overwritten are not counted again. A recovered write
+//! has the times of its version.
 
 use std::collections::VecDeque;
 
@@ -42,7 +43,8 @@ pub struct TimedWrite {
 #[derive(Clone, Debug)]
 pub struct WriteStart {
     pub at: Time,
-    /// The newest acknowledged write, and those replicas of the new write that held it or a newer version.
+    /// The newest acknowledged write, and those replicas of the new write that held it or a newer
+    /// version.
     newest: Option<(TimedWrite, NodeList)>,
     /// The newest indeterminate write.
     indeterminate: Option<TimedWrite>,
@@ -85,8 +87,8 @@ impl HiddenWrite {
         self.lost.began.since(self.winner.acknowledged)
     }
 
-    /// Returns how much later the winner's timestamp is. That need not be the skew of either node's clock: a hybrid
-    /// clock also follows the versions that it sees.
+    /// Returns how much later the winner's timestamp is. That need not be the skew of either node's
+    /// clock: a hybrid clock also follows the versions that it sees.
     pub fn ahead(&self) -> Duration {
         self.winner.version.time.since(self.lost.version.time)
     }
@@ -95,14 +97,19 @@ impl HiddenWrite {
 impl HiddenWrites {
     fn push(&mut self, key: &Key, lost: &TimedWrite, winner: &TimedWrite) {
         self.count += 1;
-        let loss = HiddenWrite { key: key.clone(), lost: lost.clone(), winner: winner.clone(), is_reported: false };
+        let loss = HiddenWrite {
+            key: key.clone(),
+            lost: lost.clone(),
+            winner: winner.clone(),
+            is_reported: false,
+        };
         push_bounded(&mut self.newest, loss, MAX_LISTED);
     }
 }
 
 impl AckHistory {
-    /// Returns the acknowledged write that a stale read has missed. The read began at `began`; `found` is the version
-    /// that it found, and true if that has a value.
+    /// Returns the acknowledged write that a stale read has missed. The read began at `began`;
+    /// `found` is the version that it found, and true if that has a value.
     pub(in crate::cluster) fn missed(
         &self,
         key: &Key,
@@ -110,16 +117,23 @@ impl AckHistory {
         began: Time,
     ) -> Option<TimedWrite> {
         let (version, has_value) = found;
-        let write = self.newest(key).filter(|write| version < Some(write.version) && write.at() <= began)?;
+        let write = self
+            .newest(key)
+            .filter(|write| version < Some(write.version) && write.at() <= began)?;
         // A read that finds no value is right if the write is a delete or has expired.
         let is_noticeable = has_value || !write.is_gone(began);
         (is_noticeable && !self.is_destroyed(key, write)).then(|| write.summary())
     }
 
-    /// Returns the writes lost to conflicts that were not reported yet, and marks them as reported: all of them, or only
-    /// those of a key that a version `hides`.
-    pub(in crate::cluster) fn report_conflicts(&mut self, hides: Option<(&Key, Version)>) -> Vec<HiddenWrite> {
-        let is_meant = |loss: &HiddenWrite| hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.version <= by);
+    /// Returns the writes lost to conflicts that were not reported yet, and marks them as reported:
+    /// all of them, or only those of a key that a version `hides`.
+    pub(in crate::cluster) fn report_conflicts(
+        &mut self,
+        hides: Option<(&Key, Version)>,
+    ) -> Vec<HiddenWrite> {
+        let is_meant = |loss: &HiddenWrite| {
+            hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.version <= by)
+        };
         let mut unreported = Vec::new();
         for loss in &mut self.lost_to_conflict.newest {
             if is_meant(loss) && !loss.is_reported {
@@ -130,8 +144,8 @@ impl AckHistory {
         unreported
     }
 
-    /// Returns the state of `key` when a write to `replicas` begins. `holds` tells whether a node has a version or a
-    /// newer one.
+    /// Returns the state of `key` when a write to `replicas` begins. `holds` tells whether a node
+    /// has a version or a newer one.
     pub(in crate::cluster) fn start_write(
         &self,
         key: &Key,
@@ -141,15 +155,23 @@ impl AckHistory {
     ) -> WriteStart {
         let history = self.get(key);
         let newest = history.and_then(|history| history.acked.as_ref()).map(|newest| {
-            let has_it = |node: &NodeId| newest.confirmed().contains(*node) || holds(*node, newest.version);
+            let has_it =
+                |node: &NodeId| newest.confirmed().contains(*node) || holds(*node, newest.version);
             (newest.summary(), replicas.as_slice().iter().copied().filter(has_it).collect())
         });
-        let indeterminate = history.and_then(|history| history.special.as_ref()?.indeterminate.clone());
+        let indeterminate =
+            history.and_then(|history| history.special.as_ref()?.indeterminate.clone());
         WriteStart { at: now, newest, indeterminate }
     }
 
     /// Notes that a write may or may not take effect.
-    pub(in crate::cluster) fn on_indeterminate(&mut self, key: &Key, entry: &Entry, start: &WriteStart, now: Time) {
+    pub(in crate::cluster) fn on_indeterminate(
+        &mut self,
+        key: &Key,
+        entry: &Entry,
+        start: &WriteStart,
+        now: Time,
+    ) {
         let write = TimedWrite { began: start.at, acknowledged: now, ..TimedWrite::new(entry) };
         let history = self.keys.get_or_insert_with(key, KeyHistory::default);
         history.settle_delete(entry.version);
@@ -159,7 +181,8 @@ impl AckHistory {
         }
     }
 
-    /// Notes that a write is acknowledged. `newer` is a version above it that a replica has reported.
+    /// Notes that a write is acknowledged. `newer` is a version above it that a replica has
+    /// reported.
     pub(in crate::cluster) fn on_stored(
         &mut self,
         key: &Key,
@@ -172,28 +195,43 @@ impl AckHistory {
         write.began = start.at;
         write.acknowledged = now;
 
-        // This comes first: it compares with the newest acknowledged write, which this one may replace.
+        // This comes first: it compares with the newest acknowledged write, which this one may
+        // replace.
         self.detect_loss(key, &write, &start, newer);
         self.acknowledged(key, write);
     }
 
-    fn detect_loss(&mut self, key: &Key, write: &AckedWrite, start: &WriteStart, newer: Option<Version>) {
-        // Clock skew. An indeterminate write counts only if a replica has reported its version or a newer one.
-        let indeterminate = start.indeterminate.iter().filter(|earlier| newer >= Some(earlier.version));
+    fn detect_loss(
+        &mut self,
+        key: &Key,
+        write: &AckedWrite,
+        start: &WriteStart,
+        newer: Option<Version>,
+    ) {
+        // Clock skew. An indeterminate write counts only if a replica has reported its version or a
+        // newer one.
+        let indeterminate =
+            start.indeterminate.iter().filter(|earlier| newer >= Some(earlier.version));
         let mut earlier = start.newest.iter().map(|(earlier, _)| earlier).chain(indeterminate);
         if let Some(winner) = earlier.find(|earlier| earlier.version > write.version) {
             self.lost_to_skew.push(key, &write.summary(), winner);
             return;
         }
 
-        // A conflict. The holders noted at the start count only if they held the write that is the newest now.
-        let Some(other) = self.keys.get(key).and_then(|history| history.acked.as_ref()) else { return };
+        // A conflict. The holders noted at the start count only if they held the write that is the
+        // newest now.
+        let Some(other) = self.keys.get(key).and_then(|history| history.acked.as_ref()) else {
+            return;
+        };
         let holders = start.newest.as_ref().filter(|(earlier, _)| earlier.version == other.version);
-        let had_other =
-            |node| other.confirmed().contains(node) || holders.is_some_and(|(_, nodes)| nodes.contains(node));
+        let had_other = |node| {
+            other.confirmed().contains(node)
+                || holders.is_some_and(|(_, nodes)| nodes.contains(node))
+        };
         let could_see_other = write.confirmed().as_slice().iter().copied().any(had_other);
         if !could_see_other && other.summary().hash != write.summary().hash {
-            let (lost, winner) = if write.version < other.version { (write, other) } else { (other, write) };
+            let (lost, winner) =
+                if write.version < other.version { (write, other) } else { (other, write) };
             self.lost_to_conflict.push(key, &lost.summary(), &winner.summary());
         }
     }
@@ -226,7 +264,13 @@ pub(in crate::cluster) fn write_summary(world: &World, write: &TimedWrite) -> Wr
     let value = write.value.as_ref().map(|value| value.to_vec());
     let version = write.version;
     let through = world.label(version.coordinator);
-    WriteSummary { version, is_deletion: write.is_tombstone(), value, through, at: write.acknowledged }
+    WriteSummary {
+        version,
+        is_deletion: write.is_tombstone(),
+        value,
+        through,
+        at: write.acknowledged,
+    }
 }
 
 #[cfg(test)]

@@ -21,7 +21,14 @@ fn replicas(numbers: &[u32]) -> Replicas {
 
 /// With three replicas.
 fn loss(node: u32, had: Version, kept: Version) -> UnsyncedLoss {
-    UnsyncedLoss { node: NodeId(node), had, kept, quorum: 2, was_only_replica: false, is_unaware: false }
+    UnsyncedLoss {
+        node: NodeId(node),
+        had,
+        kept,
+        quorum: 2,
+        was_only_replica: false,
+        is_unaware: false,
+    }
 }
 
 #[test]
@@ -36,7 +43,11 @@ fn read_of_unwritten_value_is_detected() {
     acks.on_read(&key("a"), &entry(2, Some("3")), Time(0));
     acks.on_read(&key("b"), &entry(1, Some("1")), Time(0));
     acks.on_read(&key("a"), &entry(1, Some("2")), Time(0));
-    assert_eq!((acks.reads, acks.unwritten_reads.len()), (5, 3), "the last has the value of another version");
+    assert_eq!(
+        (acks.reads, acks.unwritten_reads.len()),
+        (5, 3),
+        "the last has the value of another version"
+    );
     acks.on_read(&key("a"), &entry(1, None), Time(0));
     acks.on_read(&key("a"), &Entry { expires: Some(Time(9)), ..entry(1, Some("1")) }, Time(0));
     assert_eq!(acks.unwritten_reads.len(), 5, "a tombstone, and another expiry");
@@ -70,12 +81,18 @@ fn overwrites_take_bounded_memory() {
     assert!(acks.is_written(&key("a"), &write, Time(0)), "a forgotten write is no violation");
 
     for time in [10, 20] {
-        acks.on_write(&key("b"), &Entry { expires: Some(Time(time + 5)), ..entry(time, Some("1")) });
+        acks.on_write(
+            &key("b"),
+            &Entry { expires: Some(Time(time + 5)), ..entry(time, Some("1")) },
+        );
     }
     let history = acks.get(&key("b")).unwrap();
     assert_eq!(history.special.as_ref().unwrap().expiring.len(), 1);
-    let may_be_gone = |time, now| history.may_be_deleted_since(entry(time, None).version, Time(now));
-    assert!(may_be_gone(10, 15) && may_be_gone(20, 25) && !may_be_gone(10, 14) && !may_be_gone(21, 99));
+    let may_be_gone =
+        |time, now| history.may_be_deleted_since(entry(time, None).version, Time(now));
+    assert!(
+        may_be_gone(10, 15) && may_be_gone(20, 25) && !may_be_gone(10, 14) && !may_be_gone(21, 99)
+    );
 }
 
 #[test]
@@ -86,7 +103,10 @@ fn newest_ack_determines_copies_due() {
     acks.acknowledged(&key("a"), AckedWrite::new(&entry(4, None), nodes(&[1]), nodes(&[1])));
     let due = |acks: &AckHistory, owners: &[u32]| {
         let history = acks.get(&key("a")).unwrap();
-        history.acked.as_ref().map(|known| (known.version.time.0, known.copies_due(&replicas(owners), |_| true)))
+        history
+            .acked
+            .as_ref()
+            .map(|known| (known.version.time.0, known.copies_due(&replicas(owners), |_| true)))
     };
     assert_eq!(due(&acks, &[1, 2, 3]), Some((5, 2)));
     assert_eq!(due(&acks, &[2, 3, 4]), Some((5, 1)), "only node 2 is known to have it");
@@ -107,15 +127,23 @@ fn newest_ack_determines_copies_due() {
 #[test]
 fn destroyed_keys_are_reported_once() {
     let mut acks = AckHistory::default();
-    for (name, value) in [("kept", Some("1")), ("older", Some("2")), ("gone", Some("3")), ("deleted", None)] {
+    for (name, value) in
+        [("kept", Some("1")), ("older", Some("2")), ("gone", Some("3")), ("deleted", None)]
+    {
         acks.acknowledged(&key(name), AckedWrite::new(&entry(5, value), nodes(&[1]), nodes(&[1])));
     }
     let expired = Entry { expires: Some(Time(9)), ..entry(5, Some("4")) };
     acks.acknowledged(&key("expired"), AckedWrite::new(&expired, nodes(&[1]), nodes(&[1])));
     // Another node's power loss took this one.
-    acks.acknowledged(&key("destroyed"), AckedWrite::new(&entry(5, Some("5")), nodes(&[2]), nodes(&[2])));
+    acks.acknowledged(
+        &key("destroyed"),
+        AckedWrite::new(&entry(5, Some("5")), nodes(&[2]), nodes(&[2])),
+    );
     acks.on_power_loss(key("destroyed"), loss(2, entry(5, None).version, Version::ZERO));
-    let held = BTreeMap::from([(key("kept"), entry(5, None).version), (key("older"), entry(4, None).version)]);
+    let held = BTreeMap::from([
+        (key("kept"), entry(5, None).version),
+        (key("older"), entry(4, None).version),
+    ]);
     let mut lost = acks.destroyed(NodeId(1), &held, Time(9));
     lost.sort_by(|one, other| one.bytes().cmp(other.bytes()));
     assert_eq!(lost, [key("gone"), key("older")]);
@@ -134,9 +162,20 @@ fn write_is_destroyed_with_last_confirmed_copy() {
     acks.on_power_loss(key("a"), loss(3, version(7), Version::ZERO));
     acks.on_power_loss(key("b"), loss(2, version(7), Version::ZERO));
     assert!(!acks.is_destroyed(&key("a"), &known), "node 2 has it");
-    assert_eq!(known.copies_due(&replicas(&[1, 2, 3]), |node| !acks.has_lost(node, &key("a"), known.version)), 1);
+    assert_eq!(
+        known.copies_due(&replicas(&[1, 2, 3]), |node| !acks.has_lost(
+            node,
+            &key("a"),
+            known.version
+        )),
+        1
+    );
     let lost = [3, 4, 5, 7, 8].map(|time| acks.has_lost(NodeId(1), &key("a"), version(time)));
-    assert_eq!(lost, [false, false, true, true, false], "what it kept, what it had, what it never had");
+    assert_eq!(
+        lost,
+        [false, false, true, true, false],
+        "what it kept, what it had, what it never had"
+    );
     acks.on_power_loss(key("a"), loss(2, version(5), version(5)));
     assert!(!acks.is_destroyed(&key("a"), &known), "nothing was lost");
     acks.on_power_loss(key("a"), loss(2, version(5), Version::ZERO));
@@ -174,7 +213,10 @@ fn majority_loss_uses_quorum_at_loss() {
     assert!(!has_lost(&[lost(1, 2), lost(1, 2)], &[1, 2], 5), "the same node twice");
     assert!(has_lost(&[lost(1, 2), lost(2, 2)], &[1, 2], 5));
     assert!(!has_lost(&[lost(1, 2), lost(3, 2)], &[1, 2], 5), "node 3 had not confirmed it");
-    assert!(has_lost(&[lost(1, 2), lost(2, 2)], &[3], 4), "who confirmed an older one is not known");
+    assert!(
+        has_lost(&[lost(1, 2), lost(2, 2)], &[3], 4),
+        "who confirmed an older one is not known"
+    );
     assert!(!has_lost(&[lost(1, 2), lost(2, 2)], &[1, 2], 6), "they never had it");
     let unnoticed = |loss| UnsyncedLoss { is_unaware: true, ..loss };
     assert!(has_lost(&[unnoticed(lost(9, 2))], &[9], 5), "it does not know what it lost");
@@ -186,7 +228,10 @@ fn majority_loss_uses_quorum_at_loss() {
 fn abort_removes_pending_replica_confirmation() {
     let mut acks = AckHistory::default();
     let version = entry(5, None).version;
-    acks.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 4]), nodes(&[1, 2, 4])));
+    acks.acknowledged(
+        &key("a"),
+        AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 4]), nodes(&[1, 2, 4])),
+    );
     acks.on_power_loss(key("a"), loss(1, version, Version::ZERO));
     let is_destroyed = |acks: &AckHistory| {
         let history = acks.get(&key("a")).unwrap();
@@ -212,11 +257,15 @@ fn failed_delete_does_not_cancel_other_delete() {
     assert!(!may_be_gone(&acks));
 }
 
-/// A node that drops a key and gains it again may copy it from a replica that lacks the newest version.
+/// A node that drops a key and gains it again may copy it from a replica that lacks the newest
+/// version.
 #[test]
 fn former_replica_loses_its_confirmation() {
     let mut acks = AckHistory::default();
-    acks.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 3, 5]), nodes(&[1, 2, 3, 5])));
+    acks.acknowledged(
+        &key("a"),
+        AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 3, 5]), nodes(&[1, 2, 3, 5])),
+    );
     let due = |acks: &AckHistory| {
         let history = acks.get(&key("a")).unwrap();
         history.acked.as_ref().unwrap().copies_due(&replicas(&[1, 3, 5]), |_| true)
@@ -229,12 +278,16 @@ fn former_replica_loses_its_confirmation() {
     assert_eq!(due(&acks), 2);
 }
 
-/// The only owner loses a write and gives its key away. It is to get the key back, in a change that aborts.
+/// The only owner loses a write and gives its key away. It is to get the key back, in a change that
+/// aborts.
 #[test]
 fn aborted_change_keeps_earlier_power_loss() {
     let (mut acks, write) = (AckHistory::default(), entry(5, Some("5")));
     acks.acknowledged(&key("a"), AckedWrite::new(&write, nodes(&[1]), nodes(&[1])));
-    acks.on_power_loss(key("a"), UnsyncedLoss { quorum: 1, ..loss(1, write.version, Version::ZERO) });
+    acks.on_power_loss(
+        key("a"),
+        UnsyncedLoss { quorum: 1, ..loss(1, write.version, Version::ZERO) },
+    );
     acks.on_moved(|_| Some(replicas(&[1])));
     acks.on_aborted(|_| Some(replicas(&[1])));
     assert!(acks.has_lost_majority(&key("a"), acks.newest(&key("a")).unwrap(), write.version));

@@ -7,12 +7,23 @@ use crate::cluster::{Backing, Cluster, ClusterConfig};
 const A: NodeId = NodeId(1);
 
 fn cluster() -> Cluster {
-    Cluster::open(ClusterConfig { nodes: 3, vnodes: 16, ..ClusterConfig::default() }, Backing::Memory).unwrap().0
+    Cluster::open(
+        ClusterConfig { nodes: 3, vnodes: 16, ..ClusterConfig::default() },
+        Backing::Memory,
+    )
+    .unwrap()
+    .0
 }
 
 /// The invariants that were found violated as it happened.
 fn caught(cluster: &Cluster) -> Vec<&str> {
-    cluster.observers.checkers.violations.iter().map(|violation| violation.invariant.name()).collect()
+    cluster
+        .observers
+        .checkers
+        .violations
+        .iter()
+        .map(|violation| violation.invariant.name())
+        .collect()
 }
 
 #[test]
@@ -23,9 +34,23 @@ fn detects_stale_quorum_read() {
     let key = Key::new(&b"3"[..]).unwrap();
     let ask = |cluster: &mut Cluster, found| {
         cluster.observers.checkers.on_request(OperationId(9_999), &key, Level::Quorum);
-        cluster.observers.checkers.on_found(&cluster.world, OperationId(9_999), A, &key, found, &|_, _, _| false);
+        cluster.observers.checkers.on_found(
+            &cluster.world,
+            OperationId(9_999),
+            A,
+            &key,
+            found,
+            &|_, _, _| false,
+        );
     };
-    let held = cluster.observers.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
+    let held = cluster
+        .observers
+        .checkers
+        .acks
+        .get(&key)
+        .and_then(|account| account.acked.as_ref())
+        .unwrap()
+        .version;
     ask(&mut cluster, Some(held));
     assert_eq!(caught(&cluster), Vec::<&str>::new());
     ask(&mut cluster, Some(Version { time: Time(held.time.0 - 1), ..held }));
@@ -37,6 +62,13 @@ fn detects_stale_quorum_read() {
     // A read that begins after a deletion and ends after the next put may have come between them.
     cluster.observers.checkers.on_request(OperationId(9_999), &key, Level::Quorum);
     cluster.put(b"3", b"again", &RequestOptions::default()).unwrap();
-    cluster.observers.checkers.on_found(&cluster.world, OperationId(9_999), A, &key, None, &|_, _, _| false);
+    cluster.observers.checkers.on_found(
+        &cluster.world,
+        OperationId(9_999),
+        A,
+        &key,
+        None,
+        &|_, _, _| false,
+    );
     assert_eq!(caught(&cluster).len(), 2);
 }

@@ -1,5 +1,6 @@
-//! The election invariants that a snapshot can show (ELECT-1 to ELECT-3): a term has one leader, consistent with a
-//! majority of the voters' disks; no node has forgotten a promise; and a majority that can elect a leader has done so.
+//! The election invariants that a snapshot can show (ELECT-1 to ELECT-3): a term has one leader,
+//! consistent with a majority of the voters' disks; no node has forgotten a promise; and a majority
+//! that can elect a leader has done so.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +20,9 @@ pub struct VoterPromises {
 
 impl fmt::Display for VoterPromises {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let vote = self.vote.map_or_else(|| "no vote".to_owned(), |node| format!("a vote for node {}", node.0));
+        let vote = self
+            .vote
+            .map_or_else(|| "no vote".to_owned(), |node| format!("a vote for node {}", node.0));
         write!(f, "term {} with {vote}", self.term)?;
         if let Some((term, epoch)) = self.accepted {
             write!(f, " and epoch {} of term {term}", epoch.0)?;
@@ -28,7 +31,8 @@ impl fmt::Display for VoterPromises {
     }
 }
 
-/// ELECT-1: checks the present `leaders`, each with its term, against the readable `disks` of the voters.
+/// ELECT-1: checks the present `leaders`, each with its term, against the readable `disks` of the
+/// voters.
 pub(crate) fn check_leaders(
     leaders: &[(NodeId, u64)],
     voters: usize,
@@ -40,23 +44,36 @@ pub(crate) fn check_leaders(
         let first = *first_of_term.entry(term).or_insert(leader);
         if first != leader {
             findings.push(
-                Violation::new(Invariant::Elect1, format!("lead term {term}"), "two leaders", "one")
-                    .by(&[first, leader]),
+                Violation::new(
+                    Invariant::Elect1,
+                    format!("lead term {term}"),
+                    "two leaders",
+                    "one",
+                )
+                .by(&[first, leader]),
             );
         }
 
-        // A voter that has accepted a proposal of this term follows the leader, even if it voted for another node.
+        // A voter that has accepted a proposal of this term follows the leader, even if it voted
+        // for another node.
         let is_against = |disk: &VoterPromises| {
             let follows = disk.accepted.is_some_and(|(accepted, _)| accepted == term);
             let voted_for_other = disk.term == term && disk.vote.is_some_and(|vote| vote != leader);
             disk.term < term || (voted_for_other && !follows)
         };
         let against = disks.iter().filter(|(_, disk)| is_against(disk)).count();
-        // A disk that cannot be read may hold a vote for the leader, so only those against it are counted.
+        // A disk that cannot be read may hold a vote for the leader, so only those against it are
+        // counted.
         if voters > 0 && against * 2 >= voters && disks.iter().any(|(node, _)| *node == leader) {
             let found = format!("{against} of {voters} voters with no record of that on disk");
             findings.push(
-                Violation::new(Invariant::Elect1, format!("leads term {term}"), found, "fewer than half").by(&[leader]),
+                Violation::new(
+                    Invariant::Elect1,
+                    format!("leads term {term}"),
+                    found,
+                    "fewer than half",
+                )
+                .by(&[leader]),
             );
         }
     }
@@ -64,15 +81,25 @@ pub(crate) fn check_leaders(
 }
 
 /// ELECT-2: checks that the memory of a node is not behind its disk. It would break its promises.
-pub(crate) fn check_memory(node: NodeId, memory: VoterPromises, disk: VoterPromises) -> Option<Violation> {
+pub(crate) fn check_memory(
+    node: NodeId,
+    memory: VoterPromises,
+    disk: VoterPromises,
+) -> Option<Violation> {
     let is_behind = memory.term < disk.term || memory.accepted < disk.accepted;
     is_behind.then(|| {
-        Violation::new(Invariant::Elect2, "keeps its promises in memory", memory, format!("{disk}, as on its disk"))
-            .by(&[node])
+        Violation::new(
+            Invariant::Elect2,
+            "keeps its promises in memory",
+            memory,
+            format!("{disk}, as on its disk"),
+        )
+        .by(&[node])
     })
 }
 
-/// Checks that a healthy majority has a leader (ELECT-3). `voters` is empty if no leader is required yet.
+/// Checks that a healthy majority has a leader (ELECT-3). `voters` is empty if no leader is
+/// required yet.
 pub fn check_elected(voters: &[NodeId], leaders: usize) -> Option<Violation> {
     let subject = "have been connected for longer than an election takes";
     (leaders == 0 && !voters.is_empty())

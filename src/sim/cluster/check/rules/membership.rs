@@ -64,15 +64,24 @@ impl MembershipChecker {
         &mut self,
         observer: NodeId,
         view: &[MemberBelief],
-        truth: &GroundTruth<impl Fn(NodeId) -> bool, impl Fn(NodeId) -> bool, impl Fn(NodeId) -> bool>,
+        truth: &GroundTruth<
+            impl Fn(NodeId) -> bool,
+            impl Fn(NodeId) -> bool,
+            impl Fn(NodeId) -> bool,
+        >,
     ) -> Vec<Violation> {
         self.beliefs += view.len() as u64;
         let mut findings = Vec::new();
         for &MemberBelief { node, incarnation, is_dead, is_up } in view {
             let mut report = |invariant: Invariant, found: &str, expected: &str| {
                 findings.push(
-                    Violation::new(invariant, "the first node's view of the second", found, expected)
-                        .by(&[observer, node]),
+                    Violation::new(
+                        invariant,
+                        "the first node's view of the second",
+                        found,
+                        expected,
+                    )
+                    .by(&[observer, node]),
                 );
             };
             let durable = self.durable(node);
@@ -85,7 +94,11 @@ impl MembershipChecker {
                 report(Invariant::Mem4, "a member", "none, since it was removed");
             }
             if is_up && (truth.is_gone)(node) {
-                report(Invariant::Mem1, "it alive", "dead, since it has been down for longer than detection takes");
+                report(
+                    Invariant::Mem1,
+                    "it alive",
+                    "dead, since it has been down for longer than detection takes",
+                );
             }
             if is_dead && (truth.is_well)(node) {
                 report(Invariant::Mem2, "it dead", "alive, since it is healthy");
@@ -104,13 +117,19 @@ impl MembershipChecker {
 }
 
 /// MEM-4: describes the first member on which the views of two `nodes` differ.
-fn first_difference(nodes: [NodeId; 2], first: &[MemberBelief], second: &[MemberBelief]) -> Violation {
+fn first_difference(
+    nodes: [NodeId; 2],
+    first: &[MemberBelief],
+    second: &[MemberBelief],
+) -> Violation {
     let index = first.iter().zip(second).take_while(|(one, other)| one == other).count();
-    let belief =
-        |view: &[MemberBelief]| view.get(index).map_or_else(|| "no further member".to_owned(), MemberBelief::to_string);
+    let belief = |view: &[MemberBelief]| {
+        view.get(index).map_or_else(|| "no further member".to_owned(), MemberBelief::to_string)
+    };
     let found = format!("{} in the second view", belief(second));
     let expected = format!("{}, as in the first", belief(first));
-    Violation::new(Invariant::Mem4, "have had time to agree on the members", found, expected).by(&nodes)
+    Violation::new(Invariant::Mem4, "have had time to agree on the members", found, expected)
+        .by(&nodes)
 }
 
 #[cfg(test)]

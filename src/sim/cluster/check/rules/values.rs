@@ -1,4 +1,5 @@
-//! Checks that a read sees the writes acknowledged before it began (KV-3), and that every reply is on time (KV-11).
+//! Checks that a read sees the writes acknowledged before it began (KV-3), and that every reply is
+//! on time (KV-11).
 //!
 //! Levels below a majority are checked only against their weaker guarantees.
 
@@ -14,7 +15,8 @@ use super::{is_majority, shown, shown_version};
 pub(crate) struct ValueChecker {
     /// The newest version of each key that was acknowledged at a majority.
     settled: KeyMap<Version>,
-    /// For each read under way, the oldest version that is not stale, and true if its level promises that version.
+    /// For each read under way, the oldest version that is not stale, and true if its level
+    /// promises that version.
     bounds: BTreeMap<u64, (Version, bool)>,
     /// The versions of failed puts. No replica may hold them (KV-6).
     pub failed: BTreeSet<Version>,
@@ -36,7 +38,8 @@ impl ValueChecker {
         self.bounds.retain(|_, (bound, _)| !lost.contains(bound));
     }
 
-    /// Returns the newest version that was acknowledged at a majority before an operation at a majority began.
+    /// Returns the newest version that was acknowledged at a majority before an operation at a
+    /// majority began.
     pub(crate) fn settled_before(&self, operation: u64) -> Option<Version> {
         self.bounds.get(&operation).and_then(|(bound, is_promised)| is_promised.then_some(*bound))
     }
@@ -49,8 +52,15 @@ impl ValueChecker {
         }
     }
 
-    /// Notes the start of an operation. `acked` is the newest version of its key that was acknowledged at any level.
-    pub(crate) fn on_request(&mut self, operation: u64, key: &Key, level: Level, acked: Option<Version>) {
+    /// Notes the start of an operation. `acked` is the newest version of its key that was
+    /// acknowledged at any level.
+    pub(crate) fn on_request(
+        &mut self,
+        operation: u64,
+        key: &Key,
+        level: Level,
+        acked: Option<Version>,
+    ) {
         // A majority is sure to meet only the writes that a majority has confirmed.
         let is_promised = is_majority(level);
         let bound = if is_promised { self.settled.get(key).copied() } else { acked };
@@ -59,8 +69,8 @@ impl ValueChecker {
         }
     }
 
-    /// KV-3: checks that a read at a majority has found every write acknowledged at a majority before it began.
-    /// `is_excused` tells whether a version may be gone.
+    /// KV-3: checks that a read at a majority has found every write acknowledged at a majority
+    /// before it began. `is_excused` tells whether a version may be gone.
     pub(crate) fn on_found(
         &mut self,
         operation: u64,
@@ -78,15 +88,22 @@ impl ValueChecker {
 
         self.reads += 1;
         is_stale.then(|| {
-            let expected = format!("at least {bound}, which was acknowledged before the read began");
-            Violation::new(Invariant::Kv3, format!("reads {}", shown(key)), shown_version(found), expected)
-                .by(&[coordinator])
+            let expected =
+                format!("at least {bound}, which was acknowledged before the read began");
+            Violation::new(
+                Invariant::Kv3,
+                format!("reads {}", shown(key)),
+                shown_version(found),
+                expected,
+            )
+            .by(&[coordinator])
         })
     }
 
     /// Notes that the put of `version` has definitely failed.
     pub(crate) fn on_failed(&mut self, version: Version) {
-        // If the network has duplicated this put, it may take effect after all: see `protocol::operation`.
+        // If the network has duplicated this put, it may take effect after all: see
+        // `protocol::operation`.
         if !self.duplicated.contains(&version) {
             self.failed.insert(version);
         }

@@ -1,5 +1,5 @@
-//! Checks the control plane: promises on disk match those in memory (ELECT), membership views match the true state
-//! (MEM), and topologies are consistent with each other (MOVE).
+//! Checks the control plane: promises on disk match those in memory (ELECT), membership views match
+//! the true state (MEM), and topologies are consistent with each other (MOVE).
 
 use std::collections::BTreeMap;
 
@@ -25,21 +25,29 @@ impl StateCheck<'_> {
         check_chain(world, report);
     }
 
-    /// Checks that each node's view agrees with the true state, and that corrupt gossip was dropped (MEM-1 to MEM-5).
+    /// Checks that each node's view agrees with the true state, and that corrupt gossip was dropped
+    /// (MEM-1 to MEM-5).
     fn check_views(&self, report: &mut CheckReport) {
         let world = self.world;
         let mut checker = MembershipChecker::default();
         for (&id, host) in world.nodes.iter() {
             let is_full = host.full_disk().is_some();
-            let logged = if is_full { incarnation_on_disk(world, id) } else { world.store(id).map(Store::incarnation) };
+            let logged = if is_full {
+                incarnation_on_disk(world, id)
+            } else {
+                world.store(id).map(Store::incarnation)
+            };
             // The log of a node that is down may hold any incarnation.
             checker.on_disk(id, logged.unwrap_or(u64::MAX));
-            // Other nodes may remember an incarnation from a disk that was corrupted or removed since.
-            checker.on_disk(id, self.checkers.had_incarnations.get(&id).copied().unwrap_or_default());
+            // Other nodes may remember an incarnation from a disk that was corrupted or removed
+            // since.
+            checker
+                .on_disk(id, self.checkers.had_incarnations.get(&id).copied().unwrap_or_default());
         }
 
         // Views must be equal only after gossip has had time to spread the last change.
-        let is_calm = world.has_passed(world.faults.last_disruption, belief_bound(world)) && self.ring_change.is_none();
+        let is_calm = world.has_passed(world.faults.last_disruption, belief_bound(world))
+            && self.ring_change.is_none();
         let mut findings = Vec::new();
         let mut calm_views = Vec::new();
         for (id, agent) in world.agents() {
@@ -61,7 +69,8 @@ impl StateCheck<'_> {
         findings.extend(checker.on_calm(&calm_views));
         // The disk of a removed node is gone, and with it the proof of its incarnation.
         findings.retain(|found| {
-            found.invariant != Invariant::Mem3 || found.nodes.iter().all(|id| world.nodes.contains_key(id))
+            found.invariant != Invariant::Mem3
+                || found.nodes.iter().all(|id| world.nodes.contains_key(id))
         });
         report.add("MEM-1 to MEM-4", checker.beliefs, labelled(world, findings));
 
@@ -109,15 +118,18 @@ fn check_elections(world: &World, report: &mut CheckReport) {
     report.add("ELECT-3", u64::from(!electing.is_empty()), labelled(world, leaderless));
 }
 
-/// MOVE-4 and MOVE-5: checks that the topologies of the nodes, and the newest one, follow from each other.
+/// MOVE-4 and MOVE-5: checks that the topologies of the nodes, and the newest one, follow from each
+/// other.
 fn check_chain(world: &World, report: &mut CheckReport) {
     // The newest topology comes last, so it replaces a node's record of the same epoch.
-    let records = world.agents().map(|(_, agent)| agent.adopted().record()).chain([world.topology.record()]);
+    let records =
+        world.agents().map(|(_, agent)| agent.adopted().record()).chain([world.topology.record()]);
     let mut chain = BTreeMap::new();
     chain.extend(records.map(|record| (record.epoch, record)));
 
     // The nodes may be several epochs apart. Only steps between consecutive epochs can be checked.
-    let wrong = chain.values().filter_map(|record| wrong_step(record, chain.get(&record.epoch.next())?));
+    let wrong =
+        chain.values().filter_map(|record| wrong_step(record, chain.get(&record.epoch.next())?));
     report.add("MOVE-4, MOVE-5", chain.len() as u64, labelled(world, wrong));
 }
 

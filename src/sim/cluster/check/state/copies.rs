@@ -1,6 +1,6 @@
-//! Checks that keys are stored on the right nodes (MOVE), that acknowledged writes and deletes survive (KV-1, KV-7),
-//! that no node holds an unwritten value or a failed write (KV-4, KV-6), and that replicas are equal after a repair
-//! (REP-2).
+//! Checks that keys are stored on the right nodes (MOVE), that acknowledged writes and deletes
+//! survive (KV-1, KV-7), that no node holds an unwritten value or a failed write (KV-4, KV-6), and
+//! that replicas are equal after a repair (REP-2).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,8 @@ use crate::cluster::world::World;
 struct CopyCensus<'a> {
     world: &'a World,
     acks: &'a AckHistory,
-    /// The copies on nodes that are not, or not yet, replicas of their key. The others are looked up when they are needed.
+    /// The copies on nodes that are not, or not yet, replicas of their key. The others are looked
+    /// up when they are needed.
     elsewhere: BTreeMap<Key, Vec<(NodeId, Version)>>,
     /// The number of all copies.
     total: u64,
@@ -29,27 +30,40 @@ struct CopyCensus<'a> {
 }
 
 impl StateCheck<'_> {
-    pub(super) fn check_copies(&self, report: &mut CheckReport, next_step: NextStep<'_>) -> Option<()> {
+    pub(super) fn check_copies(
+        &self,
+        report: &mut CheckReport,
+        next_step: NextStep<'_>,
+    ) -> Option<()> {
         let world = self.world;
         let acks = &self.checkers.acks;
         let failed_puts = &self.checkers.values.failed;
         let unreadable = world.nodes.keys().copied().filter(|id| !world.is_readable(*id)).collect();
-        let mut census = CopyCensus { world, acks, elsewhere: BTreeMap::new(), total: 0, unreadable };
+        let mut census =
+            CopyCensus { world, acks, elsewhere: BTreeMap::new(), total: 0, unreadable };
 
-        // Every value, whether stored or returned by a read, must have been written by a client (KV-4).
+        // Every value, whether stored or returned by a read, must have been written by a client
+        // (KV-4).
         let mut unwritten = acks.unwritten_reads.clone();
         let mut failed = Vec::new();
         let mut repaired = BTreeSet::new();
-        // For each key of the ack history, the replicas that hold its acknowledged version or a newer one.
+        // For each key of the ack history, the replicas that hold its acknowledged version or a
+        // newer one.
         let mut current = vec![0_u8; acks.keys().count()];
         for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
             next_step()?;
             let cleared_before = process.replica().topology().record().cleared_before;
             let read = world.each_version(id, &mut |key, entry| {
                 census.total += 1;
-                let copy = || format!("{label}: holds version {} of {}", entry.version, shown(&key));
+                let copy =
+                    || format!("{label}: holds version {} of {}", entry.version, shown(&key));
                 if failed_puts.contains(&entry.version) {
-                    failed.push(Violation::new(Invariant::Kv6, copy(), "a copy of a failed put", "none"));
+                    failed.push(Violation::new(
+                        Invariant::Kv6,
+                        copy(),
+                        "a copy of a failed put",
+                        "none",
+                    ));
                 }
                 if entry.version <= cleared_before {
                     let expected = format!("only versions above {cleared_before}");
@@ -61,7 +75,12 @@ impl StateCheck<'_> {
                     ));
                 }
                 if !acks.is_written(&key, &entry, world.latest_clock()) {
-                    unwritten.push(Violation::new(Invariant::Kv4, copy(), UNWRITTEN_ENTRY, WRITTEN_ENTRY));
+                    unwritten.push(Violation::new(
+                        Invariant::Kv4,
+                        copy(),
+                        UNWRITTEN_ENTRY,
+                        WRITTEN_ENTRY,
+                    ));
                 }
                 if self.must_be_equal(&key) {
                     repaired.insert(key.clone());
@@ -74,11 +93,10 @@ impl StateCheck<'_> {
             });
             if let Err(error) = read {
                 let subject = format!("{label}: reads its keys");
-                report.add(
-                    "MOVE-6",
-                    0,
-                    [Violation::new(Invariant::Move6, subject, format!("an error ({error})"), "a readable store")],
-                );
+                let found = format!("an error ({error})");
+                let violation =
+                    Violation::new(Invariant::Move6, subject, found, "a readable store");
+                report.add("MOVE-6", 0, [violation]);
             }
         }
 
@@ -99,7 +117,10 @@ impl StateCheck<'_> {
                 live.map(|(key, _, write, copies)| census.check_count(key, write, copies)),
             );
             let deletes = acks.acked().filter(|(key, write)| census.is_lasting_delete(key, write));
-            report.add_each("KV-7", deletes.map(|(key, delete)| census.check_deleted(key, delete.version)));
+            report.add_each(
+                "KV-7",
+                deletes.map(|(key, delete)| census.check_deleted(key, delete.version)),
+            );
             report.add_each("REP-2", repaired.iter().map(|key| census.check_equal(key)));
         } else if let Some((stage, members)) = &record.change
             && record.dead.is_empty()
@@ -111,14 +132,18 @@ impl StateCheck<'_> {
             report.add_each("MOVE-1 to MOVE-3", results);
         }
 
-        census.check_acknowledged(acked().map(|(key, _, write, copies)| (key, write, copies)), report);
-        report.add("KV-4", if acks.forgets_entries { 0 } else { acks.reads + census.total }, unwritten);
+        census.check_acknowledged(
+            acked().map(|(key, _, write, copies)| (key, write, copies)),
+            report,
+        );
+        let checked = if acks.forgets_entries { 0 } else { acks.reads + census.total };
+        report.add("KV-4", checked, unwritten);
         report.add("KV-6", failed_puts.len() as u64, failed);
         Some(())
     }
 
-    /// Returns true if a repair has reached every node, and there was no write or hint of `key`, and no start, stop or
-    /// ring change since.
+    /// Returns true if a repair has reached every node, and there was no write or hint of `key`,
+    /// and no start, stop or ring change since.
     fn must_be_equal(&self, key: &Key) -> bool {
         self.checkers.equal_since.is_some_and(|(since, epoch)| {
             self.checkers.last_puts.of(key) < since
@@ -141,18 +166,29 @@ impl CopyCensus<'_> {
 
     /// Returns the replicas of a key that can be read.
     fn readable(&self, key: &Key) -> impl Iterator<Item = NodeId> {
-        self.world.topology.replicas(key.token()).as_slice().iter().copied().filter(|id| !self.unreadable.contains(id))
+        self.world
+            .topology
+            .replicas(key.token())
+            .as_slice()
+            .iter()
+            .copied()
+            .filter(|id| !self.unreadable.contains(id))
     }
 
     /// MOVE-6: checks that nodes hold only keys of which they are replicas.
     fn check_orphans(&self, report: &mut CheckReport) {
         let world = self.world;
-        // A node keeps what it has not handed over yet. Then it knows that, or has missed the end of a change.
-        let is_behind =
-            |replica: &Replica| replica.has_foreign_data() || replica.topology().epoch() < world.topology.epoch();
+        // A node keeps what it has not handed over yet. Then it knows that, or has missed the end
+        // of a change.
+        let is_behind = |replica: &Replica| {
+            replica.has_foreign_data() || replica.topology().epoch() < world.topology.epoch()
+        };
 
         let mut pending: BTreeMap<NodeId, u64> = BTreeMap::new();
-        let copies = self.elsewhere.iter().flat_map(|(key, holders)| holders.iter().map(move |(id, _)| (key, *id)));
+        let copies = self
+            .elsewhere
+            .iter()
+            .flat_map(|(key, holders)| holders.iter().map(move |(id, _)| (key, *id)));
         let orphans = copies.filter(|(key, id)| !world.topology.is_replica(*id, key.token()));
         let violations = orphans.filter_map(|(key, id)| {
             if world.process(id).is_some_and(|process| is_behind(process.replica())) {
@@ -160,7 +196,8 @@ impl CopyCensus<'_> {
                 None
             } else {
                 let subject = format!("{}: holds {}", world.label(id), shown(key));
-                let replicas = world.labels_of(world.topology.replicas(key.token()).as_slice()).join(" ");
+                let replicas =
+                    world.labels_of(world.topology.replicas(key.token()).as_slice()).join(" ");
                 Some(Violation::new(
                     Invariant::Move6,
                     subject,
@@ -177,31 +214,44 @@ impl CopyCensus<'_> {
         }
     }
 
-    /// MOVE-6: checks that a write is on as many replicas as confirmed it, or on all. It is on `copies` of them.
+    /// MOVE-6: checks that a write is on as many replicas as confirmed it, or on all. It is on
+    /// `copies` of them.
     fn check_count(&self, key: &Key, write: &AckedWrite, copies: usize) -> Option<Violation> {
         let replicas = self.world.topology.replicas(key.token());
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
         // A replica that cannot be read may hold one of the copies.
         let due = due.saturating_sub(replicas.len() - self.readable(key).count());
-        // The check for lost writes (KV-1) reports those that power losses destroyed. A later joiner cannot get them.
+        // The check for lost writes (KV-1) reports those that power losses destroyed. A later
+        // joiner cannot get them.
         let is_short = copies < due && !self.acks.is_destroyed(key, write);
         is_short.then(|| {
             let subject = format!("version {} of {}", write.version, shown(key));
-            Violation::new(Invariant::Move6, subject, format!("it on {copies} of {} replicas", replicas.len()), due)
+            Violation::new(
+                Invariant::Move6,
+                subject,
+                format!("it on {copies} of {} replicas", replicas.len()),
+                due,
+            )
         })
     }
 
-    /// Returns true for a delete that a majority has confirmed, and of which no power loss has taken a copy.
+    /// Returns true for a delete that a majority has confirmed, and of which no power loss has
+    /// taken a copy.
     fn is_lasting_delete(&self, key: &Key, write: &AckedWrite) -> bool {
         write.is_tombstone
             && write.guarantee.is_some_and(|(_, level)| is_majority(level))
-            && !write.confirmed().as_slice().iter().any(|node| self.acks.has_lost(*node, key, write.version))
+            && !write
+                .confirmed()
+                .as_slice()
+                .iter()
+                .any(|node| self.acks.has_lost(*node, key, write.version))
     }
 
     /// KV-7: checks that no quorum could return a value from before a delete.
     fn check_deleted(&self, key: &Key, deleted: Version) -> Option<Violation> {
         let world = self.world;
-        let is_stale = |id: &NodeId| !world.is_recovering(*id) && self.version(*id, key) < Some(deleted);
+        let is_stale =
+            |id: &NodeId| !world.is_recovering(*id) && self.version(*id, key) < Some(deleted);
         let stale: Vec<NodeId> = self.readable(key).filter(is_stale).collect();
         if stale.len() < asked(Level::Quorum, world.topology.replicas(key.token())) {
             return None;
@@ -209,8 +259,11 @@ impl CopyCensus<'_> {
 
         // The stale replicas are a quorum. That does harm only if one of them still shows a value.
         let entry = |id| world.store(id)?.peek(key).ok()?;
-        let shows = |id| stale.contains(&id) && entry(id).is_some_and(|entry| entry.visible(world.now).is_some());
-        let (id, version) = self.copies(key).find(|(id, _)| shows(*id) && !self.is_overruled(*id, key, deleted))?;
+        let shows = |id| {
+            stale.contains(&id) && entry(id).is_some_and(|entry| entry.visible(world.now).is_some())
+        };
+        let (id, version) =
+            self.copies(key).find(|(id, _)| shows(*id) && !self.is_overruled(*id, key, deleted))?;
         let subject = format!("{}: shows a value of {}", world.label(id), shown(key));
         Some(Violation::new(
             Invariant::Kv7,
@@ -220,14 +273,17 @@ impl CopyCensus<'_> {
         ))
     }
 
-    /// Returns true if `node` cannot have the delete `version`, and the floor of a replica stands for it. That floor hides
-    /// the old copy from every read that asks both, and refuses it in a hand-off.
+    /// Returns true if `node` cannot have the delete `version`, and the floor of a replica stands
+    /// for it. That floor hides the old copy from every read that asks both, and refuses it in a
+    /// hand-off.
     fn is_overruled(&self, node: NodeId, key: &Key, version: Version) -> bool {
         let has_floor = |other| {
-            let lookup = self.world.store(other).and_then(|store| store.version(store.epoch(), key).ok());
+            let lookup =
+                self.world.store(other).and_then(|store| store.version(store.epoch(), key).ok());
             lookup.is_some_and(|lookup| lookup.found.is_none() && version <= lookup.floor)
         };
-        // A former owner never got the delete. Its old copy reappears if corruption destroyed its discard record.
+        // A former owner never got the delete. Its old copy reappears if corruption destroyed its
+        // discard record.
         let is_former_owner = !self.world.topology.is_replica(node, key.token());
         // Nor did a new owner. It takes an old put until the first page brings the floor.
         let has_missed = is_former_owner || self.world.is_new_owner(node, key);
@@ -236,37 +292,60 @@ impl CopyCensus<'_> {
 
     /// REP-2: checks that the replicas of a key are equal.
     fn check_equal(&self, key: &Key) -> Option<Violation> {
-        // Each replica purges a tombstone or an expired value in its own time, once a floor covers it.
+        // Each replica purges a tombstone or an expired value in its own time, once a floor covers
+        // it.
         let newest = self.copies(key).map(|(_, version)| version).max()?;
         let is_gone = self.acks.may_be_deleted_since(key, newest, self.world.latest_clock());
         let has_purged = |node: &NodeId| {
-            is_gone && self.world.sound_replica(*node).is_some_and(|it| it.knows_deleted(key, newest).is_some())
+            is_gone
+                && self
+                    .world
+                    .sound_replica(*node)
+                    .is_some_and(|it| it.knows_deleted(key, newest).is_some())
         };
         let keeping = self.readable(key).filter(|node| !has_purged(node));
-        let versions: BTreeSet<Option<Version>> = keeping.map(|node| self.version(node, key)).collect();
+        let versions: BTreeSet<Option<Version>> =
+            keeping.map(|node| self.version(node, key)).collect();
         (versions.len() > 1).then(|| {
-            let copy =
-                |node: NodeId| format!("{} on {}", shown_version(self.version(node, key)), self.world.label(node));
+            let copy = |node: NodeId| {
+                format!("{} on {}", shown_version(self.version(node, key)), self.world.label(node))
+            };
             let copies: Vec<String> = self.readable(key).map(copy).collect();
             let subject = format!("the replicas of {} after a repair", shown(key));
-            Violation::new(Invariant::Rep2, subject, copies.join(" and "), "the same version on all")
+            Violation::new(
+                Invariant::Rep2,
+                subject,
+                copies.join(" and "),
+                "the same version on all",
+            )
         })
     }
 
-    /// Checks that the replicas serving reads during a ring change have an acknowledged write (MOVE-1 to MOVE-3).
-    fn check_move(&self, key: &Key, write: &AckedWrite, stage: Stage, next: &Ring) -> Option<Violation> {
+    /// Checks that the replicas serving reads during a ring change have an acknowledged write
+    /// (MOVE-1 to MOVE-3).
+    fn check_move(
+        &self,
+        key: &Key,
+        write: &AckedWrite,
+        stage: Stage,
+        next: &Ring,
+    ) -> Option<Violation> {
         let (epoch, level) = write.guarantee?;
         let version = write.version;
         let name = shown(key);
         let old = self.world.topology.ring().owners(key.token());
         let new = next.owners(key.token());
-        let is_confirmed = |level, owners| shortfall(level, owners, |node| write.confirmed().contains(node)).is_none();
+        let is_confirmed = |level, owners| {
+            shortfall(level, owners, |node| write.confirmed().contains(node)).is_none()
+        };
 
         // Writes go to both rings during the first three epochs of a change.
         let into_change = epoch.0.checked_sub(self.world.topology.first_epoch().0);
         if matches!(into_change, Some(0..3)) {
             for (which, owners) in [("old", old), ("new", new)] {
-                if let Some((having, wanted)) = shortfall(level, owners, |node| write.confirmed().contains(node)) {
+                if let Some((having, wanted)) =
+                    shortfall(level, owners, |node| write.confirmed().contains(node))
+                {
                     let subject = format!("version {version} of {name} was acknowledged");
                     let found = format!("it confirmed by {having} of the {which} replicas");
                     return Some(Violation::new(Invariant::Move1, subject, found, wanted));
@@ -274,14 +353,20 @@ impl CopyCensus<'_> {
             }
         }
 
-        // The remaining checks require a quorum of copies, which a write below a quorum may never have had.
+        // The remaining checks require a quorum of copies, which a write below a quorum may never
+        // have had.
         if needed(level, old) < needed(Level::Quorum, old) || !is_confirmed(Level::Quorum, old) {
             return None;
         }
-        // A node that cannot be read may hold it. One that has lost it to a power loss is not at fault.
-        let holds = |node| self.version(node, key) >= Some(version) || self.unreadable.contains(&node);
-        let short = |level, owners| shortfall(level, owners, |id| holds(id) || self.acks.has_lost(id, key, version));
-        // Of a write from within the change, the new owners need no more copies than its level asked for.
+        // A node that cannot be read may hold it. One that has lost it to a power loss is not at
+        // fault.
+        let holds =
+            |node| self.version(node, key) >= Some(version) || self.unreadable.contains(&node);
+        let short = |level, owners| {
+            shortfall(level, owners, |id| holds(id) || self.acks.has_lost(id, key, version))
+        };
+        // Of a write from within the change, the new owners need no more copies than its level
+        // asked for.
         let due = if into_change.is_some() { level } else { Level::Quorum };
         if stage >= Stage::ReadBoth
             && short(Level::Quorum, new).is_some()
@@ -302,11 +387,16 @@ impl CopyCensus<'_> {
         }
         let (having, wanted) = short(Level::Quorum, old)?;
         let subject = format!("the old replicas of {name} still serve reads");
-        Some(Violation::new(Invariant::Move3, subject, format!("version {version} on {having} of them"), wanted))
+        Some(Violation::new(
+            Invariant::Move3,
+            subject,
+            format!("version {version} on {having} of them"),
+            wanted,
+        ))
     }
 
-    /// KV-1: checks that some node holds each acknowledged version, or a newer one. Each write comes with the number of
-    /// replicas that do.
+    /// KV-1: checks that some node holds each acknowledged version, or a newer one. Each write
+    /// comes with the number of replicas that do.
     fn check_acknowledged<'a>(
         &self,
         writes: impl Iterator<Item = (&'a Key, &'a AckedWrite, usize)>,
@@ -318,7 +408,8 @@ impl CopyCensus<'_> {
         let results = writes.map(|(key, write, copies)| {
             let version = write.version;
             // A tombstone can be purged once nothing older is left. A backup may bring that back.
-            let is_purged = || self.copies(key).all(|(node, _)| self.is_overruled(node, key, version));
+            let is_purged =
+                || self.copies(key).all(|(node, _)| self.is_overruled(node, key, version));
             if copies > 0
                 || self.copies(key).any(|(_, held)| held >= version)
                 || (is_purged() && self.acks.get(key)?.may_be_gone(world.latest_clock()))
@@ -326,7 +417,9 @@ impl CopyCensus<'_> {
                 return None;
             }
 
-            let may_hold = |id: &NodeId| write.confirmed().contains(*id) || world.topology.is_replica(*id, key.token());
+            let may_hold = |id: &NodeId| {
+                write.confirmed().contains(*id) || world.topology.is_replica(*id, key.token())
+            };
             if self.unreadable.iter().any(may_hold) {
                 unseen += 1;
             } else if self.acks.is_destroyed(key, write) {
@@ -336,14 +429,21 @@ impl CopyCensus<'_> {
                 let holders = world.labels_of(write.confirmed().as_slice()).join(" ");
                 let subject = format!("the newest copy of {}", shown(key));
                 let expected = format!("the acknowledged version {version} (it was on {holders})");
-                return Some(Violation::new(Invariant::Kv1, subject, shown_version(newest), expected));
+                return Some(Violation::new(
+                    Invariant::Kv1,
+                    subject,
+                    shown_version(newest),
+                    expected,
+                ));
             }
             None
         });
         report.add_each("KV-1", results);
 
         if unseen > 0 {
-            report.notes.push(format!("{unseen} acknowledged versions are only on nodes that are down or failed"));
+            report.notes.push(format!(
+                "{unseen} acknowledged versions are only on nodes that are down or failed"
+            ));
         }
         if destroyed > 0 {
             let writes = if destroyed == 1 { "write is" } else { "writes are" };

@@ -1,4 +1,5 @@
-//! Checks that the current ring is deterministic and balanced, and assigns the right owners (RING-1 to RING-7).
+//! Checks that the current ring is deterministic and balanced, and assigns the right owners (RING-1
+//! to RING-7).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,19 +13,22 @@ use crate::api::CheckReport;
 use crate::cluster::world::World;
 
 impl StateCheck<'_> {
-    /// Checks the ring and the epochs. A topology never changes, so the result for its ring is cached.
+    /// Checks the ring and the epochs. A topology never changes, so the result for its ring is
+    /// cached.
     pub(super) fn check_rings(&mut self, report: &mut CheckReport) {
         let world = self.world;
         let cached = &mut self.checkers.checked_ring;
         cached.take_if(|(topology, _)| !Arc::ptr_eq(topology, &world.topology));
-        let (_, ring) = cached.get_or_insert_with(|| (Arc::clone(&world.topology), check_ring(world)));
+        let (_, ring) =
+            cached.get_or_insert_with(|| (Arc::clone(&world.topology), check_ring(world)));
 
         report.checked.extend(&ring.checked);
         report.violations.extend_from_slice(&ring.violations);
         self.check_epochs(report);
     }
 
-    /// RING-7: checks that nodes at the newest epoch have its ring, and that none is ahead. One that is behind gets a note.
+    /// RING-7: checks that nodes at the newest epoch have its ring, and that none is ahead. One
+    /// that is behind gets a note.
     fn check_epochs(&self, report: &mut CheckReport) {
         let world = self.world;
         let newest = world.topology.epoch().0;
@@ -33,11 +37,14 @@ impl StateCheck<'_> {
             let topology = process.replica().topology();
             let own = topology.epoch().0;
             if own < newest && self.ring_change.is_none() {
-                let note = format!("{label} is at epoch {own}, the cluster at {newest}: it has not caught up yet");
+                let note = format!(
+                    "{label} is at epoch {own}, the cluster at {newest}: it has not caught up yet"
+                );
                 report.notes.push(note);
             }
             // Most nodes share the topology itself, which spares the comparison of all tokens.
-            let is_same = Arc::ptr_eq(&topology, &world.topology) || topology.ring() == world.topology.ring();
+            let is_same =
+                Arc::ptr_eq(&topology, &world.topology) || topology.ring() == world.topology.ring();
             results.push(if own == newest && !is_same {
                 Some(Violation::new(
                     Invariant::Ring7,
@@ -73,7 +80,11 @@ fn check_ring(world: &World) -> CheckReport {
 
     let mut report = CheckReport::default();
     report.add("RING-1", member_count, join_order(ring, members, copies));
-    report.add("RING-2, RING-3", probe_count, owners(ring, &naive, &probes, members.len().min(copies.into())));
+    report.add(
+        "RING-2, RING-3",
+        probe_count,
+        owners(ring, &naive, &probes, members.len().min(copies.into())),
+    );
     report.add("RING-4", probe_count, removal(&naive, &probes, members, copies));
     report.add("RING-5", member_count, shares(ring, members));
     report.add("RING-6", probe_count, check_replica_status(world, &naive, &probes));
@@ -92,8 +103,11 @@ fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> V
         let owners = naive.owners(token);
         for (&id, label) in world.labels.iter() {
             if world.topology.is_replica(id, token) != owners.contains(id) {
-                let (found, expected) =
-                    if owners.contains(id) { ("no replica", "a replica") } else { ("a replica", "no replica") };
+                let (found, expected) = if owners.contains(id) {
+                    ("no replica", "a replica")
+                } else {
+                    ("a replica", "no replica")
+                };
                 let subject = format!("{label}: its role for token {:016x}", token.0);
                 violations.push(Violation::new(Invariant::Ring6, subject, found, expected));
             }
@@ -102,11 +116,13 @@ fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> V
     violations
 }
 
-/// Returns the tokens to check: both ends of the token space, and virtual nodes all over the ring with their neighbours.
+/// Returns the tokens to check: both ends of the token space, and virtual nodes all over the ring
+/// with their neighbours.
 fn probes(ring: &Ring) -> Vec<Token> {
     let stride = ring.tokens().count().div_ceil(MAX_PROBED_TOKENS).max(1);
     // Owners change only at a virtual node, so an error by one shows next to it.
-    let around = |(Token(token), _)| [token.wrapping_sub(1), token, token.wrapping_add(1)].map(Token);
+    let around =
+        |(Token(token), _)| [token.wrapping_sub(1), token, token.wrapping_add(1)].map(Token);
     let near = ring.tokens().step_by(stride).flat_map(around);
     [TokenRange::ALL.first, TokenRange::ALL.last].into_iter().chain(near).collect()
 }
@@ -121,10 +137,15 @@ fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<Violation> {
         (is_same, "the members join in reverse order", "a different ring", "the same ring"),
     ];
     let broken = rules.into_iter().filter(|(holds, ..)| !holds);
-    broken.map(|(_, subject, found, expected)| Violation::new(Invariant::Ring1, subject, found, expected)).collect()
+    broken
+        .map(|(_, subject, found, expected)| {
+            Violation::new(Invariant::Ring1, subject, found, expected)
+        })
+        .collect()
 }
 
-/// RING-2 and RING-3: checks that every probe has the `wanted` number of owners: those of the naive ring, in its order.
+/// RING-2 and RING-3: checks that every probe has the `wanted` number of owners: those of the naive
+/// ring, in its order.
 fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Vec<Violation> {
     let mut violations = Vec::new();
     for &token in probes {
@@ -136,13 +157,19 @@ fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Ve
         let reference = naive.owners(token);
         if *owners != reference {
             let expected = format!("{}, as in the reference implementation", shown_ids(&reference));
-            violations.push(Violation::new(Invariant::Ring3, subject(), shown_ids(owners), expected));
+            violations.push(Violation::new(
+                Invariant::Ring3,
+                subject(),
+                shown_ids(owners),
+                expected,
+            ));
         }
     }
     violations
 }
 
-/// RING-4: checks that the last member to join is the only new owner of any token, and displaces at most one node.
+/// RING-4: checks that the last member to join is the only new owner of any token, and displaces at
+/// most one node.
 fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) -> Vec<Violation> {
     let Some((last, others)) = members.split_last() else { return Vec::new() };
     let earlier = NaiveRing::new(others, copies);
@@ -154,18 +181,24 @@ fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) 
         gained.as_slice().iter().any(|node| *node != last.id) || displaced.len() > gained.len()
     });
     let describe = |token: &Token| {
-        let subject = format!("{}: joins and changes the replicas of token {:016x}", last.label, token.0);
-        let expected =
-            format!("{} with at most one replaced by node {}", shown_ids(&earlier.owners(*token)), last.id.0);
+        let subject =
+            format!("{}: joins and changes the replicas of token {:016x}", last.label, token.0);
+        let expected = format!(
+            "{} with at most one replaced by node {}",
+            shown_ids(&earlier.owners(*token)),
+            last.id.0
+        );
         Violation::new(Invariant::Ring4, subject, shown_ids(&naive.owners(*token)), expected)
     };
     wrong.map(describe).collect()
 }
 
-/// RING-5: checks that each node's share of the ring, which is Beta distributed, is within six standard deviations.
+/// RING-5: checks that each node's share of the ring, which is Beta distributed, is within six
+/// standard deviations.
 fn shares(ring: &Ring, members: &[Member]) -> Vec<Violation> {
     let total: f64 = members.iter().map(|member| f64::from(member.vnodes)).sum();
-    // Only the first owner of a range counts: the distribution is that of the arcs before a node's own tokens.
+    // Only the first owner of a range counts: the distribution is that of the arcs before a node's
+    // own tokens.
     let mut shares = BTreeMap::new();
     for (range, owners) in ring.ranges() {
         let width = (range.last.0 - range.first.0) as f64 / u64::MAX as f64;
@@ -210,7 +243,11 @@ mod tests {
     use super::*;
 
     fn members(labels: &[&str]) -> Vec<Member> {
-        let member = |(id, label): (usize, &&str)| Member { id: NodeId(id as u32), label: (*label).into(), vnodes: 32 };
+        let member = |(id, label): (usize, &&str)| Member {
+            id: NodeId(id as u32),
+            label: (*label).into(),
+            vnodes: 32,
+        };
         labels.iter().enumerate().map(member).collect()
     }
 

@@ -62,8 +62,11 @@ fn stranger(cluster: &Cluster) -> NodeId {
 }
 
 fn entry(cluster: &Cluster, value: &str) -> Entry {
-    let version =
-        Version { time: cluster.world.now.plus(Duration::from_micros(1)), coordinator: NodeId(1), counter: 0 };
+    let version = Version {
+        time: cluster.world.now.plus(Duration::from_micros(1)),
+        coordinator: NodeId(1),
+        counter: 0,
+    };
     Entry::new(Some(Arc::from(value.as_bytes())), version, None)
 }
 
@@ -74,8 +77,12 @@ fn forget(cluster: &Cluster, id: NodeId) {
 
 /// The invariants that are violated.
 fn found(cluster: &mut Cluster) -> Vec<String> {
-    let mut names: Vec<String> =
-        cluster.check().violations.iter().map(|violation| violation.invariant.name().to_owned()).collect();
+    let mut names: Vec<String> = cluster
+        .check()
+        .violations
+        .iter()
+        .map(|violation| violation.invariant.name().to_owned())
+        .collect();
     names.sort_unstable();
     names.dedup();
     names
@@ -128,12 +135,18 @@ fn detects_value_with_wrong_version() {
 #[test]
 fn detects_resurrected_key() {
     let mut cluster = cluster();
-    cluster.delete(b"7", &RequestOptions { level: Some(Level::All), ..RequestOptions::default() }).unwrap();
+    cluster
+        .delete(b"7", &RequestOptions { level: Some(Level::All), ..RequestOptions::default() })
+        .unwrap();
     let old = Version { time: Time(1), coordinator: NodeId(1), counter: 0 };
     for at in owners(&cluster) {
         forget(&cluster, at);
     }
-    assert_eq!(found(&mut cluster), Vec::<String>::new(), "a tombstone may go when nothing older is left");
+    assert_eq!(
+        found(&mut cluster),
+        Vec::<String>::new(),
+        "a tombstone may go when nothing older is left"
+    );
     let entry = Entry { version: old, ..entry(&cluster, "value") };
     cluster.observers.checkers.acks.on_write(&key(), &entry);
     let at = owners(&cluster)[0];
@@ -159,7 +172,10 @@ fn detects_ring_mismatch() {
     record.members.pop();
     cluster.world.topology = Arc::new(Topology::new(record));
     let found = found(&mut cluster);
-    assert!(found.contains(&"RING-7".to_owned()) && found.contains(&"MOVE-6".to_owned()), "{found:?}");
+    assert!(
+        found.contains(&"RING-7".to_owned()) && found.contains(&"MOVE-6".to_owned()),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -174,19 +190,27 @@ fn detects_inconsistent_counters() {
     cluster.observers.checkers.processes.get_mut(&NodeId(1)).unwrap().values_read += 1;
     assert_eq!(found(&mut cluster), ["STAT-1"], "a read that no store has seen");
     let mut cluster = self::cluster();
-    cluster.observers.metrics.ended(Some(NodeId(1)), OperationKind::Get, OpStatus::Ok, Duration::from_micros(1));
+    cluster.observers.metrics.ended(
+        Some(NodeId(1)),
+        OperationKind::Get,
+        OpStatus::Ok,
+        Duration::from_micros(1),
+    );
     assert_eq!(found(&mut cluster), ["STAT-1"], "an operation of one node and not of the cluster");
 }
 
 #[test]
 fn detects_unreadable_log() {
     let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-    let mut cluster = cluster_on(Backing::Disk(Arc::clone(&disk) as Arc<dyn kvsim_core::storage::disk::Disk>));
+    let mut cluster =
+        cluster_on(Backing::Disk(Arc::clone(&disk) as Arc<dyn kvsim_core::storage::disk::Disk>));
     disk.fail_reads(ReadFault::Error);
     let violations = Vec::from_iter(cluster.check().violations.iter().map(ToString::to_string));
     assert!(violations.iter().any(|violation| violation.starts_with("WAL-3 a")), "{violations:?}");
     assert!(
-        violations.iter().any(|violation| violation.starts_with("MOVE-6 a: reads its keys: found an error")),
+        violations
+            .iter()
+            .any(|violation| violation.starts_with("MOVE-6 a: reads its keys: found an error")),
         "{violations:?}"
     );
 }
@@ -196,12 +220,14 @@ type Damage = fn(&Path);
 
 const SEGMENT: &str = "b/00000000000000000001.wal";
 
-/// Damage that the next start would reject is found while the files are open. Each case lists the words that its
-/// violation must contain.
+/// Damage that the next start would reject is found while the files are open. Each case lists the
+/// words that its violation must contain.
 #[test]
 fn detects_externally_modified_files() {
     let cases: [(&str, &[&str], Damage); 14] = [
-        ("a segment removed", &["WAL-3 b:", SEGMENT, "is missing"], |at| fs::remove_file(at.join(SEGMENT)).unwrap()),
+        ("a segment removed", &["WAL-3 b:", SEGMENT, "is missing"], |at| {
+            fs::remove_file(at.join(SEGMENT)).unwrap()
+        }),
         ("a segment renamed", &["WAL-3 b:", SEGMENT, "is missing"], |at| {
             fs::rename(at.join(SEGMENT), at.join("b/00000000000000000002.wal")).unwrap();
         }),
@@ -211,16 +237,24 @@ fn detects_externally_modified_files() {
         ("a further segment", &["WAL-3 b:", "no such segment"], |at| {
             fs::copy(at.join(SEGMENT), at.join("b/00000000000000009999.wal")).unwrap();
         }),
-        ("marked as removed", &["WAL-3 b:", "as removed"], |at| fs::write(at.join("b/REMOVED"), "").unwrap()),
+        ("marked as removed", &["WAL-3 b:", "as removed"], |at| {
+            fs::write(at.join("b/REMOVED"), "").unwrap()
+        }),
         ("a shorter copy", &["WAL-3 b:", SEGMENT, "bytes"], |at| {
             replace(&at.join(SEGMENT), |bytes| bytes.truncate(200))
         }),
-        ("no header", &["WAL-3 b:", SEGMENT, "header"], |at| replace(&at.join(SEGMENT), |bytes| bytes.truncate(10))),
-        ("a longer copy", &["WAL-3 b:", SEGMENT, "bytes"], |at| replace(&at.join(SEGMENT), |bytes| bytes.push(0))),
+        ("no header", &["WAL-3 b:", SEGMENT, "header"], |at| {
+            replace(&at.join(SEGMENT), |bytes| bytes.truncate(10))
+        }),
+        ("a longer copy", &["WAL-3 b:", SEGMENT, "bytes"], |at| {
+            replace(&at.join(SEGMENT), |bytes| bytes.push(0))
+        }),
         ("a flipped bit in the header", &["WAL-3 b:", SEGMENT, "header"], |at| {
             replace(&at.join(SEGMENT), |bytes| bytes[20] ^= 1)
         }),
-        ("a flipped bit in a record", &["WAL-3 b:", SEGMENT], |at| replace(&at.join(SEGMENT), |bytes| bytes[200] ^= 1)),
+        ("a flipped bit in a record", &["WAL-3 b:", SEGMENT], |at| {
+            replace(&at.join(SEGMENT), |bytes| bytes[200] ^= 1)
+        }),
         ("another node's segment", &["WAL-3 b:", SEGMENT, "KV-E105"], |at| {
             fs::remove_file(at.join(SEGMENT)).unwrap();
             fs::copy(at.join("a/00000000000000000001.wal"), at.join(SEGMENT)).unwrap();
@@ -262,7 +296,10 @@ fn staged_writes_are_not_reported_missing() {
 fn on_files(path: &Path, seed: u64) -> Cluster {
     let locked = LockedDir::lock(path).unwrap();
     let backing = Backing::Directory { locked, replicas: None, vnodes: None, new_uid: seed };
-    cluster_with(ClusterConfig { replicas: 2, vnodes: 16, seed, ..ClusterConfig::default() }, backing)
+    cluster_with(
+        ClusterConfig { replicas: 2, vnodes: 16, seed, ..ClusterConfig::default() },
+        backing,
+    )
 }
 
 /// Puts another file of the same name in the place of `path`.
@@ -337,7 +374,8 @@ fn detects_ring_change_without_stages() {
     assert!(found(&mut cluster).contains(&"MOVE-4".to_owned()));
 }
 
-/// The ring changes, and has come to `stage`: a key that moves, its old owners, and the joiner that gains it.
+/// The ring changes, and has come to `stage`: a key that moves, its old owners, and the joiner that
+/// gains it.
 fn joining(stage: Stage) -> (Cluster, Key, Vec<NodeId>, NodeId) {
     let mut cluster = cluster();
     cluster.start_add_node("d", 1.0).unwrap();
@@ -371,7 +409,11 @@ fn detects_write_confirmed_only_by_old_ring() {
     }
     let mut told = AckedWrite::new(&entry, old, old);
     cluster.observers.checkers.acks.acknowledged(&key, told.clone());
-    assert_eq!(found(&mut cluster), Vec::<String>::new(), "of what recovery found nothing is known");
+    assert_eq!(
+        found(&mut cluster),
+        Vec::<String>::new(),
+        "of what recovery found nothing is known"
+    );
     told.guarantee = Some((cluster.world.topology.epoch(), Level::Quorum));
     told.version.counter += 1;
     cluster.observers.checkers.acks.acknowledged(&key, told);
@@ -435,7 +477,15 @@ fn duplicate_excuses_only_its_own_put() {
         origin: Origin::Client,
     });
     let (from, to) = (NodeId(1), NodeId(2));
-    let envelope = Envelope { from, run: RunId(0), wal: None, future: None, to, request_id: RequestId::Agent, body };
+    let envelope = Envelope {
+        from,
+        run: RunId(0),
+        wal: None,
+        future: None,
+        to,
+        request_id: RequestId::Agent,
+        body,
+    };
     cluster.observers.observe(&cluster.world, Observation::Duplicated(&envelope));
     cluster.observers.checkers.values.on_failed(version);
     assert_eq!(found(&mut cluster), [""; 0]);
@@ -446,11 +496,13 @@ fn duplicate_excuses_only_its_own_put() {
     assert_eq!(found(&mut cluster), ["KV-6"]);
 }
 
-/// The joining node confirms a put after the client's answer, and that arrives after its join has aborted.
+/// The joining node confirms a put after the client's answer, and that arrives after its join has
+/// aborted.
 #[test]
 fn aborted_joiner_is_not_holder() {
     let (mut cluster, _) =
-        Cluster::open(ClusterConfig { nodes: 2, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+        Cluster::open(ClusterConfig { nodes: 2, ..ClusterConfig::default() }, Backing::Memory)
+            .unwrap();
     cluster.start_add_node("joiner", 1.0).unwrap();
     while cluster.world.topology_at(NodeId(3)).is_some_and(|topology| topology.stage().is_none()) {
         assert!(cluster.step());
@@ -458,14 +510,23 @@ fn aborted_joiner_is_not_holder() {
     let effect = TrapEffect::Delay(Duration::from_millis(900));
     cluster
         .rig()
-        .set_trap(Trap { node: "joiner".to_owned(), event: TrapEvent::Message(MessageKind::Stored), nth: 1, effect })
+        .set_trap(Trap {
+            node: "joiner".to_owned(),
+            event: TrapEvent::Message(MessageKind::Stored),
+            nth: 1,
+            effect,
+        })
         .unwrap();
     cluster.put(b"a", b"1", &RequestOptions::default()).unwrap();
     cluster.advance(Duration::from_millis(2));
     cluster.kill("joiner").unwrap();
     cluster.advance(Duration::from_secs(3));
     let write = cluster.observers.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
-    assert!(cluster.world.members().len() == 2 && !write.confirmed().contains(NodeId(3)), "{:?}", write.confirmed());
+    assert!(
+        cluster.world.members().len() == 2 && !write.confirmed().contains(NodeId(3)),
+        "{:?}",
+        write.confirmed()
+    );
 }
 
 #[test]
@@ -473,10 +534,16 @@ fn detects_skew_loss_without_skew() {
     let lose_write = |is_skew_forgotten| {
         let mut cluster = cluster();
         cluster.skew("a", 400_000).unwrap();
-        let via = |label: &str| RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() };
+        let via = |label: &str| RequestOptions {
+            via: Some(label.to_owned()),
+            ..RequestOptions::default()
+        };
         cluster.put(b"7", b"early", &via("a")).unwrap();
         cluster.skew("a", 0).unwrap();
-        assert_eq!(cluster.world.faults.clocks_right_since(), cluster.now().plus(Duration::from_millis(900)));
+        assert_eq!(
+            cluster.world.faults.clocks_right_since(),
+            cluster.now().plus(Duration::from_millis(900))
+        );
         if is_skew_forgotten {
             cluster.world.faults.skew_outlived = cluster.now();
         }
@@ -493,8 +560,10 @@ fn detects_skew_loss_without_skew() {
 /// Each clear goes 500 ms further ahead than the last version from the future.
 #[test]
 fn clears_prolong_a_skew() {
-    let mut cluster = cluster_with(ClusterConfig { replicas: 1, ..ClusterConfig::default() }, Backing::Memory);
-    let via = |label: &str| RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() };
+    let mut cluster =
+        cluster_with(ClusterConfig { replicas: 1, ..ClusterConfig::default() }, Backing::Memory);
+    let via =
+        |label: &str| RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() };
     cluster.skew("a", 1_000_000).unwrap();
     cluster.put(b"7", b"early", &via("a")).unwrap();
     cluster.skew("a", 0).unwrap();

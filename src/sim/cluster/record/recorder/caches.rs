@@ -1,4 +1,5 @@
-//! Records a node's cache: its counters, the most recently used keys, and the next key to be evicted.
+//! Records a node's cache: its counters, the most recently used keys, and the next key to be
+//! evicted.
 
 use kvsim_core::storage::cache::CacheStats;
 
@@ -25,7 +26,8 @@ impl CacheRecorder {
         let newest = store.newest_cached(MAX_KEYS).into_iter().map(text).collect();
         let oldest = store.oldest_cached().map(text);
         let CacheStats { hits, misses, entries, limit, .. } = stats;
-        let figures = CacheFigures { entries, capacity: limit.capacity(), hits, misses, newest, oldest };
+        let figures =
+            CacheFigures { entries, capacity: limit.capacity(), hits, misses, newest, oldest };
         Some(RecordedEvent::Cache { node: host.label.clone(), figures: Box::new(figures) })
     }
 }

@@ -1,7 +1,8 @@
 //! Remembers the `store` events whose version the node still holds.
 //!
-//! The event of the next version may be missing, because its operation is not in the sample or its key is not followed.
-//! So a `store` event is ended by a `replaced` event, which is kept or dropped together with it.
+//! The event of the next version may be missing, because its operation is not in the sample or its
+//! key is not followed. So a `store` event is ended by a `replaced` event, which is kept or dropped
+//! together with it.
 
 use std::collections::HashMap;
 
@@ -65,17 +66,24 @@ impl HeldVersions {
         }
     }
 
-    /// Removes and returns the outdated events of `key`. A node that is down is checked after it restarts.
+    /// Removes and returns the outdated events of `key`. A node that is down is checked after it
+    /// restarts.
     pub fn take_replaced(&mut self, world: &World, key: &Key) -> Vec<HeldVersion> {
         let is_replaced = |held: &mut HeldVersion| {
             // Another node may take the name of one that is removed.
             let Some(host) = world.nodes.get(&held.node) else { return true };
             let found = world.held_of(held.node, key);
-            // A log that has failed does not write what is staged, so only a restart tells which version is left.
-            let is_stuck = found.is_some_and(|(_, is_written)| !is_written && world.wal_error(held.node).is_some());
-            host.process.is_some() && (is_stuck || found.map(|(version, _)| version) != held.version)
+            // A log that has failed does not write what is staged, so only a restart tells which
+            // version is left.
+            let is_stuck = found
+                .is_some_and(|(_, is_written)| !is_written && world.wal_error(held.node).is_some());
+            host.process.is_some()
+                && (is_stuck || found.map(|(version, _)| version) != held.version)
         };
-        self.by_key.get_mut(key).map(|all| all.extract_if(.., is_replaced).collect()).unwrap_or_default()
+        self.by_key
+            .get_mut(key)
+            .map(|all| all.extract_if(.., is_replaced).collect())
+            .unwrap_or_default()
     }
 
     /// Drops unneeded events whenever the number of keys has doubled.

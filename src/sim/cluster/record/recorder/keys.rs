@@ -1,6 +1,7 @@
 //! Tracks which version each node holds of the keys that the user has typed.
 //!
-//! These events are not sampled, so the page sees every value of such a key. The oldest are dropped first.
+//! These events are not sampled, so the page sees every value of such a key. The oldest are dropped
+//! first.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
@@ -23,7 +24,8 @@ pub(super) struct TypedKeys {
     /// The same keys. Every write of every node is looked up here.
     lookup: HashSet<Key, ByToken<0>>,
     pub(super) events: VecDeque<TimedEvent>,
-    /// The last writes of `load` and of simulated clients to these keys. They are recorded at the end of the command.
+    /// The last writes of `load` and of simulated clients to these keys. They are recorded at the
+    /// end of the command.
     unrecorded: BTreeMap<(NodeId, Key), Entry>,
 }
 
@@ -64,7 +66,8 @@ impl Recorder {
         for &node in replicas {
             // An event that is dropped soon is recorded again.
             let recent = self.typed.start_of_last(MAX_EVENTS / 2);
-            let is_old = |(version, sequence): (Option<_>, _)| version.is_some() && sequence < recent;
+            let is_old =
+                |(version, sequence): (Option<_>, _)| version.is_some() && sequence < recent;
             if self.held.typed(node, key).is_some_and(is_old) && world.store(node).is_some() {
                 self.held.remove_typed(node, key);
             }
@@ -80,17 +83,27 @@ impl Recorder {
         all.truncate(MAX_COMMIT_KEYS);
         let keys = all.iter().map(|key| self.follow_on_ring(world, key)).collect();
 
-        let stores = all.iter().flat_map(|key| world.processes().filter_map(|(node, _)| self.held.typed(node, key)));
-        let first_store =
-            stores.filter_map(|(version, sequence)| version.and(Some(sequence))).min().unwrap_or(self.tape.sequence);
-        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Commit { op, keys, omitted, first_store });
+        let stores = all
+            .iter()
+            .flat_map(|key| world.processes().filter_map(|(node, _)| self.held.typed(node, key)));
+        let first_store = stores
+            .filter_map(|(version, sequence)| version.and(Some(sequence)))
+            .min()
+            .unwrap_or(self.tape.sequence);
+        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Commit {
+            op,
+            keys,
+            omitted,
+            first_store,
+        });
     }
 
     /// Follows the record that `op` creates, if that is a typed commit.
     pub fn follow_record(&mut self, world: &World, op: u64, key: &Key) {
         if self.tape.is_typed(op) && !self.follows(key) {
             let record = self.follow_on_ring(world, key);
-            self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Record { op, record });
+            self.tape
+                .push(GroupId::Operation(op), world.now, || RecordedEvent::Record { op, record });
         }
     }
 
@@ -112,7 +125,8 @@ impl Recorder {
     pub fn before_request(&self, world: &World, envelope: &Envelope) -> Option<PendingWrite> {
         let Body::Request(request) = &envelope.body else { return None };
         let is_shown = |key| {
-            let has_operation = operation_of(envelope).is_some_and(|op| self.tape.has_operation(op));
+            let has_operation =
+                operation_of(envelope).is_some_and(|op| self.tape.has_operation(op));
             has_operation || self.logs.commits_left > 0 || self.has_key(key)
         };
         Some(match request {
@@ -123,13 +137,14 @@ impl Recorder {
                 let cause = envelope.name();
                 PendingWrite::Put { op, key: key.clone(), entry: entry.clone(), cause }
             }
-            Request::Absorb { entries, .. } => {
-                PendingWrite::Copy(entries.iter().filter(|(key, _)| self.has_key(key)).cloned().collect())
-            }
+            Request::Absorb { entries, .. } => PendingWrite::Copy(
+                entries.iter().filter(|(key, _)| self.has_key(key)).cloned().collect(),
+            ),
             Request::Discard { .. } => PendingWrite::Removal("handed over"),
-            Request::Drop { .. } | Request::Expire { .. } | Request::Fence { .. } | Request::RaiseFloor { .. } => {
-                PendingWrite::Removal("deleted")
-            }
+            Request::Drop { .. }
+            | Request::Expire { .. }
+            | Request::Fence { .. }
+            | Request::RaiseFloor { .. } => PendingWrite::Removal("deleted"),
             _ => return None,
         })
     }
@@ -148,7 +163,8 @@ impl Recorder {
                         let version = Some(entry.version);
                         self.hold(&key, HeldVersion { node, version, place: Place::Operation(op) });
                     }
-                    // That event may be dropped with its operation, so a followed key gets another one later.
+                    // That event may be dropped with its operation, so a followed key gets another
+                    // one later.
                     if self.follows(&key) {
                         self.typed.unrecorded.insert((node, key.clone()), entry);
                     }
@@ -176,13 +192,24 @@ impl Recorder {
 
     pub fn record_keys(&mut self, world: &World, node: NodeId, cause: &'static str) {
         for key in self.typed.keys.clone() {
-            let cause = if self.typed.unrecorded.contains_key(&(node, key.clone())) { "earlier" } else { cause };
+            let cause = if self.typed.unrecorded.contains_key(&(node, key.clone())) {
+                "earlier"
+            } else {
+                cause
+            };
             self.record_key(world, node, &key, None, cause);
         }
     }
 
     /// Records the version of a typed key that a running node holds, unless the recording has it.
-    fn record_key(&mut self, world: &World, node: NodeId, key: &Key, arrived: Option<Entry>, cause: &'static str) {
+    fn record_key(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        key: &Key,
+        arrived: Option<Entry>,
+        cause: &'static str,
+    ) {
         if !self.follows(key) {
             return;
         }
@@ -190,17 +217,21 @@ impl Recorder {
         let recorded = self.held.typed(node, key);
         let cause = if recorded.and_then(|(version, _)| version) != held {
             cause
-        } else if held.is_some() && recorded.is_some_and(|(_, sequence)| sequence < self.typed.complete_from()) {
+        } else if held.is_some()
+            && recorded.is_some_and(|(_, sequence)| sequence < self.typed.complete_from())
+        {
             // The version was recorded, but that event has been dropped since.
             "earlier"
         } else {
             return;
         };
 
-        // The entry that has just arrived is preferred, since the store cannot be asked for one that is only staged.
+        // The entry that has just arrived is preferred, since the store cannot be asked for one
+        // that is only staged.
         let arrived = arrived.filter(|entry| Some(entry.version) == held);
         let Some(entry) = arrived.map(Some).or_else(|| world.entry_at(node, key)) else { return };
-        let event = self.tape.timed(world.now, store_event(world, node, key, entry.as_ref(), cause));
+        let event =
+            self.tape.timed(world.now, store_event(world, node, key, entry.as_ref(), cause));
         self.held.remove_typed(node, key);
         self.hold(key, HeldVersion { node, version: held, place: Place::Typed(event.sequence) });
         push_bounded(&mut self.typed.events, event, MAX_EVENTS);
@@ -209,7 +240,9 @@ impl Recorder {
     fn hold(&mut self, key: &Key, held: HeldVersion) {
         let Recorder { typed, tape, .. } = self;
         self.held.prune(|key, place| match place {
-            Place::Typed(sequence) => sequence >= typed.complete_from() || typed.lookup.contains(key),
+            Place::Typed(sequence) => {
+                sequence >= typed.complete_from() || typed.lookup.contains(key)
+            }
             Place::Operation(op) => tape.has_operation(op),
         });
         self.held.insert(key, held);
@@ -221,7 +254,8 @@ impl Recorder {
         }
     }
 
-    /// Ends the `store` events of a key whose version is gone. The event of a new version must be recorded first.
+    /// Ends the `store` events of a key whose version is gone. The event of a new version must be
+    /// recorded first.
     fn record_replaced(&mut self, world: &World, key: &Key) {
         for HeldVersion { node, version, place } in self.held.take_replaced(world, key) {
             let event = || RecordedEvent::Replaced {
@@ -232,31 +266,56 @@ impl Recorder {
             match place {
                 Place::Operation(op) => self.tape.push(GroupId::Operation(op), world.now, event),
                 Place::Typed(_) => {
-                    push_bounded(&mut self.typed.events, self.tape.timed(world.now, event()), MAX_EVENTS);
+                    push_bounded(
+                        &mut self.typed.events,
+                        self.tape.timed(world.now, event()),
+                        MAX_EVENTS,
+                    );
                 }
             }
         }
     }
 }
 
-fn store_event(world: &World, node: NodeId, key: &Key, entry: Option<&Entry>, cause: &'static str) -> RecordedEvent {
+fn store_event(
+    world: &World,
+    node: NodeId,
+    key: &Key,
+    entry: Option<&Entry>,
+    cause: &'static str,
+) -> RecordedEvent {
     let version = entry.map(|entry| AsText(entry.version));
     let value = entry.and_then(|entry| shown_value(key, entry)).as_ref().map(ShortValue::text);
-    let intent = entry
-        .and_then(|entry| Some([&entry.value, &entry.intent()?.value].map(|it| it.as_ref().map(ShortValue::text))));
+    let intent = entry.and_then(|entry| {
+        Some([&entry.value, &entry.intent()?.value].map(|it| it.as_ref().map(ShortValue::text)))
+    });
     let intent = intent.map(Box::new);
     let expires_us = entry.and_then(|entry| entry.expires);
-    RecordedEvent::Store { node: world.shared_label(node), key: text(key), version, value, expires_us, intent, cause }
+    RecordedEvent::Store {
+        node: world.shared_label(node),
+        key: text(key),
+        version,
+        value,
+        expires_us,
+        intent,
+        cause,
+    }
 }
 
-/// Returns the value of an entry; with an intent, a text such as `100 → 90?`; of a record, the transaction's state.
+/// Returns the value of an entry; with an intent, a text such as `100 → 90?`; of a record, the
+/// transaction's state.
 pub(super) fn shown_value(key: &Key, entry: &Entry) -> Option<Value> {
     if key.is_record() {
-        let state = if transaction::is_committed(entry.value.as_deref()?) { "committed" } else { "pending" };
+        let state = if transaction::is_committed(entry.value.as_deref()?) {
+            "committed"
+        } else {
+            "pending"
+        };
         return Some(state.as_bytes().into());
     }
     let Some(intent) = entry.intent() else { return entry.value.clone() };
-    let shown = |value: &Option<Value>| value.as_deref().map_or("(nil)".to_owned(), escape::abbreviated);
+    let shown =
+        |value: &Option<Value>| value.as_deref().map_or("(nil)".to_owned(), escape::abbreviated);
     Some(format!("{} → {}?", shown(&entry.value), shown(&intent.value)).as_bytes().into())
 }
 

@@ -1,6 +1,8 @@
-//! Records the tail of each node's WAL, and its [cache](super::caches), within a shared byte budget.
+//! Records the tail of each node's WAL, and its [cache](super::caches), within a shared byte
+//! budget.
 //!
-//! Reads bypass the node's disk wrapper, so they hit no injected faults, force no flush, and work while it is down.
+//! Reads bypass the node's disk wrapper, so they hit no injected faults, force no flush, and work
+//! while it is down.
 
 use kvsim_core::protocol::election::HardState;
 use kvsim_core::storage::record::{LostData, Record, RecordBody};
@@ -20,7 +22,8 @@ use crate::cluster::world::host::Host;
 pub(super) struct LogRecorder {
     tails: Vec<LogTail>,
     pub(super) limit: RateLimit,
-    /// The number of commits and reads of this command that are still recorded at once, so that slow motion shows each.
+    /// The number of commits and reads of this command that are still recorded at once, so that
+    /// slow motion shows each.
     pub(super) commits_left: u32,
 }
 
@@ -28,7 +31,8 @@ pub(super) struct LogRecorder {
 struct LogTail {
     node: Label,
     follower: WalFollower,
-    /// The generation of the node's process and the size of its log when it was last read; no size while it is down.
+    /// The generation of the node's process and the size of its log when it was last read; no size
+    /// while it is down.
     seen: Option<(u64, Option<u64>)>,
     /// The last records, each with `true` if the recording has it as obsolete.
     records: Vec<(Record, bool)>,
@@ -59,19 +63,23 @@ impl LogRecorder {
             self.tails.resize_with(world.nodes.len(), LogTail::default);
             let tails = self.tails.iter_mut().zip(world.nodes.values());
             // The log comes first, because its tail begins anew with each process.
-            let events = tails.flat_map(|(tail, host)| [tail.update(world, host, wanted), tail.cache.update(host)]);
+            let events = tails.flat_map(|(tail, host)| {
+                [tail.update(world, host, wanted), tail.cache.update(host)]
+            });
             tape.keep(world.now, events.flatten())
         });
     }
 }
 
 impl LogTail {
-    /// Returns the event after which the recording has the last `wanted` records, unless it has them.
+    /// Returns the event after which the recording has the last `wanted` records, unless it has
+    /// them.
     fn update(&mut self, world: &World, host: &Host, wanted: usize) -> Option<RecordedEvent> {
         let size = host.process.as_ref().map(|process| process.replica().store().log_bytes());
-        // A start may cut the log, and a tail may now stand for another node. Then the log is read from its beginning.
-        let is_same_process =
-            self.seen.map(|(seen, old)| (seen, old.is_some())) == Some((host.generation, size.is_some()));
+        // A start may cut the log, and a tail may now stand for another node. Then the log is read
+        // from its beginning.
+        let is_same_process = self.seen.map(|(seen, old)| (seen, old.is_some()))
+            == Some((host.generation, size.is_some()));
         let is_first = self.node != host.label || !is_same_process;
         if is_first {
             *self = LogTail { node: host.label.clone(), ..LogTail::default() };
@@ -81,12 +89,17 @@ impl LogTail {
         let has_changed = self.seen != seen;
         self.seen = seen;
         let added = if has_changed { self.read(world, host) } else { Some(0) };
-        // The files of a node that is down stay as they are, and finding their synced end takes a scan.
-        let synced = if is_first || size.is_some() { world.synced_sequence(host, &self.follower) } else { self.synced };
+        // The files of a node that is down stay as they are, and finding their synced end takes a
+        // scan.
+        let synced = if is_first || size.is_some() {
+            world.synced_sequence(host, &self.follower)
+        } else {
+            self.synced
+        };
         let has_synced = std::mem::replace(&mut self.synced, synced) != synced;
 
-        // The event continues the recording only if the new records fit into it, and make up `wanted` with the recorded
-        // ones. Otherwise it begins anew with the last `wanted` records.
+        // The event continues the recording only if the new records fit into it, and make up
+        // `wanted` with the recorded ones. Otherwise it begins anew with the last `wanted` records.
         let wanted = wanted.min(self.records.len());
         let added = added.filter(|added| *added <= wanted && self.recorded + added >= wanted);
         self.recorded = added.map_or(wanted, |added| self.recorded + added);
@@ -100,22 +113,34 @@ impl LogTail {
             node: host.label.clone(),
             total: self.total,
             continues: added.is_some(),
-            records: self.records[first..].iter().map(|(record, _)| describe(world, record)).collect(),
+            records: self.records[first..]
+                .iter()
+                .map(|(record, _)| describe(world, record))
+                .collect(),
             synced,
-            obsolete: if added == Some(0) { Vec::new() } else { self.newly_obsolete(added.is_some()) },
-            lost: is_first.then(|| describe_loss(world, host, written, MAX_LOST_RECORDS)).flatten().map(Box::new),
+            obsolete: if added == Some(0) {
+                Vec::new()
+            } else {
+                self.newly_obsolete(added.is_some())
+            },
+            lost: is_first
+                .then(|| describe_loss(world, host, written, MAX_LOST_RECORDS))
+                .flatten()
+                .map(Box::new),
         })
     }
 
-    /// Returns the numbers of the recorded records that are obsolete. If the recording `continues`, it leaves out those
-    /// that it has returned before.
+    /// Returns the numbers of the recorded records that are obsolete. If the recording `continues`,
+    /// it leaves out those that it has returned before.
     fn newly_obsolete(&mut self, continues: bool) -> Vec<u64> {
         let mut obsolete = ObsoleteRecords::default();
         self.records.iter().for_each(|(record, _)| obsolete.push(&record.body));
 
         let unrecorded = self.records.len().saturating_sub(self.recorded);
         let mut numbers = Vec::new();
-        for ((record, is_marked), bytes) in self.records.iter_mut().zip(obsolete.finish()).skip(unrecorded) {
+        for ((record, is_marked), bytes) in
+            self.records.iter_mut().zip(obsolete.finish()).skip(unrecorded)
+        {
             if bytes.is_some() && !(continues && *is_marked) {
                 numbers.push(record.sequence);
                 *is_marked = true;
@@ -128,7 +153,9 @@ impl LogTail {
     fn read(&mut self, world: &World, host: &Host) -> Option<usize> {
         let disk = world.dir.disk();
         let NewRecords { continues, count, last } = match &host.process {
-            Some(process) => process.replica().store().follow_wal(&mut self.follower, &*disk, MAX_RECORDS),
+            Some(process) => {
+                process.replica().store().follow_wal(&mut self.follower, &*disk, MAX_RECORDS)
+            }
             None => self.follower.read(&*disk, &world.wal_identity(host), MAX_RECORDS),
         };
 
@@ -143,20 +170,38 @@ impl LogTail {
     }
 }
 
-/// Describes the loss in the last crash of a host, with its last `limit` records. The files end with the record number
-/// `written`. Returns `None` after a kill that took nothing, as most do.
-pub(in crate::cluster) fn describe_loss(world: &World, host: &Host, written: u64, limit: usize) -> Option<LogLoss> {
+/// Describes the loss in the last crash of a host, with its last `limit` records. The files end
+/// with the record number `written`. Returns `None` after a kill that took nothing, as most do.
+pub(in crate::cluster) fn describe_loss(
+    world: &World,
+    host: &Host,
+    written: u64,
+    limit: usize,
+) -> Option<LogLoss> {
     let crashed = host.crashed_log.as_ref()?;
     let after = crashed.recovered.unwrap_or(written);
     let count = crashed.appended.saturating_sub(after);
-    let lost = &crashed.records[crashed.records.partition_point(|record| record.sequence <= after)..];
-    let records = lost[lost.len().saturating_sub(limit)..].iter().map(|record| describe(world, record)).collect();
+    let lost =
+        &crashed.records[crashed.records.partition_point(|record| record.sequence <= after)..];
+    let records = lost[lost.len().saturating_sub(limit)..]
+        .iter()
+        .map(|record| describe(world, record))
+        .collect();
     let power_loss = crashed.is_power_loss;
-    (power_loss || count > 0).then_some(LogLoss { at: crashed.at, power_loss, after, count, records })
+    (power_loss || count > 0).then_some(LogLoss {
+        at: crashed.at,
+        power_loss,
+        after,
+        count,
+        records,
+    })
 }
 
 /// Describes a record, for the page and for the prompt.
-pub(in crate::cluster) fn describe(world: &World, &Record { sequence, epoch, ref body, .. }: &Record) -> LogRecord {
+pub(in crate::cluster) fn describe(
+    world: &World,
+    &Record { sequence, epoch, ref body, .. }: &Record,
+) -> LogRecord {
     let (kind, text) = match body {
         RecordBody::Version { key, entry } => {
             let kind = match &entry.value {
@@ -165,7 +210,9 @@ pub(in crate::cluster) fn describe(world: &World, &Record { sequence, epoch, ref
                 Some(_) => "put",
                 None => "delete",
             };
-            let value = shown_value(key, entry).map(|value| ShortValue::text(&value).0.to_string()).unwrap_or_default();
+            let value = shown_value(key, entry)
+                .map(|value| ShortValue::text(&value).0.to_string())
+                .unwrap_or_default();
             return LogRecord::Write(
                 sequence,
                 kind,
@@ -181,12 +228,14 @@ pub(in crate::cluster) fn describe(world: &World, &Record { sequence, epoch, ref
         RecordBody::Clock { time } => ("clock", format!("{} ms", time.0 / 1_000)),
         RecordBody::Recovering { lost: LostData::Nothing } => ("recovery", "ends".to_owned()),
         RecordBody::Recovering { .. } => ("recovery", "begins".to_owned()),
-        RecordBody::Boot { boot } => {
-            ("boot", boot.map_or("marker removed: no write at risk".to_owned(), |boot| boot.to_string()))
-        }
+        RecordBody::Boot { boot } => (
+            "boot",
+            boot.map_or("marker removed: no write at risk".to_owned(), |boot| boot.to_string()),
+        ),
         RecordBody::Ballot { encoded } => {
             let (term, vote, _) = HardState::decode_positions(encoded).unwrap_or_default();
-            let vote = vote.map(|node| format!(", vote for {}", world.label(node))).unwrap_or_default();
+            let vote =
+                vote.map(|node| format!(", vote for {}", world.label(node))).unwrap_or_default();
             ("ballot", format!("term {term}{vote}"))
         }
         RecordBody::Incarnation { incarnation } => ("incarnation", incarnation.to_string()),

@@ -1,8 +1,8 @@
 //! Keeps the sample of keys that the page draws as dots.
 //!
-//! The sample is updated from client replies, because listing all keys after each command would slow scripts down. A
-//! put that timed out counts as stored. The sample is rebuilt after a ring change or `clear`, and corrected after a
-//! power loss.
+//! The sample is updated from client replies, because listing all keys after each command would
+//! slow scripts down. A put that timed out counts as stored. The sample is rebuilt after a ring
+//! change or `clear`, and corrected after a power loss.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -32,7 +32,8 @@ pub(super) struct KeySampler {
     /// The changes that are not recorded yet.
     change: SampleChange,
     limit: RateLimit,
-    /// True from a power loss until the next recording. The files are cut only after the crash is observed.
+    /// True from a power loss until the next recording. The files are cut only after the crash is
+    /// observed.
     pub(super) has_lost_power: bool,
 }
 
@@ -61,7 +62,9 @@ impl KeySampler {
     pub fn on_answer(&mut self, world: &World, client: &PendingClient, status: OpStatus) {
         let key = &client.request.key;
         match (&client.request.op, status) {
-            (op, OpStatus::Ok) if OperationKind::of(op) == OperationKind::Delete => self.remove(key),
+            (op, OpStatus::Ok) if OperationKind::of(op) == OperationKind::Delete => {
+                self.remove(key)
+            }
             (
                 op @ (ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. }),
                 OpStatus::Ok | OpStatus::Indeterminate,
@@ -81,12 +84,15 @@ impl KeySampler {
         }
     }
 
-    /// Drops the keys whose value is now neither on a running node nor in the log of one that is down.
+    /// Drops the keys whose value is now neither on a running node nor in the log of one that is
+    /// down.
     #[cold]
     fn drop_lost_keys(&mut self, world: &World) {
-        let mut newest = BTreeMap::from_iter(self.sample.keys.iter().map(|key| (key.clone(), None)));
+        let mut newest =
+            BTreeMap::from_iter(self.sample.keys.iter().map(|key| (key.clone(), None)));
         let keep_newer = |known: &mut Option<_>, entry: &Entry| {
-            *known = (*known).max(Some((entry.version, entry.value.is_some() || entry.intent().is_some())));
+            *known = (*known)
+                .max(Some((entry.version, entry.value.is_some() || entry.intent().is_some())));
         };
         for host in world.nodes.values().filter(|host| host.process.is_none()) {
             WalFollower::default().read_each(
@@ -139,7 +145,8 @@ impl KeySampler {
         }
         let now = world.now;
         if now >= self.next_expiry {
-            for (key, _) in Vec::from_iter(self.expiries.extract_if(.., |_, expiry| *expiry <= now)) {
+            for (key, _) in Vec::from_iter(self.expiries.extract_if(.., |_, expiry| *expiry <= now))
+            {
                 self.remove(&key);
             }
             self.next_expiry = self.expiries.values().copied().min().unwrap_or(Time::NEVER);
@@ -201,15 +208,19 @@ mod tests {
     #[test]
     fn sample_of_few_keys_is_that_of_all() {
         let (cluster, _) =
-            Cluster::open(ClusterConfig { nodes: 1, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+            Cluster::open(ClusterConfig { nodes: 1, ..ClusterConfig::default() }, Backing::Memory)
+                .unwrap();
         let store = cluster.world.processes().next().unwrap().1.replica().store();
         let entry = Entry::new(Some([1].into()), Version { time: Time(1), ..Version::ZERO }, None);
         for (numbers, zeros) in [(0..3_000_u32, 1), (3_000..40_000, 5)] {
-            numbers.for_each(|number| _ = store.put(store.epoch(), &Key::new(number.to_le_bytes()).unwrap(), &entry));
+            numbers.for_each(|number| {
+                _ = store.put(store.epoch(), &Key::new(number.to_le_bytes()).unwrap(), &entry)
+            });
             let mut sampler = KeySampler::default();
             sampler.reset_from(&cluster.world);
             assert!(
-                sampler.sample.zeros == zeros && sampler.sample == KeySample::of(&cluster.world.stored_keys().keys)
+                sampler.sample.zeros == zeros
+                    && sampler.sample == KeySample::of(&cluster.world.stored_keys().keys)
             );
         }
     }

@@ -29,7 +29,8 @@ impl<T: Copy + AddAssign> TimeSeries<T> {
         for (span, _) in &mut self.spans {
             *span /= 2;
         }
-        // Two neighbours may now have the same number. The earlier one takes the count of the later one.
+        // Two neighbours may now have the same number. The earlier one takes the count of the later
+        // one.
         self.spans.dedup_by(|(span, count), (earlier, sum)| {
             let is_same = *span == *earlier;
             if is_same {

@@ -7,7 +7,9 @@ use kvsim_core::types::{Duration, NodeId, Time};
 use super::tape::Tape;
 use super::{Recorder, mark};
 use crate::api::Fault;
-use crate::api::recording::{Label, MarkKind, NodeView, RecordedEvent, figures_event, network_event, view_of};
+use crate::api::recording::{
+    Label, MarkKind, NodeView, RecordedEvent, figures_event, network_event, view_of,
+};
 use crate::cluster::world::World;
 
 #[derive(Debug, Default)]
@@ -22,7 +24,8 @@ pub(super) struct StateRecorder {
     pub views_limit: RateLimit,
 }
 
-/// The lengths of the queues change with every request, so they are sampled. The samples get rarer as they get more.
+/// The lengths of the queues change with every request, so they are sampled. The samples get rarer
+/// as they get more.
 #[derive(Debug, Default)]
 struct QueueSamples {
     last: Option<RecordedEvent>,
@@ -42,7 +45,8 @@ pub(super) struct RateLimit {
 }
 
 impl RateLimit {
-    /// Calls `record` if something has changed and the limit allows it. `record` returns the number of bytes recorded.
+    /// Calls `record` if something has changed and the limit allows it. `record` returns the number
+    /// of bytes recorded.
     #[inline]
     pub fn run(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
         if self.is_due(now) || (self.has_changed && is_forced) {
@@ -62,9 +66,13 @@ impl RateLimit {
             self.forced += record() as u64;
             self.has_changed = false;
         } else if now >= self.next {
-            self.full_at = self.full_at.max(now).plus(Duration::from_micros(record() as u64 * MICROS_PER_BYTE));
+            self.full_at = self
+                .full_at
+                .max(now)
+                .plus(Duration::from_micros(record() as u64 * MICROS_PER_BYTE));
             // The bucket has room again as soon as it is less than one burst from being full.
-            let has_room_at = self.full_at.minus(Duration::from_micros(BURST_BYTES * MICROS_PER_BYTE));
+            let has_room_at =
+                self.full_at.minus(Duration::from_micros(BURST_BYTES * MICROS_PER_BYTE));
             self.next = has_room_at.max(now.plus(MIN_INTERVAL));
             self.has_changed = false;
         }
@@ -84,7 +92,8 @@ impl StateRecorder {
         self.nodes.retain(|id, _| world.nodes.contains_key(id));
         for (id, host) in world.nodes.iter() {
             let faults = world.faults_of(*id).iter().map(Fault::short).collect();
-            let node = RecordedEvent::Node { node: host.label.clone(), state: world.state(*id), faults };
+            let node =
+                RecordedEvent::Node { node: host.label.clone(), state: world.state(*id), faults };
             tape.keep(world.now, if_new(self.nodes.insert(*id, node.clone()), node));
         }
 
@@ -92,8 +101,10 @@ impl StateRecorder {
             .iter()
             .filter(|fault| !new.contains(fault))
             .map(|fault| mark(MarkKind::Heal, format!("ended: {fault}")));
-        let begun =
-            new.iter().filter(|fault| !old.contains(fault)).map(|fault| mark(MarkKind::Fault, fault.to_string()));
+        let begun = new
+            .iter()
+            .filter(|fault| !old.contains(fault))
+            .map(|fault| mark(MarkKind::Fault, fault.to_string()));
         tape.keep(world.now, ended.chain(begun));
 
         self.figures_limit.has_changed = true;
@@ -104,10 +115,13 @@ impl StateRecorder {
     pub fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         let label = |id| world.shared_label(id);
         self.figures_limit.run(world.now, is_forced, || {
-            let figures = world.running().map(|(id, _, process)| (id, figures_event(&process.node, label)));
+            let figures =
+                world.running().map(|(id, _, process)| (id, figures_event(&process.node, label)));
             tape.keep(
                 world.now,
-                figures.filter_map(|(id, event)| if_new(self.figures.insert(id, event.clone()), event)),
+                figures.filter_map(|(id, event)| {
+                    if_new(self.figures.insert(id, event.clone()), event)
+                }),
             )
         });
     }
@@ -133,8 +147,9 @@ impl StateRecorder {
         samples.next = world.now.plus(Duration::from_micros(MIN_INTERVAL.as_micros() << doublings));
 
         let busy = world.nodes.values().filter(|host| host.queue.len() > 0);
-        let event =
-            RecordedEvent::Queues { lengths: busy.map(|host| (host.label.clone(), host.queue.len())).collect() };
+        let event = RecordedEvent::Queues {
+            lengths: busy.map(|host| (host.label.clone(), host.queue.len())).collect(),
+        };
         if let Some(event) = if_new(samples.last.replace(event.clone()), event) {
             samples.count += 1;
             tape.keep(world.now, [event]);
@@ -166,7 +181,10 @@ impl StateRecorder {
                 }
                 self.views.insert(label(id), view);
             }
-            tape.keep(world.now, changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view }))
+            tape.keep(
+                world.now,
+                changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view }),
+            )
         });
     }
 }
@@ -176,8 +194,10 @@ impl Recorder {
     pub fn after_agent(&mut self, world: &World) {
         let Some(id) = self.active_agent.take() else { return };
         let (Some(agent), Some(host)) = (world.agent(id), world.nodes.get(&id)) else { return };
-        let known = self.state.views.get(&host.label).map(|view| (view.leader.is_some(), view.term));
-        self.state.views_limit.has_changed |= known != Some((agent.leader().is_some(), agent.election().term()));
+        let known =
+            self.state.views.get(&host.label).map(|view| (view.leader.is_some(), view.term));
+        self.state.views_limit.has_changed |=
+            known != Some((agent.leader().is_some(), agent.election().term()));
     }
 }
 
@@ -191,6 +211,7 @@ const MICROS_PER_BYTE: u64 = 15_000;
 const BURST_BYTES: u64 = 30_000;
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_FORCED_BYTES: u64 = 500_000;
-/// The queues have a sample every 20 ms for two busy seconds, and about a thousand samples in ten busy minutes.
+/// The queues have a sample every 20 ms for two busy seconds, and about a thousand samples in ten
+/// busy minutes.
 const SAMPLES_PER_DOUBLING: u64 = 100;
 const MAX_FORCED_SAMPLES: u64 = 1_000;

@@ -1,12 +1,13 @@
 //! Bounded storage for the events of a recording.
 //!
-//! Every state change is kept. Operations and messages are far more numerous, so each [`Sample`] keeps a random
-//! fraction and lowers it whenever the sample is full (adaptive sampling: Wegman; Flajolet 1990). An operation's events
-//! are kept or dropped together. Recent operations are buffered, because a write may turn out to be lost later.
-//! Counters cover all outcomes, in spans that grow with the session.
+//! Every state change is kept. Operations and messages are far more numerous, so each [`Sample`]
+//! keeps a random fraction and lowers it whenever the sample is full (adaptive sampling: Wegman;
+//! Flajolet 1990). An operation's events are kept or dropped together. Recent operations are
+//! buffered, because a write may turn out to be lost later. Counters cover all outcomes, in spans
+//! that grow with the session.
 //!
-//! Everything shares one byte budget. When it runs out, the plain samples shrink first, then the largest sample of
-//! marked operations. Each keeps a minimum.
+//! Everything shares one byte budget. When it runs out, the plain samples shrink first, then the
+//! largest sample of marked operations. Each keeps a minimum.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -93,7 +94,9 @@ impl Sample {
             (_, true) => 15_000,
             (Sample::Gossip | Sample::Background | Sample::TypedKeys, false) => 55_000,
             (Sample::Operations, false) => 130_000,
-            (Sample::Failed | Sample::Stale | Sample::Lost | Sample::Explained, false) => usize::MAX,
+            (Sample::Failed | Sample::Stale | Sample::Lost | Sample::Explained, false) => {
+                usize::MAX
+            }
         }
     }
 }
@@ -145,22 +148,34 @@ impl Tape {
         }
     }
 
-    /// Returns true if a group can hold another message. A long timeout allows any number of retries.
+    /// Returns true if a group can hold another message. A long timeout allows any number of
+    /// retries.
     pub fn has_room(&self, id: GroupId) -> bool {
         self.groups.get(&id).is_some_and(|group| group.events.len() < MAX_GROUP_EVENTS)
     }
 
     /// Returns true if a group contains a message's send event.
     pub fn has_message(&self, group: GroupId, message: u32) -> bool {
-        let is_sending = |timed: &TimedEvent| matches!(timed.event, RecordedEvent::Send { id, .. } if id == message);
+        let is_sending = |timed: &TimedEvent| {
+            matches!(
+                timed.event,
+                RecordedEvent::Send { id, .. } if id == message
+            )
+        };
         self.groups.get(&group).is_some_and(|group| group.events.iter().rev().any(is_sending))
     }
 
-    /// Draws the rank of the next candidate for a sample; `None` if it is not to be kept. The first one always is.
+    /// Draws the rank of the next candidate for a sample; `None` if it is not to be kept. The first
+    /// one always is.
     pub fn draw(&mut self, sample: Sample) -> Option<u32> {
         let state = self.samples.entry(sample).or_default();
-        // A hash stands in for a random number, so recording draws nothing from the streams of the run.
-        let rank = if state.offered == 0 { u32::MAX } else { xxh3_64(&state.offered.to_le_bytes()) as u32 };
+        // A hash stands in for a random number, so recording draws nothing from the streams of the
+        // run.
+        let rank = if state.offered == 0 {
+            u32::MAX
+        } else {
+            xxh3_64(&state.offered.to_le_bytes()) as u32
+        };
         state.offered += 1;
         (rank >= state.min_rank).then_some(rank)
     }
@@ -199,14 +214,21 @@ impl Tape {
             let is_tight = self.permanent_bytes + typed + sampled > BUDGET_BYTES;
 
             let shrinkable = self.samples.iter_mut().filter(|(_, state)| state.min_rank < u32::MAX);
-            let full = shrinkable.filter(|(sample, state)| state.bytes > sample.max_bytes(is_tight));
+            let full =
+                shrinkable.filter(|(sample, state)| state.bytes > sample.max_bytes(is_tight));
             // Plain samples shrink before marked ones, and the largest first.
             let full = full.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
             let Some((sample, state)) = full else { return };
-            // Small steps use the budget well. Large ones spare a live page, which is sent the events again after each.
-            state.min_rank += (u32::MAX - state.min_rank).div_ceil(if sample.is_marked() { 8 } else { 2 });
+            // Small steps use the budget well. Large ones spare a live page, which is sent the
+            // events again after each.
+            state.min_rank +=
+                (u32::MAX - state.min_rank).div_ceil(if sample.is_marked() { 8 } else { 2 });
             self.groups.retain(|_, group| {
-                if group.sample.take_if(|(own, rank)| own == sample && *rank < state.min_rank).is_some() {
+                if group
+                    .sample
+                    .take_if(|(own, rank)| own == sample && *rank < state.min_rank)
+                    .is_some()
+                {
                     state.bytes -= group.bytes;
                 }
                 group.is_shown() || group.is_recent
@@ -219,23 +241,36 @@ impl Tape {
         self.change(op, |group| group.is_explained = true);
     }
 
-    /// Returns the number of stale, failed, lost and explained operations that are not shown with their messages.
+    /// Returns the number of stale, failed, lost and explained operations that are not shown with
+    /// their messages.
     pub fn only_counted(&self) -> u64 {
-        let is_shown = |op: &u64| self.groups.get(&GroupId::Operation(*op)).is_some_and(EventGroup::is_shown);
+        let is_shown =
+            |op: &u64| self.groups.get(&GroupId::Operation(*op)).is_some_and(EventGroup::is_shown);
         let is_kept = |event: &RecordedEvent| match event {
             RecordedEvent::Mark { ops, .. } => ops.first().is_some_and(is_shown),
             _ => false,
         };
-        let marks = |group: &EventGroup| group.events.iter().filter(|timed| is_kept(&timed.event)).count() as u64;
+        let marks = |group: &EventGroup| {
+            group.events.iter().filter(|timed| is_kept(&timed.event)).count() as u64
+        };
         let shown = self.groups.values().filter(|group| group.is_shown());
         let kept = shown.map(|group| marks(group) + u64::from(group.is_explained));
 
-        let marked = self.samples.iter().filter(|(sample, _)| sample.is_marked()).map(|(_, state)| state.offered);
+        let marked = self
+            .samples
+            .iter()
+            .filter(|(sample, _)| sample.is_marked())
+            .map(|(_, state)| state.offered);
         marked.sum::<u64>().saturating_sub(kept.sum())
     }
 
     pub fn start_operation(&mut self, op: u64, is_typed: bool) {
-        let group = EventGroup { events: Vec::with_capacity(18), is_typed, is_recent: true, ..EventGroup::default() };
+        let group = EventGroup {
+            events: Vec::with_capacity(18),
+            is_typed,
+            is_recent: true,
+            ..EventGroup::default()
+        };
         self.groups.insert(GroupId::Operation(op), group);
         self.offer(GroupId::Operation(op), Sample::Operations);
         if is_typed && let Some(oldest) = push_bounded(&mut self.typed, op, MAX_TYPED_OPERATIONS) {
@@ -284,7 +319,8 @@ impl Tape {
 
     /// Returns the events that are shown, unsorted.
     pub fn events(&self, now: Time) -> impl Iterator<Item = TimedEvent> {
-        let grouped = self.groups.values().filter(|group| group.is_shown()).flat_map(|group| &group.events);
+        let grouped =
+            self.groups.values().filter(|group| group.is_shown()).flat_map(|group| &group.events);
         let counts = self.activity.spans.iter().map(move |&(span, counts)| {
             let start = self.activity.start(span).min(now).0;
             let end = self.activity.start(span + 1).min(now).0;

@@ -52,13 +52,17 @@ impl Session {
     fn look(&mut self) {
         let world = &self.cluster.world;
         let nodes = world.processes().map(|(node, process)| {
-            (world.shared_label(node), (process.replica().store().stats().keys, world.versions_at(node)))
+            (
+                world.shared_label(node),
+                (process.replica().store().stats().keys, world.versions_at(node)),
+            )
         });
         let sequence = self.cluster.observers.recorder.as_ref().unwrap().tape.sequence;
         self.moments.push(Moment { sequence, nodes: nodes.collect() });
     }
 
-    /// Asserts that each version and each count of the recording was true while it stood, and that some stood.
+    /// Asserts that each version and each count of the recording was true while it stood, and that
+    /// some stood.
     fn assert_true(&self) {
         let recording = self.cluster.inspect().recording("");
         let events = recording.events.iter().filter(|timed| timed.sequence < u64::MAX);
@@ -69,10 +73,12 @@ impl Session {
             while let Some(timed) = events.next_if(|timed| timed.sequence < *sequence) {
                 match &timed.event {
                     RecordedEvent::Store { node, key, version, .. } => {
-                        versions.insert((node, &key.0.0), version.as_ref().map(|version| version.0));
+                        versions
+                            .insert((node, &key.0.0), version.as_ref().map(|version| version.0));
                     }
                     RecordedEvent::Replaced { node, key, version }
-                        if versions.get(&(node, &key.0.0)) == Some(&version.as_ref().map(|version| version.0)) =>
+                        if versions.get(&(node, &key.0.0))
+                            == Some(&version.as_ref().map(|version| version.0)) =>
                     {
                         versions.remove(&(node, &key.0.0));
                     }
@@ -83,7 +89,11 @@ impl Session {
             }
             for (&(node, key), version) in &versions {
                 let Some((_, held)) = nodes.get(node) else { continue };
-                assert_eq!(version.as_ref(), held.get(key), "{key:?} on {node} before event {sequence}");
+                assert_eq!(
+                    version.as_ref(),
+                    held.get(key),
+                    "{key:?} on {node} before event {sequence}"
+                );
                 checked[0] += 1;
             }
             for (&node, count) in &counts {
@@ -101,14 +111,23 @@ fn key(number: usize) -> Vec<u8> {
     format!("kvsim:client:{number}").into_bytes()
 }
 
-fn put(cluster: &mut Cluster, mut numbers: Range<usize>, ttl: Option<Duration>) -> Result<(), Error> {
+fn put(
+    cluster: &mut Cluster,
+    mut numbers: Range<usize>,
+    ttl: Option<Duration>,
+) -> Result<(), Error> {
     let options = RequestOptions { ttl: ttl.map(Into::into), ..RequestOptions::default() };
     numbers.try_for_each(|number| cluster.put(&key(number), b"1", &options).map(drop))
 }
 
 fn start_clients(cluster: &mut Cluster, keys: u64) -> Result<(), Error> {
     let usual = ClientsOptions::new(Load::Clients(4));
-    cluster.clients().start_workload(ClientsOptions { keys, reads: 0.2, duration: Duration::from_millis(200), ..usual })
+    cluster.clients().start_workload(ClientsOptions {
+        keys,
+        reads: 0.2,
+        duration: Duration::from_millis(200),
+        ..usual
+    })
 }
 
 #[test]
@@ -124,24 +143,34 @@ fn recording_of_a_long_script_is_true_at_each_moment() {
 #[ignore = "slow"]
 fn recording_is_true_at_each_moment_of_load_faults_and_ring_changes() {
     let mut session = Session::new();
-    let delete = |cluster: &mut Cluster, number| cluster.delete(&key(number), &RequestOptions::default()).map(drop);
+    let delete = |cluster: &mut Cluster, number| {
+        cluster.delete(&key(number), &RequestOptions::default()).map(drop)
+    };
     session.run_and_watch(|cluster| put(cluster, 0..200, None));
     session.run_and_watch(|cluster| start_clients(cluster, 150));
-    session.run_and_watch(|cluster| cluster.power_loss("node2").and_then(|()| start_clients(cluster, 150)));
+    session.run_and_watch(|cluster| {
+        cluster.power_loss("node2").and_then(|()| start_clients(cluster, 150))
+    });
     session.run_and_watch(|cluster| (0..100).try_for_each(|number| delete(cluster, number)));
     session.run_and_watch(|cluster| cluster.restart("node2"));
     session.run_and_watch(|cluster| put(cluster, 200..280, Some(Duration::from_secs(1))));
     session.run_and_watch(|cluster| cluster.add_node("node5", 1.0));
     session.run_and_watch(Cluster::repair);
-    session.run_and_watch(|cluster| cluster.power_loss("node1").and_then(|()| cluster.restart("node1")));
-    session.run_and_watch(|cluster| cluster.remove_node("node3", false).and_then(|_| cluster.add_node("node3", 1.0)));
+    session.run_and_watch(|cluster| {
+        cluster.power_loss("node1").and_then(|()| cluster.restart("node1"))
+    });
+    session.run_and_watch(|cluster| {
+        cluster.remove_node("node3", false).and_then(|_| cluster.add_node("node3", 1.0))
+    });
     // By then the tombstones can go.
     session.cluster.advance(Duration::from_secs(120));
     session.run_and_watch(Cluster::repair);
     session.run_and_watch(|cluster| start_clients(cluster, 10));
     session.run_and_watch(|cluster| cluster.set_disk("node4", Some(DiskFault::Full)));
     session.run_and_watch(|cluster| put(cluster, 0..150, None));
-    session.run_and_watch(|cluster| cluster.set_disk("node4", None).and_then(|()| cluster.kill("node4")));
+    session.run_and_watch(|cluster| {
+        cluster.set_disk("node4", None).and_then(|()| cluster.kill("node4"))
+    });
     session.run_and_watch(|cluster| cluster.restart("node4"));
     session.run_and_watch(Cluster::clear_data);
     session.assert_true();
@@ -153,21 +182,38 @@ fn commit_is_left_out_with_the_values_of_its_keys() {
     let writes = written.into_iter().map(|key| (key, KeyWrite::put([1].into(), None))).collect();
     let transaction = Transaction { reads: vec![read.clone()], writes, ..Transaction::default() };
     let is_commit = |event: &RecordedEvent| matches!(event, RecordedEvent::Commit { .. });
-    let is_start = |event: &RecordedEvent| matches!(event, RecordedEvent::Start(start) if start.what == "commit");
-    let is_of_read = |event: &&RecordedEvent| matches!(event, RecordedEvent::Store { key, .. } if key.0.0 == read);
+    let is_start = |event: &RecordedEvent| {
+        matches!(
+            event,
+            RecordedEvent::Start(start) if start.what == "commit"
+        )
+    };
+    let is_of_read = |event: &&RecordedEvent| {
+        matches!(
+            event,
+            RecordedEvent::Store { key, .. } if key.0.0 == read
+        )
+    };
 
     let mut session = Session::new();
     session.run(|cluster| put(cluster, 0..1, None));
     for count in 1..=60 {
         session.run(|cluster| {
             let op = ClientOp::Transaction(transaction.clone().into());
-            cluster.start_op(read.clone(), op, &RequestOptions::default()).and_then(|id| cluster.wait(id))
+            cluster
+                .start_op(read.clone(), op, &RequestOptions::default())
+                .and_then(|id| cluster.wait(id))
         });
-        let events =
-            Vec::from_iter(session.cluster.inspect().recording("").events.into_iter().map(|timed| timed.event));
+        let events = Vec::from_iter(
+            session.cluster.inspect().recording("").events.into_iter().map(|timed| timed.event),
+        );
 
-        // The first commit that is shown knows the key that it only reads, and the latest commit is always shown.
-        assert!(events.iter().take_while(|event| !is_commit(event)).filter(is_of_read).count() >= 3, "{count}");
+        // The first commit that is shown knows the key that it only reads, and the latest commit is
+        // always shown.
+        assert!(
+            events.iter().take_while(|event| !is_commit(event)).filter(is_of_read).count() >= 3,
+            "{count}"
+        );
         assert!(events.iter().rposition(is_commit) > events.iter().rposition(is_start), "{count}");
     }
     assert!(session.cluster.observers.recorder.unwrap().typed.complete_from() > 0);

@@ -1,4 +1,5 @@
-//! The kinds of events in the trace. Their names are hashed, so renaming one changes the hash of every seed.
+//! The kinds of events in the trace. Their names are hashed, so renaming one changes the hash of
+//! every seed.
 
 use kvsim_core::types::named_enum;
 
@@ -47,7 +48,9 @@ impl EventKind {
     pub fn meaning(self) -> &'static str {
         match self {
             Self::Meet => "learns of a new member",
-            Self::Suspect => "suspects a member: its phi has reached 8, or another node suspects it",
+            Self::Suspect => {
+                "suspects a member: its phi has reached 8, or another node suspects it"
+            }
             Self::Refuted => "learns that a suspected member is alive",
             Self::Dead => "declares a member dead: it was suspected and stayed silent",
             Self::Return => "learns that a member declared dead is up again",
@@ -57,7 +60,9 @@ impl EventKind {
             Self::Elect => "is elected leader for a term",
             Self::Depose => "steps down: there is a new leader, or no majority answers",
             Self::Stage => "is the first to learn that a stage of a ring change is committed",
-            Self::Change => "finishes or takes over a ring change or a background task, or appoints voters",
+            Self::Change => {
+                "finishes or takes over a ring change or a background task, or appoints voters"
+            }
             Self::Open => "recovers from its log when the cluster is opened",
             Self::Add => "is created, with the given number of tokens",
             Self::Remove => "begins to leave the ring",
@@ -70,7 +75,9 @@ impl EventKind {
             Self::Phase => "begins a phase of a transaction",
             Self::Answer => "answers the client",
             Self::Replan => "replans an operation for a newer topology",
-            Self::Hint => "stores a hint for a replica that missed a write, or delivers or drops a hint",
+            Self::Hint => {
+                "stores a hint for a replica that missed a write, or delivers or drops a hint"
+            }
             Self::Send => "sends a message",
             Self::Deliver => "receives a message",
             Self::Local => "sends a message to itself",
@@ -84,7 +91,12 @@ impl EventKind {
 
     /// Returns true for the kinds that every operation causes.
     pub(super) fn is_routine(self) -> bool {
-        matches!(self, Self::Start | Self::Phase | Self::Answer | Self::Replan | Self::Commit | Self::Upkeep)
-            || matches!(self, Self::Send | Self::Deliver | Self::Local | Self::Drop | Self::Cut | Self::Duplicate)
+        matches!(
+            self,
+            Self::Start | Self::Phase | Self::Answer | Self::Replan | Self::Commit | Self::Upkeep
+        ) || matches!(
+            self,
+            Self::Send | Self::Deliver | Self::Local | Self::Drop | Self::Cut | Self::Duplicate
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! Turns observations into the events of the trace. Changing a word here changes the hash of every seed.
+//! Turns observations into the events of the trace. Changing a word here changes the hash of every
+//! seed.
 
 use kvsim_core::node::{Durability, NodeEvent};
 use kvsim_core::protocol::agent::{AgentEvent, LeaderTask};
@@ -14,7 +15,9 @@ use crate::api::stats::OpStatus;
 use crate::api::{Error, OperationKind, stage_name};
 use crate::cluster::record::digest::{message_digest, message_number};
 use crate::cluster::world::World;
-use crate::cluster::world::observation::{ChangeOrigin, Crash, FaultUnit, LossCause, Observation, Sink};
+use crate::cluster::world::observation::{
+    ChangeOrigin, Crash, FaultUnit, LossCause, Observation, Sink,
+};
 
 impl Sink for Trace {
     #[inline(always)]
@@ -33,7 +36,13 @@ impl Sink for Trace {
                 }
             }
             Observation::Duplicated(envelope) => {
-                self.record_message(now, envelope, [envelope.from, envelope.to], EventKind::Duplicate, 0);
+                self.record_message(
+                    now,
+                    envelope,
+                    [envelope.from, envelope.to],
+                    EventKind::Duplicate,
+                    0,
+                );
             }
             Observation::Receiving { envelope, number, .. } if envelope.travels() => {
                 // The message was hashed when it was sent, so its number identifies it.
@@ -41,11 +50,22 @@ impl Sink for Trace {
                 self.keep_message(now, envelope, [envelope.to, envelope.from], EventKind::Deliver);
             }
             Observation::Receiving { envelope, .. } => {
-                self.record_message(now, envelope, [envelope.to, envelope.from], EventKind::Local, 0);
+                self.record_message(
+                    now,
+                    envelope,
+                    [envelope.to, envelope.from],
+                    EventKind::Local,
+                    0,
+                );
             }
             // Even chatter is kept here, to show all that a paused node has missed.
             Observation::Lost { envelope, cause: LossCause::Unread, .. } => {
-                self.record(message_event(now, envelope, [envelope.to, envelope.from], EventKind::Drop));
+                self.record(message_event(
+                    now,
+                    envelope,
+                    [envelope.to, envelope.from],
+                    EventKind::Drop,
+                ));
             }
             Observation::Lost { envelope, cause, .. } => {
                 let kind = if cause == LossCause::Cut { EventKind::Cut } else { EventKind::Drop };
@@ -95,7 +115,8 @@ impl Trace {
 
     /// Adds an event for each node, with the number of its side.
     fn record_partition(&mut self, now: Time, partition: &Partition) {
-        let what = if partition.is_one_way { "partition, one way: side" } else { "partition: side" };
+        let what =
+            if partition.is_one_way { "partition, one way: side" } else { "partition: side" };
         for (side, number) in partition.sides.iter().zip(1..) {
             for &node in side {
                 self.record(TraceEvent {
@@ -109,6 +130,7 @@ impl Trace {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each variant")]
 fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
     let now = world.now;
     let at = |node, kind| event_at(now, node, kind);
@@ -116,9 +138,14 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
 
     Some(match observation {
         Observation::Committed { node, result } => {
-            let success = if result.durability == Durability::Synced { "synced" } else { "written" };
+            let success =
+                if result.durability == Durability::Synced { "synced" } else { "written" };
             let what = if result.failure.is_some() { "failed" } else { success };
-            TraceEvent { what: Words(what), number: result.replies as u64, ..at(node, EventKind::Commit) }
+            TraceEvent {
+                what: Words(what),
+                number: result.replies as u64,
+                ..at(node, EventKind::Commit)
+            }
         }
         Observation::Reported { node, event } => node_event(now, node, event)?,
 
@@ -133,7 +160,9 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
         }
         Observation::Answered { id, client, answer } => {
             let what = match OpStatus::of(answer) {
-                OpStatus::Failed if answer.as_ref().is_err_and(Error::is_unanswered) => EventTopic::ReadUnanswered,
+                OpStatus::Failed if answer.as_ref().is_err_and(Error::is_unanswered) => {
+                    EventTopic::ReadUnanswered
+                }
                 status => Words(status.name()),
             };
             TraceEvent {
@@ -144,9 +173,15 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
             }
         }
 
-        Observation::Created(member) => TraceEvent { number: member.vnodes.into(), ..at(member.id, EventKind::Add) },
-        Observation::Recovered { node, log } => TraceEvent { number: log.records, ..at(node, EventKind::Open) },
-        Observation::Restarted { node, log, .. } => TraceEvent { number: log.records, ..at(node, EventKind::Restart) },
+        Observation::Created(member) => {
+            TraceEvent { number: member.vnodes.into(), ..at(member.id, EventKind::Add) }
+        }
+        Observation::Recovered { node, log } => {
+            TraceEvent { number: log.records, ..at(node, EventKind::Open) }
+        }
+        Observation::Restarted { node, log, .. } => {
+            TraceEvent { number: log.records, ..at(node, EventKind::Restart) }
+        }
         Observation::Leaving(node) => at(node, EventKind::Remove),
         Observation::HostRemoved(node) => at(node, EventKind::Stop),
 
@@ -157,27 +192,46 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
         Observation::Damaged { node, damage } => {
             TraceEvent { what: Words(damage.name()), ..at(node, EventKind::Fault) }
         }
-        Observation::TrapSprung { node, .. } => TraceEvent { what: Words("trap"), ..at(node, EventKind::Fault) },
+        Observation::TrapSprung { node, .. } => {
+            TraceEvent { what: Words("trap"), ..at(node, EventKind::Fault) }
+        }
         Observation::FaultChanged { node, name, amount, unit, is_on } => {
             let kind = if is_on { EventKind::Fault } else { EventKind::Heal };
-            TraceEvent { node, what: Words(name), number: amount, unit, ..TraceEvent::new(now, kind) }
+            TraceEvent {
+                node,
+                what: Words(name),
+                number: amount,
+                unit,
+                ..TraceEvent::new(now, kind)
+            }
         }
 
-        Observation::VotersAppointed(node) => {
-            TraceEvent { what: Words("voters appointed"), number: epoch, ..at(node, EventKind::Change) }
-        }
-        Observation::TopologyChanged { node, .. } => {
-            TraceEvent { what: Words(stage_name(world.topology.stage())), number: epoch, ..at(node, EventKind::Stage) }
-        }
-        Observation::ChangeTakenOver { leader, from } => {
-            TraceEvent { what: EventTopic::TakenOver, peer: Some(from), number: epoch, ..at(leader, EventKind::Change) }
-        }
-        Observation::ChangeLost { leader, origin } => {
-            TraceEvent { what: end_topic(origin, false), number: epoch, ..at(leader, EventKind::Change) }
-        }
+        Observation::VotersAppointed(node) => TraceEvent {
+            what: Words("voters appointed"),
+            number: epoch,
+            ..at(node, EventKind::Change)
+        },
+        Observation::TopologyChanged { node, .. } => TraceEvent {
+            what: Words(stage_name(world.topology.stage())),
+            number: epoch,
+            ..at(node, EventKind::Stage)
+        },
+        Observation::ChangeTakenOver { leader, from } => TraceEvent {
+            what: EventTopic::TakenOver,
+            peer: Some(from),
+            number: epoch,
+            ..at(leader, EventKind::Change)
+        },
+        Observation::ChangeLost { leader, origin } => TraceEvent {
+            what: end_topic(origin, false),
+            number: epoch,
+            ..at(leader, EventKind::Change)
+        },
         Observation::ChangeEnded { leader, origin, outcome, .. } => {
             let peer = match *origin {
-                ChangeOrigin::Task(LeaderTask::HandOff(node) | LeaderTask::Restore(node)) => Some(node),
+                ChangeOrigin::Task(LeaderTask::HandOff(node) | LeaderTask::Restore(node)) => {
+                    Some(node)
+                }
                 _ => None,
             };
             let number = match outcome {
@@ -187,7 +241,12 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
                 _ => epoch,
             };
             let is_complete = matches!(outcome, ChangeOutcome::Complete(_));
-            TraceEvent { what: end_topic(origin, is_complete), peer, number, ..at(leader, EventKind::Change) }
+            TraceEvent {
+                what: end_topic(origin, is_complete),
+                peer,
+                number,
+                ..at(leader, EventKind::Change)
+            }
         }
         _ => return None,
     })
@@ -200,17 +259,29 @@ fn node_event(now: Time, node: NodeId, event: &NodeEvent) -> Option<TraceEvent> 
             let (kind, peer, number) = membership_event(event);
             TraceEvent { peer, number, ..at(kind) }
         }
-        NodeEvent::Agent(AgentEvent::Elected { term }) => TraceEvent { number: term, ..at(EventKind::Elect) },
-        NodeEvent::Agent(AgentEvent::Deposed { term }) => TraceEvent { number: term, ..at(EventKind::Depose) },
+        NodeEvent::Agent(AgentEvent::Elected { term }) => {
+            TraceEvent { number: term, ..at(EventKind::Elect) }
+        }
+        NodeEvent::Agent(AgentEvent::Deposed { term }) => {
+            TraceEvent { number: term, ..at(EventKind::Depose) }
+        }
         NodeEvent::Replanned(epoch) => TraceEvent { number: epoch.0, ..at(EventKind::Replan) },
         NodeEvent::Hint { target, ref key, operation, end } => {
             let what = end.map_or("kept", HintOutcome::name);
             let number = operation.map_or(0, |id| id.0);
-            TraceEvent { what: Words(what), peer: Some(target), key: Some(key.clone()), number, ..at(EventKind::Hint) }
+            TraceEvent {
+                what: Words(what),
+                peer: Some(target),
+                key: Some(key.clone()),
+                number,
+                ..at(EventKind::Hint)
+            }
         }
-        NodeEvent::RolledBack { witness } => {
-            TraceEvent { what: Words("log rolled back"), peer: Some(witness), ..at(EventKind::Fault) }
-        }
+        NodeEvent::RolledBack { witness } => TraceEvent {
+            what: Words("log rolled back"),
+            peer: Some(witness),
+            ..at(EventKind::Fault)
+        },
         NodeEvent::Maintained(is_done) => {
             TraceEvent { what: Words(if is_done { "" } else { "failed" }), ..at(EventKind::Upkeep) }
         }
@@ -229,10 +300,16 @@ fn node_event(now: Time, node: NodeId, event: &NodeEvent) -> Option<TraceEvent> 
 fn membership_event(event: &MembershipEvent) -> (EventKind, Option<NodeId>, u64) {
     match *event {
         MembershipEvent::Joined { node } => (EventKind::Meet, Some(node), 0),
-        MembershipEvent::Suspected { node, phi } => (EventKind::Suspect, Some(node), (phi * 1_000.0) as u64),
-        MembershipEvent::Refuted { node, incarnation } => (EventKind::Refuted, Some(node), incarnation),
+        MembershipEvent::Suspected { node, phi } => {
+            (EventKind::Suspect, Some(node), (phi * 1_000.0) as u64)
+        }
+        MembershipEvent::Refuted { node, incarnation } => {
+            (EventKind::Refuted, Some(node), incarnation)
+        }
         MembershipEvent::Died { node } => (EventKind::Dead, Some(node), 0),
-        MembershipEvent::Returned { node, incarnation } => (EventKind::Return, Some(node), incarnation),
+        MembershipEvent::Returned { node, incarnation } => {
+            (EventKind::Return, Some(node), incarnation)
+        }
         MembershipEvent::Left { node } => (EventKind::Left, Some(node), 0),
         MembershipEvent::Removed { node } => (EventKind::Removed, Some(node), 0),
         MembershipEvent::Raised { incarnation } => (EventKind::Raise, None, incarnation),
@@ -244,9 +321,13 @@ fn end_topic(origin: &ChangeOrigin, is_complete: bool) -> EventTopic {
     use ChangeOrigin::{Operator, Resumed, Task};
     let (complete, aborted) = match origin {
         Operator(Change::Add(_)) => ("joining complete", "joining aborted"),
-        Operator(Change::Remove(_) | Change::ForceRemove(_)) => ("leaving complete", "leaving aborted"),
+        Operator(Change::Remove(_) | Change::ForceRemove(_)) => {
+            ("leaving complete", "leaving aborted")
+        }
         Operator(Change::Clear(_)) => ("clearing complete", "clearing aborted"),
-        Operator(Change::HandOff(_)) | Task(LeaderTask::HandOff(_)) => ("has handed over", "could not hand over"),
+        Operator(Change::HandOff(_)) | Task(LeaderTask::HandOff(_)) => {
+            ("has handed over", "could not hand over")
+        }
         Operator(Change::Restore(_)) | Task(LeaderTask::Restore(_)) => ("restored", "not restored"),
         Operator(Change::Repair) | Task(LeaderTask::Repair) => {
             return if is_complete { EventTopic::Repaired } else { Words("repair aborted") };
@@ -259,7 +340,12 @@ fn end_topic(origin: &ChangeOrigin, is_complete: bool) -> EventTopic {
 
 /// Describes a message as `node` sees it. `peer` is the node at the other end.
 #[inline(always)]
-fn message_event(now: Time, envelope: &Envelope, [node, peer]: [NodeId; 2], kind: EventKind) -> TraceEvent {
+fn message_event(
+    now: Time,
+    envelope: &Envelope,
+    [node, peer]: [NodeId; 2],
+    kind: EventKind,
+) -> TraceEvent {
     TraceEvent {
         what: EventTopic::Message(envelope.kind()),
         peer: Some(peer),

@@ -24,7 +24,8 @@ fn hash_covers_all_fields_and_order() {
         TraceEvent { number: 1, ..event.clone() },
         TraceEvent { digest: 1, ..event.clone() },
     ];
-    let mut hashes: Vec<u64> = others.iter().map(|other| hash_of(std::slice::from_ref(other))).collect();
+    let mut hashes: Vec<u64> =
+        others.iter().map(|other| hash_of(std::slice::from_ref(other))).collect();
     hashes.push(hash_of(std::slice::from_ref(&event)));
     hashes.push(hash_of(&[event.clone(), others[0].clone()]));
     hashes.push(hash_of(&[others[0].clone(), event.clone()]));
@@ -39,10 +40,18 @@ fn hash_covers_all_fields_and_order() {
 fn latest_filters_by_node_and_kind() {
     let mut trace = Trace::default();
     for time in 0..10 {
-        trace.record(at(time, time as u32 % 2, if time % 3 == 0 { EventKind::Send } else { EventKind::Deliver }));
+        trace.record(at(
+            time,
+            time as u32 % 2,
+            if time % 3 == 0 { EventKind::Send } else { EventKind::Deliver },
+        ));
     }
     let times = |limit, node: Option<u32>, kind| {
-        trace.latest(limit, node.map(NodeId), kind).iter().map(|event| event.at.0).collect::<Vec<_>>()
+        trace
+            .latest(limit, node.map(NodeId), kind)
+            .iter()
+            .map(|event| event.at.0)
+            .collect::<Vec<_>>()
     };
     assert_eq!(times(3, None, None), [7, 8, 9]);
     assert_eq!(times(2, Some(0), None), [6, 8]);
@@ -55,9 +64,16 @@ fn landmarks_survive_frequent_events() {
     let mut trace = Trace::default();
     trace.record(at(0, 1, EventKind::Elect));
     (1..=2 * KEPT_EVENTS as u64).for_each(|time| trace.record(at(time, 1, EventKind::Deliver)));
-    assert_eq!(trace.latest(1, None, Some(EventKind::Elect)).first().map(|event| event.at), Some(Time(0)));
+    assert_eq!(
+        trace.latest(1, None, Some(EventKind::Elect)).first().map(|event| event.at),
+        Some(Time(0))
+    );
     (0..=KEPT_LANDMARKS as u64).for_each(|time| trace.record(at(time, 2, EventKind::Dead)));
-    assert_eq!(trace.latest(usize::MAX, None, Some(EventKind::Dead)).len(), KEPT_LANDMARKS, "they are bounded too");
+    assert_eq!(
+        trace.latest(usize::MAX, None, Some(EventKind::Dead)).len(),
+        KEPT_LANDMARKS,
+        "they are bounded too"
+    );
 }
 
 #[test]

@@ -22,7 +22,16 @@ fn every_message_is_accounted_for() {
     network.arrived(true);
     network.arrived(false);
     let counts = network.counts();
-    assert_eq!(counts, MessageCounts { sent: 3, delivered: 1, dropped: 1, in_flight: 1, ..MessageCounts::default() });
+    assert_eq!(
+        counts,
+        MessageCounts {
+            sent: 3,
+            delivered: 1,
+            dropped: 1,
+            in_flight: 1,
+            ..MessageCounts::default()
+        }
+    );
 }
 
 #[test]
@@ -43,12 +52,21 @@ fn drop_and_duplicate_rates_match_settings() {
     network.duplicate.probability = 0.1;
     let fates: Vec<MessageFate> = (0..10_000).map(|_| network.send(A, B, Traffic::Data)).collect();
     let dropped = fates.iter().filter(|fate| **fate == MessageFate::Dropped).count() as u64;
-    let twice = fates.iter().filter(|fate| matches!(fate, MessageFate::InFlight { again: Some(_), .. })).count() as u64;
+    let twice = fates
+        .iter()
+        .filter(|fate| matches!(fate, MessageFate::InFlight { again: Some(_), .. }))
+        .count() as u64;
     assert!((1_850..2_150).contains(&dropped) && (700..900).contains(&twice), "{dropped}, {twice}");
     let counts = network.counts();
     assert_eq!((counts.dropped, counts.duplicated), (dropped, twice));
-    assert_eq!((network.drop.hits, network.duplicate.hits, network.corrupt.hits), (dropped, twice, 0));
-    assert_eq!(counts.sent + counts.duplicated, counts.delivered + counts.dropped + counts.in_flight);
+    assert_eq!(
+        (network.drop.hits, network.duplicate.hits, network.corrupt.hits),
+        (dropped, twice, 0)
+    );
+    assert_eq!(
+        counts.sent + counts.duplicated,
+        counts.delivered + counts.dropped + counts.in_flight
+    );
 }
 
 #[test]

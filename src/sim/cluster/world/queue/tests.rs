@@ -78,7 +78,9 @@ proptest! {
                     list.next += 1;
                 }
                 Act::Cancel(index) => {
-                    let Some((id, event)) = ids.get(index % ids.len().max(1)).copied() else { continue };
+                    let Some((id, event)) = ids.get(index % ids.len().max(1)).copied() else {
+                        continue;
+                    };
                     let before = list.events.len();
                     list.events.retain(|(_, other)| *other != event);
                     prop_assert_eq!(queue.cancel(id), list.events.len() < before);
@@ -90,7 +92,11 @@ proptest! {
             }
             prop_assert_eq!(queue.next_at(), list.events.first().map(|(at, _)| *at));
             prop_assert_eq!(queue.iter().count(), list.events.len());
-            prop_assert!(queue.order.len() <= 2 * list.events.len() + MIN_STALE + 1, "{} ids", queue.order.len());
+            prop_assert!(
+                queue.order.len() <= 2 * list.events.len() + MIN_STALE + 1,
+                "{} ids",
+                queue.order.len()
+            );
         }
         let rest: Vec<_> = std::iter::from_fn(|| queue.pop()).collect();
         prop_assert_eq!(rest, list.events);

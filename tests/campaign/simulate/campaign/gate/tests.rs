@@ -23,7 +23,10 @@ fn without(missing: usize) -> &'static [Probe] {
 
 #[test]
 fn gate_passes_at_its_floors() {
-    assert_eq!(CoverageGate::Ci.lacks(&totals(2_000_000, 300_000, without(Probe::ALL.len() / 5))), [""; 0]);
+    assert_eq!(
+        CoverageGate::Ci.lacks(&totals(2_000_000, 300_000, without(Probe::ALL.len() / 5))),
+        [""; 0]
+    );
     assert_eq!(CoverageGate::Hour.lacks(&totals(80_000_000, 13_000_000, without(0))), [""; 0]);
 }
 
@@ -31,8 +34,11 @@ fn gate_passes_at_its_floors() {
 fn gate_names_each_missed_floor() {
     let all = Probe::ALL.len();
     let lacks = CoverageGate::Ci.lacks(&totals(1_999_999, 299_999, without(all / 5 + 1)));
-    let counts =
-        ["operations: 1999999 of 2000000", "faults: 299999 of 300000", "judged commit of several keys: 3999 of 4000"];
+    let counts = [
+        "operations: 1999999 of 2000000",
+        "faults: 299999 of 300000",
+        "judged commit of several keys: 3999 of 4000",
+    ];
     assert_eq!(lacks[..3], counts);
     assert!(lacks[3].contains("; never hit: torn tail recovered, "), "{lacks:?}");
 

@@ -19,9 +19,21 @@ fn vote_must_be_unique_and_durable() {
     let mut checker = ElectionChecker::default();
     assert!(checker.on_vote(A, B, 4, promised(4, Some(B))).is_empty());
     assert!(checker.on_vote(A, B, 4, promised(4, Some(B))).is_empty(), "told twice is told once");
-    assert_eq!(invariants(checker.on_vote(A, C, 4, promised(4, Some(C)))), ["ELECT-1"], "two votes");
-    assert_eq!(invariants(checker.on_vote(C, B, 4, promised(3, Some(B)))), ["ELECT-1"], "not on the disk");
-    assert_eq!(invariants(checker.on_vote(C, B, 4, promised(4, Some(A)))), ["ELECT-1"], "another on the disk");
+    assert_eq!(
+        invariants(checker.on_vote(A, C, 4, promised(4, Some(C)))),
+        ["ELECT-1"],
+        "two votes"
+    );
+    assert_eq!(
+        invariants(checker.on_vote(C, B, 4, promised(3, Some(B)))),
+        ["ELECT-1"],
+        "not on the disk"
+    );
+    assert_eq!(
+        invariants(checker.on_vote(C, B, 4, promised(4, Some(A)))),
+        ["ELECT-1"],
+        "another on the disk"
+    );
     assert_eq!(checker.promises, 5);
 }
 
@@ -31,7 +43,11 @@ fn acceptance_must_be_durable() {
     let on_disk = VoterPromises { accepted: Some((3, Epoch(7))), ..promised(3, None) };
     assert_eq!(checker.on_acceptance(A, (3, Epoch(7)), on_disk), None);
     assert_eq!(checker.on_acceptance(A, (2, Epoch(9)), on_disk), None, "an older one");
-    assert_eq!(checker.on_acceptance(A, (0, Epoch(1)), promised(0, None)), None, "what nobody proposed");
+    assert_eq!(
+        checker.on_acceptance(A, (0, Epoch(1)), promised(0, None)),
+        None,
+        "what nobody proposed"
+    );
     assert_eq!(invariants(checker.on_acceptance(A, (3, Epoch(8)), on_disk)), ["ELECT-1"]);
 }
 
@@ -47,17 +63,30 @@ fn leader_needs_majority_and_unique_term() {
     assert!(checker.on_leader(B, 5).is_none(), "a new cluster uses the terms again");
     assert_eq!(invariants(checker.on_leader(C, 5)), ["ELECT-1"]);
     checker.first_term = 7;
-    assert!(checker.on_elected(C, 7, &[A, B, C]).is_empty(), "its votes were told before the checker listened");
+    assert!(
+        checker.on_elected(C, 7, &[A, B, C]).is_empty(),
+        "its votes were told before the checker listened"
+    );
 }
 
 #[test]
 fn detects_stale_message_effect_and_term_regression() {
     let mut checker = ElectionChecker::default();
-    let held =
-        |term, leader| VoterState { promised: promised(term, None), leader: (leader, false), committed: Epoch(1) };
+    let held = |term, leader| VoterState {
+        promised: promised(term, None),
+        leader: (leader, false),
+        committed: Epoch(1),
+    };
     assert_eq!(checker.on_message(A, 4, &held(5, None), &held(5, None)), None);
-    assert_eq!(checker.on_message(A, 6, &held(5, None), &held(6, Some(B))), None, "a newer one may");
-    assert_eq!(invariants(checker.on_message(A, 4, &held(5, None), &held(5, Some(B)))), ["ELECT-2"]);
+    assert_eq!(
+        checker.on_message(A, 6, &held(5, None), &held(6, Some(B))),
+        None,
+        "a newer one may"
+    );
+    assert_eq!(
+        invariants(checker.on_message(A, 4, &held(5, None), &held(5, Some(B)))),
+        ["ELECT-2"]
+    );
     assert_eq!(invariants(checker.on_message(A, 5, &held(5, None), &held(4, None))), ["ELECT-2"]);
     assert_eq!(checker.stale, 2);
 }
@@ -74,7 +103,10 @@ fn silently_lost_vote_may_be_recast() {
 
     // The loss excuses no later term.
     assert_eq!(invariants(checker.on_vote(voter, first, 2, promised(2, Some(first)))), [""; 0]);
-    assert_eq!(invariants(checker.on_vote(voter, second, 2, promised(2, Some(second)))), ["ELECT-1"]);
+    assert_eq!(
+        invariants(checker.on_vote(voter, second, 2, promised(2, Some(second)))),
+        ["ELECT-1"]
+    );
 }
 
 #[test]
@@ -84,7 +116,12 @@ fn only_recast_vote_excuses_second_leader() {
         elections.on_lost(voter);
         assert!(
             elections
-                .on_vote(voter, candidate, 1, VoterPromises { term: 1, vote: Some(candidate), accepted: None })
+                .on_vote(
+                    voter,
+                    candidate,
+                    1,
+                    VoterPromises { term: 1, vote: Some(candidate), accepted: None }
+                )
                 .is_empty()
         );
         assert!(elections.on_leader(candidate, 1).is_none());

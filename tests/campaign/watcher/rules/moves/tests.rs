@@ -6,7 +6,9 @@ use kvsim_core::types::{Key, Time};
 use super::*;
 
 fn members(ids: &[u32]) -> Vec<Member> {
-    ids.iter().map(|id| Member { id: NodeId(*id), label: format!("n{id}").into(), vnodes: 8 }).collect()
+    ids.iter()
+        .map(|id| Member { id: NodeId(*id), label: format!("n{id}").into(), vnodes: 8 })
+        .collect()
 }
 
 /// Epoch `epoch` of a ring of `now`, which changes to the ring of the other ones.
@@ -40,8 +42,16 @@ fn topologies_form_one_chain() {
     assert_eq!(checker.on_agreed(NodeId(1), &next), None);
     assert_eq!(checker.on_agreed(NodeId(2), &next), None, "another hears of it");
     assert_eq!(checker.record(Epoch(5)), Some(&next));
-    assert_eq!(invariants(checker.on_agreed(NodeId(2), &record(5, &[1, 2], None))), ["ELECT-1"], "two of one epoch");
-    assert_eq!(checker.on_agreed(NodeId(1), &record(3, &[1], None)), None, "from before the checker began");
+    assert_eq!(
+        invariants(checker.on_agreed(NodeId(2), &record(5, &[1, 2], None))),
+        ["ELECT-1"],
+        "two of one epoch"
+    );
+    assert_eq!(
+        checker.on_agreed(NodeId(1), &record(3, &[1], None)),
+        None,
+        "from before the checker began"
+    );
     assert_eq!(checker.on_agreed(NodeId(1), &record(6, &[1, 2], None)), None);
     assert!(checker.is_abort(Epoch(6)) && !checker.is_abort(Epoch(5)));
     assert_eq!(checker.agreed, 5);
@@ -53,8 +63,16 @@ fn write_needs_quorum_in_both_sets() {
     let key = Key::new(*b"key").unwrap();
     let write = claim(&key);
     assert!(checker.on_acknowledged(&write, |_| true).is_empty());
-    assert_eq!(invariants(checker.on_acknowledged(&write, |node| node.0 <= 2)), ["MOVE-1"], "the new ones lack it");
-    assert_eq!(invariants(checker.on_acknowledged(&write, |node| node.0 != 1)), ["MOVE-1"], "one old one does");
+    assert_eq!(
+        invariants(checker.on_acknowledged(&write, |node| node.0 <= 2)),
+        ["MOVE-1"],
+        "the new ones lack it"
+    );
+    assert_eq!(
+        invariants(checker.on_acknowledged(&write, |node| node.0 != 1)),
+        ["MOVE-1"],
+        "one old one does"
+    );
     let one = QuorumClaim { level: Level::One, ..write };
     assert!(checker.on_acknowledged(&one, |node| node.0 % 2 == 0).is_empty());
     assert_eq!(checker.writes, 4);
@@ -68,7 +86,11 @@ fn drop_requires_durable_receivers() {
     let copy = claim(&key);
     let mut checker = begin(&record(4, &[1, 2], Some((Stage::Retiring, &[3, 4]))));
     assert_eq!(checker.on_dropped(&copy, |_| true), None);
-    assert_eq!(invariants(checker.on_dropped(&copy, |node| node.0 == 3)), ["MOVE-3"], "not durable");
+    assert_eq!(
+        invariants(checker.on_dropped(&copy, |node| node.0 == 3)),
+        ["MOVE-3"],
+        "not durable"
+    );
     let early = QuorumClaim { epoch: Epoch(5), ..copy };
     assert_eq!(invariants(checker.on_dropped(&early, |_| true)), ["MOVE-3"], "not agreed on");
     checker.insert(&record(4, &[1, 2], Some((Stage::ReadBoth, &[3, 4]))));
@@ -95,12 +117,18 @@ fn quorum_data_must_reach_new_quorum() {
 #[test]
 fn only_current_or_pending_owners_accept_writes() {
     let takers = |checker: &RebalanceChecker| -> Vec<u32> {
-        (1..=5).filter(|node| checker.on_taken(NodeId(*node), Epoch(4), Token(7)).is_none()).collect()
+        (1..=5)
+            .filter(|node| checker.on_taken(NodeId(*node), Epoch(4), Token(7)).is_none())
+            .collect()
     };
     let mut checker = begin(&record(4, &[1, 2], None));
     assert_eq!(takers(&checker), [1, 2]);
     assert_eq!(invariants(checker.on_taken(NodeId(3), Epoch(4), Token(7))), ["RING-6"]);
-    assert_eq!(checker.on_taken(NodeId(3), Epoch(5), Token(7)), None, "no ring that the checker knows");
+    assert_eq!(
+        checker.on_taken(NodeId(3), Epoch(5), Token(7)),
+        None,
+        "no ring that the checker knows"
+    );
     checker.insert(&record(4, &[1, 2], Some((Stage::ReadBoth, &[3, 4]))));
     assert_eq!(takers(&checker), [1, 2, 3, 4]);
     checker.insert(&record(4, &[1, 2], Some((Stage::Retiring, &[3, 4]))));

@@ -16,14 +16,27 @@ impl World {
         let deadline = self.now.plus(TIMEOUT);
         let plan = self.write_plan(epoch);
         let absent = self.some_absent();
-        self.start(Operation::put(plan, key(), entry, absent, self.now, deadline), true, plan, None);
+        self.start(
+            Operation::put(plan, key(), entry, absent, self.now, deadline),
+            true,
+            plan,
+            None,
+        );
     }
 
     pub(super) fn start_get(&mut self) {
         let epoch = self.some_epoch();
         let (plan, repair) = (self.read_plan(epoch), self.write_plan(epoch));
         let absent = self.some_absent();
-        let machine = Operation::get(plan, repair, key(), CacheMode::Fill, absent, self.now, self.now.plus(TIMEOUT));
+        let machine = Operation::get(
+            plan,
+            repair,
+            key(),
+            CacheMode::Fill,
+            absent,
+            self.now,
+            self.now.plus(TIMEOUT),
+        );
         self.start(machine, false, repair, self.reported);
     }
 
@@ -36,7 +49,13 @@ impl World {
         nodes.into_iter().filter(|_| self.rng.roll(3) == 1).map(NodeId).collect()
     }
 
-    pub(super) fn start(&mut self, machine: Operation, is_put: bool, plan: WritePlan, bound: Option<Version>) {
+    pub(super) fn start(
+        &mut self,
+        machine: Operation,
+        is_put: bool,
+        plan: WritePlan,
+        bound: Option<Version>,
+    ) {
         let deadline = self.now.plus(TIMEOUT);
         let acknowledged = BTreeSet::new();
         let running = Running {
@@ -62,7 +81,9 @@ impl World {
             let step = self.running[index].machine.poll();
             self.story.push(format!("#{index}: {}", describe(&step)));
             match step {
-                Step::Outvoted(_) | Step::NewBallot { .. } | Step::Propose(_) => panic!("this world has no ballots"),
+                Step::Outvoted(_) | Step::NewBallot { .. } | Step::Propose(_) => {
+                    panic!("this world has no ballots")
+                }
                 Step::Send { to, request } => {
                     let body = Body::Request(request.clone());
                     self.send(index, to, body);
@@ -80,7 +101,11 @@ impl World {
                 }
                 Step::Hint { target } => {
                     let is_new = self.running[index].hinted.insert(target);
-                    self.check(is_new && self.running[index].is_put, "HINT: twice, or for a get", index);
+                    self.check(
+                        is_new && self.running[index].is_put,
+                        "HINT: twice, or for a get",
+                        index,
+                    );
                     self.count("hint");
                 }
                 Step::Answer(outcome) => self.answer(index, outcome),
@@ -116,14 +141,19 @@ impl World {
         }
     }
 
-    /// Gives a put a new version. The old one must never appear, or the put would take effect twice.
+    /// Gives a put a new version. The old one must never appear, or the put would take effect
+    /// twice.
     pub(super) fn set_version(&mut self, index: usize, above: Version) {
         self.count("new version");
         let old = self.running[index].machine.version_of_put();
         self.forbid(index, old);
         self.running[index].round += 1;
         let time = self.now.max(above.time).plus(Duration::from_micros(1));
-        self.running[index].machine.set_version(Version { time, coordinator: NodeId(index as u32), counter: 1 });
+        self.running[index].machine.set_version(Version {
+            time,
+            coordinator: NodeId(index as u32),
+            counter: 1,
+        });
     }
 
     pub(super) fn forbid(&mut self, index: usize, version: Version) {
@@ -137,7 +167,11 @@ impl World {
         let running = &self.running[index];
         self.check(running.outcome.is_none(), "answered twice", index);
         let is_failed = matches!(outcome, Outcome::Failed(_));
-        self.check(!is_failed || running.hinted.is_empty(), "KV-6: a put that failed leaves a hint", index);
+        self.check(
+            !is_failed || running.hinted.is_empty(),
+            "KV-6: a put that failed leaves a hint",
+            index,
+        );
         match &outcome {
             Outcome::Stored { version, acks, .. } => self.check_stored(index, *version, acks),
             Outcome::Found { entry, .. } => self.check_found(index, entry.as_ref()),
@@ -150,7 +184,10 @@ impl World {
                 self.count("stored");
             }
             Outcome::Found { entry, repaired, .. } => {
-                let found = entry.as_ref().map(|entry| entry.version).max(self.collected.filter(|_| entry.is_none()));
+                let found = entry
+                    .as_ref()
+                    .map(|entry| entry.version)
+                    .max(self.collected.filter(|_| entry.is_none()));
                 if self.reads == Level::Quorum {
                     self.reported = self.reported.max(found);
                 }
@@ -177,28 +214,45 @@ impl World {
         for set in std::iter::once(&running.plan.current).chain(running.plan.next.as_ref()) {
             let holds = |node: &&NodeId| {
                 let replica = &self.nodes[&node.0];
-                !replica.lacks(version) || self.collected >= Some(version) || replica.discarded >= Some(version)
+                !replica.lacks(version)
+                    || self.collected >= Some(version)
+                    || replica.discarded >= Some(version)
             };
             let members = set.replicas.as_slice().iter().filter(|node| distinct.contains(node));
             let holding = members.filter(holds).count();
-            self.check(holding >= usize::from(set.need), "KV-2: on fewer replicas than needed", index);
+            self.check(
+                holding >= usize::from(set.need),
+                "KV-2: on fewer replicas than needed",
+                index,
+            );
         }
     }
 
-    /// Checks that a read finds nothing older than any version reported before it began (KV-3 to KV-5).
+    /// Checks that a read finds nothing older than any version reported before it began (KV-3 to
+    /// KV-5).
     pub(super) fn check_found(&self, index: usize, entry: Option<&Entry>) {
         if let Some(entry) = entry {
             self.check(self.applied.contains(&entry.version), "KV-4: never written", index);
             let written = entry.version.coordinator.0.to_be_bytes();
-            self.check(entry.value.as_deref().is_none_or(|value| value == written), "KV-4: another value", index);
+            self.check(
+                entry.value.as_deref().is_none_or(|value| value == written),
+                "KV-4: another value",
+                index,
+            );
         }
-        let found = entry.map(|entry| entry.version).max(self.collected.filter(|_| entry.is_none()));
+        let found =
+            entry.map(|entry| entry.version).max(self.collected.filter(|_| entry.is_none()));
         if self.sees_latest() {
-            self.check(found >= self.running[index].bound, "KV-3: older than what was told before", index);
+            self.check(
+                found >= self.running[index].bound,
+                "KV-3: older than what was told before",
+                index,
+            );
         }
     }
 
-    /// Returns true if reads must see every acknowledged write: at majorities, or if quorums overlap on a fixed ring.
+    /// Returns true if reads must see every acknowledged write: at majorities, or if quorums
+    /// overlap on a fixed ring.
     pub(super) fn sees_latest(&self) -> bool {
         let set = self.rings[0].len();
         let overlap = self.reads.need(set) + self.writes.need(set) > set;

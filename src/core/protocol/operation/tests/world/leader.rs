@@ -3,7 +3,8 @@
 use super::*;
 
 impl World {
-    /// Makes `node` adopt the topology of `epoch`, after dropping leftover data of any range that it gains.
+    /// Makes `node` adopt the topology of `epoch`, after dropping leftover data of any range that
+    /// it gains.
     pub(super) fn fence(&mut self, node: u32, epoch: u64) {
         let gains = matches!(epoch % STAGES, FENCING | COPYING) && {
             let (old, new, _) = self.sets(epoch);
@@ -16,8 +17,8 @@ impl World {
         }
         if gains && replica.epoch < epoch - epoch % STAGES + FENCING {
             replica.discard();
-            // Floors travel with the fence: what a replica acknowledged below a donor's floor would be dropped when
-            // it merges that floor.
+            // Floors travel with the fence: what a replica acknowledged below a donor's floor would
+            // be dropped when it merges that floor.
             replica.floor = floor;
         }
         replica.epoch = epoch;
@@ -54,7 +55,9 @@ impl World {
     pub(super) fn leaving_and_gaining(&self) -> (Vec<u32>, Vec<u32>) {
         let ring = (self.published / STAGES - 1) as usize;
         let (old, new) = (&self.rings[ring], &self.rings[ring + 1]);
-        let lacks = |set: &[u32], other: &[u32]| set.iter().filter(|node| !other.contains(node)).copied().collect();
+        let lacks = |set: &[u32], other: &[u32]| {
+            set.iter().filter(|node| !other.contains(node)).copied().collect()
+        };
         (lacks(old, new), lacks(new, old))
     }
 
@@ -97,11 +100,13 @@ impl World {
         ready
     }
 
-    /// Merges the donors' versions and floors. A version that a healthy donor lacks and its floor covers is dropped.
+    /// Merges the donors' versions and floors. A version that a healthy donor lacks and its floor
+    /// covers is dropped.
     pub(super) fn merge(&mut self, donors: &[u32], receivers: &[u32]) {
         let nodes = &self.nodes;
-        let gone =
-            |version: Version| donors.iter().any(|node| version <= nodes[node].floor && nodes[node].lacks(version));
+        let gone = |version: Version| {
+            donors.iter().any(|node| version <= nodes[node].floor && nodes[node].lacks(version))
+        };
         let held = donors.iter().chain(receivers).filter_map(|node| nodes[node].entry.clone());
         let alive: Vec<Entry> = held.filter(|entry| !gone(entry.version)).collect();
         let floor = donors.iter().map(|node| nodes[node].floor).max().unwrap_or(Version::ZERO);
@@ -129,15 +134,24 @@ impl World {
             return;
         }
         let floor = Version { time: self.now, coordinator: NodeId(u32::MAX), counter: 0 };
-        let newest = set.iter().filter_map(|node| self.nodes[node].entry.clone()).max_by_key(|entry| entry.version);
+        let newest = set
+            .iter()
+            .filter_map(|node| self.nodes[node].entry.clone())
+            .max_by_key(|entry| entry.version);
         for node in &set {
             let replica = self.nodes.get_mut(node).unwrap();
             replica.floor = replica.floor.max(floor);
             replica.entry = newest.clone();
         }
-        self.story
-            .push(format!("{set:?} raise floors to {floor} and are equal at {:?}", newest.as_ref().map(|e| e.version)));
-        let Some(newest) = newest.filter(|newest| newest.value.is_none() && newest.version <= floor) else { return };
+        self.story.push(format!(
+            "{set:?} raise floors to {floor} and are equal at {:?}",
+            newest.as_ref().map(|e| e.version)
+        ));
+        let Some(newest) =
+            newest.filter(|newest| newest.value.is_none() && newest.version <= floor)
+        else {
+            return;
+        };
         self.count("collected");
         self.collected = self.collected.max(Some(newest.version));
         for node in set {

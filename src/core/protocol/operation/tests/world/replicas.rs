@@ -50,7 +50,9 @@ impl World {
             Body::Request(request) => self.handle(node, &request),
         };
         let current = round == self.running[operation].round;
-        if let (Ok(Reply::Stored { .. }), true) = (&answer, current && self.running[operation].is_put) {
+        if let (Ok(Reply::Stored { .. }), true) =
+            (&answer, current && self.running[operation].is_put)
+        {
             self.running[operation].acknowledged.insert(NodeId(node));
         }
         self.story.push(format!("{node} says to #{operation}: {}", describe_answer(&answer)));
@@ -59,7 +61,10 @@ impl World {
 
     /// The reference model of a replica.
     pub(super) fn handle(&mut self, node: u32, request: &Request) -> Result<Reply, Refusal> {
-        let (Request::Put { epoch, .. } | Request::Get { epoch, .. } | Request::Version { epoch, .. }) = request else {
+        let (Request::Put { epoch, .. }
+        | Request::Get { epoch, .. }
+        | Request::Version { epoch, .. }) = request
+        else {
             panic!("an operation sends no {request:?}");
         };
         let replica = &self.nodes[&node];
@@ -77,9 +82,12 @@ impl World {
             Request::Put { entry, .. } => self.take(node, entry),
             _ if replica.mode == Mode::Recovering => Err(Refusal::Recovering),
             _ if replica.mode == Mode::Stopped => Err(Refusal::Stopped),
-            Request::Get { .. } => {
-                Ok(Reply::Value { token, entry: replica.entry.clone(), floor: replica.floor, ballot: Version::ZERO })
-            }
+            Request::Get { .. } => Ok(Reply::Value {
+                token,
+                entry: replica.entry.clone(),
+                floor: replica.floor,
+                ballot: Version::ZERO,
+            }),
             _ => Ok(Reply::Version {
                 token,
                 version: replica.entry.as_ref().map(|entry| entry.version),
@@ -92,8 +100,9 @@ impl World {
     pub(super) fn take(&mut self, node: u32, entry: &Entry) -> Result<Reply, Refusal> {
         let replica = self.nodes.get_mut(&node).unwrap();
         let supersedes = replica.entry.as_ref().is_none_or(|held| entry.supersedes(held));
-        // A replica whose tombstones may be collected takes nothing new at or below its floor, whether it still holds
-        // the tombstone or not: a version that only some of them took would be lost.
+        // A replica whose tombstones may be collected takes nothing new at or below its floor,
+        // whether it still holds the tombstone or not: a version that only some of them took would
+        // be lost.
         if supersedes && entry.version <= replica.floor {
             return Err(Refusal::BelowFloor { floor: replica.floor });
         }
@@ -102,7 +111,12 @@ impl World {
         let broken = matches!(mode, Mode::ReadOnly | Mode::Stopped);
         if supersedes && (!broken || entry.version.time.0.is_multiple_of(2)) {
             let forbidden = self.forbidden.contains(&entry.version);
-            assert!(!forbidden, "KV-6: {} is taken after all\n{}", entry.version, self.story.join("\n"));
+            assert!(
+                !forbidden,
+                "KV-6: {} is taken after all\n{}",
+                entry.version,
+                self.story.join("\n")
+            );
             self.applied.insert(entry.version);
             replica.entry = Some(entry.clone());
         }
@@ -126,7 +140,8 @@ impl World {
         while let Some(at) = self.next_wake().filter(|at| *at <= until) {
             self.now = self.now.max(at);
             for index in 0..self.running.len() {
-                if !self.running[index].drained && self.running[index].machine.wake_at() <= self.now {
+                if !self.running[index].drained && self.running[index].machine.wake_at() <= self.now
+                {
                     self.wake(index);
                 }
             }
@@ -135,7 +150,11 @@ impl World {
     }
 
     pub(super) fn next_wake(&self) -> Option<Time> {
-        self.running.iter().filter(|running| !running.drained).map(|running| running.machine.wake_at()).min()
+        self.running
+            .iter()
+            .filter(|running| !running.drained)
+            .map(|running| running.machine.wake_at())
+            .min()
     }
 
     pub(super) fn wake(&mut self, index: usize) {

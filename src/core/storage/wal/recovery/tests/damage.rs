@@ -41,7 +41,12 @@ fn mid_log_damage_reports_file_and_offset() {
     bytes[ends[4].0 as usize + 30] ^= 1;
     is_refused("flipped", &with_file(&disk, &name, &bytes), "KV-E101");
     let shown = error(&with_file(&disk, &name, &bytes), one_segment());
-    insta::assert_snapshot!(shown, @"KV-E101 node1/00000000000000000001.wal is damaged at byte 385 (the record's checksum does not match; a record 206 bytes later shows that it was synced); use --recover prefix to keep the intact part and restore the rest from the other replicas");
+    insta::assert_snapshot!(
+        shown,
+        @"KV-E101 node1/00000000000000000001.wal is damaged at byte 385 (the record's checksum \
+          does not match; a record 206 bytes later shows that it was synced); \
+          use --recover prefix to keep the intact part and restore the rest from the other replicas"
+    );
 }
 
 #[test]
@@ -50,29 +55,44 @@ fn missing_segment_reports_sequence_number() {
     for number in 0..3 {
         is_refused("removed", &without_file(&disk, &segment(&disk, number)), "KV-E102");
     }
-    insta::assert_snapshot!(error(&without_file(&disk, &segment(&disk, 1)), one_segment()), @"KV-E102 the log of node1 is missing a segment after sequence number 5: nothing was changed; put the file back, or get its data from the other replicas with --recover prefix");
+    insta::assert_snapshot!(
+        error(&without_file(&disk, &segment(&disk, 1)), one_segment()),
+        @"KV-E102 the log of node1 is missing a segment after sequence number 5: nothing was \
+          changed; put the file back, or get its data from the other replicas with --recover prefix"
+    );
     let empty = without_file(&written(5, 1 << 20, &[]), "node1/00000000000000000001.wal");
-    assert_eq!(open(&empty, one_segment()).unwrap().1.records, 0, "a log without a file is a new log");
+    assert_eq!(
+        open(&empty, one_segment()).unwrap().1.records,
+        0,
+        "a log without a file is a new log"
+    );
 }
 
 #[test]
 fn overlapping_segments_are_refused() {
-    let disk = planted(&[(FIRST, made(header(1, None), 1..=4)), (THIRD, made(header(3, None), 3..=4))]);
+    let disk =
+        planted(&[(FIRST, made(header(1, None), 1..=4)), (THIRD, made(header(3, None), 3..=4))]);
     is_refused("overlap", &disk, "KV-E101");
-    let disk = planted(&[(FIRST, made(header(1, None), 1..=4)), (THIRD, made(header(3, None), []))]);
+    let disk =
+        planted(&[(FIRST, made(header(1, None), 1..=4)), (THIRD, made(header(3, None), []))]);
     is_refused("overlap of nothing", &disk, "KV-E101");
 }
 
 #[test]
 fn misnamed_segment_is_refused() {
-    let disk = planted(&[(FIRST, made(header(1, None), 1..=2)), (THIRD, made(header(5, None), 5..=6))]);
+    let disk =
+        planted(&[(FIRST, made(header(1, None), 1..=2)), (THIRD, made(header(5, None), 5..=6))]);
     is_refused("renamed", &disk, "KV-E101");
 }
 
 #[test]
 fn foreign_files_are_refused() {
     for (name, bytes) in [
-        (FIRST, b"hello, I am somebody's letter and no log at all; I am longer than a header, too.".to_vec()),
+        (
+            FIRST,
+            b"hello, I am somebody's letter and no log at all; I am longer than a header, too."
+                .to_vec(),
+        ),
         (FIRST, b"hello".to_vec()),
         (FIFTH, noise(5_000)),
         // Records from another WAL or segment prove nothing.
@@ -91,7 +111,11 @@ fn foreign_files_are_refused() {
         disk.plant(&format!("node1/{name}"), &bytes);
         is_refused(name, &disk, "KV-E103");
         let before = disk.dump();
-        assert_eq!(error(&disk, recover_prefix()).code(), "KV-E103", "{name}: not for --recover prefix either");
+        assert_eq!(
+            error(&disk, recover_prefix()).code(),
+            "KV-E103",
+            "{name}: not for --recover prefix either"
+        );
         assert_eq!(disk.dump(), before, "{name}");
     }
 }
@@ -104,7 +128,8 @@ fn noise(length: usize) -> Vec<u8> {
 /// The WAL has a compacted segment, a long one, a short one, and a last one without records.
 #[test]
 fn overwritten_header_is_damage() {
-    let segments = [(1, Some(4), 2..4), (5, None, 5..205), (205, None, 205..207), (207, None, 207..207)];
+    let segments =
+        [(1, Some(4), 2..4), (5, None, 5..205), (205, None, 205..207), (207, None, 207..207)];
     let sound = MemoryDisk::new();
     for (first, upto, sequences) in segments.clone() {
         sound.plant(&format!("node1/{first:020}.wal"), &made(header(first, upto), sequences));
@@ -115,9 +140,13 @@ fn overwritten_header_is_damage() {
         let intact = sound.dump().remove(&name).unwrap();
         let all = intact.len();
         let mut damages = vec![(0, vec![0; all]), (0, vec![b'x'; 12 + 8])];
-        for (at, length) in [(0, 16), (4, 16), (8, 16), (12, 16), (0, HEADER_BYTES), (0, 512), (0, 4_096)] {
+        for (at, length) in
+            [(0, 16), (4, 16), (8, 16), (12, 16), (0, HEADER_BYTES), (0, 512), (0, 4_096)]
+        {
             let length = length.min(all);
-            damages.extend([vec![0; length], vec![0xff; length], noise(length)].map(|bytes| (at, bytes)));
+            damages.extend(
+                [vec![0; length], vec![0xff; length], noise(length)].map(|bytes| (at, bytes)),
+            );
         }
 
         for (at, garbage) in damages {
@@ -130,7 +159,11 @@ fn overwritten_header_is_damage() {
             let (_, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
             assert_eq!(disk.dump()[&recovered.set_aside.unwrap()], bytes, "{context}");
             let loss = replayed.iter().find(|(_, record)| record.sequence == first).unwrap();
-            assert_eq!(loss.1.body, record::RecordBody::Recovering { lost: record::LostData::Synced }, "{context}");
+            assert_eq!(
+                loss.1.body,
+                record::RecordBody::Recovering { lost: record::LostData::Synced },
+                "{context}"
+            );
         }
     }
 }
@@ -144,7 +177,11 @@ fn newer_format_is_refused() {
     let disk = planted(&[(FIRST, newer)]);
     is_refused("newer", &disk, "KV-E104");
     assert_eq!(error(&disk, recover_prefix()).code(), "KV-E104");
-    insta::assert_snapshot!(error(&disk, one_segment()), @"KV-E104 node1/00000000000000000001.wal has format version 6, but this kvsim supports only up to 5; use a newer kvsim");
+    insta::assert_snapshot!(
+        error(&disk, one_segment()),
+        @"KV-E104 node1/00000000000000000001.wal has format version 6, but this kvsim supports \
+          only up to 5; use a newer kvsim"
+    );
 }
 
 #[test]
@@ -155,7 +192,12 @@ fn log_of_other_node_is_refused() {
     let opened = Wal::open(Arc::new(disk.clone()), identity, recover_prefix(), &mut |_, _| {});
     let error = opened.map(|_| ()).unwrap_err();
     assert_eq!(disk.dump(), before);
-    insta::assert_snapshot!(error, @"KV-E105 node1/00000000000000000001.wal is the log of another node or of another cluster (uid 0123456789abcdef, expected 0000000000000007); move it out of the data directory, and put back the file that belongs there");
+    insta::assert_snapshot!(
+        error,
+        @"KV-E105 node1/00000000000000000001.wal is the log of another node or of another cluster \
+          (uid 0123456789abcdef, expected 0000000000000007); \
+          move it out of the data directory, and put back the file that belongs there"
+    );
 }
 
 /// The record is from the same node, but each segment has its own checksum seed.
@@ -168,7 +210,8 @@ fn record_from_other_segment_is_dropped() {
     assert_eq!((replayed.len(), recovered.torn.map(|torn| torn.after)), (2, Some(2)));
 }
 
-/// A torn tail may be several records, or garbage. It is reported as one record only if it can be one.
+/// A torn tail may be several records, or garbage. It is reported as one record only if it can be
+/// one.
 #[test]
 fn torn_tail_distinguishes_single_record() {
     let whole = made(header(1, None), 1..=2).len();
@@ -208,7 +251,10 @@ fn damaged_compacted_segment_is_refused() {
 
     let short = [(FIRST, made(header(1, Some(3)), [2])), (THIRD, made(header(3, None), [3]))];
     let (_, _, replayed) = open(&planted(&short), one_segment()).unwrap();
-    assert!(replayed.iter().map(|(_, record)| record.sequence).eq([2]), "an input of one record is an input");
+    assert!(
+        replayed.iter().map(|(_, record)| record.sequence).eq([2]),
+        "an input of one record is an input"
+    );
 
     let mut flipped = good.clone();
     flipped[good.len() - record::TRAILER_BYTES - 1] ^= 1;
@@ -224,7 +270,12 @@ fn damaged_compacted_segment_is_refused() {
     }
     let alone = planted(&[(FIRST, flipped)]);
     is_refused("nothing is torn off a compacted segment", &alone, "KV-E107");
-    insta::assert_snapshot!(error(&alone, one_segment()), @"KV-E107 the compacted segment node1/00000000000000000001.wal is damaged at byte 126 (the record's checksum does not match): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
+    insta::assert_snapshot!(
+        error(&alone, one_segment()),
+        @"KV-E107 the compacted segment node1/00000000000000000001.wal is damaged at byte 126 (the \
+          record's checksum does not match): nothing was changed; use --recover prefix to keep the \
+          intact part and restore the rest from the other replicas"
+    );
 }
 
 /// `--recover prefix` keeps the whole records, and the next start accepts what is left.
@@ -232,19 +283,35 @@ fn damaged_compacted_segment_is_refused() {
 fn compacted_segment_cut_anywhere_is_damage() {
     let whole = made(header(1, Some(4)), [2, 3]);
     let ends = [2, 3].map(|last| made(header(1, None), 2..=last).len());
-    let cut_at = |cut| planted(&[(FIRST, whole[..cut].to_vec()), (FIFTH, made(header(5, None), 5..=6))]);
+    let cut_at =
+        |cut| planted(&[(FIRST, whole[..cut].to_vec()), (FIFTH, made(header(5, None), 5..=6))]);
     for cut in HEADER_BYTES..whole.len() {
         let disk = cut_at(cut);
         is_refused(&format!("cut at {cut}"), &disk, "KV-E107");
 
         let (wal, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
-        assert_eq!(recovered.records as usize, ends.iter().filter(|end| **end <= cut).count(), "cut at {cut}");
+        assert_eq!(
+            recovered.records as usize,
+            ends.iter().filter(|end| **end <= cut).count(),
+            "cut at {cut}"
+        );
         assert_eq!(disk.dump()[&recovered.set_aside.unwrap()], whole[..cut]);
-        assert!(bodies(&replayed).contains(&record::RecordBody::Recovering { lost: record::LostData::Synced }));
+        assert!(
+            bodies(&replayed)
+                .contains(&record::RecordBody::Recovering { lost: record::LostData::Synced })
+        );
         wal.scan(&mut |_, _| {}).unwrap();
-        assert_eq!(bodies(&open(&disk.after_power_loss(), one_segment()).unwrap().2), bodies(&replayed));
+        assert_eq!(
+            bodies(&open(&disk.after_power_loss(), one_segment()).unwrap().2),
+            bodies(&replayed)
+        );
     }
-    insta::assert_snapshot!(error(&cut_at(ends[0]), one_segment()), @"KV-E107 the compacted segment node1/00000000000000000001.wal is damaged at byte 126 (the file is truncated): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
+    insta::assert_snapshot!(
+        error(&cut_at(ends[0]), one_segment()),
+        @"KV-E107 the compacted segment node1/00000000000000000001.wal is damaged at byte 126 (the \
+          file is truncated): nothing was changed; use --recover prefix to keep the intact part \
+          and restore the rest from the other replicas"
+    );
 }
 
 #[test]
@@ -270,7 +337,8 @@ fn reopen_never_appends_to_compacted_segment() {
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq([2, 3, 5]));
 }
 
-/// A complete record with a valid checksum is not torn, so an invalid body is corruption even at the end of the WAL.
+/// A complete record with a valid checksum is not torn, so an invalid body is corruption even at
+/// the end of the WAL.
 #[test]
 fn invalid_last_record_is_refused() {
     let mut bytes = made(header(1, None), 1..=2);
@@ -321,16 +389,19 @@ fn unwritable_disk_fails_open() {
 #[test]
 fn missing_newest_segment_is_refused() {
     let disk = written(40, 512, &[40]);
-    let segments: Vec<String> = disk.dump().into_keys().filter(|name| name.ends_with(".wal")).collect();
+    let segments: Vec<String> =
+        disk.dump().into_keys().filter(|name| name.ends_with(".wal")).collect();
     assert!(segments.len() > 2, "{segments:?}");
     let shortened = without_file(&disk, &segments[segments.len() - 1]);
     assert_eq!(error(&shortened, one_segment()).code(), "KV-E102");
 
     let (_, recovered, replayed) = open(&shortened, recover_prefix()).unwrap();
-    assert!(recovered.note("node1").is_some_and(|note| note.contains("its newest segment is missing")));
     assert!(
-        bodies(&replayed).contains(&crate::storage::record::RecordBody::Recovering { lost: record::LostData::Synced })
+        recovered.note("node1").is_some_and(|note| note.contains("its newest segment is missing"))
     );
+    assert!(bodies(&replayed).contains(&crate::storage::record::RecordBody::Recovering {
+        lost: record::LostData::Synced
+    }));
     let (_, again, _) = open(&shortened, one_segment()).unwrap();
     assert_eq!(again.note("node1"), None);
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::storage::record::{LostData, RecordBody};
 
-/// A WAL of `count` records in several segments, corrupt in the third record of segment `number`; and how many records
-/// precede that.
+/// A WAL of `count` records in several segments, corrupt in the third record of segment `number`;
+/// and how many records precede that.
 fn damaged(count: u64, number: usize) -> (MemoryDisk, u64) {
     let disk = durable(&written(count, 400, &[]));
     let name = segment(&disk, number);
@@ -47,7 +47,11 @@ fn keeps_prefix_and_moves_rest_aside() {
         assert_eq!(recovered.set_aside, Some(format!("{bad}.damaged-1")));
         let after = disk.dump();
         for (name, bytes) in before.iter().filter(|(name, _)| name.ends_with(".wal")).skip(number) {
-            assert_eq!(after[&format!("{name}.damaged-1")], *bytes, "{name} is kept aside as it was");
+            assert_eq!(
+                after[&format!("{name}.damaged-1")],
+                *bytes,
+                "{name} is kept aside as it was"
+            );
         }
         assert_eq!(after.keys().filter(|name| name.ends_with(".wal")).count(), number + 1);
         assert!(!after.contains_key("node1/FORGETFUL"));
@@ -60,7 +64,8 @@ fn keeps_prefix_and_moves_rest_aside() {
     }
 }
 
-/// This marker reports the loss of unsynced writes. Ballots are always synced, so the ballot is not reset.
+/// This marker reports the loss of unsynced writes. Ballots are always synced, so the ballot is not
+/// reset.
 #[test]
 fn power_loss_marker_keeps_ballot() {
     let disk = written(10, 400, &[]);
@@ -92,7 +97,10 @@ fn damaged_header_moves_whole_segment_aside() {
         nearly_full.set_room(Some(bytes.len() as u64 - 1));
         let (_, recovered, replayed) = open_on(Arc::new(nearly_full), recover_prefix()).unwrap();
         let good = first_of(&name) - 1;
-        assert_eq!((recovered.records, recovered.set_aside), (good, Some(format!("{name}.damaged-1"))));
+        assert_eq!(
+            (recovered.records, recovered.set_aside),
+            (good, Some(format!("{name}.damaged-1")))
+        );
         assert!(bodies(&replayed).ends_with(&lost()));
         assert_eq!(bodies(&open(&disk, one_segment()).unwrap().2), bodies(&replayed));
     }
@@ -113,7 +121,8 @@ fn gap_moves_later_segments_aside() {
 fn damaged_compacted_segment_keeps_prefix() {
     let disk = written(40, 400, &[]);
     let (wal, _, replayed) = open(&disk, options(SyncPolicy::Interval, 400)).unwrap();
-    let closed: Vec<u32> = wal.segments().iter().filter(|info| info.closed).map(|info| info.segment).collect();
+    let closed: Vec<u32> =
+        wal.segments().iter().filter(|info| info.closed).map(|info| info.segment).collect();
     let mut compaction = wal.start_compaction(&closed[..2]).unwrap();
     let chosen = replayed.iter().map(|(at, _)| *at).filter(|at| closed[..2].contains(&at.segment));
     chosen.for_each(|at| compaction.keep(at).unwrap());
@@ -140,11 +149,14 @@ fn repeated_damage_gets_numbered_copies() {
         bytes[20] ^= 1;
         disk.plant(&name, &bytes);
     }
-    assert_eq!(disk.dump().keys().filter(|copy| copy.starts_with(&format!("{name}.damaged"))).count(), 3);
+    assert_eq!(
+        disk.dump().keys().filter(|copy| copy.starts_with(&format!("{name}.damaged"))).count(),
+        3
+    );
 }
 
-/// After a crash at any step, the WAL is either rejected or opens with its loss recorded. It never opens as intact. The
-/// original bytes remain, possibly under another name.
+/// After a crash at any step, the WAL is either rejected or opens with its loss recorded. It never
+/// opens as intact. The original bytes remain, possibly under another name.
 #[test]
 #[ignore = "slow"]
 fn crash_keeps_data_and_loss_marker() {
@@ -176,11 +188,17 @@ fn crash_keeps_data_and_loss_marker() {
         let mut check = |context: &str, image: &MemoryDisk| {
             let kept = image.dump();
             for bytes in before.values() {
-                assert!(kept.values().any(|there| there.starts_with(bytes)), "{context}: a file is gone");
+                assert!(
+                    kept.values().any(|there| there.starts_with(bytes)),
+                    "{context}: a file is gone"
+                );
             }
             match open(&image.after_kill(), one_segment()) {
                 Err(error) => {
-                    assert!(matches!(error.code().name(), "KV-E101" | "KV-E102" | "KV-E107"), "{context}: {error}");
+                    assert!(
+                        matches!(error.code().name(), "KV-E101" | "KV-E102" | "KV-E107"),
+                        "{context}: {error}"
+                    );
                     refused += 1;
                 }
                 Ok((_, _, replayed)) => {

@@ -16,7 +16,8 @@ fn entry(value: &str, through: u32, version: u64) -> Entry {
     Entry::new(Some(Arc::from(value.as_bytes())), version, None)
 }
 
-/// A write that begins at `began`, where `holders` have what was there, and is acknowledged by `by` at once.
+/// A write that begins at `began`, where `holders` have what was there, and is acknowledged by `by`
+/// at once.
 fn write(acks: &mut AckHistory, entry: &Entry, began: u64, holders: &[u32], by: &[u32]) {
     let start = begin(acks, began, holders);
     complete(acks, entry, start, began, by);
@@ -38,10 +39,14 @@ fn counts(acks: &AckHistory) -> (u64, u64) {
 
 #[test]
 fn informed_overwrite_is_not_conflict() {
-    // Through a replica in common; by a replica that a late message or a repair has reached; of the same value.
-    for (holders, by, value) in
-        [(&[][..], &[2, 3][..], "new"), (&[][..], &[1][..], "new"), (&[3][..], &[3][..], "new"), (&[], &[3], "old")]
-    {
+    // Through a replica in common; by a replica that a late message or a repair has reached; of the
+    // same value.
+    for (holders, by, value) in [
+        (&[][..], &[2, 3][..], "new"),
+        (&[][..], &[1][..], "new"),
+        (&[3][..], &[3][..], "new"),
+        (&[], &[3], "old"),
+    ] {
         let mut acks = AckHistory::default();
         write(&mut acks, &entry("old", 1, 10), 10, &[], &[1, 2]);
         write(&mut acks, &entry(value, 3, 20), 20, holders, by);
@@ -56,7 +61,10 @@ fn disjoint_writes_lose_lower_version() {
     write(&mut acks, &entry("right", 3, 20), 20, &[], &[3]);
     assert_eq!(counts(&acks), (0, 1));
     let loss = &acks.lost_to_conflict.newest[0];
-    assert_eq!((loss.lost.value.as_deref(), loss.winner.value.as_deref()), (Some(&b"left"[..]), Some(&b"right"[..])));
+    assert_eq!(
+        (loss.lost.value.as_deref(), loss.winner.value.as_deref()),
+        (Some(&b"left"[..]), Some(&b"right"[..]))
+    );
     // What the winner's own side then overwrites is no loss.
     write(&mut acks, &entry("right again", 3, 30), 30, &[], &[3]);
     assert_eq!(counts(&acks), (0, 1));
@@ -99,8 +107,14 @@ fn later_lower_version_is_lost_to_skew() {
     write(&mut acks, &entry("right", 3, 510), 510, &[1, 2, 3], &[1, 3]);
     assert_eq!(counts(&acks), (1, 0));
     let loss = &acks.lost_to_skew.newest[0];
-    assert_eq!((loss.lost.version.coordinator, loss.winner.version.coordinator), (NodeId(3), NodeId(2)));
-    assert_eq!((loss.before(), loss.ahead()), (Duration::from_micros(500), Duration::from_micros(399_500)));
+    assert_eq!(
+        (loss.lost.version.coordinator, loss.winner.version.coordinator),
+        (NodeId(3), NodeId(2))
+    );
+    assert_eq!(
+        (loss.before(), loss.ahead()),
+        (Duration::from_micros(500), Duration::from_micros(399_500))
+    );
 }
 
 #[test]
@@ -115,7 +129,8 @@ fn loss_list_keeps_newest_and_counts_all() {
     assert_eq!(losses.newest[0].lost.value.as_deref(), Some(&b"5"[..]));
 }
 
-/// A later write with a lower version counts as lost only if some replica holds the indeterminate write.
+/// A later write with a lower version counts as lost only if some replica holds the indeterminate
+/// write.
 #[test]
 fn stored_indeterminate_write_causes_skew_loss() {
     for (newer, lost) in [(Some(500), 1), (Some(600), 1), (Some(25), 0), (None, 0)] {

@@ -7,7 +7,9 @@ use kvsim_core::types::{Epoch, NodeId};
 use super::*;
 
 fn members(ids: &[u32]) -> Vec<Member> {
-    ids.iter().map(|id| Member { id: NodeId(*id), label: format!("n{id}").into(), vnodes: 8 }).collect()
+    ids.iter()
+        .map(|id| Member { id: NodeId(*id), label: format!("n{id}").into(), vnodes: 8 })
+        .collect()
 }
 
 /// Epoch `epoch` of a ring of `now`, which changes to the ring of the other ones.
@@ -21,16 +23,26 @@ fn record(epoch: u64, now: &[u32], change: Option<(Stage, &[u32])>) -> TopologyR
 #[test]
 fn change_must_follow_stage_order() {
     let (old, new): (&[u32], &[u32]) = (&[1, 2], &[1, 2, 3]);
-    let step = |from, to| wrong_step(&record(1, old, from), &record(2, old, to)).map(|it| it.invariant.name());
+    let step = |from, to| {
+        wrong_step(&record(1, old, from), &record(2, old, to)).map(|it| it.invariant.name())
+    };
     let at = |stage| Some((stage, new));
     assert_eq!(step(None, at(Stage::Fencing)), None);
     assert_eq!(step(None, at(Stage::Copying)), Some("MOVE-4"), "a stage is left out");
     assert_eq!(step(at(Stage::Fencing), at(Stage::Copying)), None);
-    assert_eq!(step(at(Stage::Fencing), at(Stage::ReadBoth)), Some("MOVE-4"), "a stage is left out");
+    assert_eq!(
+        step(at(Stage::Fencing), at(Stage::ReadBoth)),
+        Some("MOVE-4"),
+        "a stage is left out"
+    );
     assert_eq!(step(at(Stage::ReadBoth), at(Stage::Copying)), Some("MOVE-4"), "back");
     assert_eq!(step(at(Stage::Copying), None), None, "called off in time");
     assert_eq!(step(at(Stage::ReadBoth), None), Some("MOVE-4"), "called off too late");
-    assert_eq!(step(at(Stage::Fencing), Some((Stage::Copying, &[2]))), Some("MOVE-5"), "another change");
+    assert_eq!(
+        step(at(Stage::Fencing), Some((Stage::Copying, &[2]))),
+        Some("MOVE-5"),
+        "another change"
+    );
     let over = |from: Stage, ring: &[u32]| {
         wrong_step(&record(1, old, at(from)), &record(2, ring, None)).map(|it| it.invariant.name())
     };

@@ -15,7 +15,9 @@ fn key() -> Key {
 }
 
 fn found(checker: &mut ValueChecker, operation: u64, time: u64) -> Option<&'static str> {
-    checker.on_found(operation, &key(), A, Some(at(time)), |_| false).map(|finding| finding.invariant.name())
+    checker
+        .on_found(operation, &key(), A, Some(at(time)), |_| false)
+        .map(|finding| finding.invariant.name())
 }
 
 #[test]
@@ -31,10 +33,18 @@ fn quorum_read_must_see_quorum_write() {
     checker.on_request(6, &key(), Level::One, Some(at(9)));
     assert_eq!(found(&mut checker, 1, 5), None, "the write at ONE may be missed");
     assert_eq!(found(&mut checker, 2, 4), Some("KV-3"));
-    assert_eq!(checker.on_found(3, &key(), A, None, |bound| bound == at(5)), None, "there is a reason");
+    assert_eq!(
+        checker.on_found(3, &key(), A, None, |bound| bound == at(5)),
+        None,
+        "there is a reason"
+    );
     assert_eq!(found(&mut checker, 4, 1), None, "ONE promises nothing");
     assert_eq!(found(&mut checker, 5, 9), None);
-    assert_eq!(checker.on_found(6, &key(), A, None, |bound| bound == at(9)), None, "there is a reason");
+    assert_eq!(
+        checker.on_found(6, &key(), A, None, |bound| bound == at(9)),
+        None,
+        "there is a reason"
+    );
     assert_eq!((checker.reads, checker.stale), (3, 1));
 }
 
@@ -49,9 +59,16 @@ fn read_may_miss_concurrent_write() {
 #[test]
 fn answer_must_meet_deadline() {
     let mut checker = ValueChecker::default();
-    assert_eq!(checker.on_answered(1, A, Duration::from_micros(10), Duration::from_micros(10)), None);
     assert_eq!(
-        checker.on_answered(2, A, Duration::from_micros(11), Duration::from_micros(10)).unwrap().invariant.name(),
+        checker.on_answered(1, A, Duration::from_micros(10), Duration::from_micros(10)),
+        None
+    );
+    assert_eq!(
+        checker
+            .on_answered(2, A, Duration::from_micros(11), Duration::from_micros(10))
+            .unwrap()
+            .invariant
+            .name(),
         "KV-11"
     );
 }

@@ -9,19 +9,31 @@ fn operate(tape: &mut Tape, op: u64, marked: Option<(Sample, MarkKind)>) {
     tape.end_operation(op, None);
     if let Some((sample, kind)) = marked {
         tape.offer(id, sample);
-        tape.push(id, at, || RecordedEvent::Mark { kind, text: String::new(), key: None, ops: vec![op] });
+        tape.push(id, at, || RecordedEvent::Mark {
+            kind,
+            text: String::new(),
+            key: None,
+            ops: vec![op],
+        });
     }
 }
 
 fn marks(tape: &Tape, wanted: MarkKind) -> u64 {
-    let is_wanted = |timed: &TimedEvent| matches!(timed.event, RecordedEvent::Mark { kind, .. } if kind == wanted);
+    let is_wanted = |timed: &TimedEvent| {
+        matches!(
+            timed.event,
+            RecordedEvent::Mark { kind, .. } if kind == wanted
+        )
+    };
     tape.events(Time(u64::MAX)).filter(is_wanted).count() as u64
 }
 
 #[test]
 fn marked_operations_displace_plain_samples() {
     let mut tape = Tape::default();
-    (0..2_880).for_each(|op| operate(&mut tape, op, (op % 4 == 0).then_some((Sample::Stale, MarkKind::Stale))));
+    (0..2_880).for_each(|op| {
+        operate(&mut tape, op, (op % 4 == 0).then_some((Sample::Stale, MarkKind::Stale)))
+    });
     assert_eq!((marks(&tape, MarkKind::Stale), tape.only_counted()), (720, 0));
 }
 
@@ -41,5 +53,8 @@ fn ten_minute_recording_fits_size_limit() {
     let events: usize = tape.events(Time(u64::MAX)).map(|timed| json_len(&timed.event)).sum();
     let bytes = include_str!("../../../../../page/page.html").len() + events;
     assert!(bytes < 995_000, "{bytes}");
-    assert_eq!((marks(&tape, MarkKind::Lost), marks(&tape, MarkKind::Stale) + tape.only_counted()), (10, 3_000));
+    assert_eq!(
+        (marks(&tape, MarkKind::Lost), marks(&tape, MarkKind::Stale) + tape.only_counted()),
+        (10, 3_000)
+    );
 }
