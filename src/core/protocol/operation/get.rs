@@ -107,7 +107,7 @@ impl Operation {
         deadline: Time,
     ) -> Operation {
         Operation::Get(Get {
-            read: QuorumRead::new(plan, key, cache, absent),
+            read: QuorumRead::new(staying_first(plan, &repair), key, cache, absent),
             winner: None,
             repair_plan: repair,
             repair: None,
@@ -240,7 +240,7 @@ impl Get {
 
     fn replan_read(&mut self, plan: ReadPlan, may_keep_answers: bool) -> bool {
         self.is_blocking = plan.blocking_repair;
-        self.read.replan(plan, may_keep_answers)
+        self.read.replan(staying_first(plan, &self.repair_plan), may_keep_answers)
     }
 
     /// Advances an open get. Returns `Won` once the client can be answered.
@@ -505,4 +505,18 @@ impl Get {
             self.retry_at = self.retry_at.min(self.hedge_at);
         }
     }
+}
+
+/// Makes a majority read of a moving key ask the owners that stay first. They count in both rings,
+/// so no write-back is needed if they agree.
+#[inline]
+fn staying_first(mut plan: ReadPlan, repair: &WritePlan) -> ReadPlan {
+    if plan.blocking_repair
+        && let Some(next) = &repair.next
+    {
+        let leaving = plan.current.replicas.without(&next.replicas);
+        plan.current.replicas = plan.current.replicas.without(&leaving);
+        plan.current.replicas.extend(leaving.as_slice().iter().copied());
+    }
+    plan
 }
