@@ -348,10 +348,12 @@ impl Coordinator {
                 matches!(step, Step::Send { .. } | Step::SendTopology { .. } | Step::Hint { .. });
             match step {
                 Step::Send { to, request } => {
-                    if self.resends.admit(cx.now.monotonic, &mut task.sent, to, request, is_retry) {
-                        cx.local.send(to, id, Body::Request(request.clone()));
+                    let request = request.clone();
+                    let is_extra = is_retry || operation.is_speculative();
+                    if self.resends.admit(sent, &mut task.sent, to, &request, is_extra) {
+                        cx.local.send(to, id, Body::Request(request));
                     } else {
-                        operation.withhold(to, task.sent.next_try(cx.now.monotonic));
+                        operation.withhold(to, task.sent.next_try(sent));
                     }
                 }
                 Step::SendTopology { to } => cx.local.send_topology(to, id),

@@ -24,7 +24,7 @@
 //! # Driving it
 //! Call `poll` and execute each step until [`Step::Wait`]. Pass every reply to `on_reply`,
 //! duplicates included, and call `on_time` at `wake_at` or later. Poll again after either call.
-//! Continue until [`Step::Drained`], because late replies still complete repairs. A driver whose
+//! Continue until [`Step::Drained`], because late replies decide about hints. A driver whose
 //! replicas reply synchronously needs no timer and no queue.
 //!
 //! Until the client is answered, requests to silent replicas are resent every [`RETRY_EVERY`]. A

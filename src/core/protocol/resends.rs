@@ -1,4 +1,5 @@
-//! The retry budget, which limits a coordinator's *extra requests*: resends and hedged reads.
+//! The retry budget, which limits a coordinator's *extra requests*: resends, hedged reads, and
+//! the speculative write-backs that follow from a hedge.
 //!
 //! An extra request helps if a message was lost, or if one replica is dead or slow. If all replicas
 //! are busy it only adds load, and late replies cause still more extra requests (Bronson et al.,
@@ -39,7 +40,7 @@
 
 use std::collections::BTreeMap;
 
-use super::message::Request;
+use super::message::{Origin, Request};
 use super::operation::{NodeList, RETRY_EVERY};
 use crate::types::{Duration, NodeId, Time};
 
@@ -74,8 +75,8 @@ pub(crate) struct SentRequests {
 }
 
 impl ResendBudget {
-    /// Returns true if an operation may send `request`, and records it as sent. `is_retry` marks
-    /// resends and hedges.
+    /// Returns true if an operation may send `request`, and records it as sent. `is_extra` marks
+    /// resends, hedges and speculative write-backs.
     #[inline]
     pub(crate) fn admit(
         &mut self,
@@ -83,7 +84,7 @@ impl ResendBudget {
         sent: &mut SentRequests,
         to: NodeId,
         request: &Request,
-        is_retry: bool,
+        is_extra: bool,
     ) -> bool {
         let unknown = ReplicaLoad {
             tokens: MAX_TOKENS,
@@ -92,12 +93,14 @@ impl ResendBudget {
             fastest: Duration::MAX,
         };
         let replaces_silent =
-            is_retry && !sent.asked.contains(to) && self.has_silent(now, sent.asked);
+            is_extra && !sent.asked.contains(to) && self.has_silent(now, sent.asked);
         let replica = self.replicas.entry(to).or_insert(unknown);
 
-        // The first copy of a write is never an extra request, even to a replica that was initially
-        // believed dead.
-        if is_retry && (sent.asked.contains(to) || !matches!(request, Request::Put { .. })) {
+        // The first copy of a client's write is never an extra request, even to a replica that was
+        // initially believed dead.
+        let is_client_write =
+            matches!(request, Request::Put { origin, .. } if *origin != Origin::ReadRepair);
+        if is_extra && (sent.asked.contains(to) || !is_client_write) {
             let waited = now.since(sent.last_to(to));
             if replica.is_early(now, waited) && !replaces_silent {
                 return false;
@@ -112,7 +115,7 @@ impl ResendBudget {
             sent.extra.push((to, now));
         } else {
             replica.tokens = MAX_TOKENS.min(replica.tokens + TOKENS_PER_REQUEST);
-            if !is_retry {
+            if !is_extra {
                 sent.asked_at = now;
                 sent.extra.clear();
             }

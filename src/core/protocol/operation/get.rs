@@ -6,7 +6,7 @@
 //!                  no write-back to wait for                      or deadline
 //! Open (reading) -------------------------------------> Answered --------------> Closed
 //!   |         ^                                            ^
-//!   | stale   | a floor refuses the winner                 |
+//!   | stale   | the winner is discarded                    |
 //!   v         |                                            |
 //! Open (writing back) --a write quorum has the winner------+
 //!
@@ -23,9 +23,9 @@
 //!    so every later read finds it too (KV-5). A replica that has a newer version counts as having
 //!    it.
 //!
-//! Once the write-back begins, the winner is fixed unless a [floor](crate::protocol#terms) refuses
-//! it, because acknowledgements for one version must not count for another. A newer version that
-//! turns up later was not acknowledged when the get began, so it can be ordered after the get.
+//! A newer version that turns up during the write-back does not replace the winner. It was not
+//! acknowledged when the get began, so it can be ordered after the get. If a
+//! [floor](crate::protocol#terms) refuses the winner, the get discards it and chooses again.
 //!
 //! If a replica has prepared a ballot above the winner, an update may be about to write without
 //! having seen the winner. The get is then outvoted: its driver reads again later, or continues it
@@ -34,10 +34,22 @@
 //! Reads below a majority give neither guarantee, so they repair in the background, and only the
 //! replicas that they read. A read at `one` therefore costs one request and repairs nothing; hints
 //! and anti-entropy make replicas converge.
+//!
+//! # Hedging must not add load
+//! A hedge reads a replica later than the first requests do, so it often finds a put that is still
+//! queued at the others. And while a key moves, it reads the owner that leaves, which does not
+//! count in the new ring. Both call for a write-back to replicas that are busy already, and their
+//! longer queues would cause still more hedges. So while a replica has yet to reply:
+//!
+//! - The write-back is [speculative](Operation::is_speculative), and subject to the retry budget.
+//! - If that reply completes a quorum that agrees on an older version, the get returns that
+//!   version, as it would have done without the hedge.
+//! - If that reply comes after the answer, it causes no repair.
 
 use std::collections::BTreeSet;
 
-use super::progress::{PendingReplan, ProgressState};
+use super::progress::PendingReplan;
+use super::progress::ProgressState::{Idle, Withheld};
 use super::read::QuorumRead;
 use super::write::{QuorumWrite, is_done};
 use super::{Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, WIDEN_AFTER};
@@ -74,10 +86,7 @@ pub struct Get {
     /// The delay before the get asks additional replicas, and the time of the first such hedge.
     hedge: Duration,
     hedge_at: Time,
-    /// The replicas that the last hedge asked in place of silent ones.
-    hedged: NodeList,
-    /// The hedges that the driver has [withheld](Operation::withhold), and when to retry them.
-    withheld: NodeList,
+    /// When to retry the requests that the driver has [withheld](Operation::withhold).
     withheld_until: Time,
     deadline: Time,
 }
@@ -122,8 +131,6 @@ impl Operation {
             retry_at: now.plus(WIDEN_AFTER),
             hedge: WIDEN_AFTER,
             hedge_at: now.plus(WIDEN_AFTER),
-            hedged: NodeList::NONE,
-            withheld: NodeList::NONE,
             withheld_until: Time::NEVER,
             deadline,
         })
@@ -137,14 +144,23 @@ impl Operation {
         get.retry_at = get.hedge_at.min(now.plus(RETRY_EVERY));
     }
 
-    /// Reports that the driver did not send the last request to `node`. A withheld hedge is retried
-    /// at `until`. Treating it as lost would delay it by [`RETRY_EVERY`], making an early hedge
-    /// slower than a late one.
+    /// Returns `true` if a get is writing back, although a reply that it still expects may make
+    /// that unnecessary. The driver may withhold these writes, as it does hedges.
+    pub(crate) fn is_speculative(&self) -> bool {
+        let Operation::Get(get) = self else { return false };
+        get.is_open() && get.repair.is_some() && get.read.awaits_version()
+    }
+
+    /// Reports that the driver did not send the last request to `node`. A get retries a withheld
+    /// hedge or write-back at `until`. Treating it as lost would delay it by [`RETRY_EVERY`],
+    /// making an early hedge slower than a late one.
     pub(crate) fn withhold(&mut self, node: NodeId, until: Time) {
-        if let Operation::Get(get) = self
-            && get.hedged.contains(node)
-        {
-            get.withheld.push(node);
+        let Operation::Get(get) = self else { return };
+        let is_first_copy = match &mut get.repair {
+            Some(repair) => repair.progress.withhold(node),
+            None => get.read.progress.withhold(node),
+        };
+        if is_first_copy {
             get.withheld_until = until;
         }
     }
@@ -325,6 +341,9 @@ impl Get {
 
     fn answer(&mut self) -> Step<'static> {
         self.state = GetState::Answered;
+        if let Some(repair) = &mut self.repair {
+            repair.progress.set_state(Idle, |replica| replica.state == Withheld);
+        }
 
         // A replica that was slow to answer the read gets the write-back too, whether or not it
         // lacked the winner.
@@ -369,14 +388,13 @@ impl Get {
         let was_asked = self.read.progress.asked(from).is_some();
         match (answer, &mut self.repair) {
             (Ok(Reply::Value { entry, floor, ballot, .. }), _) if was_asked => {
-                self.ballot = self.ballot.max(ballot);
-                self.on_late_version(from, entry.as_ref().map(|entry| entry.version), ballot);
+                let version = entry.as_ref().map(|entry| entry.version);
                 self.read.on_value(from, entry, floor);
+                self.on_read_reply(from, version, ballot);
             }
             (Ok(Reply::Version { version, floor, ballot, .. }), _) if was_asked => {
-                self.ballot = self.ballot.max(ballot);
-                self.on_late_version(from, version, ballot);
                 self.read.on_version(from, version, floor, false);
+                self.on_read_reply(from, version, ballot);
             }
             (Ok(reply), Some(repair)) => {
                 self.ballot = self.ballot.max(reply.ballot().unwrap_or(Version::ZERO));
@@ -394,22 +412,33 @@ impl Get {
         }
     }
 
-    /// Handles a version that arrives after the winner is known: it counts for the write-back, or
-    /// reveals one more stale replica.
-    fn on_late_version(&mut self, from: NodeId, version: Option<Version>, ballot: Version) {
-        let Some(winner) = &self.winner else { return };
-        let is_up_to_date = version >= Some(winner.version);
-        if self.state == GetState::Open
-            && is_up_to_date
-            && let Some(repair) = &mut self.repair
-            && !repair.is_below(ballot)
-        {
-            repair.count(from);
-        } else if self.state == GetState::Answered && !is_up_to_date {
-            // If the quorum agreed, there is no repair yet.
-            let repair = self.repair.take().unwrap_or_else(|| self.new_repair(winner));
-            self.repair.insert(repair).send_to(|node| node == from);
+    /// Acts on the `version` that a replica has reported, which may shorten the write-back or make
+    /// it unnecessary.
+    fn on_read_reply(&mut self, from: NodeId, version: Option<Version>, ballot: Version) {
+        self.ballot = self.ballot.max(ballot);
+        if self.state != GetState::Open {
+            return;
         }
+
+        // After a ring change, the replicas that were read may no longer be a quorum.
+        if self.newer_plan.is_none() && self.read.fall_back(&self.repair_plan, self.ballot) {
+            return self.discard_winner();
+        }
+
+        let Some(repair) = &mut self.repair else { return };
+        if version >= Some(repair.version) && !repair.is_below(ballot) {
+            repair.count(from);
+        }
+        if !self.read.awaits_version() && repair.progress.tally.verdict() == VoteResult::Pending {
+            repair.progress.release();
+        }
+    }
+
+    /// Abandons the write-back, so that the next poll picks a winner again.
+    fn discard_winner(&mut self) {
+        self.winner = None;
+        self.repair = None;
+        self.written_back = NodeList::NONE;
     }
 
     /// Handles a refusal that arrives after the read phase. Refusals do not name their request, so
@@ -432,9 +461,7 @@ impl Get {
 
         // The refusal may have been about the read after all, so the get stops waiting for that
         // answer.
-        self.read
-            .progress
-            .set_state(ProgressState::Idle, |replica| replica.node == from && replica.is_pending());
+        self.read.progress.set_state(Idle, |replica| replica.node == from && replica.is_pending());
 
         // A healthy replica lacks the winner and its floor covers it, so the key was deleted and
         // the tombstone purged. A deleted value must never reappear (KV-7): discard the winner and
@@ -443,26 +470,12 @@ impl Get {
             && let Some(refused) = self.repair.take_if(|repair| repair.floor.is_some())
         {
             self.read.forget(refused.version);
-            self.winner = None;
-            self.written_back = NodeList::NONE;
+            self.discard_winner();
             // The replicas that were read may no longer be a quorum.
             if let Some(plan) = self.newer_plan.take() {
                 self.replan_read(*plan, false);
             }
         }
-    }
-
-    /// Asks additional replicas and records them as hedges. Returns `false` if it could only
-    /// resend.
-    fn widen(&mut self) -> bool {
-        let silent = self.read.progress.nodes(|replica| replica.is_pending());
-        let widened = self.read.widen();
-        let asked = self
-            .read
-            .progress
-            .nodes(|replica| replica.is_pending() && !silent.contains(replica.node));
-        self.hedged.extend(asked.as_slice().iter().copied());
-        widened
     }
 
     pub(super) fn wake_at(&self) -> Time {
@@ -479,10 +492,10 @@ impl Get {
             return;
         }
 
-        self.hedged = std::mem::replace(&mut self.withheld, NodeList::NONE);
         self.withheld_until = Time::NEVER;
-        if self.state == GetState::Open && self.repair.is_none() {
-            self.read.ask_again(self.hedged);
+        match &mut self.repair {
+            Some(repair) => repair.progress.release(),
+            None => self.read.progress.release(),
         }
         if now < self.retry_at {
             return;
@@ -491,7 +504,7 @@ impl Get {
         let mut widened = false;
         match (self.state, &mut self.repair) {
             (GetState::Open, None) if now < self.hedge_at => self.read.progress.retry(),
-            (GetState::Open, None) => widened = self.widen(),
+            (GetState::Open, None) => widened = self.read.widen(),
             (GetState::Open, Some(repair)) if repair.is_outvoted() => {
                 self.state = GetState::Outvoted
             }

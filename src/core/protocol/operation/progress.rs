@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tinyvec::ArrayVec;
 
 use self::ProgressState::{
-    Due, Failed, Floored, Idle, Outdated, Outvoted, Sent, TopologyDue, TopologySent,
+    Due, Failed, Floored, Idle, Outdated, Outvoted, Sent, TopologyDue, TopologySent, Withheld,
 };
 use super::{FailureReason, MAX_PLAN_NODES, MissingReplicas, NodeList, Step, all_replicas};
 use crate::protocol::message::Request;
@@ -30,6 +30,8 @@ pub enum ProgressState {
     Idle,
     /// The request is queued for sending.
     Due,
+    /// The driver has not sent the first copy of the request, because the replica may be busy.
+    Withheld,
     /// The request is in flight.
     Sent,
     /// The replica is in an older epoch, so the topology is queued for sending.
@@ -65,7 +67,7 @@ pub struct ReplicaProgress<T = ()> {
 impl<T> ReplicaProgress<T> {
     /// Returns `true` if a message to or from the replica is outstanding.
     pub fn is_pending(&self) -> bool {
-        matches!(self.state, Due | Sent | TopologyDue | TopologySent)
+        matches!(self.state, Due | Withheld | Sent | TopologyDue | TopologySent)
     }
 
     /// Handles `Refusal::Behind`. The topology is sent once per retry: otherwise a replica that
@@ -192,6 +194,24 @@ impl<T: Copy + Default> ProgressTracker<T> {
         replica.asked = true;
         replica.open_sends = replica.open_sends.saturating_add(1);
         Some(*replica)
+    }
+
+    /// Records that the driver did not send the last request to `node`. Returns `false` if that was
+    /// a resend, which simply counts as lost.
+    pub fn withhold(&mut self, node: NodeId) -> bool {
+        match self.get_mut(node) {
+            Some(replica) if replica.open_sends == 1 => {
+                replica.state = Withheld;
+                replica.open_sends = 0;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Queues the withheld requests again.
+    pub fn release(&mut self) {
+        self.set_state(Due, |replica| replica.state == Withheld);
     }
 
     /// Treats every unanswered message as lost, so that it is sent again.

@@ -29,7 +29,7 @@ use super::progress::ProgressState::{Done, Due, Failed, Idle, Outdated, Sent};
 use super::progress::{PendingReplan, ProgressTracker, ReplicaProgress};
 use super::{MissingReplicas, NodeList, Step};
 use crate::protocol::message::{Refusal, Request};
-use crate::protocol::quorum::VoteResult;
+use crate::protocol::quorum::{Tally, VoteResult};
 use crate::ring::topology::{ReadPlan, WritePlan};
 use crate::types::{CacheMode, Entry, Key, NodeId, Version};
 
@@ -41,6 +41,9 @@ pub struct QuorumRead {
     pub progress: ProgressTracker<Vote>,
     /// The newest entry that has arrived with its value, and the replica that sent it.
     best: Option<(Entry, NodeId)>,
+    /// The oldest of the other entries, for [`QuorumRead::fall_back`]. Boxed, because usually only
+    /// one replica sends its value.
+    oldest: Option<Box<(Entry, NodeId)>>,
     /// The highest [floor](crate::protocol#terms) among replicas without an entry. Versions up to
     /// it count as deleted.
     pub floor: Version,
@@ -70,6 +73,7 @@ impl ReplicaProgress<Vote> {
     #[inline]
     fn ask(&mut self, wants_value: bool) {
         self.state = Due;
+        self.open_sends = 0;
         self.was_behind = false;
         self.vote.wants_value = wants_value;
     }
@@ -99,6 +103,7 @@ impl QuorumRead {
             cache,
             progress,
             best: None,
+            oldest: None,
             floor: Version::ZERO,
             has_value_reply: false,
             request: None,
@@ -159,10 +164,9 @@ impl QuorumRead {
         }
     }
 
-    /// Resends the request to each of `nodes` that has not replied.
-    pub fn ask_again(&mut self, nodes: NodeList) {
-        self.progress
-            .set_state(Due, |replica| replica.state == Sent && nodes.contains(replica.node));
+    /// Returns `true` if a replica that was asked has yet to report its version.
+    pub fn awaits_version(&self) -> bool {
+        self.progress.iter().any(|replica| replica.state == Sent && !replica.vote.has_replied)
     }
 
     /// Resends to the silent replicas and hedges to the idle ones. Returns `false` if it could only
@@ -256,6 +260,41 @@ impl QuorumRead {
         true
     }
 
+    /// Discards the replies with newer versions, if the other replicas agree on an entry that can
+    /// be returned as it is: they are a read quorum and a quorum of `write`, and `ballot` does not
+    /// outvote it. This is safe, because the network could have lost the discarded replies.
+    ///
+    /// Returns `false` if nothing was discarded.
+    pub fn fall_back(&mut self, write: &WritePlan, ballot: Version) -> bool {
+        let Some((entry, sender)) = self.oldest.as_deref().or(self.best.as_ref()) else {
+            return false;
+        };
+        let version = entry.version;
+        if Some(version) >= self.newest() || version <= self.floor || version < ballot {
+            return false;
+        }
+
+        let holders = self.progress.nodes(|replica| replica.has(Some(version)));
+        let mut written = Tally::joint(&write.current, write.next.as_ref());
+        for &node in holders.as_slice() {
+            written.ack(node);
+        }
+        if written.verdict() != VoteResult::Won
+            || self.progress.tally_of(holders).verdict() != VoteResult::Won
+        {
+            return false;
+        }
+
+        self.best = Some((entry.clone(), *sender));
+        for replica in self.progress.iter_mut() {
+            if replica.vote.version > version {
+                replica.vote = NO_VOTE;
+            }
+        }
+        self.recount();
+        true
+    }
+
     /// Cancels the unsent requests, and returns the newest entry. Its sender moves to the front of
     /// the acks.
     #[inline]
@@ -274,13 +313,24 @@ impl QuorumRead {
     /// Handles a `Reply::Value` from a replica that was asked.
     pub fn on_value(&mut self, from: NodeId, entry: Option<Entry>, floor: Version) {
         let version = entry.as_ref().map(|entry| entry.version);
-        if let Some(entry) = entry
-            && self.best.as_ref().is_none_or(|(best, _)| entry.supersedes(best))
-        {
-            self.best = Some((entry, from));
+        if let Some(entry) = entry {
+            self.keep_entry(entry, from);
         }
         self.has_value_reply = true;
         self.on_version(from, version, floor, true);
+    }
+
+    /// Keeps `entry` if it is the newest or the oldest so far.
+    fn keep_entry(&mut self, entry: Entry, sender: NodeId) {
+        let other = match &self.best {
+            Some((best, _)) if !entry.supersedes(best) => Some((entry, sender)),
+            _ => self.best.replace((entry, sender)),
+        };
+        if let Some((entry, sender)) = other
+            && self.oldest.as_deref().is_none_or(|(oldest, _)| entry.version < oldest.version)
+        {
+            self.oldest = Some(Box::new((entry, sender)));
+        }
     }
 
     /// Records the version of a replica that was asked.
@@ -380,6 +430,7 @@ impl QuorumRead {
             }
         } else {
             self.best = None;
+            self.oldest = None;
             self.floor = Version::ZERO;
             self.has_value_reply = false;
         }

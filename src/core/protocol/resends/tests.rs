@@ -1,5 +1,4 @@
 use super::*;
-use crate::protocol::message::Origin;
 use crate::types::{CacheMode, Entry, Epoch, Key, Version};
 
 const REPLICA: NodeId = NodeId(2);

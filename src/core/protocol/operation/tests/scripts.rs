@@ -19,6 +19,7 @@ scripts!(
     [
         get_below_floor,
         get_fetch_value,
+        get_hedged,
         get_new_epoch,
         get_outvoted,
         get_quorum,
@@ -126,6 +127,8 @@ enum Command {
     Wake(Option<u64>),
     /// Advances the clock to the deadline.
     Deadline,
+    /// Reports that the last requests to these replicas were not sent, and may be tried at 15 ms.
+    Withhold(Nodes),
     /// Only polls.
     Poll,
     /// Polls exactly once.
@@ -230,6 +233,11 @@ impl Driver {
                 let at = at.map_or(self.operation().wake_at(), Time);
                 self.operation().on_time(at);
             }
+            Command::Withhold(nodes) => {
+                for node in nodes.0 {
+                    self.operation().withhold(NodeId(node), Time(15_000));
+                }
+            }
             Command::Deadline => self.operation().on_time(DEADLINE),
             Command::Poll | Command::Step | Command::VersionsSeen => {}
         }
@@ -285,7 +293,8 @@ impl Driver {
     }
 
     fn waiting(&mut self) -> String {
-        format!("wait until {}", millis(self.operation().wake_at()))
+        let note = if self.operation().is_speculative() { " (speculative)" } else { "" };
+        format!("wait until {}{note}", millis(self.operation().wake_at()))
     }
 }
 

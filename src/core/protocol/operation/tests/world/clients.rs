@@ -86,7 +86,15 @@ impl World {
                 }
                 Step::Send { to, request } => {
                     let body = Body::Request(request.clone());
-                    self.send(index, to, body);
+                    let machine = &mut self.running[index].machine;
+                    if self.faults == Faults::All
+                        && machine.is_speculative()
+                        && self.rng.roll(2) == 1
+                    {
+                        machine.withhold(to, self.now.plus(Duration::MILLISECOND));
+                    } else {
+                        self.send(index, to, body);
+                    }
                 }
                 Step::SendTopology { to } => {
                     let body = Body::Fence(self.published);
