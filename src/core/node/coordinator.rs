@@ -45,7 +45,7 @@ use crate::protocol::resends::ResendBudget;
 use crate::protocol::transaction::{StepFailure, StepSuccess};
 use crate::ring::topology::{Need, Topology};
 use crate::types::sync::Arc;
-use crate::types::{CacheMode, Duration, Entry, Key, NodeId, Time, Version};
+use crate::types::{CacheMode, Duration, Entry, Key, NodeId, Replicas, Time, Version};
 use request::PlanSummary;
 use shared_reads::SharedReads;
 use task::{ProcedureId, RunningTask, StepId, TaskOwner, Tasks};
@@ -296,9 +296,12 @@ impl Coordinator {
 
         // A delete begins as a read too. `on_outcome` then starts its write.
         let cache = if op.is_write() { CacheMode::Peek } else { cache };
-        let (plan, repair) = topology.read_and_repair_plans(key.token(), level)?;
+        let (mut plan, repair) = topology.read_and_repair_plans(key.token(), level)?;
         let absent = cx.absent(&plan.current, plan.next.as_ref())?;
         task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
+        if !plan.blocking_repair {
+            plan.current.replicas = cx.spread(plan.current.replicas);
+        }
         let mut get =
             Box::new(Operation::get(plan, repair, key, cache, absent, cx.now.monotonic, deadline));
         get.hedge_after(cx.now.monotonic, self.hedge);
@@ -636,6 +639,19 @@ impl Coordinator {
 impl Context<'_> {
     fn adopt(&mut self, topology: &Arc<Topology>) {
         self.control.adopt(self.now, self.local, self.handoff, topology);
+    }
+
+    /// Orders the replicas for a read below a majority, so that they share the reads of a popular
+    /// key. The coordinator starts with itself if it is a replica, and otherwise with a random one.
+    ///
+    /// Majority reads keep the ring's order, so that only one replica has to cache the value.
+    fn spread(&mut self, replicas: Replicas) -> Replicas {
+        let nodes = replicas.as_slice();
+        let first = match nodes.iter().position(|node| *node == self.local.replica.id()) {
+            Some(own) => own,
+            None => self.local.rng.below(nodes.len() as u64) as usize,
+        };
+        nodes[first..].iter().chain(&nodes[..first]).copied().collect()
     }
 
     /// Returns the replicas that are believed dead. A suspect counts as alive, because it may still
