@@ -100,6 +100,8 @@ pub(crate) struct LiveClient {
     silent: BTreeMap<String, Time>,
     /// Addresses that returned a server error, each deprioritized until the given time.
     failing: BTreeMap<String, Time>,
+    /// The number of reads below a majority so far. They go to a key's replicas in turn.
+    weak_reads: usize,
     /// The last node tried by the latest key request.
     last_asked: Option<String>,
     /// The nodes that did not answer the last listing of keys.
@@ -130,6 +132,7 @@ impl LiveClient {
             refresh_at: Time::after_start(REFRESH_INTERVAL),
             silent: BTreeMap::new(),
             failing: BTreeMap::new(),
+            weak_reads: 0,
             last_asked: None,
             unlisted: Vec::new(),
             notes: Vec::new(),

@@ -322,7 +322,7 @@ impl LiveClient {
         let mut failures = Vec::new();
         let mut newly_silent = Vec::new();
         let mut is_unsure = false;
-        for node in self.route(key, options.via.as_deref(), is_write)? {
+        for node in self.route(key, options, is_write)? {
             let left = deadline.since(self.http.now());
             if left == Duration::ZERO || self.http.is_interrupted() || (is_unsure && is_write) {
                 break;
@@ -390,15 +390,28 @@ impl LiveClient {
     }
 
     /// Returns the nodes to ask for a key, in order.
-    fn route(&self, key: &Key, via: Option<&str>, is_write: bool) -> Result<Vec<NodeAddr>, Error> {
-        let owners: Vec<NodeAddr> =
+    fn route(
+        &mut self,
+        key: &Key,
+        options: &RequestOptions,
+        is_write: bool,
+    ) -> Result<Vec<NodeAddr>, Error> {
+        let mut owners: Vec<NodeAddr> =
             self.routing.owners(key).filter_map(|owner| self.routing.node(owner)).collect();
         // In a static ring, reads would never find a value stored on a non-owner.
         if self.config.is_static {
             return Ok(owners);
         }
 
-        let mut route = self.select(via)?;
+        // A replica serves such a read itself, so the primary alone would get all of them.
+        let replicas = owners.len();
+        let needed = options.level.unwrap_or_default().need(replicas);
+        if !is_write && !owners.is_empty() && 2 * needed <= replicas {
+            owners.rotate_left(self.weak_reads % replicas);
+            self.weak_reads = self.weak_reads.wrapping_add(1);
+        }
+
+        let mut route = self.select(options.via.as_deref())?;
         // Any node can coordinate, so the nodes that hold no replica are asked too, after the
         // owners.
         let rank =

@@ -111,6 +111,17 @@ fn dump_and_writes_leave_live_caches() {
 }
 
 #[test]
+fn live_replicas_share_reads_at_one() {
+    let mut world = World::new();
+    let nodes = world.cluster(3);
+    let commands = "put a 1 --consistency all; get a; get a; get a; stats";
+    let results = json(&nodes, commands, &["--read", "one"]);
+    for node in results[4]["nodes"].as_array().unwrap() {
+        assert_eq!([&node["cache_hits"], &node["cache_misses"]], [0, 1], "{results:?}");
+    }
+}
+
+#[test]
 fn failed_step_spoils_live_transaction() {
     let mut world = World::new();
     let nodes = world.cluster(1);
