@@ -669,6 +669,12 @@ pub fn unchanged(is_write: bool) -> &'static str {
 /// Rewords the error of a ring change for `plan`, which never changes anything.
 pub fn reword_for_plan(error: Error) -> Error {
     let diagnostic = error.diagnostic();
+    if let Error::LeavingNodeUp { label } = &error {
+        return Error::Relayed(diagnostic.hint(format!(
+            "plan it separately (plan removenode {label}): only nodes that are down can be \
+             removed together"
+        )));
+    }
     if diagnostic.says_unchanged && !error.is_interrupt() {
         Error::Relayed(diagnostic.unchanged_if(false))
     } else {

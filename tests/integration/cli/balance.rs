@@ -143,3 +143,11 @@ fn plan_mentions_keys_without_a_live_replica() {
         );
     }
 }
+
+#[test]
+fn refused_plan_hints_at_another_plan() {
+    let (answers, errors) = json("plan removenode node1 node2; plan removenode node1", &[]);
+    let hint = errors[0]["message"].as_str().unwrap();
+    assert!(hint.contains("(plan removenode node1)"), "{hint}");
+    assert_eq!(answers.last().unwrap()["ok"], true);
+}
