@@ -446,11 +446,11 @@ impl RingPlan {
             balance(members.iter().map(held), topology.record().copies.into())
         };
         let mut report = tracker.with_transfers(PairReport::all(&moved, label), topology.epoch());
-        if topology
-            .ring()
-            .ranges()
-            .any(|(_, owners)| !owners.as_slice().iter().any(|node| is_up(*node)))
-        {
+        // The range of an empty ring has no owners, and no keys.
+        let are_all_down = |owners: &Replicas| {
+            !owners.is_empty() && !owners.as_slice().iter().any(|node| is_up(*node))
+        };
+        if topology.ring().ranges().any(|(_, owners)| are_all_down(owners)) {
             let loss = if joins { "" } else { "; removing all replicas of a key loses it" };
             report
                 .notes

@@ -151,3 +151,9 @@ fn refused_plan_hints_at_another_plan() {
     assert!(hint.contains("(plan removenode node1)"), "{hint}");
     assert_eq!(answers.last().unwrap()["ok"], true);
 }
+
+#[test]
+fn plan_of_first_node_has_no_note() {
+    let output = text(&run("plan addnode a", &["--nodes", "0"]).stdout);
+    assert!(output.contains("joining") && !output.contains("note:"), "{output}");
+}
