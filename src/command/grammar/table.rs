@@ -252,7 +252,11 @@ pub static SPECS: &[Spec] = &[
         .on_nodes("run kvsim in your shell to plan on a simulated cluster")
         .repeats(1)
         .flags(&[WEIGHT])
-        .summary("Shows what adding or removing a node would move. Changes nothing.")
+        .summary(
+            "Shows what adding or removing a node would move. Changes nothing. A node's status is \
+             joining, leaving, down or valid (it is up and stays). The columns ring now and ring \
+             after give the share of the ring for which it is the primary.",
+        )
         .example("fill 100; plan addnode node4")
         .build(build::plan),
     command(Ring, "repair", Need::Administration, Writes, &[])

@@ -157,3 +157,12 @@ fn plan_of_first_node_has_no_note() {
     let output = text(&run("plan addnode a", &["--nodes", "0"]).stdout);
     assert!(output.contains("joining") && !output.contains("note:"), "{output}");
 }
+
+#[test]
+fn help_explains_the_columns_of_a_plan() {
+    let table = text(&run("plan addnode a", &[]).stdout);
+    let help = text(&run("help plan", &[]).stdout).replace('\n', " ");
+    for title in table.lines().next().unwrap().split("  ") {
+        assert!(help.contains(title.trim()), "{title}: {help}");
+    }
+}
