@@ -183,7 +183,7 @@ impl StoreInner {
             let label = topology.label(replica.id())?.to_string();
             Some((label, replica.synced_state()?))
         });
-        directory.note_closed(&wals.collect());
+        directory.note_closed(&wals.collect(), None);
     }
 
     /// Opens a replica at the store's topology. During recovery that is the empty one, which

@@ -333,9 +333,14 @@ fn start_recovered(
 ) -> Result<(), Error> {
     let Some(newest) = &scan.newest else { return Ok(()) };
 
-    // A clean close has logged its time. A later version is from a wrong clock, and following it
-    // would expire keys.
-    let ended = if scan.closed.is_known() { scan.clock } else { scan.time };
+    // A version that is later than the close is from a wrong clock, and following it would expire
+    // keys.
+    let ended = match scan.closed.time {
+        Some(closed) => closed.max(scan.clock),
+        // The marker of an earlier release has no time, but then every node has logged it.
+        None if scan.closed.is_known() => scan.clock,
+        None => scan.time,
+    };
     cluster.world.now = cluster.world.now.max(ended.plus(Duration::from_micros(1)));
     if scan.time > ended {
         cluster.world.faults.skew_range.1 =

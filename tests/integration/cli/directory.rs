@@ -43,6 +43,26 @@ pub(super) fn image(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     files
 }
 
+/// A version from the future must not move the clock, or values would expire early.
+#[test]
+fn session_resumes_at_exit_despite_dead_nodes() {
+    let skewed = "put s 1 --ttl 30m; skew node3 +1h; put o 1 --via node3; heal";
+    for kills in ["kill node1", "kill node1; kill node2; kill node3"] {
+        let folder = temporary();
+        let session = |commands: &str| {
+            let (code, output, said) = on_directory(folder.path(), commands, &["--format", "json"]);
+            assert_eq!(code, Some(0), "{said}");
+            objects(output.as_bytes())
+        };
+        session(&format!("{skewed}; {kills}; advance 2s"));
+
+        let answers = session("clock; get s; check");
+        let resumed = Duration::from_micros(answers[0]["virtual_us"].as_u64().expect("a time"));
+        assert_eq!(resumed.as_secs(), 2, "{kills}");
+        assert_eq!(answers[1]["value"], "1", "{kills}");
+    }
+}
+
 #[test]
 fn data_persists_across_sessions() {
     let folder = temporary();

@@ -5,9 +5,12 @@
 //! therefore records each WAL's end in the `_CLOSED` marker. The next open rejects any longer WAL,
 //! and removes the marker before appending.
 //!
+//! A simulated cluster also records its virtual time there, because a node that is down cannot log
+//! it.
+//!
 //! # Caveats
-//! - There is no marker after a crash, or if a node was down or its WAL had stopped. Any length is
-//!   then accepted.
+//! - There is no marker after a crash, and it lists no WALs if a node was down or its WAL had
+//!   stopped. Any length is then accepted.
 //! - A shorter foreign WAL without a newer or conflicting topology looks like a backup.
 
 use std::collections::BTreeMap;
@@ -16,7 +19,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{DirListing, Directory, Note};
 use crate::storage::StorageError;
-use crate::types::Epoch;
+use crate::types::{Epoch, Time};
 
 /// The state of a WAL: its last topology and its length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,14 +38,19 @@ impl WalState {
     }
 }
 
-/// The state of each node's WAL at the last clean close. It is empty if that is unknown.
+/// The contents of the shutdown marker.
 #[derive(Debug, Default)]
-pub struct ClosedWals(BTreeMap<String, WalState>);
+pub struct ClosedWals {
+    /// The state of each node's WAL at the last clean close. It is empty if that is unknown.
+    wals: BTreeMap<String, WalState>,
+    /// The virtual time at which a simulated cluster was closed.
+    pub time: Option<Time>,
+}
 
 impl ClosedWals {
     /// Returns `true` if the directory was closed cleanly, with all WALs working and synced.
     pub fn is_known(&self) -> bool {
-        !self.0.is_empty()
+        !self.wals.is_empty()
     }
 
     /// Fails with E105 if the WAL of `label` has gained records since shutdown.
@@ -59,9 +67,9 @@ impl ClosedWals {
         // WAL.
         let explains =
             |closed: &WalState| closed.epoch > found.epoch || closed.topology == found.topology;
-        let has_foreign_topology = !self.0.is_empty() && !self.0.values().any(explains);
+        let has_foreign_topology = !self.wals.is_empty() && !self.wals.values().any(explains);
         let has_grown = self
-            .0
+            .wals
             .get(label)
             .is_some_and(|own| (found.epoch, found.sequence) > (own.epoch, own.sequence));
         if has_foreign_topology || has_grown && !is_recovering {
@@ -74,28 +82,28 @@ impl ClosedWals {
 impl Directory {
     /// Writes the shutdown marker. The `wals` must be fsynced and take no more appends.
     ///
-    /// Does nothing unless `wals` covers every node directory, because an omitted WAL could contain
-    /// anything. Errors are ignored: without the marker, the next open only skips this check.
-    pub fn note_closed(&self, wals: &BTreeMap<String, WalState>) {
+    /// It lists the `wals` only if they cover every node directory, because an omitted WAL could
+    /// contain anything. Errors are ignored: the next open then proceeds as after a crash.
+    pub fn note_closed(&self, wals: &BTreeMap<String, WalState>, time: Option<Time>) {
         let Ok(listing) = DirListing::read(&*self.disk, &self.path) else { return };
-        let has_all_wals = listing.labels.iter().all(|label| wals.contains_key(label));
-        if wals.is_empty() || !has_all_wals {
-            return;
+        let mut lines = String::new();
+        if let Some(time) = time {
+            lines += &format!("{TIME_PREFIX}{}\n", time.0);
         }
-
-        let line = |(label, wal): (&String, &WalState)| {
-            format!("{label} {} {} {}\n", wal.epoch.0, wal.sequence, wal.topology)
-        };
-        let lines: String = wals.iter().map(line).collect();
-        let _ = self.write_checked_note(Note::Closed, &lines);
+        if listing.labels.iter().all(|label| wals.contains_key(label)) {
+            for (label, wal) in wals {
+                lines += &format!("{label} {} {} {}\n", wal.epoch.0, wal.sequence, wal.topology);
+            }
+        }
+        if !lines.is_empty() {
+            let _ = self.write_checked_note(Note::Closed, &lines);
+        }
     }
 
     /// Reads the shutdown marker. A corrupt marker is ignored, because it could reject a valid WAL.
     pub fn closed_wals(&self) -> Result<ClosedWals, StorageError> {
-        let wals = self
-            .read_checked_note(Note::Closed)?
-            .and_then(|lines| lines.lines().map(parse_line).collect());
-        Ok(ClosedWals(wals.unwrap_or_default()))
+        let text = self.read_checked_note(Note::Closed)?;
+        Ok(text.as_deref().and_then(parse_marker).unwrap_or_default())
     }
 
     /// Durably removes the shutdown marker. Call it before any append, or that WAL would look
@@ -112,6 +120,19 @@ impl Directory {
     }
 }
 
+fn parse_marker(text: &str) -> Option<ClosedWals> {
+    let mut closed = ClosedWals::default();
+    for line in text.lines() {
+        if let Some(micros) = line.strip_prefix(TIME_PREFIX) {
+            closed.time = Some(Time(micros.parse().ok()?));
+        } else {
+            let (label, wal) = parse_line(line)?;
+            closed.wals.insert(label, wal);
+        }
+    }
+    Some(closed)
+}
+
 /// Parses one line of the marker into a node's label and WAL state.
 fn parse_line(line: &str) -> Option<(String, WalState)> {
     let (label, numbers) = line.split_once(' ')?;
@@ -120,6 +141,9 @@ fn parse_line(line: &str) -> Option<(String, WalState)> {
     let [epoch, sequence, topology] = numbers[..] else { return None };
     Some((label.to_owned(), WalState { epoch: Epoch(epoch), sequence, topology }))
 }
+
+/// Starts the line with the time, in microseconds. No label contains `=`.
+const TIME_PREFIX: &str = "time=";
 
 #[cfg(test)]
 mod tests {
@@ -137,21 +161,20 @@ mod tests {
         let fresh = Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 8, cluster_uid: 1 };
         let (directory, _) = Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh).unwrap();
         let wals = BTreeMap::from([("a".to_owned(), wal(5, "five", 50))]);
-        directory.note_closed(&wals);
-        assert_eq!(directory.closed_wals().unwrap().0, wals);
+        directory.note_closed(&wals, None);
+        assert_eq!(directory.closed_wals().unwrap().wals, wals);
         let damaged = directory.read_note(Note::Closed).unwrap().replace(" 50 ", " 40 ");
         directory.write_note(Note::Closed, &damaged).unwrap();
-        assert!(directory.closed_wals().unwrap().0.is_empty());
+        assert!(directory.closed_wals().unwrap().wals.is_empty());
         directory.disk.create_dir("down").unwrap();
-        directory.note_closed(&wals);
-        assert!(directory.closed_wals().unwrap().0.is_empty());
+        directory.note_closed(&wals, None);
+        assert!(directory.closed_wals().unwrap().wals.is_empty());
     }
 
     #[test]
     fn grown_or_foreign_log_is_refused() {
-        let closed = ClosedWals(
-            [("a".to_owned(), wal(5, "five", 50)), ("b".to_owned(), wal(4, "four", 40))].into(),
-        );
+        let wals = [("a".to_owned(), wal(5, "five", 50)), ("b".to_owned(), wal(4, "four", 40))];
+        let closed = ClosedWals { wals: wals.into(), time: None };
         let accepts = |label, found| closed.check(label, found, false).is_ok();
         assert!(accepts("a", wal(5, "five", 50)) && accepts("b", wal(4, "four", 40)));
         assert!(accepts("a", wal(5, "five", 49)) && accepts("a", wal(3, "three", 90)), "backups");

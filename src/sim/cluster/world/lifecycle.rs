@@ -399,12 +399,18 @@ impl World {
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
-    /// Notes where the logs end. The cluster must write nothing afterwards.
+    /// Notes where and when the logs end. The cluster must write nothing afterwards.
     pub(crate) fn note_closed(&self) {
+        // Without nodes there is nothing to resume.
+        if self.nodes.is_empty() {
+            return;
+        }
+
         let state = |host: &Host| {
             Some((host.label.to_string(), host.process.as_ref()?.replica().synced_state()?))
         };
-        self.dir.directory.note_closed(&self.nodes.values().filter_map(state).collect());
+        let wals = self.nodes.values().filter_map(state).collect();
+        self.dir.directory.note_closed(&wals, Some(self.now));
     }
 
     /// Marks a member's missing log as lost, so that the node starts empty and recovering. Returns
