@@ -426,9 +426,9 @@ fn change_fault(
             Fault::ScheduledKill { node: id, at, power_loss }
         }
         FaultCommand::Pause { id } => Fault::Pause { node: id },
-        FaultCommand::Partition { mut sides, is_one_way } => {
+        FaultCommand::Partition { sides, is_one_way } => {
             if let [side] = &sides[..] {
-                sides.push(other_nodes(backend, side)?);
+                check_other_side(backend, side)?;
             }
             Fault::Partition { sides, is_one_way }
         }
@@ -468,14 +468,16 @@ fn kill(backend: &mut impl Backend, node: String, power_loss: bool) -> Result<Re
     Ok(Response::Killed { node, orphans, now: virtual_time(backend).unwrap_or_default() })
 }
 
-/// Returns the nodes that are not on `side` of a partition, or E401 if there are none.
-fn other_nodes(backend: &mut impl Backend, side: &[String]) -> Result<Vec<String>, CommandError> {
-    let mut others = match backend.servers() {
+/// Returns E401 if all nodes are on the same `side` of a partition.
+fn check_other_side(backend: &mut impl Backend, side: &[String]) -> Result<(), CommandError> {
+    let nodes = match backend.servers() {
         Ok(servers) => servers.server_names(),
         Err(_) => backend.inspection()?.node_reports()?.into_iter().map(|node| node.id).collect(),
     };
-    others.retain(|node| !side.contains(node));
-    if others.is_empty() { Err(UsageError::NoOtherSide.into()) } else { Ok(others) }
+    if nodes.iter().all(|node| side.contains(node)) {
+        return Err(UsageError::NoOtherSide.into());
+    }
+    Ok(())
 }
 
 /// Sets the default consistency levels that are given, and returns both.

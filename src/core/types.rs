@@ -551,6 +551,11 @@ pub struct Partition {
 }
 
 impl Partition {
+    /// Returns `true` if `node` is on one of the sides.
+    pub fn contains(&self, node: NodeId) -> bool {
+        self.sides.iter().any(|side| side.contains(&node))
+    }
+
     /// Returns each pair (sender, receiver) whose messages are lost.
     pub fn cuts(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
         let sides = || self.sides.iter().enumerate();

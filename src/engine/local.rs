@@ -264,7 +264,14 @@ impl FaultInjection for LocalCluster {
         Err(unsupported(message, "omit --power-loss, or use the simulated cluster"))
     }
 
-    fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error> {
+    fn inject(&mut self, mut fault: Fault) -> Result<FaultReport, Error> {
+        // Real nodes cannot join during a partition, so the other side never grows.
+        if let Fault::Partition { sides, .. } = &mut fault
+            && sides.len() == 1
+        {
+            sides.push(self.bystanders(sides)?);
+        }
+
         let mut bystanders = Vec::new();
         match &fault {
             Fault::Partition { sides, .. } => bystanders = self.bystanders(sides)?,

@@ -19,6 +19,7 @@ mod json;
 mod kill;
 mod lessons;
 mod old_directories;
+mod partitions;
 mod pipes;
 mod platforms;
 mod prompt;

@@ -488,9 +488,9 @@ pub static SPECS: &[Spec] = &[
         .brief("cut the network between nodes")
         .repeats(1)
         .summary(
-            "Drops all messages between the sides. With one side, the rest of the cluster is the \
-             other. A -> B drops only the messages from A to B. Nodes on no side can talk to both. \
-             Several partitions can be active at once.",
+            "Drops all messages between the sides. A -> B drops only those from A to B. A single \
+             side is cut off from all other nodes, even those added later. Otherwise, nodes on no \
+             side can talk to all. Several partitions can be active at once.",
         )
         .example("partition node1,node2 | node3")
         .build(|args| {

@@ -421,7 +421,10 @@ impl ObservedChange {
             });
         };
 
-        let report = move_report(world, tracker, moved, &[], self.started);
+        let mut report = move_report(world, tracker, moved, &[], self.started);
+        for joiner in &tracker.members {
+            report.notes.extend(world.bystander_note(joiner.id));
+        }
         observers.observe(world, Observation::Moved { tracker, report: &report });
         AdminResult::Added(report)
     }

@@ -33,8 +33,9 @@ impl Cluster {
     /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the
     /// second.
     ///
-    /// Unlisted nodes can reach everyone. Partitions are cumulative. Returns E401 if a node is on
-    /// two sides.
+    /// A single side is cut off from all other nodes, including those that join later. With more
+    /// sides, unlisted nodes can reach everyone. Partitions are cumulative. Returns E401 if a node
+    /// is on two sides.
     pub fn partition(
         &mut self,
         sides: &[Vec<impl AsRef<str>>],

@@ -15,7 +15,8 @@ use crate::api::latency::Latency;
 pub enum Fault {
     /// No message gets from one side to another.
     Partition {
-        /// The nodes of each side. A node on no side can talk to all.
+        /// The nodes of each side. A single side is cut off from all other nodes, including those
+        /// that join later. Otherwise a node on no side can talk to all.
         sides: Vec<Vec<String>>,
         /// True if only messages from the first side to the second are lost.
         #[serde(rename = "one_way")]

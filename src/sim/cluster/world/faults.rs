@@ -50,6 +50,7 @@ const AMPLE_CAPACITY: u64 = 20_000;
 /// The faults that are on.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
+    /// The partitions as they were given. [`World::with_other_side`] completes those with one side.
     partitions: Vec<Partition>,
     drop_percent: f64,
     duplicate_percent: f64,
@@ -218,17 +219,45 @@ impl World {
             partition.sides.push(nodes);
         }
 
-        let bystanders = self.labels_of(self.nodes.keys().filter(|node| !named.contains(node)));
-        let fault = self.partition_fault(&partition);
-
+        let complete = self.with_other_side(&partition);
         if !self.faults.partitions.contains(&partition) {
-            self.faults.partitions.push(partition.clone());
+            self.faults.partitions.push(partition);
         }
         self.faults.changed = self.now;
-        self.network.cuts = self.faults.partitions.iter().flat_map(Partition::cuts).collect();
-        sink.observe(self, Observation::Partitioned(&partition));
+        self.update_cuts();
+        sink.observe(self, Observation::Partitioned(&complete));
 
-        Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
+        let bystanders = self.labels_of(self.nodes.keys().filter(|id| !complete.contains(**id)));
+        Ok(FaultReport { bystanders, ..self.fault_report(self.partition_fault(&complete), true) })
+    }
+
+    /// Cuts the links between the sides of each partition. A new host may add links to cut.
+    pub(super) fn update_cuts(&mut self) {
+        let partitions: Vec<Partition> = self.partitions().collect();
+        self.network.cuts = partitions.iter().flat_map(Partition::cuts).collect();
+    }
+
+    /// Returns a note if a partition does not affect the node `id`.
+    pub(crate) fn bystander_note(&self, id: NodeId) -> Option<String> {
+        let partition = self.partitions().find(|partition| !partition.contains(id))?;
+        let fault = self.partition_fault(&partition);
+        Some(format!("{} can talk to all sides of `{fault}`", self.label(id)))
+    }
+
+    /// Returns the active partitions, with all their sides.
+    fn partitions(&self) -> impl Iterator<Item = Partition> {
+        self.faults.partitions.iter().map(|partition| self.with_other_side(partition))
+    }
+
+    /// Completes a partition that has one side: the other side is the rest of the current cluster.
+    fn with_other_side(&self, partition: &Partition) -> Partition {
+        let mut complete = partition.clone();
+        if let [side] = &partition.sides[..] {
+            let rest = self.nodes.keys().copied().filter(|id| !side.contains(id));
+            complete.sides.push(rest.collect());
+            complete.sides.retain(|side| !side.is_empty());
+        }
+        complete
     }
 
     /// Implements [`Cluster::drop_messages`](crate::cluster::Cluster::drop_messages).
@@ -720,7 +749,7 @@ impl World {
     pub fn faults(&self) -> Vec<Fault> {
         let on = &self.faults;
         let mut faults: Vec<Fault> =
-            on.partitions.iter().map(|partition| self.partition_fault(partition)).collect();
+            self.partitions().map(|partition| self.partition_fault(&partition)).collect();
         if on.drop_percent > 0.0 {
             faults.push(Fault::Drop { percent: on.drop_percent });
         }

@@ -219,6 +219,7 @@ impl World {
     pub(crate) fn insert_host(&mut self, member: &Member, sink: &mut impl Sink) {
         self.labels.insert(member.id, Arc::clone(&member.label));
         self.nodes.insert(member.id, Host { label: Arc::clone(&member.label), ..Host::default() });
+        self.update_cuts();
         sink.observe(self, Observation::HostAdded(member.id));
     }
 
