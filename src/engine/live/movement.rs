@@ -71,9 +71,11 @@ impl LiveClient {
 
         let mut tracker = MoveTracker::new(&before, &after, self.routing.copies, &stored);
         if let Ok(current) = self.stored_keys()
-            && current.keys.len() > stored.keys.len()
+            && tracker.needs_recount(&pairs, current.copies.values().sum())
         {
-            tracker.recount(&current);
+            // The nodes are not listed at the same instant, so their lists cannot be compared. But
+            // a change completes only when the new replicas have their keys.
+            tracker.recount(&current, |_, _| true);
         }
         let empty = Topology::empty(self.routing.copies, self.config.vnodes);
         let topology =
@@ -85,10 +87,6 @@ impl LiveClient {
         if report.pairs.iter().any(|pair| !nodes.contains(&pair.from) && !nodes.contains(&pair.to))
         {
             report.between_others = None;
-        }
-        if report.copied > report.minimum {
-            let note = "the moved copies may include new writes, missed writes and expired values";
-            report.notes.push(note.to_owned());
         }
         RingChangeReport { nodes, ..report }
     }

@@ -1,10 +1,12 @@
 //! The data movement of a ring change: the necessary minimum, the prediction of a dry run, and the
 //! actual transfers.
 //!
-//! The minimum is counted over the keys that have a value at the start. It uses the naive owner
-//! function, which shares no code with the ring, so it also checks the ring. The comparison with
-//! `hash mod N` uses the keys from before or after the change, whichever have more copies, because
-//! clients may write in between.
+//! All numbers cover the same keys: those that have a value at the end of the change. The minimum
+//! uses the naive owner function, which shares no code with the ring, so it also checks the ring.
+//!
+//! In a quiet cluster, the keys at the start and the leader's transfers give these numbers. But
+//! clients write directly to the new replicas, and a leader may die before it has counted a page.
+//! The keys are then listed again, and the copies that moved are counted on their new replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,10 +36,16 @@ const NAMED_KEYS: usize = 10;
 pub struct MoveTracker {
     before: MemberSet,
     after: MemberSet,
+    /// The configured number of replicas.
+    replicas: u8,
     /// The nodes that join or leave.
     pub members: Vec<Member>,
-    /// The report, with only the fields known at the start filled in.
+    /// The report, with only the fields that follow from the keys and the rings filled in.
     expected: RingChangeReport,
+    /// The number of keys that `expected` covers.
+    keys: usize,
+    /// The copies that a [recount](MoveTracker::recount) has found on their new replicas.
+    arrived: Option<u64>,
     /// The keys of the [report](MoveTracker::report), by their old and new primary.
     pub primaries: PrimaryMoves,
     /// Copies sent to a node that should not have them, or should not get them from this change.
@@ -115,15 +123,14 @@ impl MoveTracker {
         let all_hold_all = larger.len() <= usize::from(copies);
         let placement_matters = keys.len() >= MIN_KEYS && smaller.len() > 1 && !all_hold_all;
 
-        let copies_before: u64 = stored.copies.values().sum();
-        let copies_after = (keys.len() * after.len().min(copies.into())) as u64;
         let expected = RingChangeReport {
             nodes: members.iter().map(|member| member.label.to_string()).collect(),
             tokens: tokens(&members),
             moved_keys,
             named_keys: if named_keys.len() > NAMED_KEYS { Vec::new() } else { named_keys },
             minimum,
-            copies: copies_before.max(copies_after),
+            // The nodes' own counts would include the copies that a paused node has yet to drop.
+            copies: (keys.len() * old.copies.max(new.copies)) as u64,
             fair_share,
             modulo_moved,
             new_primaries: placement_matters.then(|| primaries.totals()),
@@ -133,8 +140,11 @@ impl MoveTracker {
         MoveTracker {
             before: old,
             after: new,
+            replicas: copies,
             members,
             expected,
+            keys: keys.len(),
+            arrived: None,
             primaries,
             between_others: BTreeSet::new(),
             caught_up: BTreeSet::new(),
@@ -175,23 +185,30 @@ impl MoveTracker {
         }
     }
 
-    /// Returns true if the current number of `copies` shows that keys were added during the change.
-    pub(crate) fn has_grown(&self, copies: u64) -> bool {
-        copies > self.expected.copies
+    /// Returns true if the transfers or the number of copies `held` after the change differ from
+    /// the prediction.
+    pub fn needs_recount(&self, pairs: &[PairReport], held: u64) -> bool {
+        self.transferred(pairs) != self.expected.minimum
+            || held != (self.keys * self.after.copies) as u64
     }
 
-    /// Counts the keys that are `stored` after the change, if clients have added some during it.
-    pub fn recount(&mut self, stored: &StoredKeys) {
-        let copies = stored.copies.values().sum();
-        if self.has_grown(copies) {
-            // These numbers are compared, so they must cover the same keys.
-            let KeyMoves { modulo_moved, primaries, .. } =
-                self.before.moves_to(&self.after, &stored.keys);
-            self.expected.copies = copies;
-            self.expected.modulo_moved = modulo_moved;
-            self.expected.new_primaries = self.expected.new_primaries.map(|_| primaries.totals());
-            self.primaries = primaries;
+    /// Counts again with the keys that are `stored` after the change. `holds` tells whether a node
+    /// has a key.
+    pub fn recount(&mut self, stored: &StoredKeys, holds: impl Fn(NodeId, &Key) -> bool) {
+        let current =
+            MoveTracker::new(&self.before.members, &self.after.members, self.replicas, stored);
+        // `current` lists the nodes in another order.
+        self.expected = RingChangeReport { nodes: self.expected.nodes.clone(), ..current.expected };
+        self.keys = current.keys;
+        self.primaries = current.primaries;
+
+        let mut arrived = 0;
+        for key in &stored.keys {
+            let old = self.before.ring.owners(key.token());
+            let gainers = self.after.ring.owners(key.token()).without(&old);
+            arrived += gainers.as_slice().iter().filter(|node| holds(**node, key)).count() as u64;
         }
+        self.arrived = Some(arrived);
     }
 
     /// Reports the completed change. `topology` is the one after it.
@@ -207,9 +224,6 @@ impl MoveTracker {
         report.lost_keys = Some(lost.len() as u64);
         report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
 
-        let expired = report.copied.min(self.expired.len() as u64);
-        report.copied -= expired;
-
         let counted =
             |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
         report.notes.extend(lost_keys_note(&report.nodes.join(", "), lost));
@@ -222,7 +236,8 @@ impl MoveTracker {
             report.notes.push(format!("each key has only {replicas}, not {wanted}"));
         }
 
-        // The remaining notes explain why the number of copies that moved differs from the minimum.
+        // The remaining notes explain why the transfers do not add up to the copies that moved.
+        let expired = total_copies(&report.pairs) - report.transferred;
         if expired > 0 {
             let values = counted(expired as usize, "expired value was", "expired values were");
             report.notes.push(format!("{values} sent too, but not counted as moved"));
@@ -231,13 +246,14 @@ impl MoveTracker {
             let copies =
                 counted(self.caught_up.len(), "copy went to a replica", "copies went to replicas");
             report.notes.push(format!("{copies} that had missed a write"));
+        } else if report.transferred > report.copied {
+            let note =
+                "some transfers do not count as moved, such as missed writes or deleted keys";
+            report.notes.push(note.to_owned());
         }
-        if report.copied < report.minimum && lost.is_empty() {
-            let copies =
-                counted((report.minimum - report.copied) as usize, "more copy", "more copies");
-            report.notes.push(format!(
-                "{copies} had arrived already, had been deleted, or had been missing before"
-            ));
+        if report.transferred < report.copied {
+            let note = "some copies arrived outside these transfers, for example from clients";
+            report.notes.push(note.to_owned());
         }
         report
     }
@@ -254,10 +270,27 @@ impl MoveTracker {
     }
 
     fn with_transfers(&self, pairs: Vec<PairReport>, epoch: Epoch) -> RingChangeReport {
-        let copied = pairs.iter().map(|pair| pair.keys).sum();
+        let transferred = self.transferred(&pairs);
+        let copied = self.arrived.unwrap_or(transferred);
         let between_others = Some(self.between_others.len() as u64);
-        RingChangeReport { copied, between_others, pairs, epoch, ..self.expected.clone() }
+        RingChangeReport {
+            copied,
+            transferred,
+            between_others,
+            pairs,
+            epoch,
+            ..self.expected.clone()
+        }
     }
+
+    /// Returns the number of copies in `pairs` that had not expired.
+    fn transferred(&self, pairs: &[PairReport]) -> u64 {
+        total_copies(pairs).saturating_sub(self.expired.len() as u64)
+    }
+}
+
+fn total_copies(pairs: &[PairReport]) -> u64 {
+    pairs.iter().map(|pair| pair.keys).sum()
 }
 
 /// Names the keys that a forced removal of `nodes` has lost, if there are any.

@@ -233,11 +233,13 @@ pub struct RingChangeReport {
     pub moved_keys: u64,
     /// The keys that get a new replica, in byte order; empty if there are more than ten.
     pub named_keys: Vec<Vec<u8>>,
-    /// The number of copies transferred: distinct (key, receiver) pairs, counted at the receivers.
+    /// The number of copies that reached a new replica, by a transfer or with a client's request.
     pub copied: u64,
-    /// The number of copies that had to be transferred, computed key by key.
+    /// The number of copies in `pairs`, without the values that had expired.
+    pub transferred: u64,
+    /// The number of copies that had to move, computed key by key.
     pub minimum: u64,
-    /// The number of copies in the cluster before or after the change, whichever is larger.
+    /// The number of keys, times their replicas before or after the change, whichever are more.
     pub copies: u64,
     /// The share of all copies that `nodes` should hold by their weights, from 0 to 1: at most
     /// `1 / replicas` each.

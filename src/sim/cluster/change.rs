@@ -455,12 +455,18 @@ pub(super) fn move_report(
     lost: &[Key],
     started: Time,
 ) -> RingChangeReport {
-    // Listing the keys takes long. The running totals include expired values, so they are never too
-    // low.
-    if tracker.has_grown(world.held_copies()) {
-        tracker.recount(&world.stored_keys());
-    }
     let pairs = PairReport::all(moved, |node| world.label(node));
+    // A recount would miss the keys whose replicas are all down.
+    let has_live_replica = |owners: &[NodeId]| owners.iter().any(|node| !world.is_down(*node));
+    let sees_all_keys =
+        world.topology.ring().ranges().all(|(_, owners)| has_live_replica(owners.as_slice()));
+    // Listing the keys takes long, so a quiet change skips it.
+    if sees_all_keys && tracker.needs_recount(&pairs, world.held_copies()) {
+        tracker.recount(&world.stored_keys(), |node, key| {
+            // A replica that has died since its transfer still has the copy on its disk.
+            world.is_down(node) || world.version_at(node, key).is_some()
+        });
+    }
     let mut report = tracker.report(&world.topology, pairs, lost, world.now.since(started));
     report.notes.extend(world.dir.directory.take_notes());
     report

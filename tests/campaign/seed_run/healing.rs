@@ -395,15 +395,13 @@ impl SeedRun<'_> {
         let is_gained = |key: &&Key| world.topology.replicas(key.token()).contains(joiner.id);
         let most = keys_before.iter().filter(is_gained).count() as u64;
         let least = world.stored_keys().copies[&joiner.id];
-        if (least..=most).contains(&report.copied) {
-            return Ok(());
+        for count in [report.transferred, report.copied] {
+            if !(least..=most).contains(&count) {
+                let subject = "the copies that a join has moved";
+                return Err(Violation::new(Invariant::Stat1, subject, count, least));
+            }
         }
-        Err(Violation::new(
-            Invariant::Stat1,
-            "the copies that a join has moved",
-            report.copied,
-            least,
-        ))
+        Ok(())
     }
 
     /// AV-1: writes, reads and deletes each key at each of the levels. It only writes unless the

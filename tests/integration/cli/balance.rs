@@ -166,3 +166,15 @@ fn help_explains_the_columns_of_a_plan() {
         assert!(help.contains(title.trim()), "{title}: {help}");
     }
 }
+
+/// An unreachable node keeps the copies that it no longer owns, and a dead one shows none.
+#[test]
+fn faults_do_not_change_the_number_of_copies() {
+    for fault in ["pause node3", "partition node3", "kill node3"] {
+        let commands = format!("fill 100; {fault}; addnode node4; plan addnode node5; stats");
+        let (answers, errors) = json(&commands, &[]);
+        let [_, _, join, plan, stats] = &answers[..] else { panic!("{fault}: {errors:?}") };
+        assert_eq!([&join["copies"], &plan["copies"]], [300, 300], "{fault}");
+        assert_eq!(join["copied"], stats["nodes"][3]["keys"], "{fault}");
+    }
+}

@@ -135,6 +135,7 @@ fn ring_change() -> RingChangeReport {
         moved_keys: 2_154,
         named_keys: Vec::new(),
         copied: 2_154,
+        transferred: 2_154,
         minimum: 2_154,
         copies: 9_000,
         fair_share: 0.25,

@@ -47,7 +47,6 @@ fn modulo_estimate_includes_concurrent_writes() {
     let mut cluster = cluster_of(3, small(1));
     cluster.clients().start_workload(clients(50, 0.0)).unwrap();
     let report = cluster.add_node("node4", 1.0).unwrap();
-    assert_eq!(report.minimum, 0, "there were no keys when it began");
     assert!(report.copies > 100, "{report:?}");
     // A key goes from three nodes in order to three of four: one copy in four moves, but for
     // chance.
@@ -65,6 +64,25 @@ fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
     let keys = report.new_primaries.unwrap().keys;
     assert!(keys > keys_before);
     assert_eq!(keys, cluster.inspect().count());
+}
+
+/// Clients write new keys directly to their new replicas, so the transfers miss some copies.
+#[test]
+fn changes_under_load_count_copies_from_clients() {
+    for seed in 1..=3 {
+        let mut cluster = cluster_of(3, small(seed));
+        cluster.clients().start_workload(clients(20, 0.0)).unwrap();
+
+        let join = cluster.add_node("node4", 1.0).unwrap();
+        let held = cluster.inspect().keys(Some("node4")).unwrap().len() as u64;
+        assert_eq!((join.copied, join.copies), (held, 3 * cluster.inspect().count()));
+        assert!(join.notes.iter().any(|note| note.contains("outside these transfers")), "{join:?}");
+
+        // Each client may have a write on its way to a new replica.
+        let removal = cluster.remove_node("node2", false).unwrap();
+        assert!(removal.minimum - removal.copied <= 20, "{removal:?}");
+        assert!(removal.transferred < removal.copied, "{removal:?}");
+    }
 }
 
 #[test]

@@ -328,7 +328,11 @@ fn dead_nodes_are_removed_together() {
         let left = cluster.inspect().count();
         let report = cluster.remove_nodes(&labels, true).unwrap();
         assert_eq!(report.nodes, labels);
-        assert_eq!((report.copied, report.between_others), (report.minimum, Some(0)), "{dead:?}");
+        assert_eq!(
+            (report.transferred, report.between_others),
+            (report.minimum, Some(0)),
+            "{dead:?}"
+        );
         assert_eq!(report.lost_keys, Some(80 - left), "{dead:?}");
         assert_eq!(report.lost.len() as u64, (80 - left).min(10));
         let note =

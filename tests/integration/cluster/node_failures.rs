@@ -297,7 +297,7 @@ fn removing_dead_node_requires_force() {
     cluster.kill("node2").unwrap();
     assert_eq!(cluster.remove_node("node2", false).unwrap_err().code(), "KV-E136");
     let report = cluster.remove_node("node2", true).unwrap();
-    assert_eq!((report.copied, report.between_others), (report.minimum, Some(0)));
+    assert_eq!((report.transferred, report.between_others), (report.minimum, Some(0)));
     assert!(report.notes.is_empty(), "every key had two more copies: {report:?}");
     assert_eq!(cluster.restart("node2").unwrap_err().code(), "KV-E133");
     assert_filled(&mut cluster, 60);

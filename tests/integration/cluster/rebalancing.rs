@@ -164,7 +164,7 @@ fn tombstones_move_without_being_counted() {
     }
     cluster.advance(Duration::from_secs(3));
     let report = cluster.add_node("node4", 1.0).unwrap();
-    assert_eq!((report.copied, report.minimum, report.moved_keys), (0, 0, 0));
+    assert_eq!((report.transferred, report.minimum, report.moved_keys), (0, 0, 0));
     cluster.kill("node1").unwrap();
     cluster.kill("node2").unwrap();
     for key in 0..50 {
