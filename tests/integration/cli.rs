@@ -29,6 +29,7 @@ mod save;
 mod scripts;
 mod settings;
 mod simulate;
+mod skew;
 mod ui;
 
 use std::path::Path;

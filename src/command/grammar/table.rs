@@ -548,7 +548,12 @@ pub static SPECS: &[Spec] = &[
     command(Break, "skew", Need::Faults, Writes, &[NODE, required("+D", ArgKind::Offset)])
         .brief("set a node's clock ahead or behind")
         .on_nodes(CLOCKS_AND_DISKS)
-        .summary("Sets a node's clock ahead (+400ms) or behind (-400ms). 0s ends it.")
+        .summary(
+            "Sets a node's clock ahead (+400ms) or behind (-400ms). 0s ends it. Skew can make a \
+             write lose to an earlier one. But once a coordinator sees a timestamp over 500 ms \
+             ahead of its clock, it retries such writes with a higher timestamp. Cassandra has no \
+             such rule, and loses them at any skew.",
+        )
         .example("skew node1 +400ms")
         .build(|args| {
             Ok(Command::Fault(FaultCommand::Skew {

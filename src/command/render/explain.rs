@@ -9,7 +9,7 @@ use kvsim_sim::api::{
     Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage, TracedPhase,
 };
 
-use super::{TextWriter, metrics, ring, storage};
+use super::{TextWriter, faults, metrics, ring, storage};
 use crate::command::escape;
 use crate::command::numbers::{counted, duration_literal, timespan};
 
@@ -256,6 +256,7 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
     };
     match &trace.answer {
         Ok(OpReport::Written(write)) => {
+            faults::skew_retry(out, write);
             let all = write.replicas.len();
             let have = if write.acks.len() == 1 { "has" } else { "have" };
             out.line(&format!(

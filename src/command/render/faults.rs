@@ -1,7 +1,7 @@
 //! Renders the responses to fault commands.
 
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{DiskFault, Fault, FaultReport, HealReport};
+use kvsim_sim::api::{DiskFault, Fault, FaultReport, HealReport, WriteReport};
 
 use super::{TextWriter, metrics};
 use crate::command::numbers::{counted, timespan};
@@ -23,6 +23,16 @@ pub(super) fn healed(out: &mut TextWriter, report: &HealReport) {
         out.line(&format!("ended: {fault}"));
     }
     metrics::lost_writes(out, &report.lost);
+}
+
+/// Says if the protection against wrong clocks has saved a write.
+pub(super) fn skew_retry(out: &mut TextWriter, report: &WriteReport) {
+    if report.retried_for_skew {
+        out.line(
+            "A timestamp from the future would have hidden this write, so it was retried with a \
+             higher one. Cassandra has no such rule (see `help skew`).",
+        );
+    }
 }
 
 fn effect(fault: &Fault) -> String {

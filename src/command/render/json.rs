@@ -246,7 +246,17 @@ fn write(report: &WriteReport, value: Option<&[u8]>, base: TimeBase) -> Value {
         "node": report.stored_on().first(), "primary": replicas.first(), "replicas": replicas,
         "acks": acks, "needed": needed, "version": version, base.field(): Duration::from(*took),
     });
-    merge([bytes("key", key), value_or_null(value), quorum, optional("hinted", hinted)])
+    merge([
+        bytes("key", key),
+        value_or_null(value),
+        quorum,
+        optional("hinted", hinted),
+        skew_retry(report),
+    ])
+}
+
+fn skew_retry(report: &WriteReport) -> Value {
+    optional("retried_for_skew", report.retried_for_skew.then_some(true))
 }
 
 fn get(report: &ReadReport, base: TimeBase) -> Value {
@@ -386,9 +396,11 @@ fn explained(
     });
 
     let outcome = match &trace.answer {
-        Ok(OpReport::Written(WriteReport { acks, needed, version, value, .. })) => {
+        Ok(OpReport::Written(report)) => {
+            let WriteReport { acks, needed, version, value, .. } = report;
             let quorum = json!({ "acks": acks, "needed": needed, "version": version.to_string() });
-            merge([bytes("value", put.as_deref().or(value.as_deref()).unwrap_or_default()), quorum])
+            let value = put.as_deref().or(value.as_deref()).unwrap_or_default();
+            merge([bytes("value", value), quorum, skew_retry(report)])
         }
         Ok(OpReport::Read(ReadReport { value, acks, needed, version, repaired, .. })) => {
             let version = version.map(|version| version.to_string());

@@ -307,6 +307,7 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
         line += "; a newer version hides it";
     }
     out.dim(&line);
+    faults::skew_retry(out, report);
 }
 
 fn needed(needed: usize, replicas: &[Arc<str>]) -> impl Display {

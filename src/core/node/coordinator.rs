@@ -368,6 +368,7 @@ impl Coordinator {
                     let Some(Entry { value, expires, .. }) = task.written.take() else { continue };
                     let version =
                         task.assign_version(cx.now, cx.local, value, expires, above).version;
+                    task.retried_for_skew |= operation.is_hidden_put();
                     operation.set_version(version);
                     // A late reply about the old version must not count for the new one.
                     task.next_attempt();

@@ -73,6 +73,9 @@ pub struct WriteReport {
     pub value: Option<Value>,
     /// A newer version that makes this one invisible.
     pub newer: Option<Version>,
+    /// True if a version from the future would have hidden the write, so the coordinator retried it
+    /// with a higher one. Only a simulated cluster reports this.
+    pub retried_for_skew: bool,
     /// True if a delete found a value.
     pub existed: bool,
     /// The replicas for which the coordinator had stored a hint when it answered.
@@ -95,6 +98,7 @@ impl WriteReport {
             version,
             value: None,
             newer: None,
+            retried_for_skew: false,
             existed: false,
             hinted: Vec::new(),
             took: std::time::Duration::ZERO,

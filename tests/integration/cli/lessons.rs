@@ -394,6 +394,8 @@ fn large_skew_does_not_solve_lost_write_exercise() {
         "lesson 12; c; skew node1 +5s; put apple a --via node1; put apple b --via node2; get apple",
     );
     assert!(output.contains("\nb\nread from") && !output.contains("Solved"), "{output}");
+    // Both the lesson and the second put say why.
+    assert_eq!(output.matches("Cassandra").count(), 2, "{output}");
 }
 
 #[test]

@@ -44,6 +44,7 @@ fn write(key: &[u8]) -> WriteReport {
         needed: 2,
         version: version(),
         newer: None,
+        retried_for_skew: false,
         hinted: Vec::new(),
         existed: true,
         took: Duration::from_micros(1_349).into(),

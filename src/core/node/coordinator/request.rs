@@ -77,6 +77,8 @@ pub struct ClientAnswer {
     pub written: Option<Entry>,
     /// Set if a delete has found a value.
     pub existed: bool,
+    /// Set if a write has restarted above a version from the future.
+    pub retried_for_skew: bool,
     /// The operation's final plan.
     pub planned: PlanSummary,
     /// The replicas that have confirmed the write.

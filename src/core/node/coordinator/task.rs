@@ -62,6 +62,7 @@ pub struct Task {
     pub(super) is_waiting: bool,
     pub(super) written: Option<Entry>,
     pub(super) existed: bool,
+    pub(super) retried_for_skew: bool,
     pub(super) planned: PlanSummary,
     pub(super) confirmed: NodeList,
     pub(super) hinted: NodeList,
@@ -95,6 +96,7 @@ impl Task {
             is_waiting: false,
             written: None,
             existed,
+            retried_for_skew: false,
             planned: PlanSummary {
                 epoch: Epoch(0),
                 replicas: Replicas::NONE,
@@ -166,6 +168,7 @@ impl Task {
             effect,
             written: self.written.clone(),
             existed: self.existed,
+            retried_for_skew: self.retried_for_skew,
             planned: self.planned,
             confirmed: self.confirmed,
             hinted: self.hinted,

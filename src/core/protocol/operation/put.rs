@@ -117,6 +117,11 @@ impl Operation {
         self.as_put().horizon = horizon;
     }
 
+    /// Returns `true` for a put that a version from the future hides.
+    pub(crate) fn is_hidden_put(&self) -> bool {
+        matches!(self, Operation::Put(put) if put.is_hidden)
+    }
+
     /// Sends the put again with a new version. Does nothing unless [`Step::NewVersion`] has asked
     /// for it.
     ///

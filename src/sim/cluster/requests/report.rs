@@ -34,6 +34,7 @@ pub(super) fn write_report(
         unreachable: unreachable.collect(),
         needed: usize::from(answer.planned.needed),
         newer: *newer,
+        retried_for_skew: answer.retried_for_skew,
         existed: answer.existed,
         hinted: world.shared_labels(answer.hinted.as_slice()),
         took: world.now.duration_since(started),
