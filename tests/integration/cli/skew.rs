@@ -36,3 +36,11 @@ fn only_retried_writes_name_the_rule() {
         assert_eq!(output.contains("Cassandra has no such rule"), is_retried, "{output}");
     }
 }
+
+#[test]
+fn skew_says_that_a_clock_stops_at_zero() {
+    let early = text(&run("skew node3 -2s", &[]).stdout);
+    assert!(early.contains("the full skew needs `advance 2s`"), "{early}");
+    let later = text(&run("advance 2s; skew node3 -2s", &[]).stdout);
+    assert!(!later.contains("note:"), "{later}");
+}

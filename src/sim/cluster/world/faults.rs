@@ -339,11 +339,21 @@ impl World {
         let is_on = us != 0;
         let id = if is_on { self.find_running(label) } else { self.find(label) }?;
         self.set_clock(id, us, sink);
-        let notes = Vec::from_iter(self.future_versions_note().filter(|_| !is_on));
+        let note = if is_on { self.stopped_clock_note(id) } else { self.future_versions_note() };
         Ok(FaultReport {
-            notes,
+            notes: note.into_iter().collect(),
             ..self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on)
         })
+    }
+
+    /// Returns a note if a clock was set back by more than the time that has passed.
+    fn stopped_clock_note(&self, id: NodeId) -> Option<String> {
+        let skew = self.faults.skew(id);
+        if skew >= 0 || skew.unsigned_abs() <= self.now.0 {
+            return None;
+        }
+        let seconds = (skew.unsigned_abs() - self.now.0).div_ceil(Duration::SECOND.as_micros());
+        Some(format!("a clock cannot go below 0, so the full skew needs `advance {seconds}s`"))
     }
 
     /// Returns a note on what a clock that was ahead has left behind.
