@@ -85,6 +85,6 @@ pub mod simulator {
         Found, HealScope, Invariant, LimitError, LostWrite, MissedWrite, NewPrimaries, NodeId,
         NodeOutage, OpReport, OperationId, PairReport, Placement, ReadReport, RepairReport,
         RepairStats, RequestOptions, RestartReport, RestoreWait, RingChangeReport, StorageError,
-        TransactionReport, Version, Violation, WriteReport, WriteSummary,
+        TransactionReport, ValueSource, Version, Violation, WriteReport, WriteSummary,
     };
 }

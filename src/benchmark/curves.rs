@@ -173,9 +173,8 @@ impl Experiment<'_> {
         let value_size = self.settings.value_bytes;
 
         // Preload the keys only if stored values affect the cost of a read.
-        if self.settings.cluster.capacity.is_some_and(|capacity| {
-            capacity.bandwidth.is_some() || capacity.miss_cost > Duration::ZERO
-        }) {
+        let ClusterConfig { capacity, miss_cost, .. } = self.settings.cluster;
+        if miss_cost > Duration::ZERO || capacity.is_some_and(|it| it.bandwidth.is_some()) {
             let load = ClientsOptions::of_ycsb(Load::Clients(nodes.min(MAX_CLIENTS)), Ycsb::Load);
             self.play(&mut cluster, ClientsOptions { keys, value_size, ..load })?;
         }

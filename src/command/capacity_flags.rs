@@ -1,4 +1,4 @@
-//! Flags for simulated node capacity and hedged reads. They are part of
+//! Flags for simulated node capacity, cache misses and hedged reads. They are part of
 //! [`ClusterFlags`](super::cluster_flags::ClusterFlags).
 
 use std::fmt;
@@ -28,10 +28,6 @@ pub struct CapacityFlags {
     #[arg(long, value_name = "RATE", value_parser = bandwidth)]
     bandwidth: Option<u64>,
 
-    /// With --capacity: the extra time of a read that misses the cache [default: 0ms]
-    #[arg(long, value_name = "D", value_parser = miss_cost)]
-    miss_cost: Option<Duration>,
-
     /// With --capacity: requests that can wait at a node; further ones are dropped [default: 10000]
     #[arg(long, value_name = "N", value_parser = queue)]
     queue: Option<usize>,
@@ -40,6 +36,11 @@ pub struct CapacityFlags {
     /// off]
     #[arg(long, value_name = "D|off", value_parser = delay)]
     shed: Option<DelayOrOff>,
+
+    /// The time of the disk read after a cache miss; the node serves other requests meanwhile
+    /// [default: 1ms]
+    #[arg(long, value_name = "D", value_parser = miss_cost)]
+    pub miss_cost: Option<Duration>,
 
     #[command(flatten)]
     pub hedge: HedgeFlag,
@@ -70,7 +71,7 @@ impl CapacityFlags {
             capacity: config.capacity.map(|capacity| capacity.rate),
             service: unless_usual(capacity.service, usual.service),
             bandwidth: capacity.bandwidth,
-            miss_cost: unless_usual(capacity.miss_cost, usual.miss_cost),
+            miss_cost: unless_usual(config.miss_cost, ClusterConfig::default().miss_cost),
             queue: unless_usual(capacity.queue, usual.queue),
             shed: unless_usual(capacity.shed, usual.shed).map(DelayOrOff),
             hedge: HedgeFlag {
@@ -94,7 +95,7 @@ impl CapacityFlags {
 
     /// Returns an error for a flag that would have no effect.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        let of_queue = CapacityFlags { hedge: HedgeFlag::default(), ..*self };
+        let of_queue = CapacityFlags { miss_cost: None, hedge: HedgeFlag::default(), ..*self };
         match of_queue.given().next() {
             Some((name, _)) if self.capacity.is_none() => {
                 Err(format!("--{name} requires --capacity, such as --capacity 1000"))
@@ -126,7 +127,6 @@ impl CapacityFlags {
         Some(Capacity {
             service: self.service.unwrap_or(usual.service),
             bandwidth: self.bandwidth,
-            miss_cost: self.miss_cost.unwrap_or(usual.miss_cost),
             queue: self.queue.unwrap_or(usual.queue),
             shed: self.shed.and_then(|shed| shed.0),
             ..usual

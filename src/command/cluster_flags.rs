@@ -103,6 +103,7 @@ impl ClusterFlags {
             vnodes: self.vnodes.value.unwrap_or(usual.vnodes),
             seed: self.seed.value.unwrap_or(usual.seed),
             latency: self.latency.clone().unwrap_or(usual.latency),
+            miss_cost: self.capacity.miss_cost.unwrap_or(usual.miss_cost),
             capacity: self.capacity.node_capacity(),
             hedge: self.capacity.hedge.delay(),
             ..usual

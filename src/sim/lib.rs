@@ -51,7 +51,7 @@ pub mod history;
 pub use api::{
     Absence, CheckReport, DiskFault, Error, HealScope, LostWrite, MissedWrite, NewPrimaries,
     OpReport, PairReport, Placement, ReadReport, RepairReport, RequestOptions, RestartReport,
-    RingChangeReport, TransactionReport, WriteReport, WriteSummary,
+    RingChangeReport, TransactionReport, ValueSource, WriteReport, WriteSummary,
 };
 #[doc(inline)]
 pub use cluster::{Cluster, ClusterBuilder};

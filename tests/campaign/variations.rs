@@ -131,11 +131,13 @@ fn load_near_capacity(plan: &mut SeedPlan, rate: u64) {
 fn limit_capacity(plan: &mut SeedPlan, rng: &mut Rng) {
     let ms = |ms: u64| Duration::from_millis(ms);
     let usual = Capacity::new(pick(rng, &[200, 1_000, 5_000, 20_000]));
+    let service = pick(rng, &ServiceTime::ALL);
+    // An entry takes about a millisecond.
+    let bandwidth = pick(rng, &[None, Some(ENTRY_BYTES as u64 * 1_000)]);
+    plan.config.miss_cost = pick(rng, &[ms(0), ms(2)]);
     plan.config.capacity = Some(Capacity {
-        service: pick(rng, &ServiceTime::ALL),
-        // An entry takes about a millisecond.
-        bandwidth: pick(rng, &[None, Some(ENTRY_BYTES as u64 * 1_000)]),
-        miss_cost: pick(rng, &[ms(0), ms(2)]),
+        service,
+        bandwidth,
         queue: pick(rng, &[2, 16, usual.queue, usual.queue]),
         shed: pick(rng, &[None, None, Some(ms(20)), Some(ms(900))]),
         ..usual

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod basics;
+mod cache_misses;
 mod capacity;
 mod clients;
 mod clocks;

@@ -46,7 +46,8 @@ pub static SPECS: &[Spec] = &[
         .flags(&[switch("-q", "prints only the value"), CONSISTENCY, VIA])
         .summary(
             "Reads a key from its replicas: by default from a quorum, 2 of 3. Prints the newest \
-             value, or (nil) if there is none.",
+             value, or (nil) if there is none. A simulated cluster also says whether the value \
+             came from a cache or from a disk, which takes 1 ms longer (kvsim --miss-cost).",
         )
         .example("get apple")
         .build(|args| {

@@ -271,6 +271,7 @@ fn get(report: &ReadReport, base: TimeBase) -> Value {
         bytes("key", key),
         value_or_null(value.as_deref()),
         quorum,
+        optional("source", report.source.map(|source| source.name())),
         stale,
         optional("lost", lost),
     ])

@@ -338,11 +338,14 @@ fn get_line(out: &mut TextWriter, read: &ReadReport) -> Duration {
     read.took.into()
 }
 
-/// Writes a line such as `read from node2 node1; quorum 2; 1.1 ms virtual`. The first node had the
-/// value.
+/// Writes a line such as `read from node2 (cache) node1; quorum 2; 1.1 ms virtual`. The first node
+/// had the value.
 fn read_details(out: &mut TextWriter, read: &ReadReport) {
     metrics::read_anomalies(out, read);
-    let from = read.acks.join(" ");
+    let mut from = read.acks.join(" ");
+    if let (Some(first), Some(source)) = (read.acks.first(), read.source) {
+        from.insert_str(first.len(), &format!(" ({})", source.name()));
+    }
     let mut line = format!(
         "read from {from}; {}; {}",
         needed(read.needed, &read.replicas),

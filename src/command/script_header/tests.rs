@@ -48,7 +48,7 @@ fn header_sets_cluster_options() {
 fn capacity_flags_survive_a_script() {
     let flags = " --capacity 1500 --service exp --bandwidth 2000B/s --miss-cost 2ms --queue 7 \
                  --shed 900ms --hedge off";
-    for flags in [flags, " --hedge 2ms", ""] {
+    for flags in [flags, " --hedge 2ms", " --miss-cost 5ms", ""] {
         let config = read(flags, &FileAccess::Any).unwrap().config(ClusterConfig::default());
         assert_eq!(CapacityFlags::of(&config).to_string(), flags);
     }

@@ -395,6 +395,11 @@ impl Store {
         shard.current(key).map(|slot| self.read_entry(key, slot)).transpose()
     }
 
+    /// Returns `true` if the newest entry of `key` has a value, even an expired one. Needs no I/O.
+    pub fn has_value(&self, key: &Key) -> bool {
+        self.table.lock(key.token()).current(key).is_some_and(|slot| !slot.tombstone)
+    }
+
     /// Returns the cached value of `key`, without marking it as used or counting a read.
     pub fn cached(&self, key: &Key) -> Option<Value> {
         self.cache().peek(key).cloned()

@@ -137,6 +137,8 @@ pub struct ReadReport {
     pub key: Vec<u8>,
     /// The value, if one is visible.
     pub value: Option<Value>,
+    /// Where the first replica in `acks` found the value. Only a simulated cluster knows it.
+    pub source: Option<ValueSource>,
     /// The key's preference list.
     pub replicas: Vec<Arc<str>>,
     /// The replicas that answered: first the one whose version was used, then the others in order
@@ -159,6 +161,17 @@ pub struct ReadReport {
     pub lost: Vec<LostWrite>,
     /// The latency of the read.
     pub took: std::time::Duration,
+}
+
+named_enum! {
+    /// The place from which a replica has read a value.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum ValueSource {
+        /// A cache hit.
+        Cache = "cache",
+        /// A cache miss.
+        Disk = "disk",
+    }
 }
 
 /// A write that a read should have returned, because it was acknowledged before the read began.

@@ -42,6 +42,9 @@ impl Cluster {
                     }
                 }
             }
+            SimEvent::DiskRead { envelope, number } => {
+                self.world.finish_disk_read(envelope, number, &mut self.observers)
+            }
             SimEvent::Timer { node, generation } => {
                 if self.world.fire_timer(node, generation) {
                     self.handle_outputs(node);

@@ -92,6 +92,7 @@ impl Clients<'_> {
             ttl: options.ttl.map(Into::into),
             started: self.world.now,
             epoch,
+            sources: Vec::new(),
         };
         self.observers.observe(self.world, Observation::Requested { id, client: &client });
         self.world.clients.open.insert(id, Box::new(client));
@@ -117,10 +118,9 @@ impl Clients<'_> {
         self.observers.observe(self.world, Observation::Decided { node, answer });
         // The client may have given up already.
         let Some(client) = self.world.clients.open.get(&answer.operation) else { return false };
-        let started = client.started;
 
         let report = match &answer.outcome {
-            Ok(Outcome::Stored { .. }) => write_report(self.world, node, answer, started),
+            Ok(Outcome::Stored { .. }) => write_report(self.world, node, answer, client.started),
             Ok(Outcome::Found { .. }) => {
                 // A conflict is reported only once, so it must go to a report that a person sees.
                 let is_seen = !self.workload.waits_for(answer.operation);
@@ -129,7 +129,7 @@ impl Clients<'_> {
                     &mut self.observers.checkers.acks,
                     node,
                     answer,
-                    started,
+                    client,
                     is_seen,
                 ))
             }

@@ -381,12 +381,12 @@ impl<'a> WorldView<'a> {
         self.world.faults.last_disruption
     }
 
-    /// Returns the end of the last commit that began while the disk of a host was slow.
+    /// Returns the end of the last commit or read that began while the disk of a host was slow.
     pub fn slow_until(&self, node: NodeId) -> Option<Time> {
         self.world.nodes.get(&node).map(|host| host.slow_until)
     }
 
-    /// Returns true while a commit that began on a slow disk is running, even if its host is gone.
+    /// Returns true while I/O that began on a slow disk is running, even if its host is gone.
     pub fn has_slow_commit(&self) -> bool {
         self.world.faults.slow_until > self.now
     }

@@ -10,6 +10,7 @@ pub(super) mod config;
 pub(super) mod control_plane;
 pub(super) mod data;
 pub mod disk_faults;
+mod disk_reads;
 pub(super) mod disks;
 pub mod event;
 pub(super) mod faults;

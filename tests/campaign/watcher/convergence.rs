@@ -173,7 +173,7 @@ fn work_of(
             "undelivered hints",
             "none",
         ),
-        (world.slow_until(node) > Some(world.now), "an unfinished commit", "none"),
+        (world.slow_until(node) > Some(world.now), "unfinished disk I/O", "none"),
     ];
     let broken = rules
         .into_iter()

@@ -637,6 +637,7 @@ fn is_all_well(world: &WorldView, client: &PendingClient) -> bool {
         && config.latency == Latency::NETWORK
         && !test_options.rare_branches
         && config.capacity.is_none()
+        && config.miss_cost <= Duration::MILLISECOND
         && config.hedge == Some(WIDEN_AFTER)
         && world.topology.epoch() == client.epoch
         && world.topology.stage().is_none()

@@ -64,7 +64,7 @@ fn claims_hold_for_every_seed() {
         let claims: [&[&str]; 6] = [
             &["\nred\n", "apple belongs on node2 "],
             &["pear is evicted next", "  1  peach = pink", "apple is evicted next"],
-            &["  put pear = yellow", "\nyellow\nread from node2; "],
+            &["  put pear = yellow", "\nyellow\nread from node2 (disk); "],
             &[
                 "node2 is down",
                 "\nred\nstale: green was acknowledged ",

@@ -79,7 +79,7 @@ fn wrong_capacity_flags_name_their_range() {
         ("--capacity 0", "from 1 to 1M"),
         ("--capacity 9 --service slow", "fixed or exp"),
         ("--capacity 9 --bandwidth 0MB/s", "at least 1KB/s"),
-        ("--capacity 9 --miss-cost 2s", "from 0ms to 1s"),
+        ("--miss-cost 2s", "from 0ms to 1s"),
         ("--capacity 9 --queue 0", "from 1 to 1M"),
         ("--capacity 9 --shed 0s", "from 1us to 1h"),
         ("--hedge never", "or off"),

@@ -74,6 +74,7 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
         expires: None,
         ttl: None,
         repaired: Vec::new(),
+        source: None,
         missed: None,
         lost: Vec::new(),
         took: Duration::from_micros(980).into(),

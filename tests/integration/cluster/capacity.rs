@@ -136,25 +136,6 @@ fn bytes_of_requests_and_replies_take_time() {
     assert_near(ms(get.took.into()), 2.0, 1.0);
 }
 
-#[test]
-fn only_a_cache_miss_costs_extra() {
-    let capacity = Some(Capacity { miss_cost: Duration::from_millis(5), ..fixed() });
-    let mut cluster = cluster_of(1, ClusterConfig { capacity, cache_entries: 1, ..small(1) });
-    let usual = RequestOptions::default();
-    for key in [b"a", b"b"] {
-        cluster.put(key, b"1", &usual).unwrap();
-    }
-    cluster.get(b"b", &usual).unwrap();
-    let took =
-        [b"a", b"a", b"b", b"c"].map(|key| ms(cluster.get(key, &usual).unwrap().took.into()));
-    assert_eq!(took, [6.0, 1.0, 6.0, 1.0]);
-
-    // The read of a delete counts no miss, but it still has to read the log.
-    let [uncached, cached] =
-        [b"a", b"b"].map(|key| ms(cluster.delete(key, &usual).unwrap().took.into()));
-    assert!(uncached > cached + 3.0, "{uncached} ms and {cached} ms");
-}
-
 /// `slow` also multiplies the time of a node's messages, and no hedge helps the clients that it
 /// coordinates. The network is fast here, so that only its queue counts.
 #[test]

@@ -21,7 +21,7 @@ const SCRIPT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/conformance/script.kv");
 
 /// Fields that are not compared, wherever they stand.
-const APART: [&str; 18] = [
+const APART: [&str; 19] = [
     "acks",
     "version",
     "virtual_us",
@@ -31,6 +31,7 @@ const APART: [&str; 18] = [
     "log_bytes",
     "cache_hits",
     "cache_misses",
+    "source",
     "epoch",
     "known_to",
     "operations",
@@ -81,6 +82,8 @@ fn live_text_output_matches_simulation() {
     let peer = world.cluster_of(&["node1"])[0].address();
     let words = |output: Output| {
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        // Only the simulator knows where a replica has found a value.
+        let text = text.replace(" (cache)", "").replace(" (disk)", "");
         // The opening line names the clock, and durations stand behind a semicolon.
         let lines = text.lines().filter(|line| !line.starts_with("1 node"));
         lines.map(|line| line.split("; ").next().unwrap().to_owned()).collect::<Vec<_>>()

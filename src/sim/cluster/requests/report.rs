@@ -10,6 +10,7 @@ use crate::api::{Absence, Error, MissedWrite, OpReport, ReadReport, WriteReport}
 use crate::cluster::change::ChangeLog;
 use crate::cluster::check::ack_history::{AckHistory, loss_reports, write_summary};
 use crate::cluster::world::World;
+use crate::cluster::world::clients::PendingClient;
 
 /// Describes a write that the coordinator `node` has acknowledged.
 pub(super) fn write_report(
@@ -49,13 +50,14 @@ pub(super) fn read_report(
     history: &mut AckHistory,
     node: NodeId,
     answer: &ClientAnswer,
-    started: Time,
+    client: &PendingClient,
     is_seen: bool,
 ) -> OpReport {
     let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else {
         unreachable!("not a read")
     };
     let key = &answer.key;
+    let started = client.started;
     let entry = entry.as_ref();
     let version = entry.map(|entry| entry.version);
 
@@ -68,6 +70,11 @@ pub(super) fn read_report(
     }
 
     let value = entry.and_then(|entry| entry.visible(world.now_at(node))).cloned();
+    // A get that has waited for an update takes its value from a later read.
+    let source = match acks.as_slice().first() {
+        Some(&sender) if value.is_some() && !answer.is_update => client.source_at(sender),
+        _ => None,
+    };
 
     let missed = history.missed(key, (version, value.is_some()), started);
     let is_recovered = || history.newest(key).is_some_and(|write| write.guarantee.is_none());
@@ -79,6 +86,7 @@ pub(super) fn read_report(
     OpReport::Read(ReadReport {
         key: key.bytes().to_vec(),
         value,
+        source,
         replicas: world.shared_labels(answer.planned.replicas.as_slice()),
         acks: world.shared_labels(acks.as_slice()),
         needed: usize::from(answer.planned.needed),

@@ -2,8 +2,7 @@
 //! order.
 //!
 //! A request is charged in two parts: service time and request bytes before the node handles it,
-//! then any cache miss and the reply bytes before the reply leaves. A slow node multiplies all
-//! costs.
+//! then the reply bytes before the reply leaves. A slow node multiplies all costs.
 //!
 //! Every request except a fence is queued, including hints, pages and a node's requests to itself.
 //! Replies, coordination, gossip and votes are free, so overload never looks like node failure. The
@@ -41,8 +40,6 @@ pub struct Capacity {
     /// The bytes of keys and values per second, in requests and replies together. With `None` bytes
     /// are free.
     pub bandwidth: Option<u64>,
-    /// The extra time that a cache miss costs.
-    pub miss_cost: Duration,
     /// The maximum queue length per node. A queue is also limited to about 256 MiB.
     pub queue: usize,
     /// The age of an operation at which its requests are dropped instead of served.
@@ -63,14 +60,7 @@ named_enum! {
 impl Capacity {
     /// Returns a capacity of `rate` requests per second, with the defaults of the command line.
     pub fn new(rate: u64) -> Capacity {
-        Capacity {
-            rate,
-            service: ServiceTime::Fixed,
-            bandwidth: None,
-            miss_cost: Duration::ZERO,
-            queue: 10_000,
-            shed: None,
-        }
+        Capacity { rate, service: ServiceTime::Fixed, bandwidth: None, queue: 10_000, shed: None }
     }
 
     /// Returns the mean cost of a request that carries `bytes` of keys and values.
@@ -259,8 +249,7 @@ impl World {
         }
     }
 
-    /// Gives the request in service to its node, and charges a cache miss. Returns false if the
-    /// node has it already.
+    /// Gives the request in service to its node. Returns false if the node has it already.
     pub(crate) fn handle_served(&mut self, node: NodeId, sink: &mut impl Sink) -> bool {
         let service = self.nodes.get_mut(&node).and_then(|host| host.queue.in_service.as_mut());
         let Some(QueuedRequest { envelope, number, .. }) = service.and_then(|it| it.request.take())
@@ -268,26 +257,8 @@ impl World {
             return false;
         };
         self.queue_counts.served += 1;
-
-        let miss_cost = self.config.capacity.map_or(Duration::ZERO, |capacity| capacity.miss_cost);
-        let is_miss = miss_cost > Duration::ZERO && self.misses_cache(node, &envelope.body);
         self.receive(envelope, false, number, sink);
-        if is_miss {
-            self.charge_reply(node, miss_cost.as_micros() as f64);
-        }
         true
-    }
-
-    /// Returns true if `body` asks `node` for a value that it has not cached.
-    fn misses_cache(&self, node: NodeId, body: &Body) -> bool {
-        let (Body::Request(Request::Get { epoch, key, .. }), Some(store)) =
-            (body, self.store(node))
-        else {
-            return false;
-        };
-        // The table knows that a key is absent, so that read costs no more than a hit.
-        store.version(*epoch, key).is_ok_and(|lookup| lookup.found.is_some())
-            && store.cached(key).is_none()
     }
 
     /// Ends the service of a request once its reply is paid, and begins the next.
@@ -315,19 +286,12 @@ impl World {
             return Duration::ZERO;
         };
         let transfer_us = capacity.transfer_us(envelope.body.data_bytes());
+        let Some(host) = self.nodes.get_mut(&envelope.from) else { return Duration::ZERO };
         if transfer_us > 0.0 {
-            self.charge_reply(envelope.from, transfer_us);
-        }
-        self.nodes
-            .get(&envelope.from)
-            .map_or(Duration::ZERO, |host| host.queue.reply_at.since(self.now))
-    }
-
-    fn charge_reply(&mut self, node: NodeId, us: f64) {
-        if let Some(host) = self.nodes.get_mut(&node) {
-            host.queue.charge(self.now, us * self.faults.slowness(node));
+            host.queue.charge(self.now, transfer_us * self.faults.slowness(envelope.from));
             host.queue.reply_at = host.queue.free_at;
         }
+        host.queue.reply_at.since(self.now)
     }
 
     /// Loses the requests of a node whose process has ended.

@@ -9,7 +9,7 @@ use kvsim_core::types::{Duration, Epoch, NodeId, Time};
 
 use super::event::SimEvent;
 use super::{BOOTED_BEFORE, World};
-use crate::api::OperationCounts;
+use crate::api::{OperationCounts, ValueSource};
 
 /// The number of operations that may wait for one coordinator at once. It bounds memory.
 pub const MAX_IN_FLIGHT: usize = 4_096;
@@ -33,9 +33,16 @@ pub struct PendingClient {
     pub started: Time,
     /// The coordinator's epoch at the start.
     pub epoch: Epoch,
+    /// The replicas that have looked up the value of a get, and where each has found it.
+    pub(crate) sources: Vec<(NodeId, ValueSource)>,
 }
 
 impl PendingClient {
+    /// Returns where `replica` has found the value, if it has looked it up.
+    pub(crate) fn source_at(&self, replica: NodeId) -> Option<ValueSource> {
+        self.sources.iter().find(|(node, _)| *node == replica).map(|(_, source)| *source)
+    }
+
     /// Returns the time that the request was given. The cluster's timeout may have changed since.
     pub(crate) fn timeout(&self) -> Duration {
         self.request.deadline.since(self.started.plus(BOOTED_BEFORE))

@@ -39,6 +39,8 @@ pub struct ClusterConfig {
     pub recover_prefix: bool,
     /// The latency of a message between two nodes.
     pub latency: Latency,
+    /// The time that a node's disk takes to read a value that is not cached.
+    pub miss_cost: Duration,
     /// Each node's processing capacity; `None` for unlimited.
     pub capacity: Option<Capacity>,
     /// The settings of hinted handoff.
@@ -64,6 +66,7 @@ impl Default for ClusterConfig {
             nodes: 0,
             seed: 1,
             latency: Latency::NETWORK,
+            miss_cost: Duration::MILLISECOND,
             capacity: None,
         }
     }

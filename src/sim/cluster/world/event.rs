@@ -18,6 +18,8 @@ pub enum SimEvent {
     Served { node: NodeId },
     /// The disk has finished a commit. A process of a later generation ignores it.
     Committed { node: NodeId, generation: u64 },
+    /// The disk has [read](super::disk_reads) the value for which this reply has waited.
+    DiskRead { envelope: Box<Envelope>, number: u64 },
     /// A node's timer fires.
     Timer { node: NodeId, generation: u64 },
     /// A ring change has reached the stage at which this node is to die.
@@ -42,6 +44,7 @@ impl SimEvent {
     pub fn node(&self) -> Option<NodeId> {
         match *self {
             Self::Arrive { ref envelope, .. } => Some(envelope.to),
+            Self::DiskRead { ref envelope, .. } => Some(envelope.from),
             Self::Served { node } => Some(node),
             Self::Committed { node, .. }
             | Self::Timer { node, .. }

@@ -83,8 +83,8 @@ pub(crate) struct Faults {
     pub(crate) released_by_term: u64,
     /// The last time at which a fault began or ended.
     changed: Time,
-    /// The end of the last commit that a slow disk began. Healing the disk does not shorten that
-    /// commit.
+    /// The end of the last commit or read that a slow disk began. Healing the disk does not shorten
+    /// it.
     pub(crate) slow_until: Time,
     /// The last time at which a process started or ended, or the voters changed.
     pub(crate) last_disruption: Time,
@@ -164,7 +164,7 @@ impl Faults {
         self.slow.get(&node).copied().unwrap_or(1.0)
     }
 
-    /// Returns the factor by which a node's commits are slower.
+    /// Returns the factor by which a node's commits and disk reads are slower.
     pub(crate) fn disk_slowness(&self, node: NodeId) -> f64 {
         let disk = if self.disks.get(&node) == Some(&DiskFault::Slow) { SLOW_DISK } else { 1.0 };
         self.slowness(node) * disk
@@ -505,10 +505,15 @@ impl World {
     }
 
     fn discard(&mut self, event: SimEvent, sink: &mut impl Sink) {
-        if let SimEvent::Arrive { envelope, number, .. } = event
-            && envelope.travels()
-        {
-            self.lose_message(&envelope, number, LossCause::Unread, sink);
+        match event {
+            SimEvent::Arrive { envelope, number, .. } if envelope.travels() => {
+                self.lose_message(&envelope, number, LossCause::Unread, sink);
+            }
+            SimEvent::DiskRead { envelope, number } => {
+                let cause = LossCause::Unsent;
+                sink.observe(self, Observation::Lost { envelope: &envelope, number, cause });
+            }
+            _ => {}
         }
     }
 
@@ -749,7 +754,7 @@ impl World {
                 "the log of {label} accepts no writes until a restart: restart {label}"
             ));
         }
-        let seconds = self.commit_seconds_left([&id]);
+        let seconds = self.disk_seconds_left([&id]);
         (seconds > 0).then(|| {
             format!("{label} is still in a slow disk write: advance {}s finishes it", seconds + 1)
         })

@@ -10,7 +10,7 @@ use kvsim_core::protocol::envelope::RequestId;
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::record::Record;
 use kvsim_core::storage::wal::TornTail;
-use kvsim_core::types::{Epoch, Time};
+use kvsim_core::types::{Epoch, Time, Token};
 
 use super::capacity::RequestQueue;
 use super::queue::EventId;
@@ -48,7 +48,7 @@ pub(crate) struct Host {
     pub(crate) torn: Option<TornTail>,
     /// True if it has left the ring and only finishes the operations that it coordinates.
     pub(crate) is_retiring: bool,
-    /// The end of the last commit that began while its disk was slow.
+    /// The end of the last commit or read that began while its disk was slow.
     pub(crate) slow_until: Time,
     /// The requests that wait for its process, if nodes have a capacity.
     pub(crate) queue: RequestQueue,
@@ -75,8 +75,10 @@ pub struct HostProcess {
     pub node: Node,
     /// The node's next wake-up in the event queue.
     pub(crate) timer: Option<EventId>,
-    /// The time at which its last commit ends.
-    pub(crate) commit_ends: Time,
+    /// The time at which its disk has finished all commits and reads.
+    pub(crate) disk_idle_at: Time,
+    /// The end of the latest [disk read](super::disk_reads) of each key that is being read.
+    pub(crate) disk_reads: BTreeMap<Token, Time>,
     /// True if the node is part of its own topology. Only then does it answer clients.
     pub(crate) is_serving: bool,
     pub started: Time,
@@ -91,8 +93,14 @@ impl Host {
     pub(crate) fn start(&mut self, node: Node, started: Time) {
         self.generation += 1;
         let is_serving = is_in_own_topology(&node);
-        self.process =
-            Some(HostProcess { node, timer: None, commit_ends: started, is_serving, started });
+        self.process = Some(HostProcess {
+            node,
+            timer: None,
+            disk_idle_at: started,
+            disk_reads: BTreeMap::new(),
+            is_serving,
+            started,
+        });
     }
 
     /// Returns true if it is up and has lost data that is not restored yet.

@@ -168,6 +168,8 @@ pub enum LossCause {
     TooLong,
     /// Its receiver was paused, and has died or has a full inbox.
     Unread,
+    /// Its sender has died while the message waited for a [disk read](super::disk_reads).
+    Unsent,
     /// The [queue](super::capacity) of its receiver has dropped it.
     Queue,
 }

@@ -40,7 +40,7 @@ impl World {
         let has = |cause| missing.iter().any(|(_, why)| *why == cause);
         // A slow coordinator makes every replica look slow.
         let is_slow =
-            |id: &NodeId| self.faults.slowness(*id) != 1.0 || self.commit_seconds_left([id]) > 0;
+            |id: &NodeId| self.faults.slowness(*id) != 1.0 || self.disk_seconds_left([id]) > 0;
         nodes.extend(coordinator.filter(|id| is_slow(id) && !nodes.contains(id)));
         let (advice, commands) = match self.commands_to_reach(&nodes, coordinator) {
             commands if !commands.is_empty() => ("bring the replicas back", commands),
@@ -103,7 +103,7 @@ impl World {
         if nodes.iter().any(|id| given_up.contains(&self.label(*id))) {
             commands.push(format!("removenode {} --force", given_up.join(" ")));
         }
-        if let seconds @ 1.. = self.commit_seconds_left(nodes) {
+        if let seconds @ 1.. = self.disk_seconds_left(nodes) {
             commands.push(format!("advance {}s", seconds + 1));
         }
         commands.join("; ")
@@ -124,17 +124,14 @@ impl World {
         // A node whose WAL has failed still gossips, but stores nothing before a restart.
         let stopped = self.labels_of(self.nodes.keys().filter(|id| self.wal_error(**id).is_some()));
         commands.extend(stopped.iter().map(|label| format!("restart {label}")));
-        commands.push(format!("advance {}s", self.commit_seconds_left(self.nodes.keys()) + 10));
+        commands.push(format!("advance {}s", self.disk_seconds_left(self.nodes.keys()) + 10));
         commands.join("; ")
     }
 
-    /// Returns the whole seconds until `nodes` have finished their commits. A commit that began on
-    /// a slow node can take minutes, and ending the fault does not shorten it.
-    pub(super) fn commit_seconds_left<'a>(
-        &self,
-        nodes: impl IntoIterator<Item = &'a NodeId>,
-    ) -> u64 {
-        let ends = nodes.into_iter().filter_map(|id| Some(self.process(*id)?.commit_ends)).max();
+    /// Returns the whole seconds until `nodes` have finished their disk I/O. A commit or a read
+    /// that began on a slow node can take minutes, and ending the fault does not shorten it.
+    pub(super) fn disk_seconds_left<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> u64 {
+        let ends = nodes.into_iter().filter_map(|id| Some(self.process(*id)?.disk_idle_at)).max();
         ends.unwrap_or_default().since(self.now).as_micros() / Duration::SECOND.as_micros()
     }
 

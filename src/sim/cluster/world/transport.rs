@@ -5,7 +5,7 @@ use kvsim_core::node::{Durability, Node, Now};
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::storage::wal::SyncPolicy;
-use kvsim_core::types::{Duration, NodeId};
+use kvsim_core::types::{Duration, NodeId, Time};
 
 use super::event::SimEvent;
 use super::host::{Host, HostProcess};
@@ -63,30 +63,35 @@ impl World {
         durability: Durability,
         sink: &mut impl Sink,
     ) {
-        let slowness = self.faults.disk_slowness(id);
         let syncs = self.config.sync == SyncPolicy::Always || durability == Durability::Synced;
         let latency = if syncs { &Latency::SYNC } else { &Latency::WRITE };
         if self.test_options.draws_per_message {
             self.disk_rng = self.streams.for_event("commit", &[self.now.0, id.0.into()]);
         }
-        let delay = times(latency.sample(&mut self.disk_rng), slowness);
-        let ends = self.now.plus(delay);
-        if let Some(process) = self.process_mut(id) {
-            process.commit_ends = ends;
-        }
-
-        if slowness > 1.0
-            && let Some(host) = self.nodes.get_mut(&id)
-        {
-            host.slow_until = ends;
-            self.faults.slow_until = self.faults.slow_until.max(ends);
-        }
+        let usual = latency.sample(&mut self.disk_rng);
+        let ends = self.start_disk_io(id, usual);
 
         if syncs {
             // Simultaneous events run in scheduling order.
             self.spring_sync_trap(id, ends, sink);
         }
         self.queue.schedule(ends, SimEvent::Committed { node: id, generation });
+    }
+
+    /// Starts a commit or a read that takes the `usual` time on a healthy disk. Returns its end.
+    pub(super) fn start_disk_io(&mut self, id: NodeId, usual: Duration) -> Time {
+        let slowness = self.faults.disk_slowness(id);
+        let ends = self.now.plus(times(usual, slowness));
+        let Some(Host { process: Some(process), slow_until, .. }) = self.nodes.get_mut(&id) else {
+            return ends;
+        };
+
+        process.disk_idle_at = process.disk_idle_at.max(ends);
+        if slowness > 1.0 {
+            *slow_until = process.disk_idle_at;
+            self.faults.slow_until = self.faults.slow_until.max(ends);
+        }
+        ends
     }
 
     /// Returns the process of a node, unless it has been killed or replaced since `generation`.
@@ -125,12 +130,38 @@ impl World {
         true
     }
 
-    /// Sends a message. A node's message to itself bypasses the network.
-    pub(crate) fn send(&mut self, mut envelope: Box<Envelope>, sink: &mut impl Sink) {
-        let Envelope { from, to, request_id, .. } = *envelope;
+    /// Sends a message, as soon as the disk has read the value in it.
+    pub(crate) fn send(&mut self, envelope: Box<Envelope>, sink: &mut impl Sink) {
         self.last_message += 1;
         let number = self.last_message;
+        // Observers compare a reply with the state of its node, so they see it before it waits.
         sink.observe(self, Observation::Sent { envelope: &envelope, number });
+        if let Some(ends) = self.poll_disk_read(&envelope) {
+            self.queue.schedule(ends, SimEvent::DiskRead { envelope, number });
+        } else {
+            self.transmit(envelope, number, sink);
+        }
+    }
+
+    /// Releases a reply that has waited for the disk, unless the run of its sender has ended.
+    pub(crate) fn finish_disk_read(
+        &mut self,
+        envelope: Box<Envelope>,
+        number: u64,
+        sink: &mut impl Sink,
+    ) {
+        if self.process(envelope.from).is_none_or(|process| process.node.run() != envelope.run) {
+            let cause = LossCause::Unsent;
+            return sink.observe(self, Observation::Lost { envelope: &envelope, number, cause });
+        }
+        // Forget the read. If a later miss has begun another, this reply does not wait for that.
+        self.poll_disk_read(&envelope);
+        self.transmit(envelope, number, sink);
+    }
+
+    /// Hands a message to the network. A node's message to itself bypasses the network.
+    fn transmit(&mut self, mut envelope: Box<Envelope>, number: u64, sink: &mut impl Sink) {
+        let Envelope { from, to, request_id, .. } = *envelope;
         let leaves = self.now.plus(self.departure_delay(&envelope));
         if !envelope.travels() {
             self.queue.schedule(leaves, SimEvent::Arrive { envelope, is_damaged: false, number });
@@ -242,6 +273,7 @@ impl World {
             self,
             Observation::Receiving { envelope: &envelope, number, is_damaged, is_trusted },
         );
+        self.look_up_value(&envelope);
         self.step_node(id, |node, now| node.receive(now, envelope));
         sink.observe(self, Observation::Received(id));
     }
