@@ -4,11 +4,12 @@
 //! [`Capacity`](kvsim_sim::cluster::Capacity), and are the same on every machine. Each point uses a
 //! new simulated cluster, whose clients send half puts and half gets.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use indicatif::ProgressBar;
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{ClientsOptions, Error, Load, LoadInterval, MAX_RATE, StorageError, Ycsb};
+use kvsim_sim::api::{ClientsOptions, Error, Load, LoadInterval, MAX_RATE, StorageError};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, MAX_CLIENTS};
 
 use super::flags::{Curve, Settings};
@@ -27,7 +28,7 @@ impl Curve {
 
     /// Measures the curve on clusters like that of `settings`, which must have a capacity.
     /// Setting `stop` ends it with an [interrupt](Error::is_interrupt).
-    pub fn measure(self, settings: &Settings, stop: &AtomicBool) -> Result<Findings, Error> {
+    pub fn measure(self, settings: &Settings, stop: &Arc<AtomicBool>) -> Result<Findings, Error> {
         let experiment =
             Experiment { settings, stop, progress: progress_bar::new(0, "{wide_bar} {pos}/{len}") };
         let findings = match self {
@@ -41,7 +42,7 @@ impl Curve {
 
 struct Experiment<'a> {
     settings: &'a Settings,
-    stop: &'a AtomicBool,
+    stop: &'a Arc<AtomicBool>,
     /// Counts the points. It is shown on a terminal only.
     progress: ProgressBar,
 }
@@ -172,24 +173,16 @@ impl Experiment<'_> {
         let keys = self.settings.keys.into();
         let value_size = self.settings.value_bytes;
 
-        // Preload the keys only if stored values affect the cost of a read.
-        let ClusterConfig { capacity, miss_cost, .. } = self.settings.cluster;
-        if miss_cost > Duration::ZERO || capacity.is_some_and(|it| it.bandwidth.is_some()) {
-            let load = ClientsOptions::of_ycsb(Load::Clients(nodes.min(MAX_CLIENTS)), Ycsb::Load);
-            self.play(&mut cluster, ClientsOptions { keys, value_size, ..load })?;
-        }
-        let total = self.play(
-            &mut cluster,
-            ClientsOptions { keys, value_size, duration, ..ClientsOptions::new(load) },
-        )?;
-        self.progress.inc(1);
-        Ok(total)
-    }
-
-    fn play(&self, cluster: &mut Cluster, options: ClientsOptions) -> Result<LoadInterval, Error> {
-        cluster.clients().start_workload(options)?;
+        cluster.session().set_interrupt(Arc::clone(self.stop));
+        cluster.start_clients(ClientsOptions {
+            keys,
+            value_size,
+            duration,
+            ..ClientsOptions::new(load)
+        })?;
         while !self.stop.load(Ordering::Relaxed) && cluster.step() {
             if let Some(report) = cluster.clients().take_report() {
+                self.progress.inc(1);
                 return Ok(report.without_late_successes());
             }
         }

@@ -7,9 +7,9 @@ use kvsim_core::types::{
 use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
-    AdminCommand, Backend, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest,
-    MetricsView, OpReport, RequestOptions, RequestSender, Scanned, Servers, Setting, SettingName,
-    StoppedRequest,
+    AdminCommand, Backend, ClientsOptions, Error, Explanation, Fault, Inspection, KeyAction,
+    KeyRequest, MetricsView, OpReport, RequestOptions, RequestSender, Scanned, Servers, Setting,
+    SettingName, StoppedRequest,
 };
 
 use super::bulk::{get, put};
@@ -348,10 +348,7 @@ fn simulate(
                 in_flight: cluster.inspect().requests_in_flight(),
             }
         }
-        TimeCommand::Clients(options) => {
-            cluster.clients().start_workload(options)?;
-            Response::ClientsStarted { options, until: cluster.now().plus(options.duration) }
-        }
+        TimeCommand::Clients(options) => start_clients(cluster, options)?,
         TimeCommand::StopClients => stop_clients(cluster)?,
         TimeCommand::ShowSettings { name } => {
             let names =
@@ -381,6 +378,19 @@ fn simulate(
             }
         }
     })
+}
+
+fn start_clients(cluster: &mut Cluster, options: ClientsOptions) -> Result<Response, CommandError> {
+    match cluster.start_clients(options) {
+        Ok(()) => {
+            Ok(Response::ClientsStarted { options, until: cluster.now().plus(options.duration) })
+        }
+        Err(error) if error.is_interrupt() => {
+            let holds = " while preloading keys: no client has started".to_owned();
+            Err(CommandError::Stopped { command: "clients", holds })
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn stop_clients(cluster: &mut Cluster) -> Result<Response, CommandError> {

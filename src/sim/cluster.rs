@@ -45,6 +45,7 @@ mod inspect;
 mod interrupt;
 mod lifecycle;
 pub mod observers;
+mod preload;
 pub mod record;
 mod recording;
 mod replies;

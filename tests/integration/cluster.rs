@@ -6,6 +6,7 @@
 mod basics;
 mod cache_misses;
 mod capacity;
+mod client_keys;
 mod clients;
 mod clocks;
 mod crashes;

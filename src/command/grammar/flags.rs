@@ -130,7 +130,8 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
         "--keys",
         required("N", ArgKind::Count),
         "the number of keys (1000), all under the reserved prefix kvsim:client:. Simulated clients \
-         that only read use the keys that exist",
+         that read first write the missing ones. Without --keys or --workload, they read all keys \
+         that exist, and add 10 of their own for each percent of writes",
     ),
     option(
         "--zipf",

@@ -3,8 +3,8 @@
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{
-    ClientsOptions, ClientsReport, FrequentError, Load, LoadInterval, MAX_RATE, NodeUtilisation,
-    OperationMetrics, Stall, Ycsb,
+    CacheReads, ClientsOptions, ClientsReport, FrequentError, Load, LoadInterval, MAX_RATE,
+    NodeUtilisation, OperationMetrics, Stall, Ycsb,
 };
 
 use super::metrics::by_kind;
@@ -100,6 +100,7 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
         }
         _ => {}
     }
+    keys_read(out, report);
     caveats(out, report);
     rates(out, report);
     if !report.intervals.is_empty() {
@@ -140,11 +141,36 @@ fn successful_reads(report: &ClientsReport) -> u64 {
     report.operations.last().map_or(0, |get| get.ok)
 }
 
+/// Writes which keys simulated clients have read, and their cache hit rate.
+fn keys_read(out: &mut TextWriter, report: &ClientsReport) {
+    let Some(CacheReads { hits, misses }) = report.cache else { return };
+    if successful_reads(report) == 0 {
+        return;
+    }
+
+    let mut line = match report.existing_keys {
+        Some(keys) => format!("reads chose from {}", counted(keys, "existing key")),
+        None if report.options.ycsb == Some(Ycsb::D) => "reads chose the latest keys".to_owned(),
+        None => format!("reads chose from {}", counted(report.options.keys, "client key")),
+    };
+    if let Some(preloaded @ 1..) = report.preloaded {
+        line += &format!(" ({} preloaded)", grouped(preloaded));
+    }
+    if hits + misses > 0 {
+        line += &format!("; cache hit rate {}", share(hits, hits + misses));
+    }
+    out.line(&line);
+}
+
 /// Warns about conditions that make the results misleading.
 fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     let ClientsOptions { keys, value_size, .. } = report.options;
     let reads = successful_reads(report);
-    if value_size > 0 && report.empty_reads > reads / 10 && report.stopped_by.is_none() {
+    let has_empty_reads = report.empty_reads > reads / 10;
+    if has_empty_reads && out.base == TimeBase::Virtual {
+        // Simulated clients preload their keys, so loading them by hand would not help.
+        out.line(&format!("{} of the reads found no value", share(report.empty_reads, reads)));
+    } else if has_empty_reads && value_size > 0 && report.stopped_by.is_none() {
         let load = format!(
             "clients 8 --workload {} --keys {keys} --value-size {value_size}",
             Ycsb::Load.name()
@@ -208,15 +234,15 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     let latency =
         if is_open { "latency of successes, from their arrival" } else { "latency at the client" };
     let keys = match report.existing_keys {
-        Some(keys) => counted(keys, "existing key"),
+        Some(_) => String::new(),
         None if report.options.reads == 1.0
             && report.empty_reads == successful_reads(report).max(1) =>
         {
-            "missing keys".to_owned()
+            " on missing keys".to_owned()
         }
-        None => format!("keys {KEY_PREFIX}N"),
+        None => format!(" on keys {KEY_PREFIX}N"),
     };
-    out.dim(&format!("for {} on {keys}; {latency}", out.base.timespan(total.to)));
+    out.dim(&format!("for {}{keys}; {latency}", out.base.timespan(total.to)));
     // Only the clients of a simulated cluster count stale reads.
     if report.stale.is_some() && total.busiest.is_none() {
         out.dim("simulated nodes never get busy without a capacity: config capacity 1000");

@@ -24,7 +24,7 @@ mod timeline;
 pub use timeline::{FaultLog, FaultPeriod};
 
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{Duration, KeyChange, LimitError, Time};
+use kvsim_core::types::{Duration, KeyChange, LimitError, Time, Value};
 
 use self::errors::ErrorTally;
 use self::keys::KeyChooser;
@@ -172,6 +172,12 @@ impl Workload {
         }
     }
 
+    /// Lets reads also draw `count` keys that are numbered after the clients' own. The driver must
+    /// supply their names.
+    pub(crate) fn add_read_only_keys(&mut self, count: u64) {
+        self.keys.read_only = count;
+    }
+
     /// Stops new requests and retries, and ends the last interval at `now`.
     pub fn stop_at(&mut self, now: Duration) {
         self.is_stopped = true;
@@ -197,7 +203,13 @@ impl Workload {
         let existing = self.keys.existing(rng);
         let is_write = rng.unit() >= self.options.reads;
         let is_insert = is_write && matches!(self.options.ycsb, Some(Ycsb::Load | Ycsb::D));
-        let key = if is_insert { self.keys.next_new() } else { existing };
+        let key = if is_insert {
+            self.keys.next_new()
+        } else if is_write {
+            self.keys.writable(existing, rng)
+        } else {
+            existing
+        };
         let reads_next = !is_write || self.options.ycsb == Some(Ycsb::F);
         let probe = if is_write && self.options.has_probes { Probe::draw(rng) } else { None };
         WorkloadRequest {
@@ -215,7 +227,7 @@ impl Workload {
     /// Returns the key and the action of a request's next attempt.
     pub fn attempt(&mut self, request: &WorkloadRequest) -> (String, KeyAction) {
         self.timeline.on_attempt();
-        let key = format!("{KEY_PREFIX}{}", request.key);
+        let key = client_key(request.key);
         if request.reads_next {
             return (key, KeyAction::Get);
         }
@@ -229,11 +241,7 @@ impl Workload {
             Some(Probe::NewKey) => {
                 (format!("{KEY_PREFIX}once:{unique}"), KeyAction::Put(unique.as_bytes().into()))
             }
-            None => {
-                let mut value = unique.into_bytes();
-                value.resize(value.len().max(self.options.value_size), b'.');
-                (key, KeyAction::Put(value.into()))
-            }
+            None => (key, KeyAction::Put(padded(unique, self.options.value_size))),
         }
     }
 
@@ -363,6 +371,8 @@ impl Workload {
             stale: None,
             write_backs: None,
             existing_keys: None,
+            preloaded: None,
+            cache: None,
             empty_reads: self.empty_reads,
             unsent: self.unsent,
             stopped_by: None,
@@ -377,6 +387,23 @@ impl Workload {
             faults: Vec::new(),
         }
     }
+}
+
+/// Returns the name of the clients' key with this number.
+pub(crate) fn client_key(number: u64) -> String {
+    format!("{KEY_PREFIX}{number}")
+}
+
+/// Returns the value of a key that is preloaded at `now`. No client writes the same value, because
+/// clients number their writes from 1.
+pub(crate) fn preloaded_value(now: Time, size: usize) -> Value {
+    padded(format!("{}.0", now.0), size)
+}
+
+fn padded(text: String, size: usize) -> Value {
+    let mut value = text.into_bytes();
+    value.resize(value.len().max(size), b'.');
+    value.into()
 }
 
 /// The number of counters: increments sometimes overlap, but rarely contend.

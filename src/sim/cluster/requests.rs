@@ -22,9 +22,7 @@ use super::world::clients::{MAX_IN_FLIGHT, PendingClient};
 use super::world::event::SimEvent;
 use super::world::observation::{Observation, Sink};
 use crate::api::stats::OpStatus;
-use crate::api::{
-    Absence, ClientsOptions, ClientsReport, Error, OpReport, RequestOptions, TransactionReport,
-};
+use crate::api::{Absence, ClientsReport, Error, OpReport, RequestOptions, TransactionReport};
 
 /// The caller's requests and the simulated clients. It cannot call a node or run events.
 #[derive(Debug)]
@@ -205,16 +203,6 @@ impl Clients<'_> {
     /// Takes the results of all finished operations.
     pub fn take_answers(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>> {
         self.replies.take_all()
-    }
-
-    /// Starts simulated clients and returns at once. They run whenever virtual time moves.
-    ///
-    /// # Errors
-    /// E135 without nodes, E401 for a setting out of range, such as more than
-    /// [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for values that are too large, E203 while other
-    /// clients run.
-    pub fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error> {
-        self.workload.start(self.world, self.observers, options)
     }
 
     /// Takes the report of the simulated clients, if they have ended since the previous call.

@@ -14,6 +14,8 @@
 //! as stale. The total rate is capped at 100,000 requests per virtual second, so that a thousand
 //! clients run in roughly real time.
 
+mod key_set;
+
 use std::collections::BTreeMap;
 
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
@@ -21,6 +23,7 @@ use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time, Version};
 
+use self::key_set::KeySet;
 use super::check::ack_history::AckHistory;
 use super::observers::Observers;
 use super::world::World;
@@ -29,8 +32,8 @@ use super::world::observation::{Observation, Sink};
 use super::world::queue::EventId;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
-    ClientsOptions, ClientsReport, Error, KeyAction, KeyRequest, Load, MAX_RATE, NodeUtilisation,
-    OpReport, RequestOptions,
+    CacheReads, ClientsOptions, ClientsReport, Error, KeyAction, KeyRequest, Load, MAX_RATE,
+    NodeUtilisation, OpReport, RequestOptions, ValueSource,
 };
 
 /// The least average time between two requests of all clients together.
@@ -73,13 +76,8 @@ impl WorkloadState {
         self.ended.take()
     }
 
-    /// Starts a run, and schedules its first requests.
-    pub(super) fn start(
-        &mut self,
-        world: &mut World,
-        observers: &mut Observers,
-        mut options: ClientsOptions,
-    ) -> Result<(), Error> {
+    /// Checks that a run can start, and chooses its keys.
+    pub(super) fn prepare(&self, world: &World, options: ClientsOptions) -> Result<KeySet, Error> {
         if world.nodes.is_empty() {
             return Err(Error::NoNodes);
         }
@@ -87,20 +85,28 @@ impl WorkloadState {
         if let Some(others) = &self.running {
             return Err(Error::ClientsRunning { clients: others.turns + others.waiting.len() });
         }
+        KeySet::choose(world, &options)
+    }
 
-        let mut existing_keys = if options.reads < 1.0 { Vec::new() } else { world.keys(None)? };
-        if options.limits_keys {
-            existing_keys.truncate(options.keys as usize);
-        }
-        if !existing_keys.is_empty() {
-            options.keys = existing_keys.len() as u64;
-        }
+    /// Starts a prepared run, and schedules its first requests.
+    pub(super) fn start(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+        options: ClientsOptions,
+        keys: KeySet,
+        preloaded: u64,
+    ) {
+        let mut workload = Workload::new(ClientsOptions { keys: keys.own, ..options }, world.now);
+        workload.add_read_only_keys(keys.others.len() as u64);
 
         self.runs += 1;
         let clients = self.running.insert(SimulatedClients {
-            workload: Workload::new(options, world.now),
+            workload,
             rng: world.streams.stream(&format!("clients {}", self.runs)),
-            existing_keys,
+            other_keys: keys.others,
+            preloaded,
+            cache: CacheReads::default(),
             waiting: BTreeMap::new(),
             turns: 0,
             stale: 0,
@@ -126,7 +132,6 @@ impl WorkloadState {
         }
         let until = Some(world.now.plus(options.duration));
         observers.observe(world, Observation::Clients { until });
-        Ok(())
     }
 
     /// Lets the simulated clients begin no further request.
@@ -182,8 +187,7 @@ impl WorkloadState {
         };
 
         let (key, action) = clients.workload.attempt(&request);
-        let key =
-            clients.existing_keys.get(request.key as usize).map_or_else(|| Key::new(key), Key::new);
+        let key = clients.other_key(request.key).map_or_else(|| Key::new(key), Key::new);
         let is_read = matches!(action, KeyAction::Get);
 
         let mut serving = world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
@@ -251,6 +255,14 @@ impl WorkloadState {
             clients.stale += u64::from(is_due && report.version < Some(newest));
         }
 
+        if let Ok(OpReport::Read(report)) = answer {
+            match report.source {
+                Some(ValueSource::Cache) => clients.cache.hits += 1,
+                Some(ValueSource::Disk) => clients.cache.misses += 1,
+                None => {}
+            }
+        }
+
         let began = world.now.minus(took);
         clients.on_answer(world, observers, request, answer.as_ref(), (began, travel));
         observers.history.on_answer(id, answer, world.now);
@@ -273,7 +285,11 @@ impl WorkloadState {
         let mut report = clients.workload.report(world.now.since(clients.workload.started));
         report.stale = Some(clients.stale);
         report.write_backs = world.config.capacity.map(|_| clients.write_backs);
-        report.existing_keys = (!clients.existing_keys.is_empty()).then_some(report.options.keys);
+        if !clients.other_keys.is_empty() {
+            report.existing_keys = Some(report.options.keys + clients.other_keys.len() as u64);
+        }
+        report.preloaded = Some(clients.preloaded);
+        report.cache = Some(clients.cache);
         report.total.busiest = clients.busiest;
         if let (Some(faults), Some(last)) = (observers.faults.take(), report.intervals.last()) {
             report.faults = faults.until(last.to);
@@ -287,8 +303,10 @@ impl WorkloadState {
 #[derive(Debug)]
 struct SimulatedClients {
     workload: Workload,
-    /// The keys of the cluster, if the clients read these instead of their own.
-    existing_keys: Vec<Vec<u8>>,
+    /// The keys that the clients read besides their own.
+    other_keys: Vec<Vec<u8>>,
+    preloaded: u64,
+    cache: CacheReads,
     rng: Rng,
     waiting: BTreeMap<OperationId, Attempt>,
     /// The number of turns that are scheduled. The run ends when there is none, and no attempt
@@ -349,6 +367,12 @@ impl WorkDone {
 }
 
 impl SimulatedClients {
+    /// Returns the key with this number, unless it is one of the clients' own.
+    fn other_key(&self, number: u64) -> Option<&Vec<u8>> {
+        let index = number.checked_sub(self.workload.options.keys)?;
+        self.other_keys.get(index as usize)
+    }
+
     /// Schedules the next attempt of `request`, or without one a new request.
     fn schedule(&mut self, world: &mut World, at: Time, request: Option<WorkloadRequest>) {
         self.turns += 1;

@@ -30,9 +30,15 @@ fn exponential() -> Capacity {
 }
 
 /// Returns a cluster without the watcher, which would make these long runs several times slower.
+/// Cache misses are free, so that latencies follow the formulas for queues.
 fn open(nodes: usize, capacity: Capacity, hedge: Option<Duration>) -> Cluster {
-    let config =
-        ClusterConfig { nodes, capacity: Some(capacity), hedge, ..ClusterConfig::default() };
+    let config = ClusterConfig {
+        nodes,
+        capacity: Some(capacity),
+        hedge,
+        miss_cost: Duration::ZERO,
+        ..ClusterConfig::default()
+    };
     Cluster::open(config, Backing::Memory).unwrap().0
 }
 
@@ -54,7 +60,7 @@ fn puts_at_all(clients: usize, duration: Duration) -> ClientsOptions {
 }
 
 fn run(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
-    cluster.clients().start_workload(options).unwrap();
+    cluster.start_clients(options).unwrap();
     finish(cluster)
 }
 
@@ -188,7 +194,7 @@ fn busy_node_gets_few_resends() {
 #[test]
 fn budget_fails_no_read_of_a_dead_replica() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.clients().start_workload(reads(2_000, Duration::SECOND)).unwrap();
+    cluster.start_clients(reads(2_000, Duration::SECOND)).unwrap();
     cluster.advance(Duration::from_millis(100));
     cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
     let get = finish(&mut cluster).operations[1];
@@ -207,7 +213,7 @@ fn budget_fails_no_read_on_a_slow_network() {
     let slow = Latency::Constant { ms: 100.0 };
     for latency in [slow.clone(), Latency::NETWORK] {
         let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
-        cluster.clients().start_workload(reads(500, seconds(2))).unwrap();
+        cluster.start_clients(reads(500, seconds(2))).unwrap();
         cluster.advance(Duration::from_millis(200));
         cluster.inject(Fault::Latency(slow.clone())).unwrap();
         cluster.advance(Duration::SECOND);
@@ -232,7 +238,7 @@ fn storm(
         every: Some(seconds(1)),
         ..reads(rate, seconds(duration))
     };
-    cluster.clients().start_workload(options).unwrap();
+    cluster.start_clients(options).unwrap();
     cluster.advance(seconds(10));
     cluster.slow("node1", 100.0).unwrap();
     cluster.advance(seconds(10));
@@ -274,10 +280,7 @@ fn every_request_has_one_fate() {
     let capacity =
         Some(Capacity { queue: 50, shed: Some(Duration::from_millis(300)), ..Capacity::new(100) });
     let mut cluster = cluster_of(3, ClusterConfig { capacity, ..small(1) });
-    cluster
-        .clients()
-        .start_workload(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) })
-        .unwrap();
+    cluster.start_clients(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) }).unwrap();
     cluster.advance(Duration::SECOND);
     cluster.kill("node2").unwrap();
     let queues = cluster.inspect().metrics().queues.unwrap();
@@ -301,7 +304,7 @@ fn every_request_has_one_fate() {
 fn queue_is_bounded_by_bytes_too() {
     let mut cluster = busy(1, Capacity::new(1));
     let options = ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Duration::SECOND) };
-    cluster.clients().start_workload(options).unwrap();
+    cluster.start_clients(options).unwrap();
     cluster.advance(Duration::from_millis(1));
     let queues = cluster.inspect().metrics().queues.unwrap();
     assert_eq!((queues.queued, queues.overflowed), (1 + 256, 43));
@@ -392,10 +395,7 @@ fn join_yields_to_clients() {
         ClientsOptions { keys: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) },
     );
     let load = ClientsOptions::of_ycsb(Load::Rate(690), Ycsb::B);
-    cluster
-        .clients()
-        .start_workload(ClientsOptions { keys: 10_000, duration: seconds(16), ..load })
-        .unwrap();
+    cluster.start_clients(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
     cluster.advance(Duration::SECOND);
     let before = cluster.now();
     cluster.add_node("node5", 1.0).unwrap();
@@ -443,8 +443,7 @@ fn puts(rate: usize, duration: Duration) -> ClientsOptions {
 fn late_puts_cause_no_hint_storm() {
     let mut cluster = busy(3, Capacity::new(100));
     cluster
-        .clients()
-        .start_workload(ClientsOptions { every: Some(seconds(5)), ..puts(60, seconds(15)) })
+        .start_clients(ClientsOptions { every: Some(seconds(5)), ..puts(60, seconds(15)) })
         .unwrap();
     cluster.advance(seconds(1));
     for node in ["node2", "node3"] {
@@ -485,8 +484,7 @@ fn hints_yield_to_clients_and_end() {
 fn restarted_coordinator_prolongs_no_overload() {
     let mut cluster = busy(3, Capacity::new(100));
     cluster
-        .clients()
-        .start_workload(ClientsOptions { every: Some(seconds(10)), ..reads(127, seconds(60)) })
+        .start_clients(ClientsOptions { every: Some(seconds(10)), ..reads(127, seconds(60)) })
         .unwrap();
     cluster.advance(seconds(5));
     cluster.kill("node2").unwrap();

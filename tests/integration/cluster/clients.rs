@@ -20,7 +20,7 @@ fn clients(clients: usize, reads: f64) -> ClientsOptions {
 #[ignore = "slow"]
 fn ring_changes_fail_no_client_request() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.clients().start_workload(clients(100, 0.5)).unwrap();
+    cluster.start_clients(clients(100, 0.5)).unwrap();
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
     assert!(cluster.clients().take_report().is_none(), "the changes took less than half a second");
@@ -36,7 +36,7 @@ fn ring_changes_fail_no_client_request() {
     // Each client has a request under way all the time, and one takes about a millisecond.
     assert!(put.ok > 10_000 && get.ok > 10_000, "{report:?}");
     let counts = cluster.inspect().stats().operations;
-    assert_eq!((counts.ok, counts.in_flight), (put.ok + get.ok, 0));
+    assert_eq!((counts.ok, counts.in_flight), (report.preloaded.unwrap() + put.ok + get.ok, 0));
     assert_sound(&mut cluster);
 }
 
@@ -45,7 +45,7 @@ fn ring_changes_fail_no_client_request() {
 #[test]
 fn modulo_estimate_includes_concurrent_writes() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.clients().start_workload(clients(50, 0.0)).unwrap();
+    cluster.start_clients(clients(50, 0.0)).unwrap();
     let report = cluster.add_node("node4", 1.0).unwrap();
     assert!(report.copies > 100, "{report:?}");
     // A key goes from three nodes in order to three of four: one copy in four moves, but for
@@ -57,7 +57,7 @@ fn modulo_estimate_includes_concurrent_writes() {
 #[test]
 fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.clients().start_workload(clients(50, 0.0)).unwrap();
+    cluster.start_clients(clients(50, 0.0)).unwrap();
     cluster.advance(Duration::from_millis(20));
     let keys_before = cluster.inspect().count();
     let report = cluster.add_node("node4", 1.0).unwrap();
@@ -88,7 +88,7 @@ fn changes_under_load_count_copies_from_clients() {
 #[test]
 fn client_outcomes_are_counted() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.clients().start_workload(clients(10, 0.0)).unwrap();
+    cluster.start_clients(clients(10, 0.0)).unwrap();
     cluster.advance(Duration::from_millis(100));
     for node in ["node1", "node2", "node3"] {
         cluster.kill(node).unwrap();
@@ -109,20 +109,17 @@ fn client_outcomes_are_counted() {
 #[test]
 fn invalid_client_runs_are_rejected() {
     assert_eq!(
-        cluster_of(0, small(1)).clients().start_workload(clients(1, 0.5)).unwrap_err().code(),
+        cluster_of(0, small(1)).start_clients(clients(1, 0.5)).unwrap_err().code(),
         "KV-E135"
     );
     let mut cluster = cluster_of(1, small(1));
-    assert_eq!(cluster.clients().start_workload(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
-    assert_eq!(
-        cluster.clients().start_workload(clients(1_001, 0.5)).unwrap_err().code(),
-        "KV-E401"
-    );
-    cluster.clients().start_workload(clients(1, 0.5)).unwrap();
-    assert_eq!(cluster.clients().start_workload(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
+    assert_eq!(cluster.start_clients(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
+    assert_eq!(cluster.start_clients(clients(1_001, 0.5)).unwrap_err().code(), "KV-E401");
+    cluster.start_clients(clients(1, 0.5)).unwrap();
+    assert_eq!(cluster.start_clients(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
     cluster.put(b"apple", b"1", &RequestOptions::default()).unwrap();
     cluster.advance(Duration::SECOND);
-    cluster.clients().start_workload(clients(1, 0.5)).unwrap();
+    cluster.start_clients(clients(1, 0.5)).unwrap();
 }
 
 /// Without the cap, a thousand clients would take minutes to simulate.
@@ -130,7 +127,7 @@ fn invalid_client_runs_are_rejected() {
 #[ignore = "slow"]
 fn total_request_rate_is_capped() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.clients().start_workload(clients(1_000, 0.5)).unwrap();
+    cluster.start_clients(clients(1_000, 0.5)).unwrap();
     cluster.advance(Duration::SECOND);
     let ok: u64 =
         cluster.clients().take_report().unwrap().operations.iter().map(|kind| kind.ok).sum();
@@ -143,10 +140,7 @@ fn total_request_rate_is_capped() {
 fn reads_go_stale_at_one_not_quorum() {
     let stale = |level| {
         let mut cluster = cluster_of(3, small(1));
-        cluster
-            .clients()
-            .start_workload(ClientsOptions { level: Some(level), ..clients(50, 0.5) })
-            .unwrap();
+        cluster.start_clients(ClientsOptions { level: Some(level), ..clients(50, 0.5) }).unwrap();
         cluster.advance(Duration::from_millis(100));
         cluster.kill("node2").unwrap();
         cluster.advance(Duration::from_millis(100));
@@ -169,7 +163,7 @@ fn latency_at_one_includes_client_round_trip() {
         duration: Duration::from_secs(5),
         ..clients(20, 0.5)
     };
-    cluster.clients().start_workload(options).unwrap();
+    cluster.start_clients(options).unwrap();
     cluster.advance(Duration::from_secs(6));
     let report = cluster.clients().take_report().unwrap();
     assert!(
@@ -181,7 +175,7 @@ fn latency_at_one_includes_client_round_trip() {
 
 /// Runs clients to their end.
 fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
-    cluster.clients().start_workload(options).unwrap();
+    cluster.start_clients(options).unwrap();
     cluster.advance(options.duration.plus(Duration::from_secs(5)));
     cluster.clients().take_report().unwrap()
 }
@@ -193,8 +187,7 @@ fn pause_is_reported_as_stall() {
     for pause in [Duration::from_millis(300), Duration::from_secs(5)] {
         let mut cluster = cluster_of(3, small(1));
         cluster
-            .clients()
-            .start_workload(ClientsOptions { duration: Duration::SECOND, ..clients(10, 0.5) })
+            .start_clients(ClientsOptions { duration: Duration::SECOND, ..clients(10, 0.5) })
             .unwrap();
         cluster.advance(Duration::from_millis(100));
         cluster.pause("node2").unwrap();
@@ -234,10 +227,11 @@ fn clients_and_metrics_agree() {
         &mut cluster,
         ClientsOptions { duration: Duration::from_secs(2), ..clients(20, 0.5) },
     );
-    for (client, coordinator) in
-        report.operations.iter().zip(cluster.inspect().metrics().operations)
+    let preloaded = [report.preloaded.unwrap(), 0];
+    for ((client, coordinator), preloaded) in
+        report.operations.iter().zip(cluster.inspect().metrics().operations).zip(preloaded)
     {
-        assert_eq!(client.ok, coordinator.ok);
+        assert_eq!(client.ok + preloaded, coordinator.ok);
         // The client also waits for its own round trip, of about a millisecond.
         assert!(
             (coordinator.p50..coordinator.p50.plus(Duration::from_millis(2))).contains(&client.p50),
@@ -252,7 +246,7 @@ fn client_runs_are_deterministic() {
     let run = |seed| {
         let mut cluster = cluster_of(3, small(seed));
         for _ in 0..2 {
-            cluster.clients().start_workload(clients(20, 0.5)).unwrap();
+            cluster.start_clients(clients(20, 0.5)).unwrap();
             cluster.advance(Duration::SECOND);
         }
         cluster.inspect().event_hash()

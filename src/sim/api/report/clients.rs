@@ -23,8 +23,8 @@ pub struct ClientsOptions {
     pub duration: Duration,
     /// The number of keys, at least 1.
     pub keys: u64,
-    /// True if the user has set `keys`. Otherwise simulated clients that only read use all keys
-    /// that exist.
+    /// True if the user has set `keys`. Otherwise simulated clients read all keys that exist,
+    /// unless they run a YCSB workload.
     pub limits_keys: bool,
     /// Key number i gets a share of 1/i^`zipf` of the requests. With 0, all keys are equally
     /// popular.
@@ -132,9 +132,15 @@ pub struct ClientsReport {
     /// The number of read repair write-backs, if simulated nodes have a capacity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write_backs: Option<u64>,
-    /// The number of keys, if the clients read the cluster's existing keys instead of their own.
+    /// The number of keys, if the clients read all keys of the cluster and not only their own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub existing_keys: Option<u64>,
+    /// The number of missing keys that simulated clients wrote before the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preloaded: Option<u64>,
+    /// The cache hits and misses of this run. Only a simulated cluster knows them.
+    #[serde(flatten)]
+    pub cache: Option<CacheReads>,
     /// The time until the last request had ended.
     #[serde(rename = "virtual_us")]
     pub took: Duration,
@@ -173,6 +179,17 @@ impl ClientsReport {
     pub fn without_late_successes(&self) -> LoadInterval {
         LoadInterval { successes: self.total.successes - self.late_successes, ..self.total.clone() }
     }
+}
+
+/// The clients' reads that returned a value, by its source.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct CacheReads {
+    /// The values that came from a cache.
+    #[serde(rename = "cache_hits")]
+    pub hits: u64,
+    /// The values that came from a disk.
+    #[serde(rename = "cache_misses")]
+    pub misses: u64,
 }
 
 /// A kind of error that clients received.

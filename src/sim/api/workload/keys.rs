@@ -12,6 +12,8 @@ pub(super) struct KeyChooser {
     zipf: f64,
     /// The number of keys. It grows when an insert is acknowledged.
     count: u64,
+    /// The number of further keys that are never written. They follow the others.
+    pub read_only: u64,
     /// The key of the next insert.
     next_new: u64,
 }
@@ -19,18 +21,34 @@ pub(super) struct KeyChooser {
 impl KeyChooser {
     pub fn new(options: &ClientsOptions) -> KeyChooser {
         let ClientsOptions { ycsb, zipf, keys: count, .. } = *options;
-        KeyChooser { ycsb, zipf, count, next_new: if ycsb == Some(Ycsb::Load) { 0 } else { count } }
+        KeyChooser {
+            ycsb,
+            zipf,
+            count,
+            read_only: 0,
+            next_new: if ycsb == Some(Ycsb::Load) { 0 } else { count },
+        }
     }
 
-    /// Draws the key of a read or an update.
+    /// Draws any key.
     pub fn existing(&self, rng: &mut Rng) -> u64 {
+        self.draw(self.count + self.read_only, rng)
+    }
+
+    /// Returns `key` if it may be written, or else draws one that may.
+    pub fn writable(&self, key: u64, rng: &mut Rng) -> u64 {
+        if key < self.count { key } else { self.draw(self.count, rng) }
+    }
+
+    /// Draws one of the first `count` keys.
+    fn draw(&self, count: u64, rng: &mut Rng) -> u64 {
         match self.ycsb {
-            None if self.zipf == 0.0 => rng.below(self.count),
-            None => zipf_rank(self.count, self.zipf, rng) - 1,
-            Some(Ycsb::D) => self.count - zipf_rank(self.count, self.zipf, rng),
+            None if self.zipf == 0.0 => rng.below(count),
+            None => zipf_rank(count, self.zipf, rng) - 1,
+            Some(Ycsb::D) => count - zipf_rank(count, self.zipf, rng),
             // YCSB hashes a fixed number of ranks to the keys, so its hottest key gets at least 3.8
             // % of the requests, however many keys there are.
-            Some(_) => xxh3_64(&zipf_rank(YCSB_RANKS, self.zipf, rng).to_le_bytes()) % self.count,
+            Some(_) => xxh3_64(&zipf_rank(YCSB_RANKS, self.zipf, rng).to_le_bytes()) % count,
         }
     }
 

@@ -4,9 +4,10 @@
 //! A request is charged in two parts: service time and request bytes before the node handles it,
 //! then the reply bytes before the reply leaves. A slow node multiplies all costs.
 //!
-//! Every request except a fence is queued, including hints, pages and a node's requests to itself.
-//! Replies, coordination, gossip and votes are free, so overload never looks like node failure. The
-//! queue drops a request in three cases, which the sender sees as message loss:
+//! Every request is queued, including hints, pages and a node's requests to itself, except for
+//! fences and the preload of simulated clients. Replies, coordination, gossip and votes are free,
+//! so overload never looks like node failure. The queue drops a request in three cases, which the
+//! sender sees as message loss:
 //!
 //! - Copy: the request is a re-send of one that is queued or in service.
 //! - Overflow: the request finds the queue full, by request count or by bytes.
@@ -168,6 +169,9 @@ impl World {
         let mut id = envelope.request_id;
         let mut began = None;
         if let RequestId::Task { operation, sent, .. } = &mut id {
+            if self.clients.preload.contains(&operation.0) {
+                return Some(envelope);
+            }
             *sent = Time(0);
             // The last replica of a write may get it just after the client has its answer.
             began =

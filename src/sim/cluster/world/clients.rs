@@ -2,6 +2,7 @@
 //! no network delay.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use kvsim_core::node::ClientRequest;
 use kvsim_core::protocol::envelope::OperationId;
@@ -20,6 +21,8 @@ pub(crate) struct PendingClients {
     pub(crate) open: BTreeMap<OperationId, Box<PendingClient>>,
     pub(crate) counts: OperationCounts,
     pub(crate) next_operation: u64,
+    /// The operations that have preloaded keys for the latest simulated clients.
+    pub(crate) preload: Range<u64>,
 }
 
 /// A client that is waiting for its reply.

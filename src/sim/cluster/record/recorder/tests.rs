@@ -122,7 +122,7 @@ fn put(
 
 fn start_clients(cluster: &mut Cluster, keys: u64) -> Result<(), Error> {
     let usual = ClientsOptions::new(Load::Clients(4));
-    cluster.clients().start_workload(ClientsOptions {
+    cluster.start_clients(ClientsOptions {
         keys,
         reads: 0.2,
         duration: Duration::from_millis(200),

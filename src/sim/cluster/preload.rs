@@ -1,0 +1,102 @@
+//! Starts simulated clients, after writing the missing keys that they will read.
+//!
+//! The preload consists of ordinary puts, so nodes and checkers need not know about it. It ends
+//! before the run begins, and should take little virtual time. So its puts bypass the queues of
+//! busy nodes, and a key is skipped if too few of its replicas can be reached.
+//!
+//! Tests: `tests/integration/cluster/client_keys.rs`.
+
+use std::task::Poll;
+
+use kvsim_core::types::{Key, Level, NodeId};
+
+use super::Cluster;
+use super::world::World;
+use crate::api::workload::preloaded_value;
+use crate::api::{ClientsOptions, Error, KeyAction, RequestOptions, StorageError};
+
+impl Cluster {
+    /// Writes the missing keys of simulated clients, then starts the clients and returns. They run
+    /// whenever virtual time moves.
+    ///
+    /// # Errors
+    /// E135 without nodes, E401 for a setting out of range, such as more than
+    /// [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for values that are too large, E203 while other
+    /// clients run. After an interrupt no client runs, but some keys may have been written.
+    #[doc(hidden)]
+    pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
+        let keys = self.workload.prepare(&self.world, options)?;
+        let batch_keys = (BATCH_BYTES / options.value_size.max(1)).clamp(1, BATCH_KEYS);
+
+        let first = self.world.clients.next_operation;
+        self.world.clients.preload = first..first;
+        let mut preloaded = 0;
+        for batch in keys.missing.chunks(batch_keys) {
+            if self.is_interrupted() {
+                return Err(StorageError::Interrupted.into());
+            }
+            let began = self.world.now;
+            preloaded += self.preload(batch, &options)?;
+            // On a network this bad, every further batch would wait for a timeout too.
+            if self.world.now.since(began) >= self.world.config.timeout {
+                break;
+            }
+        }
+
+        self.workload.start(&mut self.world, &mut self.observers, options, keys, preloaded);
+        Ok(())
+    }
+
+    /// Writes `keys` concurrently, and returns how many puts were acknowledged.
+    fn preload(&mut self, keys: &[String], options: &ClientsOptions) -> Result<u64, Error> {
+        let value = preloaded_value(self.world.now, options.value_size);
+        let level = options.level.unwrap_or(self.world.config.levels.write);
+
+        let mut puts = Vec::new();
+        for key in keys {
+            let key = Key::new(key.as_bytes())?;
+            if let Some(route) = choose_route(&self.world, &key, level)
+                && let Ok(id) = self.start_recorded(key, KeyAction::Put(value.clone()), &route)
+            {
+                puts.push(id);
+            }
+        }
+        self.world.clients.preload.end = self.world.clients.next_operation;
+
+        let mut acknowledged = 0;
+        for id in puts {
+            let reply =
+                self.run_until(|it| it.clients().poll(id).map_or(Poll::Pending, Poll::Ready));
+            acknowledged += u64::from(reply.is_ok());
+        }
+        Ok(acknowledged)
+    }
+}
+
+/// Chooses the coordinator and the consistency level of a put. Returns `None` if no replica reaches
+/// enough others for the level `least`.
+fn choose_route(world: &World, key: &Key, least: Level) -> Option<RequestOptions> {
+    let replicas = world.topology.replicas(key.token()).as_slice();
+    let can_write = |node: &NodeId| world.is_responsive(*node) && world.is_readable(*node);
+    let writable = || replicas.iter().copied().filter(can_write);
+    let reached_by = |from: NodeId| {
+        writable().filter(move |&to| {
+            to == from || (!world.are_partitioned(from, to) && world.is_believed_alive(from, to))
+        })
+    };
+
+    let needed = least.need(replicas.len());
+    let candidates = writable().filter(|node| reached_by(*node).count() >= needed);
+    let coordinator = candidates.max_by_key(|node| world.faults.is_prompt(*node))?;
+
+    // Wait for every healthy replica, or the first reads of the run could be stale.
+    let healthy = reached_by(coordinator).filter(|node| world.faults.is_prompt(*node)).count();
+    let level =
+        Level::ALL.into_iter().rfind(|level| level.need(replicas.len()) == healthy.max(needed));
+    Some(RequestOptions { level, via: Some(world.label(coordinator)), ..RequestOptions::default() })
+}
+
+/// The puts in flight at once. It is well below [`MAX_IN_FLIGHT`](super::MAX_IN_FLIGHT).
+const BATCH_KEYS: usize = 1_000;
+/// Bounds the memory for staged WAL records if values are large.
+const BATCH_BYTES: usize = 16 << 20;

@@ -1,0 +1,86 @@
+//! Decides which keys simulated clients use.
+//!
+//! Clients write only their *own* keys, which are numbered from 0 under the reserved prefix. They
+//! read those too, or no read could be stale. Unless the user has set the number of keys or a YCSB
+//! workload, they also read all other keys of the cluster.
+
+use kvsim_core::types::Duration;
+
+use crate::api::workload::client_key;
+use crate::api::{ClientsOptions, Error, Load, MAX_RATE};
+use crate::cluster::world::World;
+
+/// The keys of one run.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct KeySet {
+    /// The number of own keys.
+    pub own: u64,
+    /// The own keys that must be written before the run, so that reads find a value.
+    pub missing: Vec<String>,
+    /// The keys that are only read, in byte order.
+    pub others: Vec<Vec<u8>>,
+}
+
+impl KeySet {
+    /// Chooses the keys of a run. Returns E401 if their values would not fit into memory.
+    pub fn choose(world: &World, options: &ClientsOptions) -> Result<KeySet, Error> {
+        if options.reads == 0.0 {
+            check_memory(world, options, options.keys.min(max_requests(options)))?;
+            return Ok(KeySet { own: options.keys, ..KeySet::default() });
+        }
+
+        let existing = world.keys(None)?;
+        let position =
+            |key: &str| existing.binary_search_by(|it| it.as_slice().cmp(key.as_bytes()));
+        let has_all_own = || (0..options.keys).all(|number| position(&client_key(number)).is_ok());
+        let reads_others = !options.limits_keys && options.ycsb.is_none() && !existing.is_empty();
+
+        let own = if reads_others && !has_all_own() {
+            // A few writes must add only a few keys, or those would crowd the user's out of the
+            // caches.
+            options.keys - (options.keys as f64 * options.reads) as u64
+        } else {
+            options.keys
+        };
+        check_memory(world, options, own)?;
+
+        let mut keys = KeySet { own, ..KeySet::default() };
+        let mut is_own = vec![false; existing.len()];
+        for key in (0..own).map(client_key) {
+            match position(&key) {
+                Ok(index) => is_own[index] = true,
+                Err(_) => keys.missing.push(key),
+            }
+        }
+        if reads_others {
+            let others = existing.into_iter().zip(is_own).filter(|(_, is_own)| !is_own);
+            keys.others = others.map(|(key, _)| key).collect();
+        }
+        Ok(keys)
+    }
+}
+
+/// Returns about the most requests that a run can send.
+fn max_requests(options: &ClientsOptions) -> u64 {
+    let rate = match options.load {
+        Load::Clients(_) => MAX_RATE,
+        Load::Rate(rate) => rate,
+    };
+    options.duration.as_micros().saturating_mul(rate as u64) / Duration::SECOND.as_micros()
+}
+
+/// Returns E401 if the copies of `written` keys would exceed [`MAX_DATA_BYTES`].
+fn check_memory(world: &World, options: &ClientsOptions, written: u64) -> Result<(), Error> {
+    let replicas = usize::from(world.config.replicas).min(world.nodes.len());
+    let most = MAX_DATA_BYTES / replicas / (options.value_size + BYTES_PER_COPY);
+    if written <= most as u64 {
+        return Ok(());
+    }
+    let setting = "to fit into memory, --keys with this --value-size";
+    Err(Error::Setting { setting, given: options.keys as usize, least: 1, most })
+}
+
+/// The limit on the data of one run, because a simulated cluster may keep its WALs in memory.
+const MAX_DATA_BYTES: usize = 1_000_000_000;
+/// A rough size of a copy without its value: in the WAL, the table and the checkers.
+const BYTES_PER_COPY: usize = 300;
