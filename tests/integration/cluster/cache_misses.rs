@@ -63,6 +63,19 @@ fn miss_does_not_occupy_the_node() {
 }
 
 #[test]
+fn long_miss_is_served_once() {
+    let capacity = Some(Capacity::new(1_000));
+    let miss_cost = Duration::from_millis(200);
+    let mut cluster = cold_cluster(1, ClusterConfig { capacity, miss_cost, ..small(1) });
+    let before = cluster.inspect().metrics().queues.unwrap();
+    assert_eq!(get(&mut cluster, b"a"), (201, Some(ValueSource::Disk)));
+
+    let after = cluster.inspect().metrics().queues.unwrap();
+    assert!(after.copies > before.copies, "the coordinator has not sent the get again");
+    assert_eq!(after.served, before.served + 1);
+}
+
+#[test]
 fn scans_transfers_and_repair_pay_nothing() {
     let end_time = |miss_cost| {
         let mut cluster = cold_cluster(2, ClusterConfig { miss_cost, ..small(1) });

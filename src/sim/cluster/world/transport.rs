@@ -137,6 +137,9 @@ impl World {
         // Observers compare a reply with the state of its node, so they see it before it waits.
         sink.observe(self, Observation::Sent { envelope: &envelope, number });
         if let Some(ends) = self.poll_disk_read(&envelope) {
+            if let Some(host) = self.nodes.get_mut(&envelope.from) {
+                host.queue.on_reply_held(&envelope, ends);
+            }
             self.queue.schedule(ends, SimEvent::DiskRead { envelope, number });
         } else {
             self.transmit(envelope, number, sink);
