@@ -36,7 +36,7 @@ impl Cluster {
                 return Err(StorageError::Interrupted.into());
             }
             let began = self.world.now;
-            preloaded += self.preload(batch, &options)?;
+            preloaded += self.preload(batch, &options);
             // On a network this bad, every further batch would wait for a timeout too.
             if self.world.now.since(began) >= self.world.config.timeout {
                 break;
@@ -48,14 +48,16 @@ impl Cluster {
     }
 
     /// Writes `keys` concurrently, and returns how many puts were acknowledged.
-    fn preload(&mut self, keys: &[String], options: &ClientsOptions) -> Result<u64, Error> {
+    fn preload(&mut self, keys: &[String], options: &ClientsOptions) -> u64 {
         let value = preloaded_value(self.world.now, options.value_size);
         let level = options.level.unwrap_or(self.world.config.levels.write);
 
+        // Observers see a put as it starts, so the range stays open meanwhile.
+        self.world.clients.preload.end = u64::MAX;
         let mut puts = Vec::new();
         for key in keys {
-            let key = Key::new(key.as_bytes())?;
-            if let Some(route) = choose_route(&self.world, &key, level)
+            if let Ok(key) = Key::new(key.as_bytes())
+                && let Some(route) = choose_route(&self.world, &key, level)
                 && let Ok(id) = self.start_recorded(key, KeyAction::Put(value.clone()), &route)
             {
                 puts.push(id);
@@ -69,7 +71,7 @@ impl Cluster {
                 self.run_until(|it| it.clients().poll(id).map_or(Poll::Pending, Poll::Ready));
             acknowledged += u64::from(reply.is_ok());
         }
-        Ok(acknowledged)
+        acknowledged
     }
 }
 

@@ -366,7 +366,8 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
         .iter()
         .map(|kind| kind["ok"].as_u64().unwrap())
         .sum();
-    assert_eq!(counted(&events, "ok"), ok);
+    let preloaded = answers.iter().find_map(|answer| answer["preloaded"].as_u64()).unwrap();
+    assert_eq!(counted(&events, "ok"), ok - preloaded);
     assert!(log_of(&events).0 > 100);
     assert!(of(&events, "start").count() < 1_000 && ok > 4_000, "{ok}");
     let ops: Vec<_> = of(&events, "start").map(|start| &start["op"]).collect();

@@ -303,7 +303,8 @@ fn every_request_has_one_fate() {
 #[test]
 fn queue_is_bounded_by_bytes_too() {
     let mut cluster = busy(1, Capacity::new(1));
-    let options = ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Duration::SECOND) };
+    let options =
+        ClientsOptions { keys: 300, value_size: 1 << 20, ..puts_at_all(300, Duration::SECOND) };
     cluster.start_clients(options).unwrap();
     cluster.advance(Duration::from_millis(1));
     let queues = cluster.inspect().metrics().queues.unwrap();

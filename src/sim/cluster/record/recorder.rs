@@ -417,11 +417,13 @@ impl Recorder {
     fn on_start(&mut self, world: &World, OperationId(op): OperationId, client: &PendingClient) {
         let request = &client.request;
         let key = &request.key;
-        self.own_operations = self.own_operations.saturating_add((!self.is_client_turn).into());
-        if self.is_client_turn {
+        // A preload is not counted, because its burst would dwarf the run on the timeline.
+        let is_background = self.is_client_turn || world.clients.preload.contains(&op);
+        self.own_operations = self.own_operations.saturating_add((!is_background).into());
+        if is_background {
             self.attempts.insert(op);
         }
-        let is_typed = !self.is_client_turn && self.own_operations <= TYPED_PER_COMMAND;
+        let is_typed = !is_background && self.own_operations <= TYPED_PER_COMMAND;
         let replicas = world.topology.replicas(key.token()).as_slice();
         self.tape.start_operation(op, is_typed);
         if is_typed {
