@@ -46,7 +46,7 @@ pub(crate) const SOLUTIONS: [(&str, &str); 19] = [
         "partition node1; put apple minority --via node1 --consistency one",
     ),
     ("explain incr visits", "get visits"),
-    ("explain commit; goto 10293ms; kill node2", "commit; goto 10288509us; kill node1"),
+    ("explain commit; goto 10293ms; kill node2", "commit; goto 10288889us; kill node1"),
     (
         "addnode a; addnode b --weight 1.1; addnode c; addnode d; clients 60 --mix 0/100 --for 2s; \
          advance 3s",
@@ -253,7 +253,7 @@ fn exercise_can_fix_the_arguments_of_a_command() {
 #[test]
 fn transfer_keeps_its_sum_wherever_the_coordinator_dies() {
     for (moment, balances) in
-        [("10288ms", "ann = 100\nbob = 100"), ("10293ms", "ann = 90\nbob = 110")]
+        [("10289ms", "ann = 100\nbob = 100"), ("10293ms", "ann = 90\nbob = 110")]
     {
         let output = played(&format!("lesson 16; c; commit; goto {moment}; kill node2"));
         let (_, end) = output.split_once("=> Solved.").unwrap();
@@ -265,7 +265,7 @@ fn transfer_keeps_its_sum_wherever_the_coordinator_dies() {
 /// named a way out.
 #[test]
 fn slip_in_transfer_is_no_silent_dead_end() {
-    const RIGHT: &str = "explain commit; goto 10288509us; kill node2";
+    const RIGHT: &str = "explain commit; goto 10288889us; kill node2";
     for slip in ["commit; kill node1", "kill node2", "put ann 50", "comit", "abort", "advance 1s"] {
         let output = played(&format!("lesson 16; c; {slip}; {RIGHT}")).replace('\n', " ");
         let (_, reaction) = output.split_once("[type commands;").unwrap();
