@@ -305,6 +305,24 @@ fn full_disk_makes_log_read_only() {
     }
 }
 
+/// A stopped WAL runs no periodic fsync, so a power loss could take its last acknowledged records
+/// however old they are.
+#[test]
+fn full_disk_syncs_acknowledged_records() {
+    for policy in POLICIES {
+        let below = MemoryDisk::new();
+        let (wal, faulty) = open_faulty(below.clone(), options(policy, 1 << 20));
+        let first = wal.append(Epoch(1), &body(1)).unwrap();
+        wal.commit(first.into()).unwrap();
+        faulty.set_room(Some(10));
+        let second = wal.append(Epoch(1), &body(2)).unwrap();
+        assert!(matches!(wal.commit(second.into()), Err(StorageError::DiskFull { .. })));
+
+        let (_, _, replayed) = open(&below.after_power_loss(), options(policy, 1 << 20)).unwrap();
+        assert_eq!(bodies(&replayed), all_bodies(1), "{policy:?}");
+    }
+}
+
 /// WAL-6: a second sync would succeed although data was lost. The WAL acknowledges nothing after
 /// the failure.
 #[test]
