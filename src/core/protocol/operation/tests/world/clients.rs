@@ -220,14 +220,8 @@ impl World {
         self.check(distinct.len() == acks.len(), "counted twice", index);
         self.check(distinct.is_subset(&running.acknowledged), "not all of them said so", index);
         for set in std::iter::once(&running.plan.current).chain(running.plan.next.as_ref()) {
-            let holds = |node: &&NodeId| {
-                let replica = &self.nodes[&node.0];
-                !replica.lacks(version)
-                    || self.collected >= Some(version)
-                    || replica.discarded >= Some(version)
-            };
             let members = set.replicas.as_slice().iter().filter(|node| distinct.contains(node));
-            let holding = members.filter(holds).count();
+            let holding = members.filter(|node| self.has_stored(**node, version)).count();
             self.check(
                 holding >= usize::from(set.need),
                 "KV-2: on fewer replicas than needed",
@@ -247,6 +241,9 @@ impl World {
                 "KV-4: another value",
                 index,
             );
+            if (self.reads, self.writes) == (Level::Quorum, Level::Quorum) {
+                self.check_written_back(index, entry.version);
+            }
         }
         let found =
             entry.map(|entry| entry.version).max(self.collected.filter(|_| entry.is_none()));
@@ -257,6 +254,30 @@ impl World {
                 index,
             );
         }
+    }
+
+    /// Checks that a write quorum of each ring has the version that a get returns (KV-5). A later
+    /// read would rarely reveal a violation, because the ring change copies the version too.
+    fn check_written_back(&self, index: usize, version: Version) {
+        let plan = &self.running[index].plan;
+        for set in std::iter::once(&plan.current).chain(plan.next.as_ref()) {
+            let holds = |node: &&NodeId| {
+                // A future owner refuses a version below its floor, and gets it with the copy.
+                let awaits_copy =
+                    !plan.current.replicas.contains(**node) && self.nodes[&node.0].floor >= version;
+                self.has_stored(**node, version) || awaits_copy
+            };
+            let holding = set.replicas.as_slice().iter().filter(holds).count();
+            self.check(holding >= usize::from(set.need), "KV-5: not on a write quorum", index);
+        }
+    }
+
+    /// Returns true if `node` has `version` or a newer one, or was allowed to drop it.
+    fn has_stored(&self, node: NodeId, version: Version) -> bool {
+        let replica = &self.nodes[&node.0];
+        !replica.lacks(version)
+            || self.collected >= Some(version)
+            || replica.discarded >= Some(version)
     }
 
     /// Returns true if reads must see every acknowledged write: at majorities, or if quorums
