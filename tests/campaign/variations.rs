@@ -57,7 +57,7 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
         if rng.below(2) == 0 {
             cut_off_before_changes(plan, rng);
         }
-        if rng.below(3) == 0 {
+        if rng.below(2) == 0 {
             stall_changes(plan, rng);
         }
         if plan.config.nodes == 1 && rng.below(4) == 0 {
@@ -213,37 +213,101 @@ fn cut_off_before_changes(plan: &mut SeedPlan, rng: &mut Rng) {
     }
 }
 
-/// Gives each ring change the time to begin, and kills a node at one of its later messages for so
-/// long that it falls silent. Most random changes are refused, since another one runs or a node is
-/// down.
+/// Kills nodes in the middle of a ring change, for so long that the leader counts them as silent.
+///
+/// The plan's other faults are postponed, because they would get most changes refused, or depose
+/// the leader before its timeout.
 fn stall_changes(plan: &mut SeedPlan, rng: &mut Rng) {
-    let mut from = 0;
+    let stall = plan.test_options.agents.change_timeout.plus(STALL_MARGIN);
+    // A node that refuses its damaged log would block an added change for good.
+    let damages =
+        plan.steps.iter().flat_map(operations).any(|op| matches!(op, NemesisOp::Damage { .. }));
+    let may_block = damages && !plan.config.recover_prefix;
+    let mut from = if may_block { 0 } else { add_early_change(plan, rng) };
     for _ in 0..MAX_STALLED_CHANGES {
         let Some(change) = next_ring_change(&plan.steps, from) else { return };
-        let earlier = || plan.steps[..change].iter().flat_map(operations);
-        let killed = earlier()
-            .filter_map(|op| if let NemesisOp::Kill { node, .. } = op { Some(node) } else { None });
-        let restarts =
-            BTreeSet::from_iter(killed).into_iter().map(|node| NemesisOp::Restart(node.clone()));
-        let calm =
-            [NemesisOp::Heal(HealScope::All)].into_iter().chain(restarts).map(PlanStep::Nemesis);
-        let calm: Vec<PlanStep> = calm.chain([PlanStep::Advance(STALL_TIME)]).collect();
+        let mut steps = end_faults(&plan.steps[..change]);
+        steps.push(plan.steps[change].clone());
 
-        let node = match operations(&plan.steps[change]) {
-            [NemesisOp::Join(joiner, _), ..] => joiner.clone(),
-            _ => first_nodes(plan).swap_remove(rng.below(plan.config.nodes as u64) as usize),
-        };
-        let effect = TrapEffect::Kill { power_loss: false, down_for: STALL_TIME };
-        let kind = pick(
-            rng,
-            &[MessageKind::Absorb, MessageKind::Sync, MessageKind::Confirm, MessageKind::Discard],
-        );
-        let trap = Trap { node, event: TrapEvent::Message(kind), nth: 1, effect };
+        // The traps come after the command, because a joiner can get one only once it exists.
+        let (kind, nth) = pick(rng, &STALL_POINTS);
+        for node in stalled_nodes(plan, &plan.steps[change], rng) {
+            let effect = TrapEffect::Kill { power_loss: false, down_for: stall };
+            let trap = Trap { node, event: TrapEvent::Message(kind), nth, effect };
+            steps.push(PlanStep::Nemesis(NemesisOp::Trap(trap)));
+        }
 
-        // A joiner can get a trap only once it exists.
-        plan.steps.insert(change + 1, PlanStep::Nemesis(NemesisOp::Trap(trap)));
-        from = change + calm.len() + 2;
-        plan.steps.splice(change..change, calm);
+        let next_change = next_ring_change(&plan.steps, change + 1).unwrap_or(plan.steps.len());
+        let end = next_change.min(change + OVERLAPPING_STEPS);
+        let (faults, requests) = split_faults(&plan.steps[change + 1..end]);
+
+        // Lost messages leave partial writes, which reads then find while the keys move.
+        steps.push(PlanStep::Nemesis(NemesisOp::Fault(Fault::Drop { percent: 15.0 })));
+        steps.extend(requests);
+        steps.push(PlanStep::Nemesis(NemesisOp::Heal(HealScope::Network)));
+        steps.push(PlanStep::Advance(stall));
+        steps.extend(faults);
+
+        from = change + steps.len();
+        plan.steps.splice(change..end, steps);
+    }
+}
+
+/// Adds the join or the removal of an extra node before the first fault, so that the change is sure
+/// to begin. Returns the index of its step.
+fn add_early_change(plan: &mut SeedPlan, rng: &mut Rng) -> usize {
+    let end = plan.steps.len().min(OVERLAPPING_STEPS);
+    let (faults, mut steps) = split_faults(&plan.steps[..end]);
+    // The first requests store the data to move.
+    let overlapping = steps.split_off(steps.len() / 4);
+
+    let join = PlanStep::Nemesis(NemesisOp::Join(EXTRA_NODE.to_owned(), 1.0));
+    if rng.below(2) == 0 {
+        steps.push(join);
+    } else {
+        let removal = NemesisOp::Leave { nodes: vec![EXTRA_NODE.to_owned()], force: false };
+        steps.extend([PlanStep::Advance(ELECTION_TIME), join, PlanStep::Nemesis(removal)]);
+    }
+    let change = steps.len() - 1;
+
+    steps.extend(overlapping);
+    steps.extend(faults);
+    plan.steps.splice(..end, steps);
+    change
+}
+
+/// Separates the faults and admin commands among `steps` from the other steps.
+fn split_faults(steps: &[PlanStep]) -> (Vec<PlanStep>, Vec<PlanStep>) {
+    steps.iter().cloned().partition(|step| matches!(step, PlanStep::Nemesis(_)))
+}
+
+/// Returns steps that end the faults of the `earlier` steps, and wait for a leader.
+fn end_faults(earlier: &[PlanStep]) -> Vec<PlanStep> {
+    let mut stopped = BTreeSet::new();
+    for op in earlier.iter().flat_map(operations) {
+        if let NemesisOp::Kill { node, .. } | NemesisOp::Fault(Fault::Disk { node, .. }) = op {
+            stopped.insert(node.clone());
+        }
+    }
+
+    let mut steps = vec![PlanStep::Nemesis(NemesisOp::Heal(HealScope::All))];
+    steps.extend(stopped.into_iter().map(NemesisOp::Restart).map(PlanStep::Nemesis));
+    steps.push(PlanStep::Advance(ELECTION_TIME));
+    steps
+}
+
+/// Draws the nodes that fall silent in `change`: the one that joins or leaves, any node, or both.
+fn stalled_nodes(plan: &SeedPlan, change: &PlanStep, rng: &mut Rng) -> Vec<String> {
+    let any = first_nodes(plan).swap_remove(rng.below(plan.config.nodes as u64) as usize);
+    let subject = match operations(change) {
+        [NemesisOp::Join(joiner, _), ..] => joiner.clone(),
+        [NemesisOp::Leave { nodes, force: false }, ..] => nodes[0].clone(),
+        _ => return vec![any],
+    };
+    match rng.below(3) {
+        0 => vec![subject],
+        1 => vec![any],
+        _ => vec![subject, any],
     }
 }
 
@@ -320,10 +384,27 @@ fn next_ring_change(steps: &[PlanStep], from: usize) -> Option<usize> {
 const ELECTION_TIME: Duration = Duration::from_secs(2);
 /// A longer time between two requests of a plain plan is a pause.
 const LONGEST_GAP: Duration = Duration::from_millis(40);
-/// Longer than a leader waits for a silent node.
-const STALL_TIME: Duration = Duration::from_millis(700);
+/// The time by which a stall outlasts the leader's wait for a silent node.
+const STALL_MARGIN: Duration = Duration::from_millis(500);
+/// The messages at which a stalled node dies, each with its position among those of its type.
+const STALL_POINTS: [(MessageKind, u32); 8] = [
+    // The copy begins after the second fence.
+    (MessageKind::Fenced, 2),
+    (MessageKind::Page, 1),
+    (MessageKind::Absorb, 1),
+    (MessageKind::Sync, 1),
+    // The handover begins after the fourth.
+    (MessageKind::Fenced, 4),
+    (MessageKind::Sync, 2),
+    (MessageKind::Confirm, 1),
+    (MessageKind::Discard, 1),
+];
+/// The most steps of a plan whose requests overlap with one stalled change.
+const OVERLAPPING_STEPS: usize = 150;
 /// Each takes as much virtual time as many requests.
-const MAX_STALLED_CHANGES: usize = 4;
+const MAX_STALLED_CHANGES: usize = 3;
+/// A plain plan numbers its nodes from 1.
+const EXTRA_NODE: &str = "node0";
 const LONGER_THAN_A_RUN: Duration = Duration::from_secs(1_000_000);
 /// A plain plan numbers its values from 1, and has at most a million.
 const FIRST_UNUSED_VALUE: u64 = 1_000_001;

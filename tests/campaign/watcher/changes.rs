@@ -27,13 +27,21 @@ use super::votes::minority;
 #[derive(Debug, Default)]
 pub(super) struct ChangeTraffic {
     change: Option<ChangeId>,
-    /// The receiver of each request without an answer, and the times of its first and its last try.
-    /// The checker cannot see that a request was withdrawn, so that one stays here.
-    open: BTreeMap<u64, (NodeId, Time, Time)>,
+    /// The requests without an answer. The checker cannot see that a request was withdrawn, so that
+    /// one stays here.
+    open: BTreeMap<u64, OpenRequest>,
     /// The nodes that have refused a request, or answered one after the timeout.
     failed: BTreeSet<NodeId>,
     /// True if a node has reported a lost vote. The change may then abort in its name.
     has_lost_vote: bool,
+}
+
+#[derive(Debug)]
+struct OpenRequest {
+    to: NodeId,
+    first_sent: Time,
+    last_sent: Time,
+    tries: u64,
 }
 
 impl ChangeTraffic {
@@ -43,11 +51,14 @@ impl ChangeTraffic {
         if self.change != Some(change) {
             *self = ChangeTraffic { change: Some(change), ..ChangeTraffic::default() };
         }
-        let Some((.., last)) = self.open.get_mut(&id) else {
-            self.open.insert(id, (sent.to, world.now, world.now));
+        let Some(open) = self.open.get_mut(&id) else {
+            let open =
+                OpenRequest { to: sent.to, first_sent: world.now, last_sent: world.now, tries: 1 };
+            self.open.insert(id, open);
             return None;
         };
-        let waited = world.now.since(std::mem::replace(last, world.now));
+        open.tries += 1;
+        let waited = world.now.since(std::mem::replace(&mut open.last_sent, world.now));
         (waited < RESEND_AFTER).then(|| {
             let [found, expected] =
                 [waited, RESEND_AFTER].map(|time| format!("a wait of {} us", time.as_micros()));
@@ -59,6 +70,13 @@ impl ChangeTraffic {
             )
             .by(&[sent.from, sent.to])
         })
+    }
+
+    /// Returns true if a request has been sent as often as the timeout allows.
+    pub fn has_used_all_tries(&self, world: &WorldView, sent: &Envelope) -> bool {
+        let RequestId::Change { id, .. } = sent.request_id else { return false };
+        let timeout = world.test_options.agents.change_timeout;
+        self.open.get(&id).is_some_and(|open| RESEND_AFTER.times(open.tries) >= timeout)
     }
 
     /// Notes an answer that is about to arrive.
@@ -77,7 +95,8 @@ impl ChangeTraffic {
         let is_refused =
             answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. }));
         // A refused request is sent again, so it stays open.
-        if is_refused || self.open.remove(&id).is_some_and(|(_, first, _)| is_overdue(world, first))
+        if is_refused
+            || self.open.remove(&id).is_some_and(|open| is_overdue(world, open.first_sent))
         {
             self.failed.insert(envelope.from);
         }
@@ -92,7 +111,10 @@ impl ChangeTraffic {
     ) -> Option<Violation> {
         let has_failed = |node: &NodeId| {
             self.failed.contains(node)
-                || self.open.values().any(|(to, first, _)| to == node && is_overdue(world, *first))
+                || self
+                    .open
+                    .values()
+                    .any(|open| open.to == *node && is_overdue(world, open.first_sent))
         };
         let node = match outcome {
             // The last node is also called silent if it stays because it has data.

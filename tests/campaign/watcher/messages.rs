@@ -29,6 +29,7 @@ impl Watcher {
                 self.findings.extend(
                     self.change_traffic.entry(envelope.from).or_default().on_sent(world, envelope),
                 );
+                self.probe_silence(world, envelope);
                 let found = self.check_operation_request(world, envelope, request);
                 self.findings.extend(found);
                 self.findings.extend(

@@ -280,9 +280,7 @@ impl Watcher {
                 self.hit(Probe::ExactQuorum, u64::from(is_exact));
                 self.on_stored(world, node, answer);
             }
-            Ok(Outcome::Found { .. }) => {
-                self.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2))
-            }
+            Ok(Outcome::Found { .. }) => self.probe_read(answer),
             Ok(Outcome::Failed(_)) => self.check_failed_put(world, node, answer),
             Ok(Outcome::Indeterminate(_) | Outcome::Contended { .. }) | Err(_) => {}
         }

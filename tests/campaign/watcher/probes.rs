@@ -8,9 +8,11 @@
 
 use std::collections::BTreeMap;
 
+use kvsim_core::node::ClientAnswer;
+use kvsim_core::protocol::envelope::Envelope;
 use kvsim_core::protocol::message::Refusal;
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::{ErrorCode, Key, NodeId, Version, named_enum};
+use kvsim_core::types::{ErrorCode, Key, Level, NodeId, Version, named_enum};
 use kvsim_sim::api::HintOutcome;
 use kvsim_sim::cluster::view::WorldView;
 use kvsim_sim::cluster::world::disk_faults::DiskFailure;
@@ -105,6 +107,12 @@ named_enum! {
         UnequalAtCopying = "copying from unequal replicas",
         /// A ring change began to copy the data of several nodes that leave.
         SeveralLeave = "several nodes leave at once",
+        /// A node ignored a request of the copy until the timeout. It counts once per run.
+        SilentAtCopying = "node silent while copying",
+        /// A node ignored a request of the handover until the timeout. It counts once per run.
+        SilentAtRetiring = "node silent while retiring",
+        /// A quorum read of a moving key found different versions.
+        UnequalWhileMoving = "read of a partial write to a moving key",
         /// Hints alone brought the replicas up to date.
         HintsAlone = "only hints",
         /// Read repair alone did.
@@ -192,6 +200,30 @@ impl Watcher {
         let Some((Stage::Copying, next)) = &record.change else { return };
         self.hit(Probe::UnequalAtCopying, u64::from(stale_replica(world, |_| true).is_some()));
         self.hit(Probe::SeveralLeave, u64::from(next.len() + 1 < record.members.len()));
+    }
+
+    /// Counts a node that has confirmed the fence of a stage, and then stopped answering.
+    pub fn probe_silence(&mut self, world: &WorldView, sent: &Envelope) {
+        let probe = match world.topology.stage() {
+            Some(Stage::Copying) => Probe::SilentAtCopying,
+            Some(Stage::Retiring) => Probe::SilentAtRetiring,
+            _ => return,
+        };
+        let Some(traffic) = self.change_traffic.get(&sent.from) else { return };
+        if !sent.body.is_topology() && traffic.has_used_all_tries(world, sent) {
+            self.probes.insert(probe, 1);
+        }
+    }
+
+    /// Counts the situation that a successful read has found.
+    pub fn probe_read(&mut self, answer: &ClientAnswer) {
+        self.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2));
+        if answer.versions_seen > 1 && answer.level == Level::Quorum {
+            let sets: Vec<_> =
+                self.moves.write_sets(answer.planned.epoch, answer.key.token()).collect();
+            let is_moving = matches!(&sets[..], [old, new] if old != new);
+            self.hit(Probe::UnequalWhileMoving, u64::from(is_moving));
+        }
     }
 
     /// Counts a trap that has sprung.

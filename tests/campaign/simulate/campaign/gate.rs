@@ -105,13 +105,20 @@ impl CoverageGate {
         let (seeds, faults, percent) = self.minimum();
         let min_probes = (Probe::ALL.len() * percent).div_ceil(100) as u64;
         let probes = short("probes", totals.probes.len() as u64, min_probes);
-        let commits = totals.probes.get(&Probe::JudgedCommit).copied().unwrap_or(0);
+        let rare = |probe: Probe, floor: u64| {
+            short(probe.name(), totals.probes.get(&probe).copied().unwrap_or(0), floor)
+        };
         let lacks = [
             // A seed that cannot be healed may end before its last operation.
             short("operations", totals.ops(), seeds.saturating_sub(totals.stranded) * OPS_PER_SEED),
             short("faults", totals.faults(), faults),
             // Only these can show a transaction that is not atomic, or not isolated.
-            short(Probe::JudgedCommit.name(), commits, seeds * COMMITS_PER_SEED),
+            rare(Probe::JudgedCommit, seeds * COMMITS_PER_SEED),
+            // Only these make a leader choose between aborting, waiting and leaving a node out.
+            rare(Probe::SilentAtCopying, seeds / SEEDS_PER_SILENCE),
+            rare(Probe::SilentAtRetiring, seeds / SEEDS_PER_SILENCE),
+            // These reads have to write back to both rings.
+            rare(Probe::UnequalWhileMoving, seeds),
             probes.map(|probes| format!("{probes}; never hit: {}", totals.unmet().join(", "))),
         ];
         lacks.into_iter().flatten().collect()
@@ -121,6 +128,8 @@ impl CoverageGate {
 const OPS_PER_SEED: u64 = 1_000;
 /// One seed in twelve of the default profile has transactions.
 const COMMITS_PER_SEED: u64 = 2;
+/// A node must fall silent in one of so many seeds, in each stage that transfers data.
+const SEEDS_PER_SILENCE: u64 = 25;
 /// The share of the seeds that may have an unchecked history.
 pub(super) const MAX_UNDECIDED_PERCENT: u64 = 3;
 

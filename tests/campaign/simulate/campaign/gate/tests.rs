@@ -47,6 +47,19 @@ fn gate_names_each_missed_floor() {
 }
 
 #[test]
+fn gate_needs_faults_during_transfers() {
+    for (probe, floor) in [
+        (Probe::SilentAtCopying, 80),
+        (Probe::SilentAtRetiring, 80),
+        (Probe::UnequalWhileMoving, 2_000),
+    ] {
+        let mut totals = totals(2_000_000, 300_000, &Probe::ALL);
+        totals.probes.insert(probe, 2);
+        assert_eq!(CoverageGate::Ci.lacks(&totals), [format!("{}: 2 of {floor}", probe.name())]);
+    }
+}
+
+#[test]
 fn leaderless_seed_may_lack_operations() {
     let mut totals = totals(1_999_000, 300_000, &Probe::ALL);
     (totals.seeds, totals.stranded) = (2_000, 1);
