@@ -122,7 +122,7 @@ fn search(bug: Bug) -> Search {
         Bug::L82 => runs(Profile::Transactions, 20, 600),
         Bug::L83 => runs(Profile::Network, 20, 600),
         Bug::L23 => runs(Profile::Membership, 300, 200),
-        Bug::L90 | Bug::L95 => runs(Profile::Membership, 300, 200),
+        Bug::L90 | Bug::L95 | Bug::L96 => runs(Profile::Membership, 300, 200),
         Bug::L91 | Bug::L92 => runs(Profile::Network, 200, 50),
         Bug::L93 | Bug::L94 => runs(Profile::Transactions, 300, 400),
     }
