@@ -3,7 +3,7 @@
 //!
 //! To check that acknowledged writes survive (KV-1), it keeps each key's newest acknowledged
 //! version and the nodes that confirmed it. To check that nodes hold only what clients wrote
-//! (KV-4), it keeps a hash of every entry. It also detects [writes lost](lost_writes) to clock skew
+//! (KV-4), it keeps a hash of every entry. It also detects [writes lost](anomalies) to clock skew
 //! or conflicts, and tracks the versions destroyed by power losses: a write may be missing once
 //! every node that confirmed it has lost it.
 //!
@@ -11,7 +11,7 @@
 //! A node that confirms a version again after losing it still counts as having lost it. After a
 //! reopening, the newest recovered version of each key counts as acknowledged.
 
-mod lost_writes;
+mod anomalies;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{Hash, Hasher};
@@ -31,7 +31,7 @@ use super::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use super::rules::{Holds, shown};
 use crate::cluster::world::World;
 
-pub(in crate::cluster) use lost_writes::{
+pub(in crate::cluster) use anomalies::{
     HiddenWrites, TimedWrite, WriteStart, loss_reports, write_summary,
 };
 
