@@ -11,7 +11,7 @@
 //! | `writer` | writes a history in Jepsen's EDN or in JSON Lines |
 //! | `verdict` | checks a history key by key, using the modules below |
 //! | `anomalies` | finds stale reads and lost writes in registers and counters |
-//! | `outage` | finds the longest time without a success |
+//! | `outage` | finds the longest time in which requests failed |
 //! | `proof` | reduces a key that is not linearizable to a few operations |
 //! | `search` | decides whether a key is linearizable, within a budget |
 //! | `zones` | the fast path for keys whose written values are unique |
@@ -61,6 +61,9 @@ pub struct RecordedOp {
     pub key: Value,
     pub action: Action,
     pub outcome: OpStatus,
+    /// True if the store could not serve the request. False for a request that is still in flight,
+    /// or that was invalid.
+    pub is_unavailable: bool,
     /// The invocation.
     pub start: Moment,
     /// The response, or the moment that the client gave up. If neither occurred, the end of the
@@ -81,7 +84,17 @@ impl RecordedOp {
         outcome: OpStatus,
     ) -> RecordedOp {
         let [start, end] = [start, end].map(|tick| Moment { tick: tick + 1, time: Time(tick) });
-        RecordedOp { client: 0, node: None, key: key.into(), action, outcome, start, end, line: 0 }
+        RecordedOp {
+            client: 0,
+            node: None,
+            key: key.into(),
+            action,
+            outcome,
+            is_unavailable: outcome != OpStatus::Ok,
+            start,
+            end,
+            line: 0,
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! Finds the longest outage: a period in which clients sent requests but none succeeded, overall or
-//! on one key.
+//! Finds the longest outage: a period in which requests failed and none succeeded, overall or on
+//! one key. A request that is only slow is no outage.
 //!
 //! A sharded store can serve most keys while some are unavailable. A history does not record
 //! shards, so each key is also measured separately.
@@ -15,7 +15,7 @@ use kvsim_core::types::{Duration, Time, Value};
 
 use super::{Action, Moment, OpStatus, RecordedOp};
 
-/// A period in which clients sent requests but none succeeded.
+/// A period in which requests failed and none succeeded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outage {
     /// The start time, on the history's clock.
@@ -25,12 +25,13 @@ pub struct Outage {
     pub key: Option<Value>,
 }
 
-/// Returns the longest outage of the requests of one kind, or `None` if there are none.
+/// Returns the longest outage of the requests of one kind, or `None` if all were served.
 pub(super) fn longest_outage(
     history: &[RecordedOp],
     is_of_kind: fn(&Action) -> bool,
 ) -> Option<Outage> {
     let mut by_end = Vec::from_iter(history.iter().filter(|it| is_of_kind(&it.action)));
+    by_end.retain(|operation| operation.outcome == OpStatus::Ok || operation.is_unavailable);
     by_end.sort_by_key(|operation| operation.end);
     let calm_ends = calm_ends(history, &by_end);
 
@@ -94,18 +95,16 @@ fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
         first_request =
             failures.iter().map(|operation| operation.start).chain([waiting_since]).min();
 
-        let spans = match failures.last() {
-            Some(failure) if last.outcome == OpStatus::Ok && failure.end < waiting_since => {
-                &[(waiting_since, last.end), (first_request?, failure.end)][..]
-            }
-            _ => &[(first_request?, last.end)],
+        let until = match failures.last() {
+            _ if last.is_unavailable => last.end,
+            Some(failure) if failure.end < waiting_since => failure.end,
+            Some(_) => last.end,
+            None => continue,
         };
-        for (from, until) in spans {
-            let from = last_success.map_or(*from, |success| success.max(*from));
-            let outage = Outage { from: from.time, length: until.since(from), key: None };
-            if longest.as_ref().is_none_or(|longest| outage.length >= longest.length) {
-                longest = Some(outage);
-            }
+        let from = first_request.max(last_success)?;
+        let outage = Outage { from: from.time, length: until.since(from), key: None };
+        if longest.as_ref().is_none_or(|longest| outage.length >= longest.length) {
+            longest = Some(outage);
         }
     }
     longest
@@ -135,18 +134,14 @@ mod tests {
         );
         let idle = [write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 99, 100)];
         assert_eq!(outage(&idle), Some((10, 11)), "nobody tried after the last failure");
-        assert_eq!(
-            outage(&[write(1, 1, 4), write(1, 100, 101)]),
-            Some((1, 3)),
-            "no client was waiting in between"
-        );
+        assert_eq!(outage(&[write(1, 1, 4), write(1, 100, 101)]), None, "latency is no outage");
         assert_eq!(
             outage(&[write(1, 1, 2), failed(10, 11), failed(20, 50)]),
             Some((10, 40)),
             "it ends with the history"
         );
         assert_eq!(
-            outage(&[write(1, 1, 60), write(1, 2, 3), write(1, 49, 50)]),
+            outage(&[write(1, 1, 60), write(1, 2, 3), failed(20, 21), write(1, 49, 50)]),
             Some((3, 47)),
             "the first one waits"
         );

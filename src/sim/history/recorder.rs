@@ -15,7 +15,7 @@ use kvsim_core::types::{Condition, Duration, Key, KeyChange, Time, Value, Versio
 use super::{
     Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, RecordedOp, Verdict, judge,
 };
-use crate::api::{Error, KeyAction, OpReport};
+use crate::api::{Error, ErrorCode, KeyAction, OpReport};
 
 /// Records a history. The default recorder has zero capacity and records nothing.
 #[derive(Debug, Default)]
@@ -97,7 +97,8 @@ impl HistoryRecorder {
             if operation.outcome != OpStatus::Indeterminate || !operation.action.is_write() {
                 continue;
             }
-            // Reset its times, or without the surrounding successes it would look like an outage.
+            // Its outage belongs to the old history.
+            operation.is_unavailable = false;
             (operation.start, operation.end) = (self.next_moment(now), self.next_moment(now));
             // The expected version's value is no longer known, so drop the condition.
             if old.expected_versions.contains_key(&index) {
@@ -172,6 +173,7 @@ impl HistoryRecorder {
             key,
             action,
             outcome,
+            is_unavailable: false,
             start,
             end: start,
             line: 0,
@@ -208,6 +210,7 @@ impl HistoryRecorder {
         let end = self.next_moment(now);
         let operation = &mut self.operations[index];
         operation.end = end;
+        operation.is_unavailable = answer.is_err_and(|error| !is_about_request(error));
         match answer {
             Ok(OpReport::Read(read)) => {
                 self.bytes += read.value.as_ref().map_or(0, |value| value.len());
@@ -344,6 +347,21 @@ impl HistoryRecorder {
             .last
             .insert(Moment { tick: self.last.map_or(FIRST_TICK, |last| last.tick + 1), time: now })
     }
+}
+
+/// Returns true for an error that a healthy store would return too.
+fn is_about_request(error: &Error) -> bool {
+    matches!(
+        error.code(),
+        ErrorCode::InvalidKey
+            | ErrorCode::TooLarge
+            | ErrorCode::InvalidName
+            | ErrorCode::UnknownNode
+            | ErrorCode::NotANumber
+            | ErrorCode::KeyExists
+            | ErrorCode::ConditionFailed
+            | ErrorCode::Unsupported
+    )
 }
 
 /// The approximate overhead per operation and per key. Fixed, so that the limit is

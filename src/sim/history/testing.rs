@@ -14,6 +14,7 @@ pub fn operation(action: Action, outcome: OpStatus, start: u64, end: u64) -> Rec
         key: [b'k'].into(),
         action,
         outcome,
+        is_unavailable: outcome != OpStatus::Ok,
         start: moment(start),
         end: moment(end),
         line: 0,
@@ -44,7 +45,7 @@ fn number(held: &Option<Value>) -> i64 {
 }
 
 pub fn ended(outcome: OpStatus, operation: RecordedOp) -> RecordedOp {
-    RecordedOp { outcome, ..operation }
+    RecordedOp { outcome, is_unavailable: outcome != OpStatus::Ok, ..operation }
 }
 
 /// Returns a history that a correct register could produce. An operation overlaps about `overlap`

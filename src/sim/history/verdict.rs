@@ -31,9 +31,9 @@ pub struct Verdict {
     /// The proofs for the first three violated keys.
     pub violations: Vec<Proof>,
     pub anomalies: Anomalies,
-    /// The longest read outage, if the history has reads.
+    /// The longest read outage, if a read has failed.
     pub read_outage: Option<Outage>,
-    /// The longest write outage, if the history has writes.
+    /// The longest write outage, if a write has failed.
     pub write_outage: Option<Outage>,
     /// The requests of a session that are not in its history.
     pub omissions: Omissions,

@@ -70,6 +70,21 @@ fn exit_code_follows_the_verdict() {
 }
 
 #[test]
+fn outage_needs_an_unserved_request() {
+    for (commands, has_outage) in [
+        ("fill 20; get key1", false),
+        ("slow node2 100x; put a 1 --consistency all", false),
+        ("put a word; incr a; put a 1 --if 2; get a --via nobody", false),
+        ("clients 5 --keys 20 --for 1s; advance 20ms", false),
+        ("partition node1; put a 1 --via node1; heal", true),
+    ] {
+        let printed = text(&run(&format!("{commands}; check --history"), &[]).stdout);
+        assert!(printed.contains("linearizable"), "{printed}");
+        assert_eq!(printed.contains("outage"), has_outage, "{printed}");
+    }
+}
+
+#[test]
 fn violations_are_drawn() {
     let printed = rendered(verdict(ANOMALIES));
     insta::assert_snapshot!(printed);
@@ -96,8 +111,8 @@ fn json_has_verdict_and_proof() {
         "written_once": { "checked": 0, "lost": 0 },
         "left_out_keys": [],
         "history_is_full": false,
-        "read_outage": { "from_us": 4_000, "length_us": 1_000, "key": null },
-        "write_outage": { "from_us": 0, "length_us": 1_000, "key": null },
+        "read_outage": null,
+        "write_outage": null,
         "violations": [{ "key": "apple", "operations": [
             { "line": 1, "process": 0, "type": "ok", "f": "write", "value": "1" },
             { "line": 3, "process": 0, "type": "ok", "f": "delete", "value": null },

@@ -54,6 +54,7 @@ pub(crate) fn operations(events: &[Json]) -> Vec<RecordedOp> {
                 key: event["key"].as_str().unwrap_or("register").as_bytes().into(),
                 action: action(event),
                 outcome: OpStatus::Indeterminate,
+                is_unavailable: false,
                 start: moment,
                 end: moment,
                 line,
@@ -93,6 +94,7 @@ fn complete(operation: &mut RecordedOp, event: &Json) {
         "info" => OpStatus::Indeterminate,
         _ => panic!("unknown type: {event}"),
     };
+    operation.is_unavailable = operation.outcome != OpStatus::Ok;
     match (operation.outcome, &mut operation.action) {
         (OpStatus::Ok, Action::Read(found)) => *found = value(&event["value"]),
         (OpStatus::Ok, Action::Increment { sum, .. }) => *sum = event["value"].as_i64(),

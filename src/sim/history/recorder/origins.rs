@@ -73,6 +73,7 @@ impl Ownership {
             key,
             action: Action::Initial(value),
             outcome: OpStatus::Ok,
+            is_unavailable: false,
             start: moment(1 + nth),
             end: moment(1 + nth + count),
             line: 0,

@@ -190,7 +190,7 @@ fn restart_keeps_writes_that_may_still_come() {
         (verdict.is_linearizable(), verdict.done, verdict.indeterminate),
         (Some(true), 2, 1)
     );
-    assert_eq!(verdict.write_outage.unwrap().length, Duration::ZERO);
+    assert_eq!(verdict.write_outage, None);
 }
 
 #[test]
