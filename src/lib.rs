@@ -81,10 +81,11 @@ pub use kvsim_sim::Cluster;
 pub mod simulator {
     #[doc(inline)]
     pub use kvsim_sim::{
-        Absence, CheckReport, ClusterBuilder, Diagnostic, DiskFault, Epoch, Error, ErrorCode,
-        Found, HealScope, Invariant, LimitError, LostWrite, MissedWrite, NewPrimaries, NodeId,
-        NodeOutage, OpReport, OperationId, PairReport, Placement, ReadReport, RepairReport,
-        RepairStats, RequestOptions, RestartReport, RestoreWait, RingChangeReport, StorageError,
-        TransactionReport, ValueSource, Version, Violation, WriteReport, WriteSummary,
+        Absence, AnomalyCounts, CheckReport, ClusterBuilder, Diagnostic, DiskFault, Epoch, Error,
+        ErrorCode, Found, HealScope, Invariant, LimitError, MissedWrite, NewPrimaries, NodeId,
+        NodeOutage, OpReport, OperationId, OverruledWrite, PairReport, Placement, ReadReport,
+        RepairReport, RepairStats, RequestOptions, RestartReport, RestoreWait, RingChangeReport,
+        StorageError, TransactionReport, ValueSource, Version, Violation, WriteReport,
+        WriteSummary,
     };
 }

@@ -331,7 +331,7 @@ impl FaultInjection for LocalCluster {
         let down = names.filter(|name| scope == HealScope::All && !self.processes.is_running(name));
         let notes =
             down.map(|name| format!("{name} is down: restart {name} brings it back")).collect();
-        HealReport { ended, lost: Vec::new(), notes }
+        HealReport { ended, conflicts: Vec::new(), notes }
     }
 }
 

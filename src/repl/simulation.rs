@@ -298,8 +298,7 @@ impl Simulation {
     pub fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {
         self.stop_time();
         if target.is_history() {
-            target
-                .write_history(&self.cluster().inspect().history().history(), "a simulated cluster")
+            target.write_history(&self.cluster().inspect().history(), "a simulated cluster")
         } else if target.is_script() {
             target.write_script(script::write(self))
         } else {

@@ -49,9 +49,9 @@ pub mod history;
 
 #[doc(inline)]
 pub use api::{
-    Absence, CheckReport, DiskFault, Error, HealScope, LostWrite, MissedWrite, NewPrimaries,
-    OpReport, PairReport, Placement, ReadReport, RepairReport, RequestOptions, RestartReport,
-    RingChangeReport, TransactionReport, ValueSource, WriteReport, WriteSummary,
+    Absence, AnomalyCounts, CheckReport, DiskFault, Error, HealScope, MissedWrite, NewPrimaries,
+    OpReport, OverruledWrite, PairReport, Placement, ReadReport, RepairReport, RequestOptions,
+    RestartReport, RingChangeReport, TransactionReport, ValueSource, WriteReport, WriteSummary,
 };
 #[doc(inline)]
 pub use cluster::{Cluster, ClusterBuilder};

@@ -2,6 +2,7 @@
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
+mod anomalies;
 mod balance;
 pub(crate) mod bank;
 mod benchmark;

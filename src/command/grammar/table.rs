@@ -432,7 +432,8 @@ pub static SPECS: &[Spec] = &[
         ])
         .summary(
             "Checks the current state: ring, logs, caches, replicas, and every acknowledged write. \
-             On a real engine it always checks the history.",
+             Also counts the conflicts, lost writes and stale reads so far, which break no \
+             invariant. On a real engine it always checks the history.",
         )
         .build(|args| match (args.has("--all"), args.has("--history")) {
             (true, true) => Err(args.bad_flag("--all", "cannot be used with --history")),

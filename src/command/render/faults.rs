@@ -22,7 +22,7 @@ pub(super) fn healed(out: &mut TextWriter, report: &HealReport) {
     for fault in &report.ended {
         out.line(&format!("ended: {fault}"));
     }
-    metrics::lost_writes(out, &report.lost);
+    metrics::conflicts(out, &report.conflicts);
 }
 
 /// Says if the protection against wrong clocks has saved a write.

@@ -260,7 +260,8 @@ fn skew_retry(report: &WriteReport) -> Value {
 }
 
 fn get(report: &ReadReport, base: TimeBase) -> Value {
-    let ReadReport { key, value, replicas, acks, needed, version, missed, lost, took, .. } = report;
+    let ReadReport { key, value, replicas, acks, needed, version, missed, conflicts, took, .. } =
+        report;
     let quorum = json!({
         "node": acks.first(), "primary": replicas.first(), "replicas": replicas,
         "acks": acks, "needed": needed, "version": version.map(|version| version.to_string()),
@@ -273,7 +274,7 @@ fn get(report: &ReadReport, base: TimeBase) -> Value {
         quorum,
         optional("source", report.source.map(|source| source.name())),
         stale,
-        optional("lost", lost),
+        optional("conflicts", conflicts),
     ])
 }
 
@@ -311,6 +312,7 @@ fn verdict(verdict: &Verdict) -> Value {
         "keys": verdict.keys,
         "violated_keys": list(&verdict.violated, text),
         "undecided_keys": list(&verdict.undecided, text),
+        "conflict_count": anomalies.conflicts,
         "lost_writes": anomalies.lost_writes,
         "vanished_values": anomalies.vanished_values,
         "unread_keys": anomalies.unread_keys,
@@ -576,14 +578,15 @@ fn fault(report: &FaultReport) -> Value {
 }
 
 fn check(report: &CheckReport) -> Value {
-    json!({
+    let invariants = json!({
         "violations": report.violations,
         "checked": list(&report.checked, |(name, over)| json!({ "invariant": name, "over": over })),
         "unchecked": list(&report.unchecked, |(name, what)| json!({
             "invariant": name,
             "what": what,
         })),
-    })
+    });
+    merge([invariants, derived(report.anomalies)])
 }
 
 fn help(subject: HelpSubject) -> Value {

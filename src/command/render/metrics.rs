@@ -1,9 +1,9 @@
-//! `metrics`: operations by kind, their latencies, and writes that were lost.
+//! `metrics`: operations by kind, their latencies, and anomalies.
 
 use kvsim_core::protocol::hints::{HintCounts, HintOutcome};
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{
-    LossesReport, LostWrite, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics,
+    AnomalyCounts, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics, OverruledWrite,
     QueueCounts, ReadReport, WriteSummary,
 };
 
@@ -96,8 +96,7 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     }
 
     out.line(&hints(&report.hints));
-    losses(out, "clock skew", &report.lost_to_skew, lost_to_skew);
-    losses(out, "conflicts", &report.lost_to_conflict, lost_to_conflict);
+    anomalies(out, &report.anomalies, &report.conflicts, &report.skewed);
     if report.operations.iter().any(|op| op.ok > 0) {
         out.dim("latency of successful operations at the coordinator, in virtual time");
     }
@@ -134,50 +133,87 @@ fn hints(counts: &HintCounts) -> String {
     if each.is_empty() { hints } else { format!("{hints}: {}", each.join(", ")) }
 }
 
-/// Shows how many writes were lost to `cause`, and describes the latest ones.
-fn losses(
+/// Shows the number of each anomaly that has occurred, with the latest `conflicts` and `skewed`
+/// writes.
+pub(super) fn anomalies(
     out: &mut TextWriter,
-    cause: &str,
-    losses: &LossesReport,
-    describe: fn(&LostWrite) -> String,
+    counts: &AnomalyCounts,
+    conflicts: &[OverruledWrite],
+    skewed: &[OverruledWrite],
 ) {
-    if losses.count > 0 {
-        out.line(&format!("acknowledged writes lost to {cause}: {}", grouped(losses.count)));
+    conflict_count(out, counts.conflicts);
+    latest(out, counts.conflicts, conflicts, conflict);
+
+    if counts.lost_writes > 0 {
+        let causes = [
+            (counts.lost_to_skew, "clock skew"),
+            (counts.lost_to_disks, "a power loss or disk fault"),
+            (counts.lost_to_removal, "`removenode --force`"),
+            (counts.lost_to_updates, "an update that kept an older value"),
+        ];
+        let causes: Vec<String> = causes
+            .into_iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(count, cause)| format!("{} to {cause}", grouped(count)))
+            .collect();
+        out.line(&format!("{}: {}", counted(counts.lost_writes, "lost write"), causes.join(", ")));
     }
-    let older = losses.count.saturating_sub(losses.newest.len() as u64);
-    if older > 0 {
-        out.dim(&format!("{} before these", grouped(older)));
-    }
-    for loss in &losses.newest {
-        out.line(&format!("{}: {}", escape::word(&loss.key), describe(loss)));
+    latest(out, counts.lost_to_skew, skewed, lost_to_skew);
+
+    if counts.stale_reads > 0 {
+        let reads = counted(counts.stale_reads, "stale read");
+        out.line(&format!("{reads} missed an acknowledged write"));
     }
 }
 
-fn lost_to_skew(LostWrite { lost, winner, before, ahead, .. }: &LostWrite) -> String {
+pub(super) fn conflict_count(out: &mut TextWriter, count: u64) {
+    if count > 0 {
+        let conflicts = counted(count, "conflict");
+        out.line(&format!("{conflicts}: neither write saw the other, and the later timestamp won"));
+    }
+}
+
+/// Describes the latest of `count` writes.
+fn latest(
+    out: &mut TextWriter,
+    count: u64,
+    writes: &[OverruledWrite],
+    describe: fn(&OverruledWrite) -> String,
+) {
+    let older = count.saturating_sub(writes.len() as u64);
+    if older > 0 && !writes.is_empty() {
+        out.dim(&format!("{} before these", grouped(older)));
+    }
+    for write in writes {
+        out.line(&format!("{}: {}", escape::word(&write.key), describe(write)));
+    }
+}
+
+fn lost_to_skew(OverruledWrite { loser, winner, before, ahead, .. }: &OverruledWrite) -> String {
     let before = timespan(Duration::from(*before));
     let ahead = timespan(Duration::from(*ahead));
     let winner = format!(
         "a write through {} that came {before} earlier with a timestamp {ahead} later",
         winner.through
     );
-    format!("written through {} at {}, hidden by {winner}", lost.through, clock(lost.at))
+    format!("written through {} at {}, hidden by {winner}", loser.through, clock(loser.at))
 }
 
-fn lost_to_conflict(LostWrite { lost, winner, .. }: &LostWrite) -> String {
+fn conflict(OverruledWrite { loser, winner, .. }: &OverruledWrite) -> String {
     let describe = |write: &WriteSummary| {
         let what = written(write, |value| format!("\"{value}\""), "a deletion", "a long value");
         format!("{what} through {} at {}", write.through, clock(write.at))
     };
-    format!("{} lost to {}; neither could see the other", describe(lost), describe(winner))
+    format!("{}, hidden by {}", describe(loser), describe(winner))
 }
 
-/// Shows each lost write, and the write that hides it.
-pub(super) fn lost_writes(out: &mut TextWriter, writes: &[LostWrite]) {
-    for LostWrite { key, lost, winner, .. } in writes {
+/// Shows the two writes of each conflict.
+pub(super) fn conflicts(out: &mut TextWriter, writes: &[OverruledWrite]) {
+    for OverruledWrite { key, loser, winner, .. } in writes {
         let key = escape::word(key);
         let deletion = format!("the delete of {key}");
         let long_value = format!("a long value of {key}");
-        for (label, write) in [("lost write:", lost), ("hidden by: ", winner)] {
+        for (label, write) in [("conflict: ", loser), ("hidden by:", winner)] {
             let what = written(write, |value| format!("{key} = {value}"), &deletion, &long_value);
             out.line(&format!(
                 "{label} {what}, acknowledged by {} at {} s",
@@ -191,8 +227,7 @@ pub(super) fn lost_writes(out: &mut TextWriter, writes: &[LostWrite]) {
     }
 }
 
-/// Shows the write that a stale read missed, and the writes lost in a conflict that the read
-/// resolved.
+/// Shows the write that a stale read missed, and the conflicts that the read resolved.
 pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
     if let Some(missed) = &read.missed {
         let what = written(&missed.write, |value| value, "a delete", "a newer value");
@@ -204,7 +239,7 @@ pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
             ),
         });
     }
-    lost_writes(out, &read.lost);
+    conflicts(out, &read.conflicts);
 }
 
 /// Describes a write by its value, as a deletion, or as a value that was too long to keep in the

@@ -484,6 +484,7 @@ fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
     for violation in &report.violations {
         out.error(&violation.to_string());
     }
+    metrics::anomalies(out, &report.anomalies, &[], &[]);
 
     if lists_all {
         let counts =

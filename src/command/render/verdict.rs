@@ -8,8 +8,8 @@ use kvsim_sim::history::{
     Action, Anomalies, Omissions, OpStatus, Outage, Proof, RecordedOp, Verdict,
 };
 
-use super::TextWriter;
 use super::writer::TEXT_WIDTH;
+use super::{TextWriter, metrics};
 use crate::command::escape;
 use crate::command::numbers::{clock, counted, grouped, share, timespan};
 use crate::command::wrap::widest;
@@ -50,7 +50,9 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
         }
     }
 
-    if verdict.observations > 0 {
+    metrics::conflict_count(out, verdict.anomalies.conflicts.unwrap_or(0));
+    let Anomalies { lost_writes, stale_reads, .. } = verdict.anomalies;
+    if verdict.observations > 0 || lost_writes > 0 || stale_reads > 0 {
         anomalies(out, &verdict.anomalies, verdict.done_writes);
     }
     for proof in &verdict.violations {

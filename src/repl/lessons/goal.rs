@@ -44,7 +44,7 @@ enum Measure {
 /// The name of a counter in a goal, the things that it counts, and its value.
 type NamedCounter = (&'static str, &'static str, fn(&Cluster) -> u64);
 
-const COUNTERS: [NamedCounter; 11] = [
+const COUNTERS: [NamedCounter; 12] = [
     ("reads", "successful reads", |cluster| succeeded(cluster, &[OperationKind::Get])),
     ("writes", "acknowledged writes", |cluster| {
         succeeded(cluster, &[OperationKind::Put, OperationKind::Delete])
@@ -56,13 +56,11 @@ const COUNTERS: [NamedCounter; 11] = [
         let counts = cluster.world_view().operation_counts();
         counts.failed + counts.indeterminate
     }),
-    ("stale_reads", "stale reads", |cluster| cluster.world_view().stale_reads()),
-    ("lost_writes", "lost writes", |cluster| {
-        cluster.inspect().metrics().lost_to_conflict.count
-            + cluster.inspect().metrics().lost_to_skew.count
-    }),
+    ("stale_reads", "stale reads", |cluster| cluster.world_view().anomalies().stale_reads),
+    ("conflicts", "conflicts", |cluster| cluster.world_view().anomalies().conflicts),
+    ("lost_writes", "lost writes", |cluster| cluster.world_view().anomalies().lost_writes),
     ("lost_to_skew", "writes lost to clock skew", |cluster| {
-        cluster.inspect().metrics().lost_to_skew.count
+        cluster.world_view().anomalies().lost_to_skew
     }),
     ("hints_delivered", "delivered hints", |cluster| {
         cluster.inspect().metrics().hints.ended(HintOutcome::Delivered)

@@ -63,7 +63,7 @@ fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
         }
         Ok(Response::Judged { verdict, notes, .. }) => {
             let (text, pictures) =
-                page::verdict_with_pictures(&cluster.inspect().history().history(), verdict, notes);
+                page::verdict_with_pictures(&cluster.inspect().history(), verdict, notes);
             (text.into_bytes(), pictures)
         }
         Ok(response) => (text::render(response, style), Vec::new()),

@@ -246,7 +246,7 @@ impl Player {
             }
             .into());
         }
-        let keys = self.cluster.inspect().history().keys().iter().map(|key| key.to_vec()).collect();
+        let keys = self.cluster.inspect().history_keys();
         // A write at level one may be on a single replica.
         let options = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
         let reads = Command::Data(DataCommand::GetMany { keys, options });
@@ -254,7 +254,7 @@ impl Player {
             Response::GetMany(reads) => reads.iter().filter(|read| read.result.is_err()).count(),
             _ => 0,
         };
-        Ok(verdict::judge(&self.cluster.inspect().history().history(), unread))
+        Ok(verdict::judge(&self.cluster.inspect().history(), unread))
     }
 }
 

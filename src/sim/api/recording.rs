@@ -423,8 +423,12 @@ pub struct Activity {
     pub indeterminate: u64,
     /// Stale reads.
     pub stale: u64,
-    /// Acknowledged writes that were lost to a conflict or to clock skew.
-    pub lost: u64,
+    /// Conflicts.
+    #[serde(skip_serializing_if = "is_zero")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub conflict: u64,
+    /// Lost writes, less those that a hint or a delayed message has brought back.
+    pub lost: i64,
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -437,6 +441,7 @@ impl AddAssign for Activity {
         self.failed += other.failed;
         self.indeterminate += other.indeterminate;
         self.stale += other.stale;
+        self.conflict += other.conflict;
         self.lost += other.lost;
     }
 }
@@ -453,7 +458,9 @@ pub enum MarkKind {
     Heal,
     /// A read has missed an acknowledged write.
     Stale,
-    /// An acknowledged write is hidden.
+    /// Two writes were accepted, and neither saw the other.
+    Conflict,
+    /// An earlier write hides an acknowledged one.
     Lost,
     /// An operation has ended with an error.
     Failed,

@@ -157,8 +157,8 @@ pub struct ReadReport {
     pub repaired: Vec<Arc<str>>,
     /// The write that a stale read missed. Only a simulated cluster knows it.
     pub missed: Option<MissedWrite>,
-    /// Acknowledged writes of the key that the read found hidden by newer versions.
-    pub lost: Vec<LostWrite>,
+    /// The conflicts on the key that the read has resolved.
+    pub conflicts: Vec<OverruledWrite>,
     /// The latency of the read.
     pub took: std::time::Duration,
 }
@@ -720,6 +720,8 @@ pub struct CheckReport {
     pub unchecked: Vec<(&'static str, &'static str)>,
     /// The violations, starting with those detected while running.
     pub violations: Vec<Violation>,
+    /// The anomalies so far. They break no invariant.
+    pub anomalies: AnomalyCounts,
     /// Limits of the check, such as nodes that are down or writes in flight.
     pub notes: Vec<String>,
 }

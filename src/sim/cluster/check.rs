@@ -60,8 +60,6 @@ pub(in crate::cluster) struct Checkers {
     /// The node that has received a get in the event that is being played, unless it has refused
     /// it.
     reader: Option<NodeId>,
-    /// The number of keys whose newest version forced removals have lost.
-    lost_by_force: usize,
 }
 
 impl Checkers {

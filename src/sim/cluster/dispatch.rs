@@ -220,9 +220,7 @@ impl Cluster {
 
     /// Sends a simulated client's next attempt.
     fn on_client_turn(&mut self, request: Option<Box<WorkloadRequest>>) {
-        let acks = &self.observers.checkers.acks;
-        if let Some((attempt, request)) = self.workload.next_attempt(&mut self.world, acks, request)
-        {
+        if let Some((attempt, request)) = self.workload.next_attempt(&mut self.world, request) {
             let started = request.and_then(|request| {
                 self.start_recorded(request.key, request.action, &request.options)
             });

@@ -143,9 +143,9 @@ impl FaultInjection for Cluster {
             }
         }
 
-        // During a partition each side keeps its own version, so no write is lost yet.
+        // During a partition each side keeps its own version, so no conflict is resolved yet.
         let is_whole = !self.world.faults.is_partitioned();
-        let lost =
+        let conflicts =
             if is_whole { self.observers.checkers.acks.report_conflicts(None) } else { Vec::new() };
 
         // Healing restarts no node, so the operator is told which ones still need a restart.
@@ -165,6 +165,6 @@ impl FaultInjection for Cluster {
             notes.extend(self.world.future_versions_note());
         }
 
-        HealReport { ended, lost: loss_reports(&self.world, lost.iter()), notes }
+        HealReport { ended, conflicts: loss_reports(&self.world, conflicts.iter()), notes }
     }
 }

@@ -35,7 +35,7 @@ use crate::api::{
     NodeReport, RingPlan, RingReport, StatsReport, StoredKeys, TracedMessage, VoterReport,
     WriteReport,
 };
-use crate::history::HistoryRecorder;
+use crate::history::RecordedHistory;
 
 /// The most records or values that one answer lists.
 const MAX_ROWS: usize = 5_000;
@@ -384,8 +384,18 @@ impl<'a> Inspector<'a> {
     }
 
     /// Returns the history of the recorded requests.
-    pub fn history(&self) -> &'a HistoryRecorder {
-        &self.observers.history.recorder
+    pub fn history(&self) -> RecordedHistory {
+        let mut history = self.observers.history.recorder.history();
+        // The counts cover the whole session.
+        if !history.begins_late {
+            history.observed = Some(self.observers.checkers.acks.anomalies.counts());
+        }
+        history
+    }
+
+    /// Returns the keys of the recorded requests, in byte order.
+    pub fn history_keys(&self) -> Vec<Vec<u8>> {
+        self.observers.history.recorder.keys().iter().map(|key| key.to_vec()).collect()
     }
 
     /// Returns true after [`start_recording`](super::Records::start_recording).

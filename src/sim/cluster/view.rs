@@ -26,7 +26,7 @@ use super::world::disk_faults::DiskFailure;
 use super::world::host::HostProcess;
 use super::{ClusterConfig, TestOptions};
 use crate::api::latency::Latency;
-use crate::api::{Fault, OperationCounts, QueueCounts, StoredKeys};
+use crate::api::{AnomalyCounts, Fault, OperationCounts, QueueCounts, StoredKeys};
 
 /// A read-only view of the world, and of what the cluster's own checkers know. It shows more than
 /// any node sees.
@@ -472,14 +472,9 @@ impl<'a> WorldView<'a> {
         self.metrics.read_repairs
     }
 
-    /// Returns the number of stale reads below a majority.
-    pub fn stale_reads(&self) -> u64 {
-        self.checkers.values.stale
-    }
-
-    /// Returns the number of acknowledged writes that were lost to clock skew.
-    pub fn lost_to_skew(&self) -> u64 {
-        self.acks.lost_to_skew.count
+    /// Returns the numbers of conflicts, lost writes and stale reads so far.
+    pub fn anomalies(&self) -> AnomalyCounts {
+        self.acks.anomalies.counts()
     }
 }
 

@@ -21,10 +21,9 @@ use std::collections::BTreeMap;
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
 use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time, Version};
+use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time};
 
 use self::key_set::KeySet;
-use super::check::ack_history::AckHistory;
 use super::observers::Observers;
 use super::world::World;
 use super::world::event::SimEvent;
@@ -32,8 +31,8 @@ use super::world::observation::{Observation, Sink};
 use super::world::queue::EventId;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
-    CacheReads, ClientsOptions, ClientsReport, Error, KeyAction, KeyRequest, Load, MAX_RATE,
-    NodeUtilisation, OpReport, RequestOptions, ValueSource,
+    CacheReads, ClientsOptions, ClientsReport, Error, KeyRequest, Load, MAX_RATE, NodeUtilisation,
+    OpReport, RequestOptions, ValueSource,
 };
 
 /// The least average time between two requests of all clients together.
@@ -168,7 +167,6 @@ impl WorkloadState {
     pub(super) fn next_attempt(
         &mut self,
         world: &mut World,
-        acks: &AckHistory,
         request: Option<Box<WorkloadRequest>>,
     ) -> Option<(Attempt, Result<KeyRequest, Error>)> {
         let clients = self.running.as_mut()?;
@@ -188,7 +186,6 @@ impl WorkloadState {
 
         let (key, action) = clients.workload.attempt(&request);
         let key = clients.other_key(request.key).map_or_else(|| Key::new(key), Key::new);
-        let is_read = matches!(action, KeyAction::Get);
 
         let mut serving = world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
         serving.retain(|node| !world.is_known_to_hang(*node));
@@ -206,10 +203,8 @@ impl WorkloadState {
             cache: CacheMode::Fill,
         };
 
-        let due = key.clone().ok().filter(|_| is_read);
-        let due = due.and_then(|key| acks.due(&key).map(|newest| (key, newest)));
         let to_send = key.map(|key| KeyRequest { key, action, options }).map_err(Error::from);
-        Some((Attempt { request, due, travel }, to_send))
+        Some((Attempt { request, travel }, to_send))
     }
 
     /// Notes that the cluster has accepted or refused an attempt.
@@ -243,16 +238,12 @@ impl WorkloadState {
         took: Duration,
     ) -> bool {
         let Some(clients) = &mut self.running else { return false };
-        let Some(Attempt { request, due, travel }) = clients.waiting.remove(&id) else {
+        let Some(Attempt { request, travel }) = clients.waiting.remove(&id) else {
             return false;
         };
 
-        if let Some((key, newest)) = due
-            && let Ok(OpReport::Read(report)) = answer
-        {
-            // The read need not return a write that has since been deleted, or lost with its nodes.
-            let is_due = observers.checkers.acks.due(&key) >= Some(newest);
-            clients.stale += u64::from(is_due && report.version < Some(newest));
+        if let Ok(OpReport::Read(report)) = answer {
+            clients.stale += u64::from(report.missed.is_some());
         }
 
         if let Ok(OpReport::Read(report)) = answer {
@@ -327,8 +318,6 @@ struct SimulatedClients {
 #[derive(Debug)]
 pub(super) struct Attempt {
     request: WorkloadRequest,
-    /// For a read, the key and its newest version that was acknowledged before the read began.
-    due: Option<(Key, Version)>,
     /// The network time from the client to the coordinator and back.
     travel: Duration,
 }

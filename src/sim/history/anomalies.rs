@@ -3,7 +3,7 @@
 //! Only provable cases count. A value is *replaced* once a write that began after it was stored is
 //! acknowledged. If several writes could have stored the value that a read returned, the latest is
 //! assumed. An anomaly therefore rules out linearizability, but the absence of anomalies does not
-//! prove it.
+//! prove it. A simulated cluster then adds the cases that its clients could not prove.
 
 mod counter;
 
@@ -13,10 +13,13 @@ use kvsim_core::types::Duration;
 
 use super::register::{Access, DoneWrites, ValueId, WritesByValue, running_max};
 use super::{Action, RecordedOp};
+use crate::api::AnomalyCounts;
 
 /// The anomalies of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Anomalies {
+    /// Conflicts, which only a simulated cluster can count.
+    pub conflicts: Option<u64>,
     /// Reads that returned a value which was replaced before they began.
     pub stale_reads: u64,
     /// The longest time from such a replacement to the start of the read, if a read was stale.
@@ -49,6 +52,17 @@ pub(super) enum Evidence {
 }
 
 impl Anomalies {
+    /// Includes the anomalies that a simulator has `observed`. It sees more than the clients, such
+    /// as a lost write whose key was written again. It cannot overrule what they have proved.
+    pub(super) fn include(&mut self, observed: &AnomalyCounts) {
+        let unproved_losses = observed.lost_writes.saturating_sub(self.lost_writes);
+        self.lost_writes += unproved_losses;
+        self.unchecked_writes = self.unchecked_writes.saturating_sub(unproved_losses);
+        self.stale_reads = self.stale_reads.max(observed.stale_reads);
+        self.max_staleness = self.max_staleness.max(observed.max_staleness.map(Duration::from));
+        self.conflicts = Some(observed.conflicts);
+    }
+
     /// Adds the anomalies of one key, in O(n log n). `accesses` are those of its `operations`.
     ///
     /// Returns `None` if the key has no anomalies.

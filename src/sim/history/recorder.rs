@@ -15,7 +15,7 @@ use kvsim_core::types::{Condition, Duration, Key, KeyChange, Time, Value, Versio
 use super::{
     Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, RecordedOp, Verdict, judge,
 };
-use crate::api::{Error, ErrorCode, KeyAction, OpReport};
+use crate::api::{AnomalyCounts, Error, ErrorCode, KeyAction, OpReport};
 
 /// Records a history. The default recorder has zero capacity and records nothing.
 #[derive(Debug, Default)]
@@ -63,12 +63,18 @@ pub struct RecordedHistory {
     pub omissions: Omissions,
     /// True if the history was restarted when the session deleted all keys.
     pub begins_late: bool,
+    /// The anomalies that a simulated cluster has counted in the same period.
+    pub observed: Option<AnomalyCounts>,
 }
 
 impl RecordedHistory {
     /// Calls [`judge`]. A history with omissions can fail, but cannot pass.
     pub fn judge(&self) -> Verdict {
-        Verdict { omissions: self.omissions.clone(), ..judge(&self.operations) }
+        let mut verdict = Verdict { omissions: self.omissions.clone(), ..judge(&self.operations) };
+        if let Some(observed) = &self.observed {
+            verdict.anomalies.include(observed);
+        }
+        verdict
     }
 }
 
@@ -264,6 +270,7 @@ impl HistoryRecorder {
             operations,
             faults: self.faults.clone(),
             begins_late: self.begins_late,
+            observed: None,
             omissions: Omissions { inexpressible_keys, shared_keys, is_full: self.is_full() },
         }
     }

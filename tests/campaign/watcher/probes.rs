@@ -73,8 +73,8 @@ named_enum! {
         RotNoticed = "rot noticed by a running node",
         /// A write was acknowledged by no more replicas than it needed.
         ExactQuorum = "write at exactly W",
-        /// A read at ONE missed an acknowledged write.
-        StaleAtOne = "stale read at ONE",
+        /// A read missed an acknowledged write.
+        StaleRead = "stale read",
         /// A write was lost because clocks were wrong.
         LostToSkew = "write lost to skew",
         /// An operation succeeded while a fault was on.
@@ -141,8 +141,8 @@ impl Watcher {
             (Probe::HintExpired, world.hint_counts().ended(HintOutcome::Expired)),
             (Probe::NoRoomForHint, world.hint_counts().ended(HintOutcome::NoRoom)),
             (Probe::Cleared, u64::from(world.topology.record().cleared_before > Version::ZERO)),
-            (Probe::LostToSkew, world.lost_to_skew()),
-            (Probe::StaleAtOne, world.stale_reads()),
+            (Probe::LostToSkew, world.anomalies().lost_to_skew),
+            (Probe::StaleRead, world.anomalies().stale_reads),
             (Probe::QueueFull, world.queue_counts().overflowed),
             (Probe::RequestShed, world.queue_counts().shed),
         ];

@@ -103,6 +103,7 @@ fn json_has_verdict_and_proof() {
         "violated_keys": ["apple"],
         "undecided_keys": [],
         "unread_keys": 0,
+        "conflict_count": null,
         "lost_writes": 1,
         "vanished_values": 0,
         "stale_reads": 1,

@@ -28,8 +28,9 @@ pub(crate) const SOLUTIONS: [(&str, &str); 19] = [
         "kill node2; put apple 2; restart node2; get apple --via node2",
     ),
     (
-        "partition node3 | node1,node2; put apple 1 --via node3 --consistency one; put apple 2",
-        "partition node3 | node1,node2; put apple 1 --via node3; put apple 2",
+        "partition node3 | node1,node2; put cart 1 --via node3 --consistency one; \
+         put cart 2 --via node1",
+        "partition node3 | node1,node2; put cart 1 --via node3; put cart 2 --via node1",
     ),
     (
         "repair",

@@ -76,7 +76,7 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
         repaired: Vec::new(),
         source: None,
         missed: None,
-        lost: Vec::new(),
+        conflicts: Vec::new(),
         took: Duration::from_micros(980).into(),
     }
 }
@@ -155,6 +155,7 @@ fn ring_change() -> RingChangeReport {
 
 fn check(violations: &[&str]) -> CheckReport {
     CheckReport {
+        anomalies: Default::default(),
         unchecked: vec![("AV-2", "a healed cluster recovers by itself")],
         checked: vec![("RING", 1_152), ("WAL-3", 3_000), ("KV-1", 3_000)],
         violations: violations
@@ -436,7 +437,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             "heal",
             Response::Healed(HealReport {
                 ended: vec![partition(true), Fault::Skew { node: "node2".to_owned(), us: 1_500 }],
-                lost: Vec::new(),
+                conflicts: Vec::new(),
                 notes: vec!["node3 is down: restart node3 brings it back".to_owned()],
             }),
         ),

@@ -69,27 +69,34 @@ fn assert_connected(events: &[Value]) {
 }
 
 #[test]
-fn lecture_recording_explains_lost_write() {
+fn lecture_recording_explains_conflict() {
     let (file, _) = saved("a.html", &["-c", LECTURE]);
     let events = page_events(&file);
     assert_eq!(
         (LECTURE.lines().count(), &page_data(&file)["recordings"][0]["title"]),
-        (10, &json!("How a partition loses a write"))
+        (10, &json!("How a partition drops an item from a cart"))
     );
     assert_eq!(of(&events, "say").count(), 3);
-    let lost = of(&events, "mark").find(|mark| mark["kind"] == "lost").unwrap();
+    let conflict = of(&events, "mark").find(|mark| mark["kind"] == "conflict").unwrap();
     let value =
         |op: &Value| &of(&events, "start").find(|start| start["op"] == *op).unwrap()["value"];
-    assert_eq!([value(&lost["ops"][0]), value(&lost["ops"][1])], ["left", "right"]);
+    assert_eq!([value(&conflict["ops"][0]), value(&conflict["ops"][1])], ["milk,eggs", "milk,tea"]);
     let fate = |send: &Value| {
         &of(&events, "arrive").find(|arrive| arrive["id"] == send["id"]).unwrap()["fate"]
     };
-    let crossing =
-        of(&events, "send").filter(|send| send["op"] == lost["ops"][0] && send["to"] != "node1");
+    let crossing = of(&events, "send")
+        .filter(|send| send["op"] == conflict["ops"][0] && send["to"] != "node1");
     assert_eq!(crossing.map(fate).collect::<Vec<_>>(), ["cut", "cut"]);
     let on_node1 =
         of(&events, "store").filter(|store| store["node"] == "node1").map(|store| &store["value"]);
-    assert_eq!(on_node1.collect::<Vec<_>>(), ["red", "left", "right"]);
+    assert_eq!(on_node1.collect::<Vec<_>>(), ["milk", "milk,eggs", "milk,tea"]);
+}
+
+#[test]
+fn recording_counts_a_write_lost_with_the_power() {
+    let commands = "put a 1; advance 1s; put a 2; kill node1 --power-loss; restart node1";
+    let (file, _) = saved("a.html", &["--nodes", "1", "-c", commands]);
+    assert_eq!(counted(&page_events(&file), "lost"), 1);
 }
 
 #[test]
@@ -372,12 +379,13 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
     assert!(of(&events, "start").count() < 1_000 && ok > 4_000, "{ok}");
     let ops: Vec<_> = of(&events, "start").map(|start| &start["op"]).collect();
     let kept = of(&events, "mark").filter(|mark| ops.contains(&&mark["ops"][0])).count() as u64;
-    let [stale, lost, failed] = ["stale", "lost", "failed"].map(|kind| counted(&events, kind));
+    let [stale, conflicts, failed] =
+        ["stale", "conflict", "failed"].map(|kind| counted(&events, kind));
     let marked = kept + page_data(&file)["recordings"][0]["only_counted"].as_u64().unwrap();
     let errors = failed + counted(&events, "indeterminate");
-    assert!((stale + lost..=stale + lost + errors).contains(&marked), "{marked}");
+    assert!((stale + conflicts..=stale + conflicts + errors).contains(&marked), "{marked}");
     assert_eq!(of(&events, "start").filter(|start| start["sample"] == false).count(), 1);
-    for kind in ["stale", "lost", "failed"] {
+    for kind in ["stale", "conflict", "failed"] {
         let is_kept =
             |mark: &Value| of(&events, "start").any(|start| start["op"] == mark["ops"][0]);
         assert!(of(&events, "mark").any(|mark| mark["kind"] == kind && is_kept(mark)), "{kind}");

@@ -210,7 +210,7 @@ fn streamed_updates_match_recording() {
     {
         ui.run(line);
     }
-    assert!(ui.run("put a 1")["keep"].as_u64() > Some(100) && ui.count("lost write") == 2);
+    assert!(ui.run("put a 1")["keep"].as_u64() > Some(100) && ui.count("hidden by") == 2);
     assert_eq!(page_events(&ui.end("a.html")), ui.events);
 }
 

@@ -52,7 +52,7 @@ fn writes_succeed_after_step_back() {
     ["key1", "key2", "newer"].into_iter().for_each(|key| write_through_all(&mut cluster, key));
     cluster.delete(b"key3", &at(Level::Quorum)).unwrap();
     assert_eq!(value(&mut cluster, "key3"), None);
-    assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 0);
+    assert_eq!(cluster.inspect().metrics().anomalies.lost_to_skew, 0);
     assert_sound(&mut cluster);
 }
 
@@ -151,7 +151,7 @@ fn catching_up_hides_no_write() {
     cluster.rig().skew_all(0);
     cluster.advance(Duration::from_millis(1_600));
     (0..10).for_each(|key| write_through_all(&mut cluster, &format!("key{key}")));
-    assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 0);
+    assert_eq!(cluster.inspect().metrics().anomalies.lost_to_skew, 0);
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn large_skew_affects_no_other_key() {
                 <= cluster.now()
         );
     }
-    assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 0);
+    assert_eq!(cluster.inspect().metrics().anomalies.lost_to_skew, 0);
     assert_sound(&mut cluster);
 }
 

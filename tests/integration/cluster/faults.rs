@@ -397,21 +397,15 @@ fn write_lost_to_skew_is_counted() {
     cluster.put(b"apple", b"first", &via(&replica, Level::All)).unwrap();
     let hidden = cluster.put(b"apple", b"second", &via(&stranger, Level::Quorum)).unwrap();
     assert!(hidden.newer.is_some());
-    assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 1);
+    assert_eq!(cluster.inspect().metrics().anomalies.lost_to_skew, 1);
     assert_eq!(
         cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(),
         Some(&b"first"[..])
     );
-    assert!(
-        cluster
-            .check()
-            .notes
-            .iter()
-            .any(|note| note.starts_with("acknowledged writes lost to clock skew: 1"))
-    );
+    assert_eq!(cluster.check().anomalies.lost_writes, 1);
     cluster.heal(HealScope::All);
     cluster.put(b"apple", b"third", &via(&replica, Level::All)).unwrap();
-    assert_eq!(cluster.inspect().metrics().lost_to_skew.count, 1);
+    assert_eq!(cluster.inspect().metrics().anomalies.lost_to_skew, 1);
     assert_sound(&mut cluster);
 }
 
@@ -469,14 +463,10 @@ fn newest_write_wins_and_conflict_is_reported() {
     cluster.partition(&sides, false).unwrap();
     cluster.put(b"apple", b"left", &via("node1", Level::One)).unwrap();
     cluster.put(b"apple", b"right", &via("node2", Level::One)).unwrap();
-    let losses = cluster.inspect().metrics().lost_to_conflict;
-    let told = losses
-        .newest
-        .iter()
-        .map(|loss| (&*loss.lost.through, &*loss.winner.through))
-        .collect::<Vec<_>>();
-    assert_eq!((losses.count, told), (1, vec![("node1", "node2")]));
-    assert_eq!(losses.newest[0].lost.value.as_deref(), Some(&b"left"[..]));
+    let conflicts = cluster.inspect().metrics().conflicts;
+    let [conflict] = &conflicts[..] else { panic!("{conflicts:?}") };
+    assert_eq!([&conflict.loser.through, &conflict.winner.through], ["node1", "node2"]);
+    assert_eq!(conflict.loser.value.as_deref(), Some(&b"left"[..]));
     cluster.heal(HealScope::All);
     cluster.repair().unwrap();
     assert_eq!(
@@ -488,11 +478,6 @@ fn newest_write_wins_and_conflict_is_reported() {
         cluster.put(b"apple", number.to_string().as_bytes(), &via(node, Level::One)).unwrap();
         cluster.advance(Duration::SECOND);
     }
-    let metrics = cluster.inspect().metrics();
-    assert_eq!((metrics.lost_to_conflict.count, metrics.lost_to_skew.count), (1, 0));
-    let notes = cluster.check().notes;
-    assert!(
-        notes.iter().any(|note| note.starts_with("acknowledged writes lost to conflicts: 1")),
-        "{notes:?}"
-    );
+    let anomalies = cluster.check().anomalies;
+    assert_eq!((anomalies.conflicts, anomalies.lost_writes), (1, 0));
 }

@@ -28,10 +28,6 @@ fn state(cluster: &Cluster, label: &str) -> NodeState {
     cluster.inspect().nodes().into_iter().find(|node| node.id == label).unwrap().state
 }
 
-fn is_gone_note(note: &str) -> bool {
-    note.contains("lost power before it synced")
-}
-
 /// node5 cannot be restored without the dead node2. The removal of node2 must not wait for node5 in
 /// turn.
 #[test]
@@ -110,8 +106,8 @@ fn single_power_loss_loses_no_write() {
                 "{report:?}"
             );
             assert_eq!(state(&cluster, &victim), NodeState::Up);
-            let gone = cluster.check().notes.into_iter().find(|note| is_gone_note(note));
-            assert_eq!(gone, None, "seed {seed}: fewer than a quorum lost it");
+            let gone = cluster.check().anomalies.lost_writes;
+            assert_eq!(gone, 0, "seed {seed}: fewer than a quorum lost it");
         }
         clients.run_answers(&mut cluster, 60);
         clients.finish(&mut cluster);
@@ -195,8 +191,7 @@ fn total_power_loss_reports_exact_losses() {
         (gone, kept) = (gone + missing, kept + written.acknowledged.len() as u64 - missing);
         let report = cluster.check();
         assert_eq!(report.violations, [], "seed {seed}");
-        let note = report.notes.into_iter().find(|note| is_gone_note(note));
-        let told = note.map_or(0, |note| note.split(' ').next().unwrap().parse().unwrap());
+        let told = report.anomalies.lost_writes;
         assert_eq!(told, missing, "seed {seed}: every loss is accounted for, and nothing else");
         assert!(cluster.repair().unwrap().pairs.is_empty(), "all replicas are equal");
     }
@@ -427,7 +422,7 @@ fn power_loss_during_join_loses_nothing() {
         cluster.advance(Duration::SECOND);
         clients.judge();
         assert_sound(&mut cluster);
-        assert!(!cluster.check().notes.iter().any(|note| is_gone_note(note)), "seed {seed}");
+        assert_eq!(cluster.check().anomalies.lost_writes, 0, "seed {seed}");
     }
 }
 

@@ -6,7 +6,7 @@ export type LogLoss = { virtual_us: number, power_loss: boolean, after: number, 
 
 export type LogRecord = [number, string, string, string, string] | [number, string, string];
 
-export type MarkKind = "ring" | "election" | "fault" | "heal" | "stale" | "lost" | "failed";
+export type MarkKind = "ring" | "election" | "fault" | "heal" | "stale" | "conflict" | "lost" | "failed";
 
 export type OperationStart = { op: number, node: string, what: 'put' | 'get' | 'del' | 'commit', key: string, token: string, value?: string, replicas: Array<string>, needed: number, sample: boolean };
 
@@ -52,4 +52,4 @@ export type TimedEvent = { virtual_us: number } & ({ "type": "command", text: st
   | { "type": "replaced", node: string, key: string, version?: string }
   | { "type": "hint", node: string, target: string, key: string, what: string }
   | { "type": "mark", kind: MarkKind, text: string, key?: string, ops: Array<number> }
-  | { "type": "counts", ms: number, ok: number, failed: number, indeterminate?: number, stale: number, lost: number });
+  | { "type": "counts", ms: number, ok: number, failed: number, indeterminate?: number, stale: number, conflict?: number, lost: number });

@@ -14,7 +14,11 @@ export const SHORTCUTS: [string, string, Record<string, () => unknown>][] = [
   ["P N", "previous, next mark", { p: () => stepMark(-1), n: () => stepMark(1) }],
   ["Home End", "start, end", { Home: () => seek(0), End: toEnd }],
   ["- +", "slower, faster", { "-": () => changeRate(-1), "+": () => changeRate(1) }],
-  ["W", "explain the lost write or stale read", { w: () => cluster.value.problem && explain(cluster.value.problem) }],
+  [
+    "W",
+    "explain the conflict, lost write or stale read",
+    { w: () => cluster.value.problem && explain(cluster.value.problem) },
+  ],
   ["M", "show the messages of the key", { m: () => (panel.value = {}) }],
   ["K", "find a key", { k: () => document.getElementById("key")?.focus() }],
   ["/", "go to the prompt of kvsim ui", { "/": () => document.getElementById("prompt")?.focus() }],

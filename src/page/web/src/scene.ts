@@ -112,7 +112,7 @@ export const commit = computed(() => {
   return isCovered || inside.value || closedScene.value === "commit" ? undefined : cluster.value.commit;
 });
 
-/** The stale read or the lost write that the title names. A later request takes its place. */
+/** The stale read, conflict or lost write that the title names. A later request takes its place. */
 export const titleMark = computed(() => {
   const { problem, start, command, asked } = cluster.value;
   if (!problem || problem.kind === "failed" || problem.key !== wantedKey.value) return undefined;

@@ -237,12 +237,12 @@ pageTest("the page opens on keys and arcs that can be counted, and its first sce
 
 pageTest("the scenarios stay, and follow their key to its new replicas", async (page, t) => {
   await openUi(page, t);
-  await page.getByText("A partition loses a write").click();
+  await page.getByText("A partition causes a conflict").click();
   await shows(page, ".caption h2", "left is hidden by right");
   await type(page, "addnode node4; addnode node5; removenode node1");
   await skipTo(page, ".scenarios", /partition node[2-5]/);
   await timeLine(page).press("End");
-  await page.getByText("A partition loses a write").click();
+  await page.getByText("A partition causes a conflict").click();
   await page.locator(".command", { hasText: "put apple right" }).nth(1).waitFor();
   await shows(page, ".caption h2", "left is hidden by right");
 

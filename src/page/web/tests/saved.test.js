@@ -16,7 +16,7 @@ import {
   write,
 } from "./browser.js";
 
-const LOST_WRITE = [
+const CONFLICT = [
   "put apple red",
   "partition node1 | node2,node3",
   "put apple left --via node1 --consistency one",
@@ -24,7 +24,7 @@ const LOST_WRITE = [
   "heal",
   "get apple --consistency all",
 ].join("; ");
-const lecture = save("-c", LOST_WRITE);
+const lecture = save("-c", CONFLICT);
 
 const values = (page) => page.locator(".node .chip").allTextContents();
 const seekCommand = (page, text) => page.locator(".command", { hasText: text }).locator(".time").click();
@@ -37,7 +37,7 @@ test("the page is below 300 KB, and has one place for data and its licences", ()
   assert.match(page, /preact \d.*Permission is hereby granted.*uplot \d.*Permission is hereby granted/s);
 });
 
-pageTest("a write is lost in a partition, and going back shows why", async (page) => {
+pageTest("two writes conflict in a partition, and going back shows why", async (page) => {
   await openAtEnd(page, lecture);
   assert.deepEqual(await values(page), ["right", "right", "right"]);
   await shows(page, ".node del", "left");
@@ -321,7 +321,7 @@ pageTest("the slider, the buttons and the keys move through time", async (page) 
   for (const key of ["Home", "n", "n", "p", "ArrowRight", "ArrowLeft"]) await page.keyboard.press(key);
   assert.equal(await position(page), mark);
   for (const key of ["+", "+", "Space"]) await page.keyboard.press(key);
-  await shows(page, ".caption h2", "Lost write");
+  await shows(page, ".caption h2", "Conflict");
 });
 
 pageTest("the bar of an operation fills step by step", async (page) => {

@@ -6,7 +6,7 @@ use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::{Time, named_enum, serde_by_name};
 use serde::{Serialize, Serializer};
 
-use super::{LostWrite, fields};
+use super::{OverruledWrite, fields};
 use crate::api::latency::Latency;
 
 /// An injected fault. It is displayed as the command that turns it on.
@@ -160,8 +160,8 @@ pub struct HealReport {
     /// The faults that it ended.
     #[serde(serialize_with = "fields::texts")]
     pub ended: Vec<Fault>,
-    /// Acknowledged writes that were lost because both sides of a partition wrote the same key.
-    pub lost: Vec<LostWrite>,
+    /// The conflicts that were not reported yet, once no partition is left.
+    pub conflicts: Vec<OverruledWrite>,
     /// Sentences about effects that outlast the faults.
     #[serde(skip)]
     pub notes: Vec<String>,

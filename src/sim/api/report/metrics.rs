@@ -1,9 +1,8 @@
-//! Metrics of the cluster, and reports of lost writes.
+//! Metrics of the cluster, and reports of anomalies.
 
 use kvsim_core::protocol::hints::HintCounts;
 use kvsim_core::types::{Duration, Time, Version, named_enum, serde_by_name};
-use serde::ser::SerializeMap;
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 use super::{RepairCounts, fields};
 
@@ -29,12 +28,13 @@ pub struct MetricsReport {
     /// The totals of hinted handoff.
     #[serde(serialize_with = "fields::hints")]
     pub hints: HintCounts,
-    /// Acknowledged writes that an earlier write hides because clocks were skewed.
-    #[serde(flatten, serialize_with = "LossesReport::to_skew")]
-    pub lost_to_skew: LossesReport,
-    /// Acknowledged writes that a conflicting write hides. This happens at levels below a quorum.
-    #[serde(flatten, serialize_with = "LossesReport::to_conflict")]
-    pub lost_to_conflict: LossesReport,
+    /// The numbers of conflicts, lost writes and stale reads.
+    #[serde(flatten)]
+    pub anomalies: AnomalyCounts,
+    /// The last twenty writes that were lost to clock skew, oldest first.
+    pub skewed: Vec<OverruledWrite>,
+    /// The last twenty conflicts, oldest first.
+    pub conflicts: Vec<OverruledWrite>,
     /// Reads of values answered by a node's cache.
     pub cache_hits: u64,
     /// Value reads that went to the WAL, or found no value.
@@ -64,48 +64,40 @@ pub struct QueueCounts {
     pub queued: u64,
 }
 
-/// Acknowledged writes that were lost for one reason.
-#[derive(Clone, Debug)]
-pub struct LossesReport {
-    /// The number of lost writes.
-    pub count: u64,
-    /// The last twenty of them, oldest first.
-    pub newest: Vec<LostWrite>,
-}
-
-impl LossesReport {
-    fn to_skew<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.serialize_as("lost_to_skew", "skewed", serializer)
-    }
-
-    fn to_conflict<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.serialize_as("lost_to_conflict", "conflicts", serializer)
-    }
-
-    fn serialize_as<S: Serializer>(
-        &self,
-        count: &str,
-        newest: &str,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(Some(2))?;
-        map.serialize_entry(count, &self.count)?;
-        map.serialize_entry(newest, &self.newest)?;
-        map.end()
-    }
+/// The anomalies of a simulated cluster since it was opened.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct AnomalyCounts {
+    /// Pairs of writes that were accepted without either seeing the other.
+    #[serde(rename = "conflict_count")]
+    pub conflicts: u64,
+    /// Acknowledged writes that were gone before a later or overlapping write replaced them.
+    pub lost_writes: u64,
+    /// The lost writes that an earlier write has hidden because of a wrong clock.
+    pub lost_to_skew: u64,
+    /// The lost writes whose last copy a power loss or a disk fault has destroyed.
+    pub lost_to_disks: u64,
+    /// The lost writes whose last copy was on a node that was removed by force.
+    pub lost_to_removal: u64,
+    /// The lost writes below a quorum that an update has missed when it stored the old value again.
+    pub lost_to_updates: u64,
+    /// Reads that missed a write which was acknowledged before they began.
+    pub stale_reads: u64,
+    /// The longest time from such an acknowledgement to the start of the read.
+    #[serde(skip)]
+    pub max_staleness: Option<std::time::Duration>,
 }
 
 /// An acknowledged write that another hides.
 #[derive(Clone, Debug, Serialize)]
-pub struct LostWrite {
+pub struct OverruledWrite {
     /// The key.
     #[serde(flatten, serialize_with = "fields::key")]
     pub key: Vec<u8>,
-    /// The write that is lost.
-    pub lost: WriteSummary,
+    /// The write with the older timestamp.
+    pub loser: WriteSummary,
     /// The write that hides it.
     pub winner: WriteSummary,
-    /// The time from the winner's acknowledgement to the start of the lost write; zero if they
+    /// The time from the winner's acknowledgement to the start of the loser; zero if they
     /// overlapped.
     #[serde(rename = "before_us", serialize_with = "fields::micros")]
     pub before: std::time::Duration,

@@ -3,9 +3,8 @@
 //!
 //! To check that acknowledged writes survive (KV-1), it keeps each key's newest acknowledged
 //! version and the nodes that confirmed it. To check that nodes hold only what clients wrote
-//! (KV-4), it keeps a hash of every entry. It also detects [writes lost](anomalies) to clock skew
-//! or conflicts, and tracks the versions destroyed by power losses: a write may be missing once
-//! every node that confirmed it has lost it.
+//! (KV-4), it keeps a hash of every entry. It also counts [anomalies], and tracks the versions
+//! destroyed by power losses: a write may be missing once every node that confirmed it has lost it.
 //!
 //! Caveats: a key takes about 160 bytes, and each overwrite some 15 more up to [`MAX_OVERWRITES`].
 //! A node that confirms a version again after losing it still counts as having lost it. After a
@@ -32,7 +31,7 @@ use super::rules::{Holds, shown};
 use crate::cluster::world::World;
 
 pub(in crate::cluster) use anomalies::{
-    HiddenWrites, TimedWrite, WriteStart, loss_reports, write_summary,
+    AnomalyLog, Destruction, TimedWrite, WriteStart, loss_reports, write_summary,
 };
 
 /// The history of all keys.
@@ -60,8 +59,7 @@ pub struct AckHistory {
         BTreeMap<NodeId, (Arc<Topology>, BTreeMap<Key, Version>)>,
     /// True if the history began with data found on disk.
     pub(in crate::cluster) is_recovered: bool,
-    pub(in crate::cluster) lost_to_skew: HiddenWrites,
-    pub(in crate::cluster) lost_to_conflict: HiddenWrites,
+    pub(in crate::cluster) anomalies: AnomalyLog,
 }
 
 /// The effect of a power loss on one key: `node` had the version `had` before, and only `kept`
@@ -198,8 +196,18 @@ impl AckedWrite {
     /// Returns it as the report of a loss shows it.
     fn summary(&self) -> TimedWrite {
         let AckedWrite { version, began, acknowledged, .. } = *self;
-        let hash = (!self.is_tombstone).then_some(self.value_hash);
-        TimedWrite { version, hash, value: self.short_value.clone(), began, acknowledged }
+        TimedWrite {
+            version,
+            hash: self.hash(),
+            value: self.short_value.clone(),
+            began,
+            acknowledged,
+        }
+    }
+
+    /// Returns the hash of its value, or `None` for a delete.
+    fn hash(&self) -> Option<u64> {
+        (!self.is_tombstone).then_some(self.value_hash)
     }
 
     /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node
@@ -350,6 +358,7 @@ impl AckHistory {
             history.settle_delete(write.version);
             // Acknowledgements need not come in the order of their versions.
             if history.acked.as_ref().is_none_or(|known| known.version < write.version) {
+                self.anomalies.on_newest(key, history.acked.as_ref());
                 self.holders.change(history.acked.insert(write), |_| {});
             }
         }
@@ -570,7 +579,11 @@ impl AckHistory {
     }
 
     /// Returns the power losses that took this version from a node.
-    fn losses(&self, key: &Key, version: Version) -> impl Iterator<Item = &UnsyncedLoss> {
+    pub(super) fn losses(
+        &self,
+        key: &Key,
+        version: Version,
+    ) -> impl Iterator<Item = &UnsyncedLoss> {
         self.power_losses
             .get(key)
             .into_iter()

@@ -165,11 +165,24 @@ impl Checkers {
             _ => {}
         }
         self.record_write(world, node, answer);
+        if let Ok(Outcome::Stored { .. } | Outcome::Found { .. }) = answer.outcome
+            && let Some(entry) = &answer.written
+            && entry.id() < entry.version
+        {
+            self.acks.on_rewritten(key, entry, world.latest_clock());
+        }
 
         // The client may have given up already. The ack history needs the write anyway, so it was
         // recorded above.
         let Some(client) = world.clients.open.get(&answer.operation) else { return };
         self.check_not_hidden(world, node, answer, client.started);
+        // A failed condition returns the value, so it counts as a read.
+        if let (Ok(Outcome::Stored { .. }), Some(Effect::Unchanged(_))) =
+            (&answer.outcome, &answer.effect)
+        {
+            let found = answer.written.as_ref();
+            self.acks.end_read(world, answer.operation, key, found, client.started);
+        }
         if let Ok(Outcome::Found { entry, .. }) = &answer.outcome {
             self.on_found(
                 world,
@@ -203,9 +216,8 @@ impl Checkers {
             Ok(Outcome::Stored { newer, .. }) => {
                 let write = acked_write(world, answer, entry);
                 let has_right_clocks = self.versions_right_since(world) <= start.at;
-                let lost_before = self.acks.lost_to_skew.count;
-                self.acks.on_stored(key, write, *start, *newer, now);
-                if has_right_clocks && self.acks.lost_to_skew.count > lost_before {
+                let is_hidden = self.acks.on_stored(key, write, *start, *newer, now);
+                if has_right_clocks && is_hidden {
                     let subject =
                         format!("acknowledges version {} of {}", entry.version, shown(key));
                     let expected = "none, since the clocks are right";

@@ -13,16 +13,6 @@ use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
 
 impl Checkers {
-    /// Notes the request of a client.
-    pub(super) fn on_request(&mut self, operation: OperationId, key: &Key, level: Level) {
-        self.values.on_request(
-            operation.0,
-            key,
-            level,
-            self.acks.newest(key).map(|write| write.version),
-        );
-    }
-
     /// KV-3: checks that the version which a read has `found` is not stale.
     pub(super) fn on_found(
         &mut self,

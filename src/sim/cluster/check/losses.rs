@@ -13,7 +13,7 @@ use kvsim_core::storage::store::Lookup;
 use kvsim_core::types::{Key, Level, NodeId, TokenRange, Version};
 
 use super::Checkers;
-use super::ack_history::UnsyncedLoss;
+use super::ack_history::{Destruction, UnsyncedLoss};
 use super::disks::incarnation_on_disk;
 use super::rules::asked;
 use crate::cluster::world::World;
@@ -41,6 +41,53 @@ impl Checkers {
                 UnsyncedLoss { node, had, kept, quorum, was_only_replica, is_unaware },
             );
         }
+
+        let damaged = self
+            .acks
+            .acked()
+            .filter(|(key, write)| self.acks.losses(key, write.version).next().is_some());
+        let keys = damaged.map(|(key, _)| key.clone()).collect();
+        self.count_lost_writes(world, keys, &[], Destruction::Disk);
+    }
+
+    /// Counts the acknowledged writes of `keys` that are on no node, or only on `leaving` ones.
+    fn count_lost_writes(
+        &mut self,
+        world: &World,
+        keys: Vec<Key>,
+        leaving: &[NodeId],
+        cause: Destruction,
+    ) {
+        let staying = world.nodes.keys().filter(|node| !leaving.contains(node));
+        let (readable, unreadable): (Vec<NodeId>, Vec<NodeId>) =
+            staying.partition(|node| world.is_readable(**node));
+        let now = world.latest_clock();
+
+        let mut surviving = BTreeMap::new();
+        for key in keys {
+            let Some(write) = self.acks.newest(&key) else { continue };
+            let held = readable.iter().filter_map(|node| world.version_at(*node, &key)).max();
+            let has_purged = |node: &NodeId| {
+                let replica = world.sound_replica(*node);
+                replica.is_some_and(|it| it.knows_deleted(&key, write.version).is_some())
+            };
+            let is_purged = write.is_gone(now) && readable.iter().any(has_purged);
+            if held < Some(write.version) && !is_purged {
+                surviving.insert(key, held);
+            }
+        }
+        // Reading the disks of the other nodes is slow, and rarely needed.
+        if surviving.is_empty() {
+            return;
+        }
+        for node in unreadable {
+            for (key, version) in self.versions_while_down(world, node) {
+                if let Some(held) = surviving.get_mut(&key) {
+                    *held = Some(version).max(*held);
+                }
+            }
+        }
+        self.acks.count_destroyed(&surviving, cause, now);
     }
 
     /// Returns the version of each key on a node. For a deleted key whose tombstone is purged, that
@@ -116,12 +163,16 @@ impl Checkers {
             }
         }
 
+        let missing =
+            self.acks.acked().filter(|(key, write)| remaining.get(key) < Some(&write.version));
+        let keys = missing.map(|(key, _)| key.clone()).collect();
+        self.count_lost_writes(world, keys, nodes, Destruction::ForcedRemoval);
+
         let mut lost: Vec<Key> = nodes
             .iter()
             .flat_map(|node| self.acks.destroyed(*node, &remaining, world.now))
             .collect();
         lost.sort_unstable();
-        self.lost_by_force += lost.len();
         self.forget_lost_writes();
         lost
     }

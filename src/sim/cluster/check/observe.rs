@@ -61,7 +61,10 @@ impl Checkers {
             }
 
             Observation::Requested { id, client: PendingClient { coordinator, request, .. } } => {
-                self.on_request(id, &request.key, request.level);
+                self.values.on_request(id.0, &request.key, request.level);
+                if let ClientOp::Get | ClientOp::Change { .. } = request.op {
+                    self.acks.start_read(id, &request.key);
+                }
                 // It names its entry only after a round trip, in which later writes may have ended.
                 if let ClientOp::Change { .. } = request.op {
                     let replicas = world
@@ -75,7 +78,10 @@ impl Checkers {
                 }
             }
             Observation::Decided { node, answer } => self.on_decided(world, node, answer, has_held),
-            Observation::Answered { id, client, .. } => self.on_answered(world, id, client),
+            Observation::Answered { id, client, .. } => {
+                self.acks.anomalies.on_answered(id);
+                self.on_answered(world, id, client);
+            }
 
             Observation::HostRemoving(node) => self.before_removal(world, node),
             Observation::ProcessStarted { node, .. } => {
@@ -114,7 +120,10 @@ impl Checkers {
 
     fn on_receiving(&mut self, world: &World, envelope: &Envelope, is_damaged: bool) {
         match &envelope.body {
-            Body::Request(Request::Put { key, origin, .. }) if *origin != Origin::ReadRepair => {
+            Body::Request(Request::Put { key, entry, origin, .. })
+                if *origin != Origin::ReadRepair =>
+            {
+                self.acks.anomalies.on_put(key, entry.version);
                 self.last_puts.on_put(key, world.now)
             }
             Body::Request(Request::Prepare { key, .. }) => {

@@ -90,8 +90,13 @@ impl StateCheck<'_> {
         }
         let mut unchecked = if self.is_observed { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
         unchecked.extend(NEED_A_CAMPAIGN);
-        let mut report =
-            CheckReport { checked: Vec::new(), unchecked, violations, notes: self.check_limits() };
+        let mut report = CheckReport {
+            checked: Vec::new(),
+            unchecked,
+            violations,
+            anomalies: self.checkers.acks.anomalies.counts(),
+            notes: self.check_limits(),
+        };
 
         self.check_rings(&mut report);
         check_stores(self.world, &mut report, next_step)?;
@@ -136,18 +141,6 @@ impl StateCheck<'_> {
         }
 
         let acks = &self.checkers.acks;
-        for (cause, count) in
-            [("clock skew", acks.lost_to_skew.count), ("conflicts", acks.lost_to_conflict.count)]
-        {
-            if count > 0 {
-                notes.push(format!(
-                    "acknowledged writes lost to {cause}: {count}; metrics lists them"
-                ));
-            }
-        }
-        if let count @ 1.. = self.checkers.lost_by_force {
-            notes.push(format!("acknowledged writes lost to removenode --force: {count}"));
-        }
         if acks.forgets_entries {
             notes.push(
                 "KV-4 is not checked: the session has too many writes to remember their values"

@@ -16,11 +16,8 @@ use kvsim_core::protocol::ring_change::{ChangeOutcome, TransferStats};
 use kvsim_core::types::{Duration, KeyChange, NodeId};
 
 use crate::api::stats::{OpStats, OpStatus};
-use crate::api::{
-    LossesReport, MetricsReport, NodeMetrics, OpReport, OperationKind, OperationMetrics,
-    RepairCounts,
-};
-use crate::cluster::check::ack_history::{AckHistory, HiddenWrites, loss_reports};
+use crate::api::{MetricsReport, NodeMetrics, OperationKind, OperationMetrics, RepairCounts};
+use crate::cluster::check::ack_history::{AckHistory, loss_reports};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{Observation, Sink};
 
@@ -47,8 +44,6 @@ pub(in crate::cluster) struct Metrics {
     pub(in crate::cluster) is_count_only: bool,
     /// Replicas that read repair updated, before or after the answer.
     pub(in crate::cluster) read_repairs: u64,
-    /// Reads that have missed an acknowledged write.
-    pub(in crate::cluster) stale_reads: u64,
     /// Answers that were dropped because they were meant for an earlier process of a node.
     late_answers: u64,
     /// The hint counts of processes that have ended.
@@ -71,8 +66,6 @@ impl Sink for Metrics {
                     OpStatus::of(answer),
                     world.now.since(client.started),
                 );
-                self.stale_reads +=
-                    u64::from(matches!(answer, Ok(OpReport::Read(read)) if read.missed.is_some()));
             }
             Observation::Receiving { envelope, is_trusted: true, .. } => {
                 self.count_answer(world, envelope)
@@ -145,10 +138,6 @@ impl Metrics {
         let label = |node| world.label(node);
         let stores: Vec<_> =
             world.processes().map(|(_, process)| process.replica().store().stats()).collect();
-        let losses = |all: &HiddenWrites| LossesReport {
-            count: all.count,
-            newest: loss_reports(world, all.newest.iter()),
-        };
         // Most sessions have no transactions.
         let is_listed = |kind: &OperationKind| {
             *kind != OperationKind::Transaction || of_kind(*kind).next().is_some()
@@ -174,8 +163,9 @@ impl Metrics {
             read_repairs: self.read_repairs,
             repairs: self.repairs,
             hints: self.hint_counts(world),
-            lost_to_skew: losses(&acks.lost_to_skew),
-            lost_to_conflict: losses(&acks.lost_to_conflict),
+            anomalies: acks.anomalies.counts(),
+            skewed: loss_reports(world, acks.anomalies.lost_to_skew.newest.iter()),
+            conflicts: loss_reports(world, acks.anomalies.conflicts.newest.iter()),
             cache_hits: stores.iter().map(|store| store.hits).sum(),
             cache_misses: stores.iter().map(|store| store.misses).sum(),
         }

@@ -35,7 +35,7 @@ use crate::api::recording::{
     RecordingHeader, ShortKey, ShortValue, TimedEvent, content_id,
 };
 use crate::api::stats::OpStatus;
-use crate::api::{Error, OpReport, OperationKind, RingChangeReport, WriteSummary};
+use crate::api::{AnomalyCounts, Error, OpReport, OperationKind, RingChangeReport, WriteSummary};
 use crate::cluster::check::ack_history::{AckHistory, write_summary};
 use crate::cluster::push_bounded;
 use crate::cluster::world::World;
@@ -70,8 +70,8 @@ pub(in crate::cluster) struct Recorder {
     attempts: BTreeSet<u64>,
     typed: TypedKeys,
     held: HeldVersions,
-    /// The numbers of writes lost to conflicts and to clock skew that were recorded.
-    losses: [u64; 2],
+    /// The anomalies that were recorded.
+    anomalies: AnomalyCounts,
 }
 
 impl Recorder {
@@ -184,7 +184,8 @@ impl Recorder {
             Observation::Requested { id, client } => self.on_start(world, id, client),
             Observation::Answered { id, client, answer } => {
                 self.on_end(world, id, &client.request.key, answer);
-                self.on_losses(world, id, acks);
+                self.mark_hidden_writes(world, id, acks);
+                self.count_anomalies(world, acks);
                 self.sampler.on_answer(world, client, OpStatus::of(answer));
             }
 
@@ -207,8 +208,12 @@ impl Recorder {
                 self.sampler.on_restart(world, node);
                 self.record_keys(world, node, "restart");
                 self.mark_node(world, node, MarkKind::Heal, "restarts");
+                self.count_anomalies(world, acks);
             }
-            Observation::Moved { tracker, report } => self.on_moved(world, tracker, report),
+            Observation::Moved { tracker, report } => {
+                self.on_moved(world, tracker, report);
+                self.count_anomalies(world, acks);
+            }
             Observation::ChangeEnded { origin, .. } if origin.is_clear() => {
                 self.sampler.reset_from(world);
                 self.is_state_stale = true;
@@ -498,7 +503,6 @@ impl Recorder {
 
         let name = ShortKey(key.clone());
         if let Some(missed) = missed {
-            self.tape.count(world.now, Activity { stale: 1, ..Activity::default() });
             let describe = || {
                 format!("stale read of {name}: {} was already acknowledged", written(&missed.write))
             };
@@ -516,30 +520,44 @@ impl Recorder {
         }
     }
 
-    /// Records the writes that are lost by the acknowledgement of `op`.
-    fn on_losses(&mut self, world: &World, OperationId(op): OperationId, acks: &AckHistory) {
-        let kinds = [
-            (&acks.lost_to_conflict, "neither write saw the other"),
-            (&acks.lost_to_skew, "a clock is wrong"),
-        ];
-        let known = std::mem::replace(&mut self.losses, kinds.map(|(losses, _)| losses.count));
-        for ((losses, why), known) in kinds.into_iter().zip(known) {
-            if losses.count <= known {
-                continue;
-            }
-            let Some(loss) = losses.newest.back() else { continue };
-            self.tape
-                .count(world.now, Activity { lost: losses.count - known, ..Activity::default() });
-            let describe = || {
-                let lost = written(&write_summary(world, &loss.lost));
-                let winner = written(&write_summary(world, &loss.winner));
-                format!(
-                    "lost write of {}: {lost} is hidden by {winner}; {why}",
-                    ShortKey(loss.key.clone())
-                )
+    /// Marks the lost write or the conflict that the acknowledgement of `op` has caused.
+    fn mark_hidden_writes(
+        &mut self,
+        world: &World,
+        OperationId(op): OperationId,
+        acks: &AckHistory,
+    ) {
+        let log = &acks.anomalies;
+        let (writes, sample, what, why) = if log.lost_to_skew.count > self.anomalies.lost_to_skew {
+            (&log.lost_to_skew, Sample::Lost, "lost write of", "a clock is wrong")
+        } else if log.conflicts.count > self.anomalies.conflicts {
+            (&log.conflicts, Sample::Conflict, "conflict on", "neither write saw the other")
+        } else {
+            return;
+        };
+        let Some(hidden) = writes.newest.back() else { return };
+        let describe = || {
+            let key = ShortKey(hidden.key.clone());
+            let loser = written(&write_summary(world, &hidden.loser));
+            let winner = written(&write_summary(world, &hidden.winner));
+            format!("{what} {key}: {loser} is hidden by {winner}; {why}")
+        };
+        let versions = [Some(hidden.loser.version), Some(hidden.winner.version)];
+        self.mark_operation(world, op, &hidden.key, sample, &versions, describe);
+    }
+
+    /// Adds the anomalies since the last call to the counts.
+    fn count_anomalies(&mut self, world: &World, acks: &AckHistory) {
+        let counts = acks.anomalies.counts();
+        let known = std::mem::replace(&mut self.anomalies, counts);
+        if counts != known {
+            let activity = Activity {
+                stale: counts.stale_reads - known.stale_reads,
+                conflict: counts.conflicts - known.conflicts,
+                lost: counts.lost_writes as i64 - known.lost_writes as i64,
+                ..Activity::default()
             };
-            let versions = [Some(loss.lost.version), Some(loss.winner.version)];
-            self.mark_operation(world, op, &loss.key, Sample::Lost, &versions, describe);
+            self.tape.count(world.now, activity);
         }
     }
 
@@ -574,6 +592,7 @@ impl Recorder {
 
         let kind = match sample {
             Sample::Stale => MarkKind::Stale,
+            Sample::Conflict => MarkKind::Conflict,
             Sample::Lost => MarkKind::Lost,
             _ => MarkKind::Failed,
         };

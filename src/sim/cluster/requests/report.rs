@@ -61,12 +61,12 @@ pub(super) fn read_report(
     let entry = entry.as_ref();
     let version = entry.map(|entry| entry.version);
 
-    let mut lost = Vec::new();
+    let mut conflicts = Vec::new();
     if is_seen
         && answer.versions_seen > 1
         && let Some(winner) = version
     {
-        lost = history.report_conflicts(Some((key, winner)));
+        conflicts = history.report_conflicts(Some((key, winner)));
     }
 
     let value = entry.and_then(|entry| entry.visible(world.now_at(node))).cloned();
@@ -76,11 +76,10 @@ pub(super) fn read_report(
         _ => None,
     };
 
-    let missed = history.missed(key, (version, value.is_some()), started);
-    let is_recovered = || history.newest(key).is_some_and(|write| write.guarantee.is_none());
-    let missed = missed.map(|write| MissedWrite {
-        write: write_summary(world, &write),
-        before: (!is_recovered()).then(|| started.duration_since(write.acknowledged)),
+    let missed = history.end_read(world, answer.operation, key, entry, started);
+    let missed = missed.map(|due| MissedWrite {
+        write: write_summary(world, &due.write),
+        before: (!due.is_recovered).then(|| started.duration_since(due.write.acknowledged)),
     });
 
     OpReport::Read(ReadReport {
@@ -95,7 +94,7 @@ pub(super) fn read_report(
         ttl: entry.and_then(|entry| entry.ttl(world.now_at(node))).map(Into::into),
         repaired: world.shared_labels(repaired.as_slice()),
         missed,
-        lost: loss_reports(world, lost.iter()),
+        conflicts: loss_reports(world, conflicts.iter()),
         took: world.now.duration_since(started),
     })
 }

@@ -30,7 +30,7 @@ export interface Cluster {
   start?: Entry<"start">;
   /** The latest featured event or mark, other than an answer. */
   latest?: Entry;
-  /** The latest stale read or failure of the command. A lost write stays until the next write or fault. */
+  /** The latest stale read or failure of the command. A hidden write stays until the next write or fault. */
   problem?: Entry<"mark">;
   /** The key that the session dealt with last. */
   key?: Text;
@@ -54,7 +54,8 @@ interface Playback {
 }
 
 export const isDown = (node: Node) => node.state === "down" || node.state === "stopped";
-export const isProblem = (mark: Entry<"mark">) => ["stale", "lost", "failed"].includes(mark.kind);
+export const hidesWrite = (mark?: Entry<"mark">) => mark?.kind === "conflict" || mark?.kind === "lost";
+export const isProblem = (mark: Entry<"mark">) => ["stale", "conflict", "lost", "failed"].includes(mark.kind);
 
 /** Returns the words before a node's number of copies, which includes expired values until the node removes them. */
 export const atMost = ({ figures }: Node) => (figures?.expiring && figures.keys ? "at most " : "");
@@ -160,7 +161,7 @@ function follow(run: Run, cluster: Cluster, event: Entry) {
     const end = cluster.start && run.operations.get(cluster.start.op)!.end;
     if (end && end.index < event.index) cluster.start = undefined;
     cluster.asked = /^leader$/i.test(event.text) ? "leader" : undefined;
-    if (cluster.problem?.kind !== "lost") cluster.problem = undefined;
+    if (!hidesWrite(cluster.problem)) cluster.problem = undefined;
   } else if (event.type === "focus") {
     cluster.key = event.key ?? cluster.key;
     cluster.asked = event.key === undefined ? "ring" : "key";

@@ -9,6 +9,7 @@ export const MARKS: Record<Entry<"mark">["kind"], { name: string; symbol: string
   ring: { name: "ring change", symbol: "○" },
   failed: { name: "failed operation", symbol: "!" },
   stale: { name: "stale read", symbol: "◆" },
+  conflict: { name: "conflict", symbol: "≠" },
   lost: { name: "lost write", symbol: "✕" },
 };
 

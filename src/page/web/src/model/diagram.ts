@@ -1,5 +1,6 @@
 // Chooses the rows of a message diagram. It has a few operations of one key, so that it stays readable.
 import type { Text } from "../recording";
+import { hidesWrite } from "./cluster";
 import { countWhile } from "./numbers";
 import type { Entry, Operation, Run } from "./run";
 import { byName } from "./text";
@@ -15,12 +16,12 @@ export function operationsNear(run: Run, key: Text, index: number): Operation[] 
   return all.slice(first, first + MAX_OPERATIONS);
 }
 
-/** Returns the operations behind a mark. A lost write also gets the read that finds it overwritten. */
+/** Returns the operations behind a mark. A hidden write also gets the read that finds it overwritten. */
 export function operationsBehind(run: Run, mark: Entry<"mark">): Operation[] {
   const operations = run.operationsOf(mark).sort((a, b) => a.start.index - b.start.index);
   const last = operations.at(-1);
   const next = last && run.keys.get(last.start.key)!.operations.find(({ start }) => start.index > last.start.index);
-  return mark.kind === "lost" && next?.start.what === "get" ? [...operations, next] : operations;
+  return hidesWrite(mark) && next?.start.what === "get" ? [...operations, next] : operations;
 }
 
 /** Returns the rows and columns for operations in order of their start. `context` adds faults, hints and repairs. */

@@ -48,7 +48,7 @@ export function Scenarios() {
     "A write reaches its replicas": "put apple red; get apple",
     ...(spare && {
       "A node dies and comes back": `kill ${first}; put apple red; restart ${first}; advance 5s`,
-      "A partition loses a write": `partition ${first}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all`,
+      "A partition causes a conflict": `partition ${first}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all`,
     }),
   };
   return (

@@ -1,5 +1,6 @@
 // The message diagram: a column for each node, and time runs downwards.
 import { useMemo } from "preact/hooks";
+import { hidesWrite } from "../model/cluster";
 import { describe, MARKS, messageName, operationName, outcome } from "../model/describe";
 import { diagramOf, operationsBehind, operationsNear } from "../model/diagram";
 import type { Entry } from "../model/run";
@@ -144,7 +145,7 @@ function Reason({ mark }: { mark: Entry<"mark"> }) {
       }
     );
   });
-  if (mark.kind === "lost" && older?.version && newer?.version) {
+  if (hidesWrite(mark) && older?.version && newer?.version) {
     const tie = timestamp(older.version) === timestamp(newer.version);
     return (
       <div class="reason">

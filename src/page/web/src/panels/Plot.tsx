@@ -85,13 +85,14 @@ function Totals() {
     .map((event) =>
       event.type === "mark" ? event.kind !== "failed" && event.kind : event.type === "end" && event.outcome,
     );
-  const sum = (field: "ok" | "failed" | "indeterminate" | "stale" | "lost") =>
+  const sum = (field: "ok" | "failed" | "indeterminate" | "stale" | "conflict" | "lost") =>
     past.reduce((sum, count) => sum + (count[field] ?? 0), 0) + recent.filter((kind) => kind === field).length;
   const parts = [
     `${number(sum("ok"))} ok`,
     `${number(sum("failed"))} failed`,
     sum("indeterminate") && `${number(sum("indeterminate"))} indeterminate`,
     sum("stale") && counted(sum("stale"), "stale read"),
+    sum("conflict") && counted(sum("conflict"), "conflict"),
     sum("lost") && counted(sum("lost"), "lost write"),
   ];
   return <p class="totals">All requests so far: {parts.filter(Boolean).join(", ")}</p>;

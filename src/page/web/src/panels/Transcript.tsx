@@ -23,7 +23,8 @@ const entries = computed(() =>
   run.value
     .all("command", "answer", "chapter", "say", "question", "exercise", "mark")
     .filter(
-      (event) => event.type !== "mark" || (["stale", "lost"].includes(event.kind) && pace.value.featured.has(event)),
+      (event) =>
+        event.type !== "mark" || (["stale", "conflict", "lost"].includes(event.kind) && pace.value.featured.has(event)),
     ),
 );
 const passed = computed(() => countWhile(entries.value, (event) => event.index <= index.value));

@@ -1,32 +1,74 @@
-//! Detects acknowledged writes that were unintentionally overwritten.
+//! Decides what is a conflict, a lost write or a stale read in a simulated cluster, and counts
+//! them. Every command, lesson and page takes its numbers from here.
 //!
-//! The newest version wins, so one of any two acknowledged writes to a key is hidden. Usually the
-//! overwrite is intended. Two cases are not, and are counted and reported:
+//! - A *conflict*: two acknowledged writes have different values, and neither could see the other.
+//!   That is, no replica confirmed both, and none that confirmed the later one held the earlier
+//!   one, or a newer version, when it began. Two majorities share a replica, so there are no
+//!   conflicts at quorum.
+//! - A *lost write* was acknowledged and is gone, although no later or overlapping write replaced
+//!   it. Either a write that ended before it began has a newer version because of clock skew
+//!   (KV-10), or it was [destroyed](Destruction). Writing the key again does not undo the loss.
+//! - A *stale read* missed a write that was acknowledged before the read began, even a lost one.
 //!
-//! - Lost to clock skew (KV-10): a write that ended before this one began has the newer version.
-//!   That write was acknowledged, or it was indeterminate and some replica has it.
-//! - Lost to a conflict: the writes have different values, and neither could see the other. That
-//!   is, no replica confirmed both, and none that confirmed the later one held the earlier one, or
-//!   a newer version, when it began. The lower version is lost.
-//!
-//! Two majorities share a replica, so there are no conflicts at quorum.
+//! [`crate::history`] finds the last two on any store, but only where the replies prove them.
+//! `tests/integration/cli/anomalies.rs` compares the two on random sessions.
 //!
 //! Caveats: a write is compared, when it is acknowledged, only with the newest acknowledged
-//! version. The writes that this version had overwritten are not counted again. A recovered write
-//! has the times of its version.
+//! version. A recovered write has the times of its version.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::operation::NodeList;
-use kvsim_core::types::{Duration, Entry, Key, NodeId, Time, Value, Version};
+use kvsim_core::types::{Duration, Entry, Key, NodeId, Time, Token, Value, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{AckHistory, AckedWrite, KeyHistory};
-use crate::api::{LostWrite, WriteSummary};
+use crate::api::{AnomalyCounts, OverruledWrite, WriteSummary};
 use crate::cluster::push_bounded;
 use crate::cluster::world::World;
 
-/// A write with its timing, for lost-write reports.
+/// The anomalies so far, and the state that is needed to find more.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct AnomalyLog {
+    pub conflicts: HiddenWrites,
+    pub lost_to_skew: HiddenWrites,
+    lost_to_disks: BTreeSet<(Token, Version)>,
+    lost_to_removal: BTreeSet<(Token, Version)>,
+    lost_to_updates: BTreeSet<(Token, Version)>,
+    stale_reads: u64,
+    max_staleness: Option<Duration>,
+    /// The last write of each key for which that is not the [newest](AckHistory::newest) version.
+    last_writes: BTreeMap<Key, DueWrite>,
+    /// The write that each read in flight should return.
+    reads: BTreeMap<OperationId, DueWrite>,
+    /// The acknowledged writes that were overwritten most recently, with their value hashes. If a
+    /// key falls back to an old version, those above it are lost too.
+    overwritten: VecDeque<(Token, Version, Option<u64>)>,
+}
+
+/// A write that a read must not miss.
+#[derive(Clone, Debug)]
+pub(in crate::cluster) struct DueWrite {
+    pub write: TimedWrite,
+    /// True if it was found in a data directory, so the time of its acknowledgement is unknown.
+    pub is_recovered: bool,
+    /// Only versions above this one come from later writes.
+    newest: Version,
+    expires: Option<Time>,
+}
+
+/// The reason why a key has fallen back to an older value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::cluster) enum Destruction {
+    /// A power loss or a disk fault.
+    Disk,
+    ForcedRemoval,
+    /// An update has missed a write below a quorum, and stored the older value again.
+    Update,
+}
+
+/// A write with its timing, for reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TimedWrite {
     pub version: Version,
@@ -50,22 +92,37 @@ pub struct WriteStart {
     indeterminate: Option<TimedWrite>,
 }
 
-/// A lost write, and the one that hides it.
+/// An acknowledged write, and the one that hides it.
 #[derive(Clone, Debug)]
 pub struct HiddenWrite {
     pub key: Key,
-    pub lost: TimedWrite,
+    pub loser: TimedWrite,
     pub winner: TimedWrite,
     /// True once the user has seen it.
     is_reported: bool,
 }
 
-/// The writes lost for one reason.
+/// The writes hidden for one reason.
 #[derive(Debug, Default)]
 pub struct HiddenWrites {
     pub count: u64,
     /// The most recent ones, oldest first.
     pub newest: VecDeque<HiddenWrite>,
+}
+
+impl DueWrite {
+    fn new(write: &AckedWrite, newest: Version) -> DueWrite {
+        let is_recovered = write.guarantee.is_none();
+        DueWrite { write: write.summary(), is_recovered, newest, expires: write.expires }
+    }
+
+    /// Returns true if a client cannot tell `entry` from this write.
+    fn matches(&self, entry: Option<&Entry>, now: Time) -> bool {
+        match entry.and_then(|entry| entry.visible(now)) {
+            Some(value) => self.write.hash == Some(xxh3_64(value)),
+            None => self.write.is_tombstone() || self.expires.is_some_and(|at| at <= now),
+        }
+    }
 }
 
 impl TimedWrite {
@@ -82,24 +139,24 @@ impl TimedWrite {
 }
 
 impl HiddenWrite {
-    /// Returns the time from the winner's acknowledgement to the start of the lost write.
+    /// Returns the time from the winner's acknowledgement to the start of the loser.
     pub fn before(&self) -> Duration {
-        self.lost.began.since(self.winner.acknowledged)
+        self.loser.began.since(self.winner.acknowledged)
     }
 
     /// Returns how much later the winner's timestamp is. That need not be the skew of either node's
     /// clock: a hybrid clock also follows the versions that it sees.
     pub fn ahead(&self) -> Duration {
-        self.winner.version.time.since(self.lost.version.time)
+        self.winner.version.time.since(self.loser.version.time)
     }
 }
 
 impl HiddenWrites {
-    fn push(&mut self, key: &Key, lost: &TimedWrite, winner: &TimedWrite) {
+    fn push(&mut self, key: &Key, loser: &TimedWrite, winner: &TimedWrite) {
         self.count += 1;
         let loss = HiddenWrite {
             key: key.clone(),
-            lost: lost.clone(),
+            loser: loser.clone(),
             winner: winner.clone(),
             is_reported: false,
         };
@@ -107,26 +164,167 @@ impl HiddenWrites {
     }
 }
 
-impl AckHistory {
-    /// Returns the acknowledged write that a stale read has missed. The read began at `began`;
-    /// `found` is the version that it found, and true if that has a value.
-    pub(in crate::cluster) fn missed(
-        &self,
-        key: &Key,
-        found: (Option<Version>, bool),
-        began: Time,
-    ) -> Option<TimedWrite> {
-        let (version, has_value) = found;
-        let write = self
-            .newest(key)
-            .filter(|write| version < Some(write.version) && write.at() <= began)?;
-        // A read that finds no value is right if the write is a delete or has expired.
-        let is_noticeable = has_value || !write.is_gone(began);
-        (is_noticeable && !self.is_destroyed(key, write)).then(|| write.summary())
+impl AnomalyLog {
+    pub fn counts(&self) -> AnomalyCounts {
+        let lost_to_skew = self.lost_to_skew.count;
+        let lost_to_disks = self.lost_to_disks.len() as u64;
+        let lost_to_removal = self.lost_to_removal.len() as u64;
+        let lost_to_updates = self.lost_to_updates.len() as u64;
+        AnomalyCounts {
+            conflicts: self.conflicts.count,
+            lost_writes: lost_to_skew + lost_to_disks + lost_to_removal + lost_to_updates,
+            lost_to_skew,
+            lost_to_disks,
+            lost_to_removal,
+            lost_to_updates,
+            stale_reads: self.stale_reads,
+            max_staleness: self.max_staleness.map(Into::into),
+        }
     }
 
-    /// Returns the writes lost to conflicts that were not reported yet, and marks them as reported:
-    /// all of them, or only those of a key that a version `hides`.
+    /// Notes that a replica receives `version`. A hint or a delayed message can bring back a write
+    /// that was on no disk any more, so that write is not lost after all.
+    pub fn on_put(&mut self, key: &Key, version: Version) {
+        let write = (key.token(), version);
+        for lost in [&mut self.lost_to_disks, &mut self.lost_to_removal] {
+            lost.remove(&write);
+        }
+    }
+
+    /// Notes that a request has ended.
+    pub fn on_answered(&mut self, id: OperationId) {
+        self.reads.remove(&id);
+    }
+
+    /// Notes that a key has a new newest version, which replaces `previous`.
+    pub(super) fn on_newest(&mut self, key: &Key, previous: Option<&AckedWrite>) {
+        self.last_writes.remove(key);
+        if let Some(previous) = previous {
+            self.on_overwritten(key, previous);
+        }
+    }
+
+    fn on_overwritten(&mut self, key: &Key, write: &AckedWrite) {
+        let write = (key.token(), write.version, write.hash());
+        push_bounded(&mut self.overwritten, write, MAX_OVERWRITTEN);
+    }
+
+    fn was_destroyed(&self, key: &Key, version: Version) -> bool {
+        let write = (key.token(), version);
+        self.lost_to_disks.contains(&write)
+            || self.lost_to_removal.contains(&write)
+            || self.lost_to_updates.contains(&write)
+    }
+}
+
+impl AckHistory {
+    /// Notes the start of a request that may return the value of `key`.
+    pub(in crate::cluster) fn start_read(&mut self, id: OperationId, key: &Key) {
+        if let Some(due) = self.last_write(key) {
+            self.anomalies.reads.insert(id, due);
+        }
+    }
+
+    fn last_write(&self, key: &Key) -> Option<DueWrite> {
+        if let Some(due) = self.anomalies.last_writes.get(key) {
+            return Some(due.clone());
+        }
+        self.newest(key).map(|write| DueWrite::new(write, write.version))
+    }
+
+    /// Notes what a read has found. If it is stale, counts it and returns the write that it missed.
+    pub(in crate::cluster) fn end_read(
+        &mut self,
+        world: &World,
+        id: OperationId,
+        key: &Key,
+        found: Option<&Entry>,
+        began: Time,
+    ) -> Option<DueWrite> {
+        let due = self.anomalies.reads.remove(&id)?;
+        let write = &due.write;
+        // An update may store an old value again under a new version, but it keeps the id.
+        let version = found.map(Entry::id);
+        if version == Some(write.version) || version > Some(due.newest) {
+            return None;
+        }
+        let now = world.latest_clock();
+        // A later tombstone may have been purged.
+        let may_be_deleted = found.is_none() && self.may_be_deleted_since(key, write.version, now);
+        if due.matches(found, now) || may_be_deleted || Some(write.version) <= self.cleared_before {
+            return None;
+        }
+
+        let log = &mut self.anomalies;
+        log.stale_reads += 1;
+        log.max_staleness = log.max_staleness.max(Some(began.since(write.acknowledged)));
+        Some(due)
+    }
+
+    /// Notes that an update has stored an old value under a new version. The writes in between are
+    /// lost.
+    pub(in crate::cluster) fn on_rewritten(&mut self, key: &Key, entry: &Entry, now: Time) {
+        if let Some(due) = self.last_write(key)
+            && entry.id() < due.newest
+            && due.newest < entry.version
+            && !due.matches(Some(entry), now)
+            && !self.anomalies.was_destroyed(key, due.newest)
+        {
+            let surviving = BTreeMap::from([(key.clone(), Some(entry.id()))]);
+            self.count_destroyed(&surviving, Destruction::Update, now);
+        }
+    }
+
+    /// Counts the acknowledged writes above the newest `surviving` version of each of these keys as
+    /// lost.
+    pub(in crate::cluster) fn count_destroyed(
+        &mut self,
+        surviving: &BTreeMap<Key, Option<Version>>,
+        cause: Destruction,
+        now: Time,
+    ) {
+        let mut writes: BTreeMap<Token, BTreeMap<Version, Option<u64>>> =
+            surviving.keys().map(|key| (key.token(), BTreeMap::new())).collect();
+        for (token, version, hash) in &self.anomalies.overwritten {
+            if let Some(hashes) = writes.get_mut(token) {
+                hashes.insert(*version, *hash);
+            }
+        }
+
+        for (key, &survivor) in surviving {
+            let mut hashes = writes.remove(&key.token()).unwrap_or_default();
+            hashes.extend(self.newest(key).map(|write| (write.version, write.hash())));
+            for (&version, hash) in hashes.iter().rev() {
+                // A write is not lost if the key is left just as that write left it.
+                let is_kept = match survivor {
+                    Some(survivor) => version <= survivor || hashes.get(&survivor) == Some(hash),
+                    None => self.may_be_deleted_since(key, version, now),
+                };
+                if is_kept || Some(version) <= self.cleared_before {
+                    break;
+                }
+                if !self.anomalies.was_destroyed(key, version) {
+                    self.count_lost(key, version, cause);
+                }
+            }
+        }
+    }
+
+    fn count_lost(&mut self, key: &Key, version: Version, cause: Destruction) {
+        let lost = match cause {
+            Destruction::Disk => &mut self.anomalies.lost_to_disks,
+            Destruction::ForcedRemoval => &mut self.anomalies.lost_to_removal,
+            Destruction::Update => &mut self.anomalies.lost_to_updates,
+        };
+        lost.insert((key.token(), version));
+        // The invariants may stop asking for this write, but a read that misses it is still stale.
+        if let Some(due) = self.last_write(key) {
+            self.anomalies.last_writes.insert(key.clone(), due);
+        }
+    }
+
+    /// Returns the conflicts that were not reported yet, and marks them as reported: all of them,
+    /// or only those of a key that a version `hides`.
     pub(in crate::cluster) fn report_conflicts(
         &mut self,
         hides: Option<(&Key, Version)>,
@@ -135,7 +333,7 @@ impl AckHistory {
             hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.version <= by)
         };
         let mut unreported = Vec::new();
-        for loss in &mut self.lost_to_conflict.newest {
+        for loss in &mut self.anomalies.conflicts.newest {
             if is_meant(loss) && !loss.is_reported {
                 loss.is_reported = true;
                 unreported.push(loss.clone());
@@ -182,7 +380,7 @@ impl AckHistory {
     }
 
     /// Notes that a write is acknowledged. `newer` is a version above it that a replica has
-    /// reported.
+    /// reported. Returns true if an earlier write has a newer version, which takes a wrong clock.
     pub(in crate::cluster) fn on_stored(
         &mut self,
         key: &Key,
@@ -190,54 +388,61 @@ impl AckHistory {
         start: WriteStart,
         newer: Option<Version>,
         now: Time,
-    ) {
+    ) -> bool {
         self.writes += 1;
         write.began = start.at;
         write.acknowledged = now;
 
         // This comes first: it compares with the newest acknowledged write, which this one may
         // replace.
-        self.detect_loss(key, &write, &start, newer);
-        self.acknowledged(key, write);
-    }
+        self.detect_conflict(key, &write, &start);
 
-    fn detect_loss(
-        &mut self,
-        key: &Key,
-        write: &AckedWrite,
-        start: &WriteStart,
-        newer: Option<Version>,
-    ) {
-        // Clock skew. An indeterminate write counts only if a replica has reported its version or a
-        // newer one.
+        // An indeterminate write counts only if a replica has reported its version or a newer one.
         let indeterminate =
             start.indeterminate.iter().filter(|earlier| newer >= Some(earlier.version));
         let mut earlier = start.newest.iter().map(|(earlier, _)| earlier).chain(indeterminate);
-        if let Some(winner) = earlier.find(|earlier| earlier.version > write.version) {
-            self.lost_to_skew.push(key, &write.summary(), winner);
-            return;
+        let winner = earlier.find(|earlier| earlier.version > write.version);
+        if let Some(winner) = winner
+            && !self.anomalies.was_destroyed(key, winner.version)
+        {
+            self.anomalies.lost_to_skew.push(key, &write.summary(), winner);
+        } else if self.newest(key).is_some_and(|newest| newest.version > write.version) {
+            self.anomalies.on_overwritten(key, &write);
         }
 
-        // A conflict. The holders noted at the start count only if they held the write that is the
-        // newest now.
+        let due = winner.map(|winner| DueWrite::new(&write, winner.version));
+        self.acknowledged(key, write);
+        if let Some(due) = due {
+            self.anomalies.last_writes.insert(key.clone(), due);
+        }
+        winner.is_some()
+    }
+
+    fn detect_conflict(&mut self, key: &Key, write: &AckedWrite, start: &WriteStart) {
         let Some(other) = self.keys.get(key).and_then(|history| history.acked.as_ref()) else {
             return;
         };
+        // The holders noted at the start count only if they held the write that is the newest now.
         let holders = start.newest.as_ref().filter(|(earlier, _)| earlier.version == other.version);
         let had_other = |node| {
             other.confirmed().contains(node)
                 || holders.is_some_and(|(_, nodes)| nodes.contains(node))
         };
         let could_see_other = write.confirmed().as_slice().iter().copied().any(had_other);
-        if !could_see_other && other.summary().hash != write.summary().hash {
-            let (lost, winner) =
+        if !could_see_other
+            && other.hash() != write.hash()
+            && !self.anomalies.was_destroyed(key, other.version)
+        {
+            let (loser, winner) =
                 if write.version < other.version { (write, other) } else { (other, write) };
-            self.lost_to_conflict.push(key, &lost.summary(), &winner.summary());
+            self.anomalies.conflicts.push(key, &loser.summary(), &winner.summary());
         }
     }
 }
 
-/// The most losses of one kind that are listed.
+/// This many overwritten writes take 10 MB. The loss of older ones is not counted.
+const MAX_OVERWRITTEN: usize = 1 << 18;
+/// The most hidden writes of one kind that are listed.
 const MAX_LISTED: usize = 20;
 /// The longest value that is kept for a report. The history keeps one for every key.
 const MAX_VALUE_BYTES: usize = 40;
@@ -245,13 +450,13 @@ const MAX_VALUE_BYTES: usize = 40;
 pub(in crate::cluster) fn loss_reports<'a>(
     world: &World,
     losses: impl Iterator<Item = &'a HiddenWrite>,
-) -> Vec<LostWrite> {
+) -> Vec<OverruledWrite> {
     let report = |loss: &HiddenWrite| {
-        let lost = write_summary(world, &loss.lost);
+        let loser = write_summary(world, &loss.loser);
         let winner = write_summary(world, &loss.winner);
-        LostWrite {
+        OverruledWrite {
             key: loss.key.bytes().to_vec(),
-            lost,
+            loser,
             winner,
             before: loss.before().into(),
             ahead: loss.ahead().into(),

@@ -33,7 +33,7 @@ fn detects_stale_quorum_read() {
     cluster.put(b"3", b"value", &RequestOptions::default()).unwrap();
     let key = Key::new(&b"3"[..]).unwrap();
     let ask = |cluster: &mut Cluster, found| {
-        cluster.observers.checkers.on_request(OperationId(9_999), &key, Level::Quorum);
+        cluster.observers.checkers.values.on_request(9_999, &key, Level::Quorum);
         cluster.observers.checkers.on_found(
             &cluster.world,
             OperationId(9_999),
@@ -60,7 +60,7 @@ fn detects_stale_quorum_read() {
     ask(&mut cluster, None);
     assert_eq!(caught(&cluster).len(), 2, "what is deleted need not be found");
     // A read that begins after a deletion and ends after the next put may have come between them.
-    cluster.observers.checkers.on_request(OperationId(9_999), &key, Level::Quorum);
+    cluster.observers.checkers.values.on_request(9_999, &key, Level::Quorum);
     cluster.put(b"3", b"again", &RequestOptions::default()).unwrap();
     cluster.observers.checkers.on_found(
         &cluster.world,

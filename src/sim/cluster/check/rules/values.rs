@@ -15,17 +15,14 @@ use super::{is_majority, shown, shown_version};
 pub(crate) struct ValueChecker {
     /// The newest version of each key that was acknowledged at a majority.
     settled: KeyMap<Version>,
-    /// For each read under way, the oldest version that is not stale, and true if its level
-    /// promises that version.
-    bounds: BTreeMap<u64, (Version, bool)>,
+    /// For each operation under way at a majority, the oldest version that it may find.
+    bounds: BTreeMap<u64, Version>,
     /// The versions of failed puts. No replica may hold them (KV-6).
     pub failed: BTreeSet<Version>,
     /// The versions of the puts that the network has duplicated.
     pub duplicated: BTreeSet<Version>,
     /// The number of reads checked for staleness (KV-3).
     pub reads: u64,
-    /// The number of stale reads below a majority, where they are allowed.
-    pub stale: u64,
     /// The number of replies checked against their timeout (KV-11).
     pub answers: u64,
 }
@@ -35,13 +32,13 @@ impl ValueChecker {
     pub(crate) fn forget_lost(&mut self, is_kept: impl Fn(&Key, Version) -> bool) {
         let lost = self.settled.extract_if(|key, version| !is_kept(key, *version));
         let lost: BTreeSet<Version> = lost.into_iter().map(|(_, version)| version).collect();
-        self.bounds.retain(|_, (bound, _)| !lost.contains(bound));
+        self.bounds.retain(|_, bound| !lost.contains(bound));
     }
 
     /// Returns the newest version that was acknowledged at a majority before an operation at a
     /// majority began.
     pub(crate) fn settled_before(&self, operation: u64) -> Option<Version> {
-        self.bounds.get(&operation).and_then(|(bound, is_promised)| is_promised.then_some(*bound))
+        self.bounds.get(&operation).copied()
     }
 
     /// Notes that a write of `key` is acknowledged at `level`.
@@ -52,20 +49,13 @@ impl ValueChecker {
         }
     }
 
-    /// Notes the start of an operation. `acked` is the newest version of its key that was
-    /// acknowledged at any level.
-    pub(crate) fn on_request(
-        &mut self,
-        operation: u64,
-        key: &Key,
-        level: Level,
-        acked: Option<Version>,
-    ) {
+    /// Notes the start of an operation.
+    pub(crate) fn on_request(&mut self, operation: u64, key: &Key, level: Level) {
         // A majority is sure to meet only the writes that a majority has confirmed.
-        let is_promised = is_majority(level);
-        let bound = if is_promised { self.settled.get(key).copied() } else { acked };
-        if let Some(bound) = bound {
-            self.bounds.insert(operation, (bound, is_promised));
+        if is_majority(level)
+            && let Some(bound) = self.settled.get(key)
+        {
+            self.bounds.insert(operation, *bound);
         }
     }
 
@@ -79,13 +69,8 @@ impl ValueChecker {
         found: Option<Version>,
         is_excused: impl FnOnce(Version) -> bool,
     ) -> Option<Violation> {
-        let (bound, is_promised) = self.bounds.remove(&operation)?;
+        let bound = self.bounds.remove(&operation)?;
         let is_stale = found.unwrap_or(Version::ZERO) < bound && !is_excused(bound);
-        if !is_promised {
-            self.stale += u64::from(is_stale);
-            return None;
-        }
-
         self.reads += 1;
         is_stale.then(|| {
             let expected =

@@ -221,8 +221,7 @@ impl CopyCensus<'_> {
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
         // A replica that cannot be read may hold one of the copies.
         let due = due.saturating_sub(replicas.len() - self.readable(key).count());
-        // The check for lost writes (KV-1) reports those that power losses destroyed. A later
-        // joiner cannot get them.
+        // A later joiner cannot get a write that power losses destroyed.
         let is_short = copies < due && !self.acks.is_destroyed(key, write);
         is_short.then(|| {
             let subject = format!("version {} of {}", write.version, shown(key));
@@ -404,7 +403,6 @@ impl CopyCensus<'_> {
     ) {
         let world = self.world;
         let mut unseen = 0_u64;
-        let mut destroyed = 0_u64;
         let results = writes.map(|(key, write, copies)| {
             let version = write.version;
             // A tombstone can be purged once nothing older is left. A backup may bring that back.
@@ -422,9 +420,7 @@ impl CopyCensus<'_> {
             };
             if self.unreadable.iter().any(may_hold) {
                 unseen += 1;
-            } else if self.acks.is_destroyed(key, write) {
-                destroyed += 1;
-            } else {
+            } else if !self.acks.is_destroyed(key, write) {
                 let newest = self.copies(key).map(|(_, version)| version).max();
                 let holders = world.labels_of(write.confirmed().as_slice()).join(" ");
                 let subject = format!("the newest copy of {}", shown(key));
@@ -444,11 +440,6 @@ impl CopyCensus<'_> {
             report.notes.push(format!(
                 "{unseen} acknowledged versions are only on nodes that are down or failed"
             ));
-        }
-        if destroyed > 0 {
-            let writes = if destroyed == 1 { "write is" } else { "writes are" };
-            let why = "every confirming replica lost power before it synced its log";
-            report.notes.push(format!("{destroyed} acknowledged {writes} gone: {why}"));
         }
     }
 }

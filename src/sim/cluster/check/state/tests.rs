@@ -550,7 +550,7 @@ fn detects_skew_loss_without_skew() {
         for label in ["b", "c"] {
             cluster.put(b"7", b"late", &via(label)).unwrap();
         }
-        assert!(cluster.observers.checkers.acks.lost_to_skew.count > 0);
+        assert!(cluster.observers.checkers.acks.anomalies.lost_to_skew.count > 0);
         found(&mut cluster)
     };
     assert_eq!(lose_write(false), [""; 0]);

@@ -78,6 +78,7 @@ pub(super) enum Sample {
     Operations,
     Failed,
     Stale,
+    Conflict,
     Lost,
     Explained,
 }
@@ -94,9 +95,14 @@ impl Sample {
             (_, true) => 15_000,
             (Sample::Gossip | Sample::Background | Sample::TypedKeys, false) => 55_000,
             (Sample::Operations, false) => 130_000,
-            (Sample::Failed | Sample::Stale | Sample::Lost | Sample::Explained, false) => {
-                usize::MAX
-            }
+            (
+                Sample::Failed
+                | Sample::Stale
+                | Sample::Conflict
+                | Sample::Lost
+                | Sample::Explained,
+                false,
+            ) => usize::MAX,
         }
     }
 }

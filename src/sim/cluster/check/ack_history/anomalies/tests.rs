@@ -34,7 +34,7 @@ fn complete(acks: &mut AckHistory, entry: &Entry, start: WriteStart, at: u64, by
 }
 
 fn counts(acks: &AckHistory) -> (u64, u64) {
-    (acks.lost_to_skew.count, acks.lost_to_conflict.count)
+    (acks.anomalies.lost_to_skew.count, acks.anomalies.conflicts.count)
 }
 
 #[test]
@@ -60,9 +60,9 @@ fn disjoint_writes_lose_lower_version() {
     write(&mut acks, &entry("left", 1, 10), 10, &[], &[1]);
     write(&mut acks, &entry("right", 3, 20), 20, &[], &[3]);
     assert_eq!(counts(&acks), (0, 1));
-    let loss = &acks.lost_to_conflict.newest[0];
+    let loss = &acks.anomalies.conflicts.newest[0];
     assert_eq!(
-        (loss.lost.value.as_deref(), loss.winner.value.as_deref()),
+        (loss.loser.value.as_deref(), loss.winner.value.as_deref()),
         (Some(&b"left"[..]), Some(&b"right"[..]))
     );
     // What the winner's own side then overwrites is no loss.
@@ -87,7 +87,7 @@ fn concurrent_disjoint_writes_lose_lower_version() {
             complete(&mut acks, &newer, other, 13, &[3]);
         }
         assert_eq!(counts(&acks), (0, 1));
-        assert_eq!(acks.lost_to_conflict.newest[0].winner.version, newer.version);
+        assert_eq!(acks.anomalies.conflicts.newest[0].winner.version, newer.version);
     }
 }
 
@@ -106,9 +106,9 @@ fn later_lower_version_is_lost_to_skew() {
     write(&mut acks, &entry("ahead", 2, 400_010), 10, &[], &[1, 2, 3]);
     write(&mut acks, &entry("right", 3, 510), 510, &[1, 2, 3], &[1, 3]);
     assert_eq!(counts(&acks), (1, 0));
-    let loss = &acks.lost_to_skew.newest[0];
+    let loss = &acks.anomalies.lost_to_skew.newest[0];
     assert_eq!(
-        (loss.lost.version.coordinator, loss.winner.version.coordinator),
+        (loss.loser.version.coordinator, loss.winner.version.coordinator),
         (NodeId(3), NodeId(2))
     );
     assert_eq!(
@@ -118,15 +118,23 @@ fn later_lower_version_is_lost_to_skew() {
 }
 
 #[test]
+fn conflict_won_by_earlier_write_is_also_a_loss() {
+    let mut acks = AckHistory::default();
+    write(&mut acks, &entry("ahead", 1, 500), 10, &[], &[1]);
+    write(&mut acks, &entry("later", 3, 20), 20, &[], &[3]);
+    assert_eq!(counts(&acks), (1, 1));
+}
+
+#[test]
 fn loss_list_keeps_newest_and_counts_all() {
     let mut acks = AckHistory::default();
     for number in 0..=MAX_LISTED as u64 + 5 {
         let side = if number.is_multiple_of(2) { 1 } else { 3 };
         write(&mut acks, &entry(&number.to_string(), side, 10 + number), 10 + number, &[], &[side]);
     }
-    let losses = &acks.lost_to_conflict;
+    let losses = &acks.anomalies.conflicts;
     assert_eq!((losses.count, losses.newest.len()), (MAX_LISTED as u64 + 5, MAX_LISTED));
-    assert_eq!(losses.newest[0].lost.value.as_deref(), Some(&b"5"[..]));
+    assert_eq!(losses.newest[0].loser.value.as_deref(), Some(&b"5"[..]));
 }
 
 /// A later write with a lower version counts as lost only if some replica holds the indeterminate
@@ -144,7 +152,7 @@ fn stored_indeterminate_write_causes_skew_loss() {
         let newer = newer.map(|time| Version { time: Time(time), ..ahead.version });
         acks.on_stored(&key(), acknowledged, start, newer, Time(21));
         assert_eq!(counts(&acks), (lost, 0), "{newer:?}");
-        let loss = acks.lost_to_skew.newest.front();
+        let loss = acks.anomalies.lost_to_skew.newest.front();
         assert_eq!(
             loss.map(|loss| (loss.before(), loss.ahead())),
             (lost > 0).then_some((Duration::from_micros(5), Duration::from_micros(480)))

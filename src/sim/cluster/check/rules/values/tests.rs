@@ -26,11 +26,9 @@ fn quorum_read_must_see_quorum_write() {
     checker.on_stored(&key(), at(5), Level::Quorum);
     checker.on_stored(&key(), at(9), Level::One);
     for operation in 1..=3 {
-        checker.on_request(operation, &key(), Level::Quorum, None);
+        checker.on_request(operation, &key(), Level::Quorum);
     }
-    checker.on_request(4, &key(), Level::One, Some(at(9)));
-    checker.on_request(5, &key(), Level::One, Some(at(9)));
-    checker.on_request(6, &key(), Level::One, Some(at(9)));
+    checker.on_request(4, &key(), Level::One);
     assert_eq!(found(&mut checker, 1, 5), None, "the write at ONE may be missed");
     assert_eq!(found(&mut checker, 2, 4), Some("KV-3"));
     assert_eq!(
@@ -39,19 +37,13 @@ fn quorum_read_must_see_quorum_write() {
         "there is a reason"
     );
     assert_eq!(found(&mut checker, 4, 1), None, "ONE promises nothing");
-    assert_eq!(found(&mut checker, 5, 9), None);
-    assert_eq!(
-        checker.on_found(6, &key(), A, None, |bound| bound == at(9)),
-        None,
-        "there is a reason"
-    );
-    assert_eq!((checker.reads, checker.stale), (3, 1));
+    assert_eq!(checker.reads, 3);
 }
 
 #[test]
 fn read_may_miss_concurrent_write() {
     let mut checker = ValueChecker::default();
-    checker.on_request(1, &key(), Level::Quorum, Some(at(9)));
+    checker.on_request(1, &key(), Level::Quorum);
     checker.on_stored(&key(), at(5), Level::Quorum);
     assert_eq!(found(&mut checker, 1, 0), None);
 }
@@ -78,9 +70,9 @@ fn only_lost_writes_are_forgotten() {
     for (is_kept, expected) in [(true, Some("KV-3")), (false, None)] {
         let mut checker = ValueChecker::default();
         checker.on_stored(&key(), at(5), Level::Quorum);
-        checker.on_request(1, &key(), Level::Quorum, None);
+        checker.on_request(1, &key(), Level::Quorum);
         checker.forget_lost(|_, _| is_kept);
-        checker.on_request(2, &key(), Level::Quorum, None);
+        checker.on_request(2, &key(), Level::Quorum);
         assert_eq!([1, 2].map(|read| found(&mut checker, read, 4)), [expected; 2]);
     }
 }
