@@ -10,6 +10,7 @@ mod cluster;
 mod conformance;
 mod embedded;
 mod engines;
+mod experiments;
 mod fuzzing;
 mod histories;
 mod processes;

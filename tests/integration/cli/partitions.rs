@@ -1,18 +1,6 @@
 //! Nodes that join during a partition.
 
-use crate::cli::{json, run, text};
-
-/// node1 is the first leader, and the first choice of a contact for the joiner.
-#[test]
-fn isolated_node_cannot_reach_a_joiner() {
-    for node in ["node1", "node3"] {
-        let puts: String = (0..10).map(|key| format!("put k{key} 1 --via {node}; ")).collect();
-        let commands = format!("partition {node}; advance 5s; addnode new; {puts} heal; check");
-        let (answers, errors) = json(&commands, &[]);
-        assert_eq!(errors.len(), 10, "{answers:?} {errors:?}");
-        assert!(errors.iter().all(|error| error["command"] == "put"), "{errors:?}");
-    }
-}
+use crate::cli::{run, text};
 
 #[test]
 fn partition_lists_the_joiner_with_the_rest() {

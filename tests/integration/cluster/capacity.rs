@@ -110,25 +110,6 @@ fn high_capacity_is_not_rounded() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn more_nodes_serve_more() {
-    for (nodes, throughput) in [(3, 1_000.0), (6, 1_799.0), (12, 3_559.0)] {
-        assert_near(
-            run(&mut busy(nodes, fixed()), puts_at_all(120, seconds(5))).total.goodput(),
-            throughput,
-            6.0,
-        );
-    }
-}
-
-#[test]
-fn hot_key_is_limited_by_one_node() {
-    let report =
-        run(&mut busy(12, fixed()), ClientsOptions { keys: 1, ..puts_at_all(120, seconds(3)) });
-    assert_near(report.total.goodput(), 1_000.0, 6.0);
-}
-
-#[test]
 fn bytes_of_requests_and_replies_take_time() {
     let mut cluster = busy(3, Capacity { bandwidth: Some(100_000_000), ..fixed() });
     let puts = ClientsOptions {

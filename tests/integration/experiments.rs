@@ -1,0 +1,108 @@
+//! The experiments of `kvsim guide experiments`, with one test for each.
+//!
+//! Other tests show that kvsim is safe; these show that it teaches the truth. Each runs the program
+//! as a user does, over several seeds and settings, and checks a direction or a formula that does
+//! not come from the simulator. If one fails, find out whether the prediction or the simulator is
+//! wrong before you change either. The output of a failed test lists its command lines.
+
+mod cache;
+mod failures;
+mod load;
+mod replication;
+mod ring;
+mod scaling;
+mod wal;
+
+use serde_json::Value;
+
+use crate::cli::json;
+
+const SEEDS: [u64; 3] = [1, 2, 3];
+
+/// The JSON output of one run of the program.
+struct Session {
+    replies: Vec<Value>,
+    errors: Vec<Value>,
+}
+
+impl Session {
+    /// Runs commands that must all succeed. Requests of background clients may still fail.
+    #[track_caller]
+    fn run(seed: u64, flags: &str, commands: &str) -> Session {
+        let session = Session::run_with_errors(seed, flags, commands);
+        assert!(session.errors.is_empty(), "{:?}", session.errors);
+        session
+    }
+
+    fn run_with_errors(seed: u64, flags: &str, commands: &str) -> Session {
+        let flags = format!("--seed {seed} {flags}");
+        println!("kvsim {flags} -c '{commands}'");
+        let (replies, mut errors) = json(commands, &flags.split_whitespace().collect::<Vec<_>>());
+        errors.retain(|error| error["ok"] == false);
+        Session { replies, errors }
+    }
+
+    fn all(&self, command: &str) -> Vec<&Value> {
+        self.replies.iter().filter(|reply| reply["command"] == command).collect()
+    }
+
+    #[track_caller]
+    fn last(&self, command: &str) -> &Value {
+        let Some(reply) = self.all(command).pop() else { panic!("no reply to {command}") };
+        reply
+    }
+
+    /// Returns the report of the last run of `clients`.
+    #[track_caller]
+    fn report(&self) -> &Value {
+        let report = self.last("clients");
+        assert!(number(&report["total"]["successes"]) > 0.0, "{report}");
+        report
+    }
+
+    /// Returns one of that report's numbers for all requests.
+    #[track_caller]
+    fn total(&self, field: &str) -> f64 {
+        number(&self.report()["total"][field])
+    }
+
+    /// Returns one of that report's numbers for puts or for gets.
+    #[track_caller]
+    fn operation(&self, name: &str, field: &str) -> f64 {
+        number(&find(&self.report()["operations"], "name", name)[field])
+    }
+
+    /// Returns the successful requests per second.
+    fn goodput(&self) -> f64 {
+        self.total("successes") / (self.total("to_us") / 1e6)
+    }
+
+    /// Returns the share of the time for which the busiest node worked.
+    fn utilisation(&self) -> f64 {
+        number(&self.report()["total"]["busiest"]["utilisation"])
+    }
+}
+
+#[track_caller]
+fn number(value: &Value) -> f64 {
+    let Some(number) = value.as_f64() else { panic!("{value} is not a number") };
+    number
+}
+
+#[track_caller]
+fn list(value: &Value) -> &[Value] {
+    let Some(list) = value.as_array() else { panic!("{value} is not a list") };
+    list
+}
+
+/// Returns the object of a list whose `field` is `name`.
+fn find<'a>(objects: &'a Value, field: &str, name: &str) -> &'a Value {
+    let object = list(objects).iter().find(|object| object[field] == name);
+    object.unwrap_or_else(|| panic!("no {name} in {objects}"))
+}
+
+#[track_caller]
+fn assert_near(found: f64, expected: f64, percent: f64) {
+    let is_near = (found - expected).abs() <= expected * percent / 100.0;
+    assert!(is_near, "{found} is not within {percent} % of {expected}");
+}
