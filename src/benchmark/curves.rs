@@ -199,7 +199,7 @@ impl Experiment<'_> {
         };
         let assumptions = format!(
             "Virtual time, with{}. {}, consistency {}; half puts and half gets on {} with values \
-             of {}. kvsim guide load says what the model leaves out.",
+             of {}. kvsim guide experiments says what the model leaves out.",
             CapacityFlags::of(&self.settings.cluster),
             plural(replicas.into(), "replica"),
             consistency,
