@@ -325,7 +325,7 @@ fn join_names_the_overload_that_rolls_it_back() {
 fn overloaded_cluster_can_grow() {
     let mut cluster = busy(3, Capacity { queue: 100, shed: None, ..Capacity::new(50) });
     let writes = ClientsOptions { reads: 0.0, ..reads(60, seconds(300)) };
-    cluster.clients().start_workload(writes).unwrap();
+    cluster.start_clients(writes).unwrap();
     cluster.advance(seconds(10));
     cluster.add_node("node4", 1.0).unwrap();
 }

@@ -71,7 +71,7 @@ fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
 fn changes_under_load_count_copies_from_clients() {
     for seed in 1..=3 {
         let mut cluster = cluster_of(3, small(seed));
-        cluster.clients().start_workload(clients(20, 0.0)).unwrap();
+        cluster.start_clients(clients(20, 0.0)).unwrap();
 
         let join = cluster.add_node("node4", 1.0).unwrap();
         let held = cluster.inspect().keys(Some("node4")).unwrap().len() as u64;
