@@ -146,9 +146,9 @@ pub struct PairStats {
     pub bytes: u64,
 }
 
-/// The time without a reply after which a node counts as silent. It is long, because requests queue
-/// for seconds at an overloaded node, and an overloaded cluster must be able to grow.
-pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The default timeout after which a node counts as silent. It allows for five sends and a slow
+/// fsync.
+pub const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A change in progress. The driver polls it, and feeds it replies and time.
 #[derive(Debug)]
@@ -235,8 +235,10 @@ impl RingChange {
         Repair::new(quiet, true).start(topology, now)
     }
 
-    /// Sets how much is compared and streamed at once.
-    pub fn set_limits(&mut self, limits: Limits) {
+    /// Sets the time after which a node counts as silent, and how much is compared and streamed at
+    /// once.
+    pub fn configure(&mut self, timeout: Duration, limits: Limits) {
+        self.run.timeout = timeout;
         self.run.limits = limits;
     }
 

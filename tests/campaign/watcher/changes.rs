@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvsim_core::protocol::agent::ChangeId;
 use kvsim_core::protocol::envelope::{Envelope, RequestId};
 use kvsim_core::protocol::message::{Refusal, Reply};
-use kvsim_core::protocol::ring_change::{ChangeOutcome, RESEND_AFTER, SILENCE_TIMEOUT};
+use kvsim_core::protocol::ring_change::{ChangeOutcome, RESEND_AFTER};
 use kvsim_core::types::{Epoch, Invariant, NodeId, Time, Violation};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::cluster::check::rules::shown;
@@ -73,9 +73,10 @@ impl ChangeTraffic {
     }
 
     /// Returns true if a request has been sent as often as the timeout allows.
-    pub fn has_used_all_tries(&self, sent: &Envelope) -> bool {
+    pub fn has_used_all_tries(&self, world: &WorldView, sent: &Envelope) -> bool {
         let RequestId::Change { id, .. } = sent.request_id else { return false };
-        self.open.get(&id).is_some_and(|open| RESEND_AFTER.times(open.tries) >= SILENCE_TIMEOUT)
+        let timeout = world.test_options.agents.change_timeout;
+        self.open.get(&id).is_some_and(|open| RESEND_AFTER.times(open.tries) >= timeout)
     }
 
     /// Notes an answer that is about to arrive.
@@ -141,7 +142,7 @@ impl ChangeTraffic {
 }
 
 fn is_overdue(world: &WorldView, sent: Time) -> bool {
-    world.has_passed(sent, SILENCE_TIMEOUT)
+    world.has_passed(sent, world.test_options.agents.change_timeout)
 }
 
 impl Watcher {

@@ -210,7 +210,7 @@ impl Watcher {
             _ => return,
         };
         let Some(traffic) = self.change_traffic.get(&sent.from) else { return };
-        if !sent.body.is_topology() && traffic.has_used_all_tries(sent) {
+        if !sent.body.is_topology() && traffic.has_used_all_tries(world, sent) {
             self.probes.insert(probe, 1);
         }
     }

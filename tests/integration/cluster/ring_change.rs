@@ -112,6 +112,23 @@ impl World {
         moved
     }
 
+    /// Has the nodes that seemed silent hand over what they lost.
+    fn take_back(&mut self) {
+        let is_due = |replica: &Replica| {
+            replica.has_foreign_data() || replica.topology().epoch() < self.topology.epoch()
+        };
+        let due = self
+            .replicas
+            .iter()
+            .filter(|(node, replica)| !self.down.contains(node) && is_due(replica));
+        for node in due.map(|(node, _)| *node).collect::<Vec<NodeId>>() {
+            while self.change(Change::HandOff(node))
+                != ChangeOutcome::Complete(TransferStats::default())
+            {}
+            assert!(!self.replicas[&node].has_foreign_data(), "all was handed over");
+        }
+    }
+
     fn change(&mut self, change: Change) -> ChangeOutcome {
         self.drive(RingChange::new(Arc::clone(&self.topology), change, self.now), |_, _| {})
     }
@@ -294,9 +311,17 @@ fn changes_tolerate_unreliable_network() {
         let mut world = World::with_nodes(3, 3);
         (world.rng, world.lost, world.twice) = (Rng::from_seed(seed), 20, 20);
         world.write(0..700, 1);
-        world.grow();
+        // Five lost sends in a row make a node seem silent, which can abort a change. An operator
+        // then tries again.
+        while let (joiner, ChangeOutcome::Aborted { .. }) = world.try_grow() {
+            world.replicas.remove(&joiner);
+        }
+        world.take_back();
         world.assert_placed(0..700, 1);
-        world.shrink(NodeId(1));
+        while let ChangeOutcome::Aborted { .. } = world.change(Change::Remove(NodeId(1))) {}
+        world.replicas.remove(&NodeId(1));
+
+        world.take_back();
         world.assert_placed(0..700, 1);
     }
 }
@@ -894,7 +919,7 @@ fn repair_waits_once_for_dead_node() {
     world.dies_at = Some((NodeId(3), |request| matches!(request, Request::Confirm { .. })));
     let began = world.now;
     let mut repair = RingChange::new(Arc::clone(&world.topology), Change::Repair, began);
-    repair.set_limits(Limits { streams: 1, ..Limits::DEFAULT });
+    repair.configure(SILENCE_TIMEOUT, Limits { streams: 1, ..Limits::DEFAULT });
     world.drive(repair, |_, _| {});
     assert_eq!(world.now.since(began).as_micros() / SILENCE_TIMEOUT.as_micros(), 1);
 }

@@ -317,7 +317,7 @@ impl Agent {
         out: &mut AgentOutbox,
     ) {
         assert!(self.active.is_none(), "one change at a time (MOVE-5)");
-        machine.set_limits(self.limits);
+        machine.configure(self.options.change_timeout, self.limits);
         self.active = Some(ActiveChange {
             id: self.next_change(),
             machine,

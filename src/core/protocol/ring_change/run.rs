@@ -70,6 +70,7 @@ pub struct ChangeRun {
     pub moved: TransferStats,
     /// Monotonic time, which is not comparable with versions.
     pub now: Time,
+    pub timeout: Duration,
     pub limits: Limits,
     pub pace: StreamPace,
     /// The unanswered requests of this phase, by id.
@@ -109,6 +110,7 @@ impl ChangeRun {
             phase: ChangePhase::Publish,
             moved: TransferStats::default(),
             now,
+            timeout: SILENCE_TIMEOUT,
             limits: Limits::DEFAULT,
             pace: StreamPace::default(),
             inflight: BTreeMap::new(),
@@ -308,7 +310,7 @@ impl ChangeRun {
             if sent.last_sent.plus(RESEND_AFTER) <= self.now {
                 self.due.insert(id);
             }
-            if sent.first_sent.plus(SILENCE_TIMEOUT) <= self.now && !timed_out.contains(&sent.to) {
+            if sent.first_sent.plus(self.timeout) <= self.now && !timed_out.contains(&sent.to) {
                 timed_out.push(sent.to);
             }
         }

@@ -93,18 +93,20 @@ fn failed_task_retries_after_backoff() {
     world.says(node, OWING);
     world.until(|world| world.agents[&leader].membership().self_report(node).condition == OWING);
     let seen = world.events.len();
-    // The node still gossips, so it is never suspected, but the task's requests are lost.
-    let end = world.now.plus(SILENCE_TIMEOUT).plus(Duration::SECOND);
-    while world.now < end {
-        world.mail.retain(|(_, _, mail)| !matches!(mail, Mail::Asked(_)));
-        world.step();
-    }
+    // The node is unreachable, but not suspected yet.
+    world.cut = Some(node);
+    world.until(|world| {
+        world.events[seen..]
+            .iter()
+            .any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. }))
+    });
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
     assert_eq!(world.agents[&leader].next_task(world.now), None, "it backs off");
     assert_eq!(
         world.agents[&leader].next_task(world.now.plus(BACKOFF)),
         Some(LeaderTask::HandOff(node))
     );
+    world.cut = None;
     world.until(|world| {
         world.agents[&leader].membership().self_report(node).condition == DataHealth::default()
     });

@@ -127,10 +127,10 @@ impl Scripted for Driver {
             Command::Repair => self.start(Change::Repair),
             Command::HalveAbove(repair_versions) => {
                 let limits = Limits { repair_versions, repair_parts: 2, ..Limits::DEFAULT };
-                self.change().set_limits(limits);
+                self.change().configure(SILENCE_TIMEOUT, limits);
             }
             Command::PageKeys(page_keys) => {
-                self.change().set_limits(Limits { page_keys, ..Limits::DEFAULT });
+                self.change().configure(SILENCE_TIMEOUT, Limits { page_keys, ..Limits::DEFAULT });
             }
             Command::Restarted(node) => {
                 self.round.clear();
