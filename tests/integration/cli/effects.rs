@@ -112,7 +112,7 @@ fn forced_removal_reports_its_losses_after_reopening() {
     let said = [
         "the unfinished removal of node2 is now complete",
         "lost with node2: ",
-        "lost to removenode --force",
+        "to `removenode --force`",
     ];
     assert_sessions(
         &["--replicas", "1"],
@@ -149,11 +149,8 @@ fn healed_skew_does_not_move_the_next_session() {
 #[test]
 fn clients_name_the_write_backs_of_a_hot_key() {
     let says = |keys| {
-        let commands = format!(
-            "clients --rate 150 --mix 90/10 --keys {keys} --for 10s; pause node2; advance 2s; \
-             heal; advance 10s"
-        );
-        text(&crate::cli::run(&commands, &["--capacity", "200"]).stdout).contains("write-backs")
+        let commands = format!("clients --rate 800 --keys {keys} --for 2s; advance 4s");
+        text(&crate::cli::run(&commands, &["--capacity", "1000"]).stdout).contains("write-backs")
     };
     assert!(says(1) && !says(1_000));
 }

@@ -27,7 +27,8 @@ fn single_key_command_fields() {
         ("get a", "get", Value::Null),
     ] {
         let object = last(commands);
-        assert_fields(&object, REQUEST);
+        let source = if name == "get" && !val.is_null() { "source" } else { "" };
+        assert_fields(&object, &format!("{REQUEST} {source}"));
         assert_eq!((&object["command"], &object["ok"]), (&value!(name), &value!(true)));
         assert_eq!((&object["key"], &object["value"]), (&value!("a"), &val));
         assert_eq!(object["primary"], object["replicas"][0]);
@@ -95,7 +96,11 @@ fn inspection_command_fields() {
     let object = last("clock");
     assert_fields(&object, "command ok virtual_us event_hash");
     assert_eq!(object["event_hash"].as_str().unwrap().len(), 16);
-    assert_fields(&last("check"), "command ok violations checked unchecked");
+    assert_fields(
+        &last("check"),
+        "command ok violations checked unchecked stale_reads conflict_count lost_writes \
+         lost_to_disks lost_to_removal lost_to_skew lost_to_updates",
+    );
     let object = last("put a 1; events 5");
     assert_fields(&object, "command ok events");
     assert_fields(&object["events"][0], "virtual_us node kind detail");

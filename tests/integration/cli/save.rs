@@ -673,7 +673,8 @@ fn save_prefers_session_over_open_lesson() {
 fn saved_lesson_includes_solution_with_note() {
     let (page, output) = saved("a.html", &["lesson", "9"]);
     assert!(
-        page.contains("left is hidden by right") && output.contains("the page has the solutions"),
+        page.contains("milk,eggs is hidden by milk,tea")
+            && output.contains("the page has the solutions"),
         "{output}"
     );
 }
