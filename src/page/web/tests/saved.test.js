@@ -121,6 +121,8 @@ pageTest("a stale read is explained, and a node shows its log and beliefs", asyn
   await openAtEnd(
     page,
     save(
+      // The hint would be delivered during the disk read.
+      "--miss-cost=0s",
       "-c",
       "put apple red; kill node2; put apple green; advance 6s; restart node2; get apple --via node2 --consistency one",
     ),
@@ -340,7 +342,8 @@ pageTest("the bar of an operation fills step by step", async (page) => {
 });
 
 pageTest("the figures are those of --format json", async (page) => {
-  const args = ["--nodes", "5", "-c", "clients 5 --for 200ms; advance 1s; stats"];
+  // Writers preload no keys. `stats` counts a preload, but the timeline leaves it out.
+  const args = ["--nodes", "5", "-c", "clients 5 --mix 0/100 --for 200ms; advance 1s; stats"];
   const answers = json(...args);
   const stats = answers.at(-1);
   await openAtEnd(page, save(...args));
