@@ -275,7 +275,7 @@ fn many_readers_share_one_clean_up() {
     let mut cluster = slow_cluster(5, 1.0, Duration::SECOND);
     abandon_transfer(&mut cluster);
     let load = Load { every: Duration::from_micros(200), ..Load::reads(b"account0", 1) };
-    assert_eq!(load.run(&mut cluster, 400), 0);
+    assert_eq!(load.run(&mut cluster, 500), 0);
     load.assert_plain(&mut cluster, 20);
 }
 
