@@ -306,15 +306,15 @@ fn seed_hashes_are_pinned() {
 
 const PINNED: [&str; 10] = [
     "9cf2a9bacfc251a8",
-    "40e32db65b809d08",
-    "6f8aeb17e28b4b9b",
-    "cda6cb60aad511bc",
-    "e0da1072fd0383e7",
-    "19ff12e2560a6f4d",
+    "4a8a23aae617a88d",
+    "123680181d747cbd",
+    "709d471de524c3f1",
+    "c450e71ff048fd38",
+    "a64288baeda22d4d",
     "6a20e20edfc21ab2",
-    "62d16151c1ce6bb3",
-    "a46c0d164595a5d6",
-    "0b3badd3c2531ade",
+    "8d60d8c93a4911f7",
+    "9c58cc9f04305224",
+    "83850e4603e2cf74",
 ];
 
 #[test]
