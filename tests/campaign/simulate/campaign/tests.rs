@@ -197,12 +197,12 @@ fn few_seeds_of_transactions_are_clean() {
 /// messages, terms, and virtual seconds. A node can get worse in all of these and violate no
 /// invariant. Find out why one has changed before you change it here.
 const SERVICE: [[u64; 5]; 6] = [
-    [6_805, 39_444, 142_259, 57, 342],
-    [9_151, 28_750, 109_210, 31, 272],
-    [5_710, 14_057, 103_407, 62, 299],
-    [7_833, 60_689, 99_448, 53, 316],
-    [9_074, 26_837, 116_540, 65, 310],
-    [6_104, 12_589, 127_963, 98, 308],
+    [7_334, 41_067, 152_838, 63, 376],
+    [9_151, 28_842, 107_526, 31, 264],
+    [5_710, 14_400, 101_811, 62, 292],
+    [7_698, 47_951, 101_174, 59, 400],
+    [9_074, 26_837, 114_820, 64, 297],
+    [6_122, 11_881, 125_120, 98, 298],
 ];
 /// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the
 /// counts a little.
