@@ -595,7 +595,7 @@ impl Error {
             Self::ChangeOverloaded { label } => {
                 error(format!("node '{label}' is overloaded, so the ring change was rolled back"))
                     .hint(
-                        "it must serve a page of up to 256 KiB within 500 ms: lower the load, \
+                        "it must serve a page of up to 256 KiB within 5 s: lower the load, \
                          raise the capacity (config capacity N), or start kvsim with more \
                          --bandwidth",
                     )
@@ -700,7 +700,7 @@ fn disk_remedy(is_full: bool, failed: &[String], remedy: Option<&str>) -> String
 /// Returns the remedy for a clear that the node `label` has not answered.
 fn before_clear(label: &str) -> String {
     format!(
-        "clear again once it answers within 500 ms (at the prompt: heal; advance 5s, then restart \
+        "clear again once it answers within 5 s (at the prompt: heal; advance 5s, then restart \
          {label} if it is down or its disk has failed); \
          if it is permanently lost, first: removenode {label} --force"
     )

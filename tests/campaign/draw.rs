@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use kvsim_core::protocol::ring_change::SILENCE_TIMEOUT;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::rng::{Rng, RngStreams};
 use kvsim_core::types::{Duration, Level, Limits};
@@ -219,9 +220,9 @@ impl PlanGenerator {
 
             // Some requests come at the same time.
             if self.rng.below(4) > 0 {
-                // A rare pause is long enough for failure detection, elections and retries.
+                // A rare pause is long enough for failure detection, elections and timeouts.
                 let (least, spread) =
-                    if self.rng.below(300) == 0 { (500_000, 5_000_000) } else { (0, 2 * self.gap) };
+                    if self.rng.below(300) == 0 { (500_000, 8_000_000) } else { (0, 2 * self.gap) };
                 steps
                     .push(PlanStep::Advance(Duration::from_micros(least + self.rng.below(spread))));
             }
@@ -451,7 +452,8 @@ fn partition(rng: &mut Rng, members: &[String], is_one_way: bool) -> Option<Neme
 /// Draws a trap that waits for a message. A `KillTrap` kills `node`; any other kind loses or delays
 /// the message.
 fn message_trap(rng: &mut Rng, node: String, kind: NemesisKind) -> Trap {
-    let time = Duration::from_millis(pick(rng, &[1, 20, 150, 700]));
+    let ms = Duration::from_millis;
+    let time = pick(rng, &[ms(1), ms(20), ms(150), ms(700), STALL_TIME]);
     let is_severe = rng.below(2) == 0;
     let effect = if kind == NemesisKind::KillTrap {
         TrapEffect::Kill { power_loss: is_severe, down_for: time }
@@ -530,6 +532,8 @@ const MAX_ENTRY_BYTES: usize = 40;
 const CHECKS: u64 = 4;
 /// The time in which a join without faults is over.
 const JOIN_TIME: Duration = Duration::from_millis(300);
+/// Longer than a leader waits for a silent node.
+pub(super) const STALL_TIME: Duration = SILENCE_TIMEOUT.plus(Duration::from_millis(500));
 /// More nodes would only cost time.
 const MAX_MEMBERS: usize = 9;
 /// With fewer nodes, none would be left when two copies are lost at once.

@@ -11,7 +11,7 @@ use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{Fault, HealScope, MessageKind};
 use kvsim_sim::cluster::{Capacity, ServiceTime, Trap, TrapEffect, TrapEvent};
 
-use super::draw::{ENTRY_BYTES, pick, tiny};
+use super::draw::{ENTRY_BYTES, STALL_TIME, pick, tiny};
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::{Profile, RequestMix};
 use super::{transactions, updates};
@@ -218,7 +218,6 @@ fn cut_off_before_changes(plan: &mut SeedPlan, rng: &mut Rng) {
 /// The plan's other faults are postponed, because they would get most changes refused, or depose
 /// the leader before its timeout.
 fn stall_changes(plan: &mut SeedPlan, rng: &mut Rng) {
-    let stall = plan.test_options.agents.change_timeout.plus(STALL_MARGIN);
     // A node that refuses its damaged log would block an added change for good.
     let damages =
         plan.steps.iter().flat_map(operations).any(|op| matches!(op, NemesisOp::Damage { .. }));
@@ -232,7 +231,7 @@ fn stall_changes(plan: &mut SeedPlan, rng: &mut Rng) {
         // The traps come after the command, because a joiner can get one only once it exists.
         let (kind, nth) = pick(rng, &STALL_POINTS);
         for node in stalled_nodes(plan, &plan.steps[change], rng) {
-            let effect = TrapEffect::Kill { power_loss: false, down_for: stall };
+            let effect = TrapEffect::Kill { power_loss: false, down_for: STALL_TIME };
             let trap = Trap { node, event: TrapEvent::Message(kind), nth, effect };
             steps.push(PlanStep::Nemesis(NemesisOp::Trap(trap)));
         }
@@ -245,7 +244,7 @@ fn stall_changes(plan: &mut SeedPlan, rng: &mut Rng) {
         steps.push(PlanStep::Nemesis(NemesisOp::Fault(Fault::Drop { percent: 15.0 })));
         steps.extend(requests);
         steps.push(PlanStep::Nemesis(NemesisOp::Heal(HealScope::Network)));
-        steps.push(PlanStep::Advance(stall));
+        steps.push(PlanStep::Advance(STALL_TIME));
         steps.extend(faults);
 
         from = change + steps.len();
@@ -384,8 +383,6 @@ fn next_ring_change(steps: &[PlanStep], from: usize) -> Option<usize> {
 const ELECTION_TIME: Duration = Duration::from_secs(2);
 /// A longer time between two requests of a plain plan is a pause.
 const LONGEST_GAP: Duration = Duration::from_millis(40);
-/// The time by which a stall outlasts the leader's wait for a silent node.
-const STALL_MARGIN: Duration = Duration::from_millis(500);
 /// The messages at which a stalled node dies, each with its position among those of its type.
 const STALL_POINTS: [(MessageKind, u32); 8] = [
     // The copy begins after the second fence.

@@ -43,6 +43,7 @@ mod workload;
 use kvsim::simulator::{Error, RequestOptions};
 use kvsim::{Cluster, Level};
 use kvsim_campaign::watcher::Watch;
+use kvsim_core::protocol::ring_change::SILENCE_TIMEOUT;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{AdminCommand, Fault, KillStage, MessageKind, OpenReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
@@ -122,7 +123,7 @@ fn clear_unknown_to(cluster: &mut Cluster, node: &str) {
         cluster.advance(Duration::from_micros(20));
     }
     cluster.kill(node).unwrap();
-    cluster.advance(Duration::from_secs(3));
+    cluster.advance(SILENCE_TIMEOUT.plus(Duration::from_secs(3)));
     let std::task::Poll::Ready(Err(error)) = job.poll(cluster) else {
         panic!("the job has not failed")
     };

@@ -39,7 +39,7 @@ use super::election::{
 use super::membership::{
     DataHealth, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox,
 };
-use super::ring_change::{ChangeOutcome, SILENCE_TIMEOUT, TransferStats};
+use super::ring_change::{ChangeOutcome, TransferStats};
 use crate::ring::topology::Topology;
 use crate::types::{Duration, Limits, NodeId, Time};
 
@@ -118,8 +118,6 @@ pub struct AgentOptions {
     pub election: ElectionOptions,
     /// The time between two repairs that a leader starts on its own.
     pub repair_every: Duration,
-    /// The time without a reply after which a ring change counts a node as silent.
-    pub change_timeout: Duration,
 }
 
 impl Default for AgentOptions {
@@ -128,7 +126,6 @@ impl Default for AgentOptions {
             membership: MembershipOptions::default(),
             election: ElectionOptions::default(),
             repair_every: Duration::from_secs(60),
-            change_timeout: SILENCE_TIMEOUT,
         }
     }
 }

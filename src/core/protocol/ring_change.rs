@@ -146,9 +146,12 @@ pub struct PairStats {
     pub bytes: u64,
 }
 
-/// The default timeout after which a node counts as silent. It allows for five sends and a slow
-/// fsync.
-pub const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time without a reply after which a node counts as silent. It is long, because requests queue
+/// for seconds at an overloaded node, and an overloaded cluster must be able to grow.
+pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for a node that gossip has declared dead. It allows for five sends, because the node
+/// may be back before gossip knows.
+pub const DEAD_NODE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A change in progress. The driver polls it, and feeds it replies and time.
 #[derive(Debug)]
@@ -235,10 +238,8 @@ impl RingChange {
         Repair::new(quiet, true).start(topology, now)
     }
 
-    /// Sets the time after which a node counts as silent, and how much is compared and streamed at
-    /// once.
-    pub fn configure(&mut self, timeout: Duration, limits: Limits) {
-        self.run.timeout = timeout;
+    /// Sets how much is compared and streamed at once.
+    pub fn set_limits(&mut self, limits: Limits) {
         self.run.limits = limits;
     }
 
@@ -355,9 +356,9 @@ impl RingChange {
     }
 
     /// Resends unanswered requests. Continues without silent nodes if a majority is enough, or
-    /// aborts.
-    pub fn on_time(&mut self, now: Time) {
-        for node in self.run.on_time(now) {
+    /// aborts. `is_up` says whether gossip believes a node to be alive.
+    pub fn on_time(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) {
+        for node in self.run.on_time(now, is_up) {
             self.on_silence(node);
             rebalance::probe_silent_nodes(&mut self.run);
         }

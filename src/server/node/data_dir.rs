@@ -28,7 +28,7 @@ use kvsim_core::storage::store::StoreOptions;
 use kvsim_core::storage::wal::{Wal, WalOptions};
 use kvsim_core::types::clock::boot_id;
 use kvsim_core::types::rng::RngStreams;
-use kvsim_core::types::{Duration, Epoch, Limits, NodeId, check_label};
+use kvsim_core::types::{Epoch, Limits, NodeId, check_label};
 use kvsim_sim::api::Error;
 
 use super::address_book::AddressBook;
@@ -206,7 +206,7 @@ impl NodeDir {
             opened: None,
             topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,
-            agent: AgentOptions { change_timeout: CHANGE_TIMEOUT, ..AgentOptions::default() },
+            agent: AgentOptions::default(),
             hints: self.settings.config.hints,
             hedge: self.settings.config.hedge,
             newest_term: None,
@@ -253,14 +253,11 @@ impl NodeDir {
 
 /// The shards of the node's table. Only one thread uses it.
 const SHARDS: usize = 16;
-/// How long a ring change waits for a silent node before aborting or skipping it. Generous, because
-/// the processes share one machine and disk.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
     use kvsim_core::protocol::message::Request;
-    use kvsim_core::types::Time;
+    use kvsim_core::types::{Duration, Time};
     use kvsim_sim::api::ClusterSettings;
 
     use super::*;

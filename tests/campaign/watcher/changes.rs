@@ -13,8 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvsim_core::protocol::agent::ChangeId;
 use kvsim_core::protocol::envelope::{Envelope, RequestId};
 use kvsim_core::protocol::message::{Refusal, Reply};
-use kvsim_core::protocol::ring_change::{ChangeOutcome, RESEND_AFTER};
-use kvsim_core::types::{Epoch, Invariant, NodeId, Time, Violation};
+use kvsim_core::protocol::ring_change::{
+    ChangeOutcome, DEAD_NODE_TIMEOUT, RESEND_AFTER, SILENCE_TIMEOUT,
+};
+use kvsim_core::types::{Duration, Epoch, Invariant, NodeId, Time, Violation};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::cluster::check::rules::shown;
 use kvsim_sim::cluster::view::WorldView;
@@ -32,6 +34,8 @@ pub(super) struct ChangeTraffic {
     open: BTreeMap<u64, OpenRequest>,
     /// The nodes that have refused a request, or answered one after the timeout.
     failed: BTreeSet<NodeId>,
+    /// The nodes that the leader has believed dead during the change.
+    believed_dead: BTreeSet<NodeId>,
     /// True if a node has reported a lost vote. The change may then abort in its name.
     has_lost_vote: bool,
 }
@@ -41,7 +45,7 @@ struct OpenRequest {
     to: NodeId,
     first_sent: Time,
     last_sent: Time,
-    tries: u64,
+    is_fence: bool,
 }
 
 impl ChangeTraffic {
@@ -51,13 +55,20 @@ impl ChangeTraffic {
         if self.change != Some(change) {
             *self = ChangeTraffic { change: Some(change), ..ChangeTraffic::default() };
         }
+        if world.agent(sent.from).is_some_and(|leader| !leader.membership().is_up(sent.to)) {
+            self.on_death(sent.to);
+        }
+
         let Some(open) = self.open.get_mut(&id) else {
-            let open =
-                OpenRequest { to: sent.to, first_sent: world.now, last_sent: world.now, tries: 1 };
+            let open = OpenRequest {
+                to: sent.to,
+                first_sent: world.now,
+                last_sent: world.now,
+                is_fence: sent.body.is_topology(),
+            };
             self.open.insert(id, open);
             return None;
         };
-        open.tries += 1;
         let waited = world.now.since(std::mem::replace(&mut open.last_sent, world.now));
         (waited < RESEND_AFTER).then(|| {
             let [found, expected] =
@@ -72,11 +83,30 @@ impl ChangeTraffic {
         })
     }
 
-    /// Returns true if a request has been sent as often as the timeout allows.
-    pub fn has_used_all_tries(&self, world: &WorldView, sent: &Envelope) -> bool {
-        let RequestId::Change { id, .. } = sent.request_id else { return false };
-        let timeout = world.test_options.agents.change_timeout;
-        self.open.get(&id).is_some_and(|open| RESEND_AFTER.times(open.tries) >= timeout)
+    /// Notes that the leader believes `node` to be dead, which shortens its timeout.
+    pub fn on_death(&mut self, node: NodeId) {
+        self.believed_dead.insert(node);
+    }
+
+    fn timeout_for(&self, node: NodeId) -> Duration {
+        if self.believed_dead.contains(&node) { DEAD_NODE_TIMEOUT } else { SILENCE_TIMEOUT }
+    }
+
+    fn is_overdue(&self, world: &WorldView, request: &OpenRequest) -> bool {
+        world.has_passed(request.first_sent, self.timeout_for(request.to))
+    }
+
+    /// Returns true if a request other than a fence has timed out, or will before its next try.
+    pub fn has_stalled(&self, world: &WorldView, node: NodeId) -> bool {
+        let timeout = self.timeout_for(node).minus(RESEND_AFTER);
+        self.open.values().any(|open| {
+            // A request that is no longer sent was withdrawn.
+            let is_current = !world.has_passed(open.last_sent, RESEND_AFTER.times(2));
+            open.to == node
+                && !open.is_fence
+                && is_current
+                && world.has_passed(open.first_sent, timeout)
+        })
     }
 
     /// Notes an answer that is about to arrive.
@@ -95,9 +125,7 @@ impl ChangeTraffic {
         let is_refused =
             answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. }));
         // A refused request is sent again, so it stays open.
-        if is_refused
-            || self.open.remove(&id).is_some_and(|open| is_overdue(world, open.first_sent))
-        {
+        if is_refused || self.open.remove(&id).is_some_and(|open| self.is_overdue(world, &open)) {
             self.failed.insert(envelope.from);
         }
     }
@@ -111,10 +139,7 @@ impl ChangeTraffic {
     ) -> Option<Violation> {
         let has_failed = |node: &NodeId| {
             self.failed.contains(node)
-                || self
-                    .open
-                    .values()
-                    .any(|open| open.to == *node && is_overdue(world, open.first_sent))
+                || self.open.values().any(|open| open.to == *node && self.is_overdue(world, open))
         };
         let node = match outcome {
             // The last node is also called silent if it stays because it has data.
@@ -139,10 +164,6 @@ impl ChangeTraffic {
             .by(&[leader, node]),
         )
     }
-}
-
-fn is_overdue(world: &WorldView, sent: Time) -> bool {
-    world.has_passed(sent, world.test_options.agents.change_timeout)
 }
 
 impl Watcher {

@@ -3,7 +3,7 @@
 use kvsim_core::node::NodeEvent;
 use kvsim_core::protocol::agent::{AgentEvent, AgentMessage};
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
-use kvsim_core::protocol::membership::MembershipEvent::{Refuted, Returned};
+use kvsim_core::protocol::membership::MembershipEvent::{Died, Left, Refuted, Returned};
 use kvsim_core::protocol::message::Request;
 use kvsim_core::types::{Invariant, NodeId, Violation};
 use kvsim_sim::cluster::view::WorldView;
@@ -29,7 +29,7 @@ impl Watcher {
                 self.findings.extend(
                     self.change_traffic.entry(envelope.from).or_default().on_sent(world, envelope),
                 );
-                self.probe_silence(world, envelope);
+                self.probe_silence(world, envelope.from, envelope.to);
                 let found = self.check_operation_request(world, envelope, request);
                 self.findings.extend(found);
                 self.findings.extend(
@@ -83,6 +83,11 @@ impl Watcher {
                 ) = event
                 {
                     self.hint_traffic.entry(node).or_default().on_return(*target);
+                }
+                if let AgentEvent::Membership(Died { node: target } | Left { node: target }) = event
+                {
+                    self.change_traffic.entry(node).or_default().on_death(*target);
+                    self.probe_silence(world, node, *target);
                 }
                 self.peers.entry(node).or_default().on_event(world, node, event, self.is_timer)
             }

@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 
 use kvsim_core::node::ClientAnswer;
-use kvsim_core::protocol::envelope::Envelope;
 use kvsim_core::protocol::message::Refusal;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::{ErrorCode, Key, Level, NodeId, Version, named_enum};
@@ -203,14 +202,14 @@ impl Watcher {
     }
 
     /// Counts a node that has confirmed the fence of a stage, and then stopped answering.
-    pub fn probe_silence(&mut self, world: &WorldView, sent: &Envelope) {
+    pub fn probe_silence(&mut self, world: &WorldView, leader: NodeId, node: NodeId) {
         let probe = match world.topology.stage() {
             Some(Stage::Copying) => Probe::SilentAtCopying,
             Some(Stage::Retiring) => Probe::SilentAtRetiring,
             _ => return,
         };
-        let Some(traffic) = self.change_traffic.get(&sent.from) else { return };
-        if !sent.body.is_topology() && traffic.has_used_all_tries(world, sent) {
+        let Some(traffic) = self.change_traffic.get(&leader) else { return };
+        if traffic.has_stalled(world, node) {
             self.probes.insert(probe, 1);
         }
     }

@@ -276,12 +276,12 @@ fn e136_aborted_change_succeeds_later() {
 #[test]
 fn e136_hint_ends_slowness_anywhere() {
     for (faults, command) in [
-        ("slow node4 1000x; kill node1 --power-loss; restart node1", "addnode zz"),
+        ("slow node4 10000x; kill node1 --power-loss; restart node1", "addnode zz"),
         (
             "slow node3 10000x; disk node3 slow; put a 1 --via node1; advance 20s; heal",
             "removenode node3",
         ),
-        ("slow node1 10000x", "clear --data --yes"),
+        ("slow node2 10000x", "clear --data --yes"),
     ] {
         let stderr =
             |script: String| text(&run(&script, &["--nodes", "4", "--vnodes", "8"]).stderr);

@@ -310,7 +310,7 @@ fn overload_never_looks_like_death() {
 #[test]
 fn join_names_the_overload_that_rolls_it_back() {
     let mut cluster = busy(3, Capacity { bandwidth: Some(10_000), ..Capacity::new(1_000) });
-    for key in 0..40_u8 {
+    for key in 0..120_u8 {
         cluster.put(&[key], &[b'x'; 2_000], &super::at(kvsim::Level::All)).unwrap();
     }
     let error = cluster.add_node("node4", 1.0).unwrap_err();
@@ -320,13 +320,23 @@ fn join_names_the_overload_that_rolls_it_back() {
     );
 }
 
+/// A page waits in a full queue for about two seconds, which must not count as silence.
+#[test]
+fn overloaded_cluster_can_grow() {
+    let mut cluster = busy(3, Capacity { queue: 100, shed: None, ..Capacity::new(50) });
+    let writes = ClientsOptions { reads: 0.0, ..reads(60, seconds(300)) };
+    cluster.start_clients(writes).unwrap();
+    cluster.advance(seconds(10));
+    cluster.add_node("node4", 1.0).unwrap();
+}
+
 /// The pages of all streams wait at the new node for longer than a leader waits for a silent one.
 #[test]
 fn join_needs_its_bytes_over_the_bandwidth() {
     let mut cluster = cluster_of(
         3,
         ClusterConfig {
-            capacity: Some(Capacity { bandwidth: Some(1_000_000), ..fixed() }),
+            capacity: Some(Capacity { bandwidth: Some(100_000), ..fixed() }),
             ..small(1)
         },
     );
@@ -339,7 +349,7 @@ fn join_needs_its_bytes_over_the_bandwidth() {
     );
     let before = cluster.now();
     let moved = cluster.add_node("node4", 1.0).unwrap().copied;
-    let least = Duration::from_micros(moved * 5_000);
+    let least = Duration::from_micros(moved * 50_000);
     assert!(
         moved > 500 && (least..least.times(2)).contains(&cluster.now().since(before)),
         "{moved}"

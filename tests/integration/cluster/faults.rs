@@ -215,9 +215,6 @@ fn requests_tolerate_drops_and_duplicates() {
     }
     let counts = cluster.inspect().metrics().messages;
     assert!(counts.dropped > 100 && counts.duplicated > 100, "{counts:?}");
-    // A ring change gives a node up that has not answered for half a second, which is five
-    // sendings.
-    cluster.drop_messages(5.0);
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
     assert_sound(&mut cluster);

@@ -257,6 +257,8 @@ fn node_keeps_data_until_receivers_return() {
     assert_eq!(cluster.restart("node3").unwrap().notes, Vec::<String>::new());
     assert_sound(&mut cluster);
     assert_eq!(cluster.check().notes, Vec::<String>::new());
+    // The coordinators have yet to hear that node3 is back.
+    cluster.advance(Duration::SECOND);
     for key in 0..20 {
         // What node1 still owns it alone has, until all are asked.
         let read = cluster.get(format!("key{key}").as_bytes(), &at(Level::All)).unwrap();

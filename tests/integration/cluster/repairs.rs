@@ -83,6 +83,8 @@ fn tombstone_purge_waits_for_all_replicas() {
     assert_eq!((report.compared.tombstones, report.pairs.len()), (0, 0), "{report:?}");
     let groups = report.compared.groups;
     assert_eq!(report.compared.digests, 3 * groups, "equal replicas cost a digest each");
+    // The coordinators have yet to hear that node2 is back.
+    cluster.advance(Duration::SECOND);
     for number in 0..20 {
         let read = cluster.get(format!("key{number}").as_bytes(), &at(Level::All)).unwrap();
         assert!(

@@ -112,23 +112,6 @@ impl World {
         moved
     }
 
-    /// Has the nodes that seemed silent hand over what they lost.
-    fn take_back(&mut self) {
-        let is_due = |replica: &Replica| {
-            replica.has_foreign_data() || replica.topology().epoch() < self.topology.epoch()
-        };
-        let due = self
-            .replicas
-            .iter()
-            .filter(|(node, replica)| !self.down.contains(node) && is_due(replica));
-        for node in due.map(|(node, _)| *node).collect::<Vec<NodeId>>() {
-            while self.change(Change::HandOff(node))
-                != ChangeOutcome::Complete(TransferStats::default())
-            {}
-            assert!(!self.replicas[&node].has_foreign_data(), "all was handed over");
-        }
-    }
-
     fn change(&mut self, change: Change) -> ChangeOutcome {
         self.drive(RingChange::new(Arc::clone(&self.topology), change, self.now), |_, _| {})
     }
@@ -151,7 +134,7 @@ impl World {
                 ChangeStep::Wait if flights.is_empty() => {
                     self.now = change.wake_at();
                     assert!(self.now < Time(u64::MAX), "waits for nothing: {change:?}");
-                    change.on_time(self.now);
+                    change.on_time(self.now, |_| true);
                 }
                 ChangeStep::Wait => {
                     let (to, id, request) =
@@ -311,17 +294,9 @@ fn changes_tolerate_unreliable_network() {
         let mut world = World::with_nodes(3, 3);
         (world.rng, world.lost, world.twice) = (Rng::from_seed(seed), 20, 20);
         world.write(0..700, 1);
-        // Five lost sends in a row make a node seem silent, which can abort a change. An operator
-        // then tries again.
-        while let (joiner, ChangeOutcome::Aborted { .. }) = world.try_grow() {
-            world.replicas.remove(&joiner);
-        }
-        world.take_back();
+        world.grow();
         world.assert_placed(0..700, 1);
-        while let ChangeOutcome::Aborted { .. } = world.change(Change::Remove(NodeId(1))) {}
-        world.replicas.remove(&NodeId(1));
-
-        world.take_back();
+        world.shrink(NodeId(1));
         world.assert_placed(0..700, 1);
     }
 }
@@ -919,7 +894,7 @@ fn repair_waits_once_for_dead_node() {
     world.dies_at = Some((NodeId(3), |request| matches!(request, Request::Confirm { .. })));
     let began = world.now;
     let mut repair = RingChange::new(Arc::clone(&world.topology), Change::Repair, began);
-    repair.configure(SILENCE_TIMEOUT, Limits { streams: 1, ..Limits::DEFAULT });
+    repair.set_limits(Limits { streams: 1, ..Limits::DEFAULT });
     world.drive(repair, |_, _| {});
     assert_eq!(world.now.since(began).as_micros() / SILENCE_TIMEOUT.as_micros(), 1);
 }

@@ -227,7 +227,7 @@ fn stale_gossip_does_not_revive_removed_node() {
     cluster
         .partition(&[names(&["node3"]), names(&["node1", "node2", "node4", "node5"])], false)
         .unwrap();
-    cluster.advance(Duration::from_secs(5));
+    cluster.advance(Duration::from_secs(10));
     assert!(!cluster.members().contains(&"node5".to_owned()));
     cluster.kill("node2").unwrap();
     cluster.restart("node2").unwrap();

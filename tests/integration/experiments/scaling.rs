@@ -1,6 +1,6 @@
 //! Joins and removals under load.
 
-use super::{SEEDS, Session, number};
+use super::{SEEDS, Session, list, number};
 
 #[test]
 #[ignore = "slow"]
@@ -15,6 +15,28 @@ fn join_under_load_fails_no_request() {
 fn removal_under_load_fails_no_request() {
     for setting in SETTINGS {
         setting.assert_no_downtime(setting.nodes + 1, "removenode");
+    }
+}
+
+/// Each load is about 108 % of what three nodes can serve, and so about 81 % for four.
+#[test]
+#[ignore = "slow"]
+fn join_ends_an_overload() {
+    for seed in SEEDS {
+        for (capacity, rate, mix) in [(500, 650, "50/50"), (200, 216, "0/100"), (200, 310, "90/10")]
+        {
+            let commands = format!(
+                "clients --rate {rate} --mix {mix} --for 1000s --every 5s; advance 15s; \
+                 addnode node4; advance 60s; clients stop"
+            );
+            let session = Session::run(seed, &format!("--capacity {capacity}"), &commands);
+            // `clients stop` cuts the last interval short.
+            let [_, _, before, .., after, _] = list(&session.report()["intervals"]) else {
+                panic!("{}", session.report())
+            };
+            assert!(number(&before["failures"]) > 0.0, "{before}");
+            assert!(after["failures"] == 0 && number(&after["p99_us"]) < 250_000.0, "{after}");
+        }
     }
 }
 
@@ -60,7 +82,7 @@ impl Setting {
     fn run(&self, seed: u64, nodes: u32, flags: &str, rate: f64, commands: &str) -> Session {
         let Setting { replicas, keys, value_size, mix, .. } = self;
         let flags = format!(
-            "--nodes {nodes} --replicas {replicas} --capacity 100000 --bandwidth 5MB/s {flags}"
+            "--nodes {nodes} --replicas {replicas} --capacity 100000 --bandwidth 2MB/s {flags}"
         );
         let data = format!("--keys {keys} --value-size {value_size}");
         let commands = format!(

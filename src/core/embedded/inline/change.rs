@@ -14,8 +14,8 @@ use crate::ring::topology::Topology;
 use crate::types::NodeId;
 use crate::types::sync::{Arc, Mutex, PoisonError, thread, try_spawn};
 
-/// The number of consecutive waits without a reply after which a change is stuck: over ten times
-/// its node timeout. In-process replicas reply immediately, so only a failed WAL can cause this.
+/// The number of consecutive waits without a reply after which a change is stuck: twice its
+/// silence timeout. In-process replicas reply immediately, so only a failed WAL can cause this.
 const MAX_FRUITLESS_WAITS: u32 = 100;
 
 impl InlineDriver {
@@ -67,7 +67,7 @@ impl InlineDriver {
                 // timer.
                 ChangeStep::Wait if round.is_empty() => {
                     fruitless += 1;
-                    change.on_time(change.wake_at());
+                    change.on_time(change.wake_at(), |_| true);
                     round.refresh();
                 }
                 ChangeStep::Wait => {

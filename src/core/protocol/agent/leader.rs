@@ -250,7 +250,7 @@ impl Agent {
         if let Some(active) = &mut self.active
             && active.machine.wake_at() <= now
         {
-            active.machine.on_time(now);
+            active.machine.on_time(now, |node| self.membership.is_up(node));
             self.drive(now, out);
         }
     }
@@ -317,7 +317,7 @@ impl Agent {
         out: &mut AgentOutbox,
     ) {
         assert!(self.active.is_none(), "one change at a time (MOVE-5)");
-        machine.configure(self.options.change_timeout, self.limits);
+        machine.set_limits(self.limits);
         self.active = Some(ActiveChange {
             id: self.next_change(),
             machine,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use super::stream::{Stream, StreamPlan};
 use super::stream_queue::StreamQueue;
-use super::{ChangeOutcome, ChangeStep, SILENCE_TIMEOUT, TransferStats};
+use super::{ChangeOutcome, ChangeStep, DEAD_NODE_TIMEOUT, SILENCE_TIMEOUT, TransferStats};
 use crate::protocol::message::{Reply, Request};
 use crate::protocol::pacing::StreamPace;
 use crate::ring::topology::{Topology, TopologyRecord};
@@ -70,7 +70,6 @@ pub struct ChangeRun {
     pub moved: TransferStats,
     /// Monotonic time, which is not comparable with versions.
     pub now: Time,
-    pub timeout: Duration,
     pub limits: Limits,
     pub pace: StreamPace,
     /// The unanswered requests of this phase, by id.
@@ -110,7 +109,6 @@ impl ChangeRun {
             phase: ChangePhase::Publish,
             moved: TransferStats::default(),
             now,
-            timeout: SILENCE_TIMEOUT,
             limits: Limits::DEFAULT,
             pace: StreamPace::default(),
             inflight: BTreeMap::new(),
@@ -303,14 +301,15 @@ impl ChangeRun {
     }
 
     /// Queues the resends that are due. Returns the nodes that have timed out.
-    pub fn on_time(&mut self, now: Time) -> Vec<NodeId> {
+    pub fn on_time(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         self.now = self.now.max(now);
         let mut timed_out = Vec::new();
         for (&id, sent) in &self.inflight {
             if sent.last_sent.plus(RESEND_AFTER) <= self.now {
                 self.due.insert(id);
             }
-            if sent.first_sent.plus(self.timeout) <= self.now && !timed_out.contains(&sent.to) {
+            let timeout = if is_up(sent.to) { SILENCE_TIMEOUT } else { DEAD_NODE_TIMEOUT };
+            if sent.first_sent.plus(timeout) <= self.now && !timed_out.contains(&sent.to) {
                 timed_out.push(sent.to);
             }
         }

@@ -4,7 +4,7 @@ use kvsim_core::node::NodeEvent;
 use kvsim_core::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
 use kvsim_core::protocol::membership::MembershipEvent;
 use kvsim_core::protocol::message::{Refusal, Reply};
-use kvsim_core::protocol::ring_change::ChangeOutcome;
+use kvsim_core::protocol::ring_change::{ChangeOutcome, SILENCE_TIMEOUT};
 use kvsim_core::protocol::witness::{WalClaim, WalMark};
 use kvsim_core::types::{CacheMode, RangeDigest, RangeFloor};
 use kvsim_sim::api::{HealScope, MessageKind};
@@ -779,7 +779,7 @@ fn resend_and_silence_need_their_time() {
     });
     scene.observe(Observation::Reported { node: leader, event: &ended });
     scene.finds("AV-2", "only answers in time");
-    scene.ahead = Duration::SECOND;
+    scene.ahead = SILENCE_TIMEOUT;
     scene.observe(Observation::Reported { node: leader, event: &ended });
     assert_eq!(caught(&scene.cluster), [""; 0]);
 }

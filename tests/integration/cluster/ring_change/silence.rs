@@ -40,7 +40,7 @@ fn handover_waits_for_majority_of_new_owners() {
         world.write(0..100, 1);
         let mut removal =
             RingChange::new(Arc::clone(&world.topology), Change::Remove(LEAVER), world.now);
-        removal.configure(SILENCE_TIMEOUT, Limits { page_keys, ..Limits::DEFAULT });
+        removal.set_limits(Limits { page_keys, ..Limits::DEFAULT });
 
         let returns_at = world.now.plus(SILENCE_TIMEOUT.times(3));
         let mut keys = Vec::new();

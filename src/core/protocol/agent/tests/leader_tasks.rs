@@ -93,24 +93,37 @@ fn failed_task_retries_after_backoff() {
     world.says(node, OWING);
     world.until(|world| world.agents[&leader].membership().self_report(node).condition == OWING);
     let seen = world.events.len();
-    // The node is unreachable, but not suspected yet.
-    world.cut = Some(node);
-    world.until(|world| {
-        world.events[seen..]
-            .iter()
-            .any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. }))
-    });
+    // The node still gossips, so it is never suspected, but the task's requests are lost.
+    let end = world.now.plus(SILENCE_TIMEOUT).plus(Duration::SECOND);
+    while world.now < end {
+        world.mail.retain(|(_, _, mail)| !matches!(mail, Mail::Asked(_)));
+        world.step();
+    }
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
     assert_eq!(world.agents[&leader].next_task(world.now), None, "it backs off");
     assert_eq!(
         world.agents[&leader].next_task(world.now.plus(BACKOFF)),
         Some(LeaderTask::HandOff(node))
     );
-    world.cut = None;
     world.until(|world| {
         world.agents[&leader].membership().self_report(node).condition == DataHealth::default()
     });
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node)); 2]);
+}
+
+#[test]
+fn task_waits_only_briefly_for_a_dead_node() {
+    let mut world = World::new(5);
+    let leader = world.leader();
+    let dead = world.other_than(leader);
+    world.cut = Some(dead);
+    world.until(|world| !world.agents[&leader].membership().is_up(dead));
+
+    let repair = world.agents[&leader].next_change();
+    world.until(|world| world.begun(0) == [(leader, LeaderTask::Repair)]);
+    world.run(Duration::SECOND);
+
+    assert!(world.ended(repair).is_some());
 }
 
 #[test]

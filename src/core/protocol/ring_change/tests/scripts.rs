@@ -127,10 +127,10 @@ impl Scripted for Driver {
             Command::Repair => self.start(Change::Repair),
             Command::HalveAbove(repair_versions) => {
                 let limits = Limits { repair_versions, repair_parts: 2, ..Limits::DEFAULT };
-                self.change().configure(SILENCE_TIMEOUT, limits);
+                self.change().set_limits(limits);
             }
             Command::PageKeys(page_keys) => {
-                self.change().configure(SILENCE_TIMEOUT, Limits { page_keys, ..Limits::DEFAULT });
+                self.change().set_limits(Limits { page_keys, ..Limits::DEFAULT });
             }
             Command::Restarted(node) => {
                 self.round.clear();
@@ -218,7 +218,7 @@ impl Driver {
                 ChangeStep::Send { to, id, request } => self.round.push((to, id, request)),
                 ChangeStep::Wait if self.round.is_empty() => {
                     let now = self.change().wake_at();
-                    self.change().on_time(now);
+                    self.change().on_time(now, |_| true);
                     self.now = now;
                 }
                 ChangeStep::Wait if self.round.iter().any(|(_, _, request)| is_stop(request)) => {
