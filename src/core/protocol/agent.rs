@@ -166,9 +166,11 @@ pub struct Agent {
     changes_led: u64,
     /// The newest term in which this node was ready to propose.
     ready_term: Option<u64>,
-    /// Tasks that ran recently: the incarnation of the node they served, and the earliest time for
-    /// the next try.
-    backoffs: BTreeMap<LeaderTask, (u64, Time)>,
+    /// The tasks that ran recently, each with the incarnation of the node that it served.
+    backoffs: BTreeMap<LeaderTask, u64>,
+    /// The time at which all of them may run again. With a time for each, slow tasks that fail
+    /// could take turns forever, and the operator's commands would starve.
+    backoff_until: Time,
     /// The time of the leader's next repair.
     repair_at: Time,
     options: AgentOptions,
@@ -211,6 +213,7 @@ impl Agent {
             changes_led: 0,
             ready_term: None,
             backoffs: BTreeMap::new(),
+            backoff_until: now,
             repair_at: now,
             options,
             limits: Limits::DEFAULT,

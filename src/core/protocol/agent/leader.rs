@@ -195,9 +195,7 @@ impl Agent {
             .filter(|&node| stays && self.is_recovering(node) && self.awaited_by(node).is_empty());
 
         let is_backing_off = |task: &LeaderTask| {
-            self.backoffs
-                .get(task)
-                .is_some_and(|&(served, until)| now < until && served == self.incarnation_of(*task))
+            now < self.backoff_until && self.backoffs.get(task) == Some(&self.incarnation_of(*task))
         };
         // Voters come last, because a restore gives a voter its vote back.
         let tasks = foreign.map(LeaderTask::HandOff).chain(restorable.map(LeaderTask::Restore));
@@ -226,6 +224,9 @@ impl Agent {
             && self.ready_term == Some(self.election.hard_state().term);
         if !leads || self.active.is_some() {
             return;
+        }
+        if now >= self.backoff_until {
+            self.backoffs.clear();
         }
 
         let record = self.election.committed().record();
@@ -391,8 +392,11 @@ impl Agent {
             return;
         };
         // Stale gossip may still call for this task. Without a backoff it would restart
-        // immediately.
-        self.backoffs.insert(task, (self.incarnation_of(task), now.plus(BACKOFF)));
+        // immediately. Repairs have their own schedule.
+        if task != LeaderTask::Repair {
+            self.backoffs.insert(task, self.incarnation_of(task));
+            self.backoff_until = now.plus(BACKOFF);
+        }
         self.start_due_task(now, out);
     }
 
@@ -440,5 +444,5 @@ pub fn awaited_by(
     if is_short { down.into_iter().collect() } else { Vec::new() }
 }
 
-/// The delay before a finished task may run again. Long enough for an election.
+/// The delay after the last task before any of them may run again. Long enough for an election.
 pub const BACKOFF: Duration = ELECTION_BOUND;

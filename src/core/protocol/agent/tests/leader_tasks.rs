@@ -21,6 +21,15 @@ impl World {
         }
     }
 
+    /// Runs while the leader's requests are lost. Gossip still works, so nobody is suspected.
+    fn run_losing_requests(&mut self, time: Duration) {
+        let end = self.now.plus(time);
+        while self.now < end {
+            self.mail.retain(|(_, _, mail)| !matches!(mail, Mail::Asked(_)));
+            self.step();
+        }
+    }
+
     /// Returns the tasks begun since the event with that index, each with its leader.
     fn begun(&self, since: usize) -> Vec<(NodeId, LeaderTask)> {
         let begun = self.events[since..].iter().filter_map(|(node, event)| match event {
@@ -93,12 +102,7 @@ fn failed_task_retries_after_backoff() {
     world.says(node, OWING);
     world.until(|world| world.agents[&leader].membership().self_report(node).condition == OWING);
     let seen = world.events.len();
-    // The node still gossips, so it is never suspected, but the task's requests are lost.
-    let end = world.now.plus(SILENCE_TIMEOUT).plus(Duration::SECOND);
-    while world.now < end {
-        world.mail.retain(|(_, _, mail)| !matches!(mail, Mail::Asked(_)));
-        world.step();
-    }
+    world.run_losing_requests(SILENCE_TIMEOUT.plus(Duration::SECOND));
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
     assert_eq!(world.agents[&leader].next_task(world.now), None, "it backs off");
     assert_eq!(
@@ -124,6 +128,21 @@ fn task_waits_only_briefly_for_a_dead_node() {
     world.run(Duration::SECOND);
 
     assert!(world.ended(repair).is_some());
+}
+
+#[test]
+fn failing_tasks_leave_time_for_the_operator() {
+    let mut world = World::new(5);
+    let leader = world.leader();
+    world.says(leader, OWING);
+    world.says(world.other_than(leader), OWING);
+
+    world.run_losing_requests(SILENCE_TIMEOUT.times(2).plus(Duration::SECOND));
+    assert_eq!(world.begun(0).len(), 2);
+    assert!(world.agents[&leader].change().is_none());
+
+    world.run(BACKOFF);
+    assert_eq!(world.begun(0).len(), 4);
 }
 
 #[test]
