@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kvsim::Cluster;
-use kvsim::simulator::HealScope;
+use kvsim::simulator::{DiskFault, HealScope};
 use kvsim_core::protocol::election::ELECTION_BOUND;
 use kvsim_core::protocol::membership::{MemberState, MembershipOptions};
 use kvsim_core::ring::topology::Stage;
@@ -13,6 +13,10 @@ use kvsim_sim::cluster::record::trace::EventKind;
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};
+
+fn names(names: &[&str]) -> Vec<String> {
+    names.iter().map(|&name| name.to_owned()).collect()
+}
 
 /// Five nodes with a leader.
 fn settled(seed: u64) -> Cluster {
@@ -219,7 +223,6 @@ fn minority_side_reports_no_leader() {
 #[test]
 fn stale_gossip_does_not_revive_removed_node() {
     let mut cluster = cluster_of(5, small(1));
-    let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
     cluster.start_remove_node("node5", false).unwrap();
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
@@ -247,5 +250,21 @@ fn corrupt_gossip_is_dropped() {
     assert!(judged.is_some_and(|(_, over)| over > 50), "{judged:?}");
     cluster.rig().corrupt_gossip(0.0);
     cluster.advance(Duration::from_secs(12));
+    assert_sound(&mut cluster);
+}
+
+/// MEM-4: node1 is declared dead, and cannot store the incarnation that would refute it. node5 was
+/// on its side of the partition, and has heard it all along.
+#[test]
+fn views_agree_on_a_node_that_cannot_refute() {
+    let mut cluster = settled(1);
+    cluster.set_disk("node1", Some(DiskFault::Failing)).unwrap();
+    let sides = [names(&["node1", "node5"]), names(&["node2", "node3", "node4"])];
+    cluster.partition(&sides, false).unwrap();
+    cluster.advance(Duration::from_secs(6));
+
+    cluster.heal(HealScope::All);
+    cluster.advance(Duration::from_secs(20));
+
     assert_sound(&mut cluster);
 }

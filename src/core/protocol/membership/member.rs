@@ -97,11 +97,15 @@ impl RemoteMember {
         let mut news = update.record;
 
         // After a partition, the other side reports members dead that this side heard all along.
-        // Let them refute.
+        // Let them refute, but not forever: a member whose disk has failed cannot, and the views
+        // must still agree (MEM-4).
+        let has_failed_to_refute =
+            old.state == Suspect && now.since(self.suspicion.since) >= options.lone_suspicion();
         if news.state == Down
             && news.incarnation == old.incarnation
             && before < Down
             && !self.is_silent(now, options)
+            && !has_failed_to_refute
         {
             news.state = Suspect;
         }
