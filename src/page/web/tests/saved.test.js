@@ -342,13 +342,14 @@ pageTest("the bar of an operation fills step by step", async (page) => {
 });
 
 pageTest("the figures are those of --format json", async (page) => {
-  // Writers preload no keys. `stats` counts a preload, but the timeline leaves it out.
-  const args = ["--nodes", "5", "-c", "clients 5 --mix 0/100 --for 200ms; advance 1s; stats"];
+  const args = ["--nodes", "5", "-c", "clients 5 --for 200ms; advance 1s; stats"];
   const answers = json(...args);
   const stats = answers.at(-1);
   await openAtEnd(page, save(...args));
   await shows(page, ".clock", (answers.find(({ command }) => command === "advance").virtual_us / 1e6).toFixed(6));
-  await shows(page, ".totals", new RegExp(`: ${stats.operations.ok} ok, ${stats.operations.failed} failed$`));
+  // The preload comes before the run, so the timeline leaves it out.
+  const ok = stats.operations.ok - answers.find(({ preloaded }) => preloaded).preloaded;
+  await shows(page, ".totals", new RegExp(`: ${ok} ok, ${stats.operations.failed} failed$`));
   await page.locator(".plot canvas").waitFor();
   for (const { id, keys, log_bytes } of stats.nodes) {
     await node(page, id).click();
