@@ -71,23 +71,20 @@ fn replicas_divide_the_write_throughput() {
     }
 }
 
+/// Queues are long enough here to set off hedges, which take some of the capacity.
 #[test]
 fn replicas_share_reads_at_one() {
     for seed in SEEDS {
-        let goodput = |nodes, replicas, hedge| {
-            let flags =
-                format!("--nodes {nodes} --replicas {replicas} --capacity 500 --hedge {hedge}");
-            let commands = "put a 1; clients 50 --mix 100/0 --consistency one --for 2s; advance 3s";
-            Session::run(seed, &flags, commands).goodput()
-        };
         for (nodes, replicas) in [(3, 1), (3, 2), (3, 3), (8, 3), (8, 5)] {
-            assert_near(goodput(nodes, replicas, "off"), f64::from(500 * replicas), 10.0);
-        }
-
-        // The queues are long enough to set off hedges, which take some of the capacity.
-        let single = goodput(3, 1, "10ms");
-        for (nodes, replicas) in [(3, 3), (8, 3), (8, 5)] {
-            assert!(goodput(nodes, replicas, "10ms") > 2.0 * single);
+            for (hedge, percent) in [("off", 10.0), ("10ms", 25.0)] {
+                let flags =
+                    format!("--nodes {nodes} --replicas {replicas} --capacity 500 --hedge {hedge}");
+                // The puts show every coordinator the latency of idle replicas.
+                let commands = "fill 100; \
+                     clients 50 --keys 1 --mix 100/0 --consistency one --for 2s; advance 3s";
+                let session = Session::run(seed, &flags, commands);
+                assert_near(session.goodput(), f64::from(500 * replicas), percent);
+            }
         }
     }
 }

@@ -124,26 +124,33 @@ impl QuorumRead {
         replica.step(self.request.insert(request))
     }
 
-    /// Asks just enough additional replicas for a quorum in each set, in preference order with
-    /// those believed dead last. At most one of them is asked for the value.
+    /// Asks just enough additional replicas for a quorum in each set.
     pub fn ask_quorum(&mut self) {
         // This runs on every poll, so skip the work until the queued requests have been sent.
         if self.progress.iter().any(|replica| replica.state == Due) {
             return;
         }
 
-        let ProgressTracker { plan, absent, .. } = self.progress;
-        let mut wants_value = !self.has_value_reply
+        let wants_value = !self.has_value_reply
             && !self.progress.iter().any(|replica| replica.is_asked_for_value());
+        // An outdated replica is asked again under the next plan, so it needs no substitute.
+        self.fill_quorum(wants_value, |replica| {
+            replica.vote.has_replied || replica.is_pending() || replica.state == Outdated
+        });
+    }
+
+    /// Asks idle replicas until each set has a quorum of replicas that `is_expected` to answer. It
+    /// asks in preference order, those believed dead last, and only the first for the value.
+    fn fill_quorum(
+        &mut self,
+        mut wants_value: bool,
+        is_expected: impl Fn(&ReplicaProgress<Vote>) -> bool,
+    ) {
+        let ProgressTracker { plan, absent, .. } = self.progress;
         for set in std::iter::once(&plan.current).chain(&plan.next) {
-            // An outdated replica is asked again under the next plan, so it needs no substitute.
             let members =
                 self.progress.iter().filter(|replica| set.replicas.contains(replica.node));
-            let expected = members
-                .filter(|replica| {
-                    replica.vote.has_replied || replica.is_pending() || replica.state == Outdated
-                })
-                .count();
+            let expected = members.filter(|replica| is_expected(replica)).count();
             let mut missing = usize::from(set.need).saturating_sub(expected);
 
             // The second pass over the set reaches the replicas that are believed dead: the others
@@ -169,8 +176,8 @@ impl QuorumRead {
         self.progress.iter().any(|replica| replica.state == Sent && !replica.vote.has_replied)
     }
 
-    /// Resends to the silent replicas and hedges to the idle ones. Returns `false` if it could only
-    /// resend.
+    /// Resends to the silent replicas, and hedges: asks one idle replica for each missing reply.
+    /// Returns `false` if it could only resend.
     pub fn widen(&mut self) -> bool {
         self.progress.retry();
 
@@ -182,14 +189,11 @@ impl QuorumRead {
         }
 
         // The replica that was asked for the value may be dead, so one more is asked for it.
-        let mut wants_value = !self.has_value_reply;
-        let mut widened = false;
-        for replica in self.progress.iter_mut().filter(|replica| replica.state == Idle) {
-            replica.ask(wants_value);
-            wants_value = false;
-            widened = true;
-        }
-        widened
+        let idle = self.progress.nodes(|replica| replica.state == Idle);
+        self.fill_quorum(!self.has_value_reply, |replica| {
+            replica.state == Done || (replica.state == Due && idle.contains(replica.node))
+        });
+        self.progress.nodes(|replica| replica.state == Idle) != idle
     }
 
     /// Returns each replica that has answered, with its version. A version at or below the floor
