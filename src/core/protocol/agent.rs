@@ -25,7 +25,7 @@
 
 mod leader;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -164,6 +164,9 @@ pub struct Agent {
     /// The change that this node runs as the leader.
     active: Option<leader::ActiveChange>,
     changes_led: u64,
+    /// The nodes that have timed out in a change, and not answered since. Gossip is not enough to
+    /// know them: behind a one-way partition, a node is heard but cannot be reached.
+    unresponsive: BTreeSet<NodeId>,
     /// The newest term in which this node was ready to propose.
     ready_term: Option<u64>,
     /// The tasks that ran recently, each with the incarnation of the node that it served.
@@ -211,6 +214,7 @@ impl Agent {
             fetch_at: now,
             active: None,
             changes_led: 0,
+            unresponsive: BTreeSet::new(),
             ready_term: None,
             backoffs: BTreeMap::new(),
             backoff_until: now,

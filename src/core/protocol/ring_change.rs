@@ -149,8 +149,8 @@ pub struct PairStats {
 /// The time without a reply after which a node counts as silent. It is long, because requests queue
 /// for seconds at an overloaded node, and an overloaded cluster must be able to grow.
 pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for a node that gossip has declared dead. It allows for five sends, because the node
-/// may be back before gossip knows.
+/// The timeout for a node that is believed dead. It allows for five sends, because the node may be
+/// back already.
 pub const DEAD_NODE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A change in progress. The driver polls it, and feeds it replies and time.
@@ -356,12 +356,15 @@ impl RingChange {
     }
 
     /// Resends unanswered requests. Continues without silent nodes if a majority is enough, or
-    /// aborts. `is_up` says whether gossip believes a node to be alive.
-    pub fn on_time(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) {
-        for node in self.run.on_time(now, is_up) {
+    /// aborts. Returns the nodes that have timed out. That takes [`DEAD_NODE_TIMEOUT`] unless the
+    /// driver believes that a node `is_up`.
+    pub fn on_time(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+        let timed_out = self.run.on_time(now, is_up);
+        for &node in &timed_out {
             self.on_silence(node);
             rebalance::probe_silent_nodes(&mut self.run);
         }
+        timed_out
     }
 
     /// Handles a node that has timed out, or refused a request.

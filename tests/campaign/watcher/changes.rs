@@ -36,6 +36,8 @@ pub(super) struct ChangeTraffic {
     failed: BTreeSet<NodeId>,
     /// The nodes that the leader has believed dead during the change.
     believed_dead: BTreeSet<NodeId>,
+    /// The nodes that have timed out in an earlier change, and not answered since.
+    unresponsive: BTreeSet<NodeId>,
     /// True if a node has reported a lost vote. The change may then abort in its name.
     has_lost_vote: bool,
 }
@@ -53,7 +55,7 @@ impl ChangeTraffic {
     pub fn on_sent(&mut self, world: &WorldView, sent: &Envelope) -> Option<Violation> {
         let RequestId::Change { change, id, .. } = sent.request_id else { return None };
         if self.change != Some(change) {
-            *self = ChangeTraffic { change: Some(change), ..ChangeTraffic::default() };
+            self.start(world, change);
         }
         if world.agent(sent.from).is_some_and(|leader| !leader.membership().is_up(sent.to)) {
             self.on_death(sent.to);
@@ -81,6 +83,19 @@ impl ChangeTraffic {
             )
             .by(&[sent.from, sent.to])
         })
+    }
+
+    /// Forgets the last change, except for the nodes that have timed out.
+    fn start(&mut self, world: &WorldView, change: ChangeId) {
+        let mut unresponsive = std::mem::take(&mut self.unresponsive);
+        let overdue = self.open.values().filter(|open| self.is_overdue(world, open));
+        unresponsive.extend(overdue.map(|open| open.to));
+        *self = ChangeTraffic {
+            change: Some(change),
+            believed_dead: unresponsive.clone(),
+            unresponsive,
+            ..ChangeTraffic::default()
+        };
     }
 
     /// Notes that the leader believes `node` to be dead, which shortens its timeout.
@@ -120,6 +135,7 @@ impl ChangeTraffic {
         if self.change != Some(change) {
             return;
         }
+        self.unresponsive.remove(&envelope.from);
         self.has_lost_vote |=
             matches!(answer, Ok(Reply::Fenced { condition, .. }) if condition.lost_vote);
         let is_refused =

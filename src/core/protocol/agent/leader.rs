@@ -132,6 +132,7 @@ impl Agent {
         answer: Result<Reply, Refusal>,
         out: &mut AgentOutbox,
     ) {
+        self.unresponsive.remove(&from);
         let Some(active) = &mut self.active else { return };
         if active.id != change || !active.machine.awaits(from, id) {
             return;
@@ -251,7 +252,9 @@ impl Agent {
         if let Some(active) = &mut self.active
             && active.machine.wake_at() <= now
         {
-            active.machine.on_time(now, |node| self.membership.is_up(node));
+            let is_up = |node| self.membership.is_up(node) && !self.unresponsive.contains(&node);
+            let timed_out = active.machine.on_time(now, is_up);
+            self.unresponsive.extend(timed_out);
             self.drive(now, out);
         }
     }

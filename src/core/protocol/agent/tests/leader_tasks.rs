@@ -146,6 +146,25 @@ fn failing_tasks_leave_time_for_the_operator() {
 }
 
 #[test]
+fn unreachable_node_gets_the_long_timeout_once() {
+    let mut world = World::new(5);
+    let leader = world.leader();
+    let node = world.other_than(leader);
+    world.says(node, OWING);
+    world.run_losing_requests(SILENCE_TIMEOUT.plus(Duration::SECOND));
+
+    let retry = world.agents[&leader].next_change();
+    world.run_losing_requests(BACKOFF.plus(Duration::SECOND));
+    assert_eq!(world.ended(retry), Some(&ChangeOutcome::Aborted { silent: node }));
+
+    // Once it has answered, it gets the long timeout again.
+    world.run(BACKOFF.times(3));
+    world.says(node, OWING);
+    world.run_losing_requests(SILENCE_TIMEOUT.minus(Duration::SECOND));
+    assert!(world.agents[&leader].change().is_some());
+}
+
+#[test]
 fn new_leader_starts_pending_handoff() {
     let mut world = World::new(5);
     let old = world.leader();
