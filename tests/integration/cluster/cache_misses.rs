@@ -37,7 +37,6 @@ fn only_a_miss_reads_the_disk() {
     assert_eq!(get(&mut cluster, b"never written"), (0, None));
 }
 
-/// The coordinator sends the get again meanwhile, and that one finds the value in the cache.
 #[test]
 fn slow_disk_multiplies_the_cost() {
     let miss_cost = Duration::from_millis(3);
@@ -71,8 +70,16 @@ fn long_miss_is_served_once() {
     assert_eq!(get(&mut cluster, b"a"), (201, Some(ValueSource::Disk)));
 
     let after = cluster.inspect().metrics().queues.unwrap();
-    assert!(after.copies > before.copies, "the coordinator has not sent the get again");
     assert_eq!(after.served, before.served + 1);
+}
+
+#[test]
+fn resent_get_is_no_cache_hit() {
+    let miss_cost = Duration::from_millis(200);
+    let mut cluster = cold_cluster(1, ClusterConfig { miss_cost, ..small(1) });
+    get(&mut cluster, b"a");
+    let metrics = cluster.inspect().metrics();
+    assert_eq!((metrics.cache_hits, metrics.cache_misses), (0, 1));
 }
 
 #[test]

@@ -9,7 +9,7 @@
 //! so overload never looks like node failure. The queue drops a request in three cases, which the
 //! sender sees as message loss:
 //!
-//! - Copy: the request is a re-send of one that is queued, in service or waiting for the disk.
+//! - Copy: the request is a re-send of one that is queued or in service.
 //! - Overflow: the request finds the queue full, by request count or by bytes.
 //! - Shed: the request reaches the head when its operation is too old. Queueing time is not used,
 //!   because a re-send resets it.
@@ -89,9 +89,6 @@ pub(crate) struct RequestQueue {
     in_service: Option<Service>,
     /// The identities of all these requests.
     identities: BTreeSet<RequestIdentity>,
-    /// The requests that have been served, but whose replies wait for the disk. They keep their
-    /// identities until this time, or their re-sends would make a cache miss cost capacity.
-    reading: BTreeSet<(Time, RequestIdentity)>,
     /// The time at which all work that has been charged is done.
     free_at: Time,
     /// The time before which no reply leaves.
@@ -126,8 +123,6 @@ struct Service {
     arrived: Time,
     /// The end of the part that is being charged.
     timer: EventId,
-    /// The end of the disk read for which its reply waits.
-    read_ends: Option<Time>,
 }
 
 /// The sender, the id, the kind and the epoch of a request. Its re-sends have the same.
@@ -142,24 +137,6 @@ impl RequestQueue {
     /// Returns the time for which the host has worked until `now`.
     pub(crate) fn busy_time(&self, now: Time) -> Duration {
         self.charged.minus(self.free_at.since(now))
-    }
-
-    /// Notes that `reply` waits for the disk until `ends`, if it answers the request in service.
-    pub(super) fn on_reply_held(&mut self, reply: &Envelope, ends: Time) {
-        let Some(service) = &mut self.in_service else { return };
-        let (sender, id, ..) = service.identity;
-        if (sender, id) == (reply.to, without_send_time(reply.request_id)) {
-            service.read_ends = Some(ends);
-        }
-    }
-
-    fn forget_finished_reads(&mut self, now: Time) {
-        while let Some(&(ends, identity)) = self.reading.first()
-            && ends <= now
-        {
-            self.reading.pop_first();
-            self.identities.remove(&identity);
-        }
     }
 
     /// Adds work after all that has been charged.
@@ -204,7 +181,6 @@ impl World {
         let node = envelope.to;
         let queue = &mut self.nodes.get_mut(&node)?.queue;
         self.queue_counts.arrived += 1;
-        queue.forget_finished_reads(self.now);
         if queue.identities.contains(&identity) {
             self.queue_counts.copies += 1;
         } else if queue.waiting.len() >= capacity.queue || queue.waiting_bytes >= MAX_QUEUED_BYTES {
@@ -268,8 +244,7 @@ impl World {
             let cost_us = service_us + capacity.transfer_us(bytes);
             queue.charge(now, cost_us * self.faults.slowness(node));
             let timer = self.queue.schedule(queue.free_at, SimEvent::Served { node });
-            queue.in_service =
-                Some(Service { request: Some(request), identity, arrived, timer, read_ends: None });
+            queue.in_service = Some(Service { request: Some(request), identity, arrived, timer });
             return;
         }
     }
@@ -298,11 +273,7 @@ impl World {
         if self.now.since(service.arrived) > MAX_DELAY {
             queue.overloaded_at = Some(self.now);
         }
-        if let Some(ends) = service.read_ends {
-            queue.reading.insert((ends, service.identity));
-        } else {
-            queue.identities.remove(&service.identity);
-        }
+        queue.identities.remove(&service.identity);
         queue.in_service = None;
         self.serve_next(node, sink);
     }
@@ -368,7 +339,7 @@ impl World {
 }
 
 /// Returns the part of a request id that its re-sends share.
-fn without_send_time(mut id: RequestId) -> RequestId {
+pub(super) fn without_send_time(mut id: RequestId) -> RequestId {
     if let RequestId::Task { sent, .. } | RequestId::Hint { sent, .. } = &mut id {
         *sent = Time(0);
     }

@@ -2,7 +2,8 @@
 //!
 //! The node handles the get at once, and the world holds its reply back. So the node stays free for
 //! other requests, and any number of disk reads can overlap. The reply is still inside the process:
-//! a pause delays it further, and a crash loses it.
+//! a pause delays it further, and a crash loses it. Meanwhile, re-sends of that get are dropped,
+//! or they would take capacity and count as cache hits.
 //!
 //! Only reads that go through the cache pay. Scans, transfers, repair and the reads inside a write
 //! do not. Nor does a get of a key without a value, because the table is in memory.
@@ -14,6 +15,7 @@ use kvsim_core::protocol::message::{Reply, Request};
 use kvsim_core::types::{CacheMode, Time};
 
 use super::World;
+use super::capacity::without_send_time;
 use crate::api::ValueSource;
 
 impl World {
@@ -50,13 +52,40 @@ impl World {
         }
     }
 
+    /// Returns true if the message is a copy of a get whose reply still waits for the disk.
+    #[inline]
+    pub(super) fn repeats_waiting_get(&self, envelope: &Envelope) -> bool {
+        let Body::Request(Request::Get { .. }) = envelope.body else { return false };
+        let Some(process) = self.process(envelope.to) else { return false };
+        let get = (envelope.from, without_send_time(envelope.request_id));
+        process.waiting_gets.get(&get).is_some_and(|ends| *ends >= self.now)
+    }
+
+    /// If the message is a reply that must wait for the disk, notes that and returns until when.
+    #[inline]
+    pub(super) fn hold_reply(&mut self, envelope: &Envelope) -> Option<Time> {
+        let ends = self.poll_disk_read(envelope)?;
+        let get = (envelope.to, without_send_time(envelope.request_id));
+        self.process_mut(envelope.from)?.waiting_gets.insert(get, ends);
+        Some(ends)
+    }
+
+    /// Notes that a reply no longer waits for the disk.
+    pub(super) fn release_reply(&mut self, reply: &Envelope) {
+        // Forget the read. If a later miss has begun another, this reply does not wait for that.
+        self.poll_disk_read(reply);
+        if let Some(process) = self.process_mut(reply.from) {
+            process.waiting_gets.remove(&(reply.to, without_send_time(reply.request_id)));
+        }
+    }
+
     /// Returns the end of the disk read for which a message must wait, if there is one. Forgets the
     /// read once it has ended.
     ///
     /// Every reply with that value waits, although the node has cached it already. Otherwise a
-    /// re-sent get would overtake a slow disk.
+    /// second get would overtake a slow disk.
     #[inline]
-    pub(super) fn poll_disk_read(&mut self, envelope: &Envelope) -> Option<Time> {
+    fn poll_disk_read(&mut self, envelope: &Envelope) -> Option<Time> {
         let Body::Answer(Ok(Reply::Value { token, .. })) = envelope.body else { return None };
         let now = self.now;
         let reads = &mut self.process_mut(envelope.from)?.disk_reads;

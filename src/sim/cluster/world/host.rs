@@ -10,7 +10,7 @@ use kvsim_core::protocol::envelope::RequestId;
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::record::Record;
 use kvsim_core::storage::wal::TornTail;
-use kvsim_core::types::{Epoch, Time, Token};
+use kvsim_core::types::{Epoch, NodeId, Time, Token};
 
 use super::capacity::RequestQueue;
 use super::queue::EventId;
@@ -79,6 +79,8 @@ pub struct HostProcess {
     pub(crate) disk_idle_at: Time,
     /// The end of the latest [disk read](super::disk_reads) of each key that is being read.
     pub(crate) disk_reads: BTreeMap<Token, Time>,
+    /// The gets whose replies wait for those reads, by sender and id, and the end of each wait.
+    pub(crate) waiting_gets: BTreeMap<(NodeId, RequestId), Time>,
     /// True if the node is part of its own topology. Only then does it answer clients.
     pub(crate) is_serving: bool,
     pub started: Time,
@@ -98,6 +100,7 @@ impl Host {
             timer: None,
             disk_idle_at: started,
             disk_reads: BTreeMap::new(),
+            waiting_gets: BTreeMap::new(),
             is_serving,
             started,
         });

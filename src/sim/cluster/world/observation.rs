@@ -170,6 +170,8 @@ pub enum LossCause {
     Unread,
     /// Its sender has died while the message waited for a [disk read](super::disk_reads).
     Unsent,
+    /// It repeats a get whose reply waits for a disk read.
+    Redundant,
     /// The [queue](super::capacity) of its receiver has dropped it.
     Queue,
 }

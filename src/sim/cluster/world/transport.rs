@@ -136,10 +136,7 @@ impl World {
         let number = self.last_message;
         // Observers compare a reply with the state of its node, so they see it before it waits.
         sink.observe(self, Observation::Sent { envelope: &envelope, number });
-        if let Some(ends) = self.poll_disk_read(&envelope) {
-            if let Some(host) = self.nodes.get_mut(&envelope.from) {
-                host.queue.on_reply_held(&envelope, ends);
-            }
+        if let Some(ends) = self.hold_reply(&envelope) {
             self.queue.schedule(ends, SimEvent::DiskRead { envelope, number });
         } else {
             self.transmit(envelope, number, sink);
@@ -157,8 +154,7 @@ impl World {
             let cause = LossCause::Unsent;
             return sink.observe(self, Observation::Lost { envelope: &envelope, number, cause });
         }
-        // Forget the read. If a later miss has begun another, this reply does not wait for that.
-        self.poll_disk_read(&envelope);
+        self.release_reply(&envelope);
         self.transmit(envelope, number, sink);
     }
 
@@ -232,7 +228,7 @@ impl World {
     }
 
     /// Gives a message to its receiver. Returns false if it has to wait in a queue, or is lost
-    /// because the receiver is down.
+    /// because the receiver is down or is already reading its disk for it.
     pub(crate) fn deliver(
         &mut self,
         envelope: Box<Envelope>,
@@ -249,6 +245,11 @@ impl World {
                 self,
                 Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped },
             );
+            return false;
+        }
+        if self.repeats_waiting_get(&envelope) {
+            let cause = LossCause::Redundant;
+            sink.observe(self, Observation::Lost { envelope: &envelope, number, cause });
             return false;
         }
         let Some(envelope) = self.enqueue(envelope, number, sink) else { return false };
