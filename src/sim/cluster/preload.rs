@@ -25,7 +25,7 @@ impl Cluster {
     /// clients run. After an interrupt no client runs, but some keys may have been written.
     #[doc(hidden)]
     pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
-        let keys = self.workload.prepare(&self.world, options)?;
+        let keys = self.workload.prepare(&self.world, &self.observers, options)?;
         let batch_keys = (BATCH_BYTES / options.value_size.max(1)).clamp(1, BATCH_KEYS);
 
         let first = self.world.clients.next_operation;

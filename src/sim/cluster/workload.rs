@@ -76,7 +76,12 @@ impl WorkloadState {
     }
 
     /// Checks that a run can start, and chooses its keys.
-    pub(super) fn prepare(&self, world: &World, options: ClientsOptions) -> Result<KeySet, Error> {
+    pub(super) fn prepare(
+        &self,
+        world: &World,
+        observers: &Observers,
+        options: ClientsOptions,
+    ) -> Result<KeySet, Error> {
         if world.nodes.is_empty() {
             return Err(Error::NoNodes);
         }
@@ -84,7 +89,7 @@ impl WorkloadState {
         if let Some(others) = &self.running {
             return Err(Error::ClientsRunning { clients: others.turns + others.waiting.len() });
         }
-        KeySet::choose(world, &options)
+        KeySet::choose(world, &observers.checkers.acks, &options)
     }
 
     /// Starts a prepared run, and schedules its first requests.

@@ -48,6 +48,16 @@ fn every_mix_reads_the_existing_keys() {
 }
 
 #[test]
+fn reads_of_keys_on_dead_nodes_fail() {
+    let mut cluster = cluster_of(3, ClusterConfig { replicas: 1, ..small(1) });
+    fill(&mut cluster, 50);
+    cluster.kill("node1").unwrap();
+    let report = run(&mut cluster, mix(1.0));
+    assert_eq!(report.existing_keys, Some(50));
+    assert!(report.frequent_error.is_some());
+}
+
+#[test]
 fn only_readers_preload_missing_keys() {
     let mut cluster = cluster_of(1, small(1));
     fill(&mut cluster, 5);

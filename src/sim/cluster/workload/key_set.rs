@@ -8,6 +8,7 @@ use kvsim_core::types::Duration;
 
 use crate::api::workload::client_key;
 use crate::api::{ClientsOptions, Error, Load, MAX_RATE};
+use crate::cluster::check::ack_history::AckHistory;
 use crate::cluster::world::World;
 
 /// The keys of one run.
@@ -23,13 +24,17 @@ pub(in crate::cluster) struct KeySet {
 
 impl KeySet {
     /// Chooses the keys of a run. Returns E401 if their values would not fit into memory.
-    pub fn choose(world: &World, options: &ClientsOptions) -> Result<KeySet, Error> {
+    pub fn choose(
+        world: &World,
+        acks: &AckHistory,
+        options: &ClientsOptions,
+    ) -> Result<KeySet, Error> {
         if options.reads == 0.0 {
             check_memory(world, options, options.keys.min(max_requests(options)))?;
             return Ok(KeySet { own: options.keys, ..KeySet::default() });
         }
 
-        let existing = world.keys(None)?;
+        let existing = existing_keys(world, acks)?;
         let position =
             |key: &str| existing.binary_search_by(|it| it.as_slice().cmp(key.as_bytes()));
         let has_all_own = || (0..options.keys).all(|number| position(&client_key(number)).is_ok());
@@ -58,6 +63,21 @@ impl KeySet {
         }
         Ok(keys)
     }
+}
+
+/// Returns the keys of the cluster in byte order. That includes those whose replicas are all down,
+/// or clients would not notice the outage.
+fn existing_keys(world: &World, acks: &AckHistory) -> Result<Vec<Vec<u8>>, Error> {
+    let mut keys = world.keys(None)?;
+    for (key, _) in acks.live(world.now) {
+        let replicas = world.topology.replicas(key.token()).as_slice();
+        if !key.is_hidden() && replicas.iter().all(|node| world.is_down(*node)) {
+            keys.push(key.bytes().to_vec());
+        }
+    }
+    keys.sort();
+    keys.dedup();
+    Ok(keys)
 }
 
 /// Returns about the most requests that a run can send.
