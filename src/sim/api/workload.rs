@@ -402,10 +402,17 @@ pub(crate) fn preloaded_value(now: Time, size: usize) -> Value {
 
 fn padded(text: String, size: usize) -> Value {
     let mut value = text.into_bytes();
-    value.resize(value.len().max(size), b'.');
+    value.resize(value.len().max(size), PADDING);
     value.into()
 }
 
+/// Returns true if clients with this value size could have written `value`. A value without padding
+/// may be longer, because it must be unique.
+pub(crate) fn is_padded_to(value: &[u8], size: usize) -> bool {
+    value.len() == size || (value.len() > size && !value.ends_with(&[PADDING]))
+}
+
+const PADDING: u8 = b'.';
 /// The number of counters: increments sometimes overlap, but rarely contend.
 const COUNTERS: u64 = 8;
 /// More keys could not be written in a day.

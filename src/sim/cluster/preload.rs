@@ -31,7 +31,7 @@ impl Cluster {
         let first = self.world.clients.next_operation;
         self.world.clients.preload = first..first;
         let mut preloaded = 0;
-        for batch in keys.missing.chunks(batch_keys) {
+        for batch in keys.to_preload.chunks(batch_keys) {
             if self.is_interrupted() {
                 return Err(StorageError::Interrupted.into());
             }

@@ -61,14 +61,27 @@ fn reads_of_keys_on_dead_nodes_fail() {
 fn only_readers_preload_missing_keys() {
     let mut cluster = cluster_of(1, small(1));
     fill(&mut cluster, 5);
-    let ycsb =
-        ClientsOptions { keys: 30, duration: DURATION, ..ClientsOptions::of_ycsb(LOAD, Ycsb::C) };
+    let ycsb = ClientsOptions {
+        keys: 30,
+        value_size: 0,
+        duration: DURATION,
+        ..ClientsOptions::of_ycsb(LOAD, Ycsb::C)
+    };
     for (options, preloaded) in [(on_keys(20, 0.9), 20), (ycsb, 10), (on_keys(99, 0.0), 0)] {
         let report = run(&mut cluster, options);
         assert_eq!((report.existing_keys, report.preloaded), (None, Some(preloaded)));
         assert_eq!(report.empty_reads, 0);
     }
     assert_sound(&mut cluster);
+}
+
+#[test]
+fn keys_of_another_size_are_preloaded_again() {
+    let mut cluster = cluster_of(1, small(1));
+    for (value_size, preloaded) in [(0, 20), (500, 20), (500, 0), (0, 0), (1, 20), (1, 0)] {
+        let report = run(&mut cluster, ClientsOptions { value_size, ..on_keys(20, 1.0) });
+        assert_eq!(report.preloaded, Some(preloaded), "{value_size} bytes");
+    }
 }
 
 #[test]

@@ -4,9 +4,9 @@
 //! read those too, or no read could be stale. Unless the user has set the number of keys or a YCSB
 //! workload, they also read all other keys of the cluster.
 
-use kvsim_core::types::Duration;
+use kvsim_core::types::{Duration, Key};
 
-use crate::api::workload::client_key;
+use crate::api::workload::{client_key, is_padded_to};
 use crate::api::{ClientsOptions, Error, Load, MAX_RATE};
 use crate::cluster::check::ack_history::AckHistory;
 use crate::cluster::world::World;
@@ -16,8 +16,9 @@ use crate::cluster::world::World;
 pub(in crate::cluster) struct KeySet {
     /// The number of own keys.
     pub own: u64,
-    /// The own keys that must be written before the run, so that reads find a value.
-    pub missing: Vec<String>,
+    /// The own keys that must be written before the run, so that reads find a value of the right
+    /// size.
+    pub to_preload: Vec<String>,
     /// The keys that are only read, in byte order.
     pub others: Vec<Vec<u8>>,
 }
@@ -52,9 +53,12 @@ impl KeySet {
         let mut keys = KeySet { own, ..KeySet::default() };
         let mut is_own = vec![false; existing.len()];
         for key in (0..own).map(client_key) {
-            match position(&key) {
-                Ok(index) => is_own[index] = true,
-                Err(_) => keys.missing.push(key),
+            let found = position(&key);
+            if let Ok(index) = found {
+                is_own[index] = true;
+            }
+            if found.is_err() || needs_resizing(world, &Key::new(&key)?, options.value_size) {
+                keys.to_preload.push(key);
             }
         }
         if reads_others {
@@ -78,6 +82,17 @@ fn existing_keys(world: &World, acks: &AckHistory) -> Result<Vec<Vec<u8>>, Error
     keys.sort();
     keys.dedup();
     Ok(keys)
+}
+
+/// Returns true if an earlier run has left `key` with a value of another size.
+fn needs_resizing(world: &World, key: &Key, size: usize) -> bool {
+    // A run that asks for no size reads the data as it is.
+    if size == 0 {
+        return false;
+    }
+    let replicas = world.topology.replicas(key.token()).as_slice();
+    let value = replicas.iter().find_map(|node| world.stored_value(*node, key).ok()?);
+    value.is_some_and(|value| !is_padded_to(&value, size))
 }
 
 /// Returns about the most requests that a run can send.
