@@ -15,6 +15,7 @@
 //! clients run in roughly real time.
 
 mod key_set;
+mod memory;
 
 use std::collections::BTreeMap;
 

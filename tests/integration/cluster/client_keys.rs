@@ -144,11 +144,22 @@ fn load_beyond_memory_is_refused() {
     let mut cluster = cluster_of(3, small(1));
     let ycsb_load = ClientsOptions { keys: 1_000_000, ..ClientsOptions::of_ycsb(LOAD, Ycsb::Load) };
     let large_values = ClientsOptions { value_size: 1_000_000, ..mix(0.5) };
-    for options in [on_keys(1_000_000_000, 0.5), ycsb_load, large_values] {
+    let overwrites = ClientsOptions { value_size: 1_000_000, ..on_keys(30, 0.0) };
+    let in_flight = ClientsOptions { load: Load::Clients(1_000), keys: 1, ..overwrites };
+    let ycsb_d = ClientsOptions {
+        keys: 10,
+        duration: Duration::from_secs(60),
+        ..ClientsOptions::of_ycsb(LOAD, Ycsb::D)
+    };
+    let inserts = ClientsOptions { value_size: 1_000_000, ..ycsb_d };
+    let many_keys = on_keys(1_000_000_000, 0.5);
+    for options in [many_keys, ycsb_load, large_values, overwrites, in_flight, inserts] {
         assert_eq!(cluster.start_clients(options).unwrap_err().code(), "KV-E401");
     }
     assert_eq!(cluster.inspect().count(), 0);
 
     // A short run writes only a few of its keys.
     cluster.start_clients(on_keys(1_000_000_000, 0.0)).unwrap();
+    // A few clients cannot insert at the highest rate.
+    cluster_of(3, small(1)).start_clients(ycsb_d).unwrap();
 }

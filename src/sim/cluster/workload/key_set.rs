@@ -4,10 +4,11 @@
 //! read those too, or no read could be stale. Unless the user has set the number of keys or a YCSB
 //! workload, they also read all other keys of the cluster.
 
-use kvsim_core::types::{Duration, Key};
+use kvsim_core::types::Key;
 
+use super::memory::check_memory;
 use crate::api::workload::{client_key, is_padded_to};
-use crate::api::{ClientsOptions, Error, Load, MAX_RATE};
+use crate::api::{ClientsOptions, Error};
 use crate::cluster::check::ack_history::AckHistory;
 use crate::cluster::world::World;
 
@@ -31,7 +32,7 @@ impl KeySet {
         options: &ClientsOptions,
     ) -> Result<KeySet, Error> {
         if options.reads == 0.0 {
-            check_memory(world, options, options.keys.min(max_requests(options)))?;
+            check_memory(world, options, options.keys)?;
             return Ok(KeySet { own: options.keys, ..KeySet::default() });
         }
 
@@ -94,28 +95,3 @@ fn needs_resizing(world: &World, key: &Key, size: usize) -> bool {
     let value = replicas.iter().find_map(|node| world.stored_value(*node, key).ok()?);
     value.is_some_and(|value| !is_padded_to(&value, size))
 }
-
-/// Returns about the most requests that a run can send.
-fn max_requests(options: &ClientsOptions) -> u64 {
-    let rate = match options.load {
-        Load::Clients(_) => MAX_RATE,
-        Load::Rate(rate) => rate,
-    };
-    options.duration.as_micros().saturating_mul(rate as u64) / Duration::SECOND.as_micros()
-}
-
-/// Returns E401 if the copies of `written` keys would exceed [`MAX_DATA_BYTES`].
-fn check_memory(world: &World, options: &ClientsOptions, written: u64) -> Result<(), Error> {
-    let replicas = usize::from(world.config.replicas).min(world.nodes.len());
-    let most = MAX_DATA_BYTES / replicas / (options.value_size + BYTES_PER_COPY);
-    if written <= most as u64 {
-        return Ok(());
-    }
-    let setting = "to fit into memory, --keys with this --value-size";
-    Err(Error::Setting { setting, given: options.keys as usize, least: 1, most })
-}
-
-/// The limit on the data of one run, because a simulated cluster may keep its WALs in memory.
-const MAX_DATA_BYTES: usize = 1_000_000_000;
-/// A rough size of a copy without its value: in the WAL, the table and the checkers.
-const BYTES_PER_COPY: usize = 300;
