@@ -17,7 +17,7 @@ use super::grammar::{
     BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, TimeCommand,
 };
 use super::numbers::{clock, counted};
-use super::response::{KeyResult, Milestone, ProgressFn, PutResponse, StoreResponse};
+use super::response::{KeyResult, Milestone, Preload, ProgressFn, PutResponse, StoreResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
 
 /// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show
@@ -310,6 +310,7 @@ fn pass_real_time(
         TimeCommand::Clients(options) => Response::ClientsStarted {
             options: store.start_clients(options)?,
             until: Time::after_start(options.duration),
+            slow_preload: None,
         },
         TimeCommand::StopClients => {
             Response::ClientsEnded(Box::new(store.stop_clients().ok_or(UsageError::NoClients)?))
@@ -381,9 +382,16 @@ fn simulate(
 }
 
 fn start_clients(cluster: &mut Cluster, options: ClientsOptions) -> Result<Response, CommandError> {
+    // On a healthy cluster a preload takes a few milliseconds, which are not worth a line.
+    const NOTICEABLE: Duration = Duration::from_millis(50);
+
+    let before = cluster.now();
     match cluster.start_clients(options) {
-        Ok(()) => {
-            Ok(Response::ClientsStarted { options, until: cluster.now().plus(options.duration) })
+        Ok(keys) => {
+            let took = cluster.now().since(before);
+            let slow_preload = (took >= NOTICEABLE).then_some(Preload { keys, took });
+            let until = cluster.now().plus(options.duration);
+            Ok(Response::ClientsStarted { options, until, slow_preload })
         }
         Err(error) if error.is_interrupt() => {
             let holds = " while preloading keys: no client has started".to_owned();

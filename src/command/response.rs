@@ -197,7 +197,7 @@ pub enum Response {
     Reset { nodes: Vec<String> },
     /// `clients`, when they start. In real time, `until` counts from now.
     #[serde(skip)]
-    ClientsStarted { options: ClientsOptions, until: Time },
+    ClientsStarted { options: ClientsOptions, until: Time, slow_preload: Option<Preload> },
     /// `clients`, when they have ended
     #[serde(skip)]
     ClientsEnded(Box<ClientsReport>),
@@ -373,6 +373,13 @@ pub struct PutResponse {
     pub report: WriteReport,
     /// The time to live, if there is one and it runs in virtual time.
     pub ttl: Option<Duration>,
+}
+
+/// The keys that simulated clients wrote before they started, and the virtual time that took.
+#[derive(Clone, Copy, Debug)]
+pub struct Preload {
+    pub keys: u64,
+    pub took: Duration,
 }
 
 /// The result for one key of `mput` or `mget`. Each key succeeds or fails by itself.

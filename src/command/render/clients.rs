@@ -13,6 +13,7 @@ use crate::command::findings::{Plot, Scale};
 use crate::command::numbers::{
     clock, counted, duration_literal, grouped, percent, share, timespan,
 };
+use crate::command::response::Preload;
 
 pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
     let mix = options
@@ -40,6 +41,10 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
              is an incr",
         );
     }
+}
+
+pub(super) fn preloaded(out: &mut TextWriter, Preload { keys, took }: Preload) {
+    out.line(&format!("preloaded {} in {}", counted(keys, "key"), out.base.timespan(took)));
 }
 
 pub(super) fn ended(out: &mut TextWriter, report: &ClientsReport) {

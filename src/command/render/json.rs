@@ -27,7 +27,7 @@ use super::{TimeBase, findings};
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
-use crate::command::response::{KeyResult, LoadReport, Response, StoreResponse};
+use crate::command::response::{KeyResult, LoadReport, Preload, Response, StoreResponse};
 
 /// One line of output, with the `fields` of a response or an error.
 #[derive(Serialize)]
@@ -178,7 +178,9 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Travelled { direction, commands, .. } => {
             merge([json!({ direction.name(): commands }), derived(response)])
         }
-        Response::ClientsStarted { options, until } => clients_started(options, *until),
+        Response::ClientsStarted { options, until, slow_preload } => {
+            clients_started(options, *until, *slow_preload)
+        }
         Response::ClientsEnded(report) => clients_ended(report, base),
         Response::Settings(settings) => merge(settings.iter().map(derived)),
         Response::Configured(change) => setting_change(change),
@@ -537,14 +539,15 @@ fn store(response: &StoreResponse) -> Value {
     }
 }
 
-fn clients_started(options: &ClientsOptions, until: Time) -> Value {
+fn clients_started(options: &ClientsOptions, until: Time, slow_preload: Option<Preload>) -> Value {
     let level = options.level.map(Level::name);
     let rest = json!({
         "reads": options.reads,
         "level": level,
         "until_us": (until < Time::NEVER).then_some(until),
     });
-    merge([json!({ "done": false }), load(options), rest])
+    let preload = slow_preload.map(|it| json!({ "keys": it.keys, "virtual_us": it.took }));
+    merge([json!({ "done": false }), load(options), rest, optional("slow_preload", preload)])
 }
 
 fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {

@@ -117,7 +117,12 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             moment(out, *now, in_flight);
             nodes::running_change(out, change.as_ref());
         }
-        Response::ClientsStarted { options, until } => clients::started(out, options, *until),
+        Response::ClientsStarted { options, until, slow_preload } => {
+            if let Some(preload) = slow_preload {
+                clients::preloaded(out, *preload);
+            }
+            clients::started(out, options, *until)
+        }
         Response::ClientsEnded(report) => clients::ended(out, report),
         Response::Settings(all) => settings::list(out, all),
         Response::Configured(change) => settings::changed(out, change),

@@ -2,7 +2,8 @@
 //!
 //! The preload consists of ordinary puts, so nodes and checkers need not know about it. It ends
 //! before the run begins, and should take little virtual time. So its puts bypass the queues of
-//! busy nodes, and a key is skipped if too few of its replicas can be reached.
+//! busy nodes, and a key is skipped if too few of its replicas can be reached. They do cross the
+//! network, so a slow or lossy one delays the start of the run.
 //!
 //! Tests: `tests/integration/cluster/client_keys.rs`.
 
@@ -16,15 +17,15 @@ use crate::api::workload::preloaded_value;
 use crate::api::{ClientsOptions, Error, KeyAction, RequestOptions, StorageError};
 
 impl Cluster {
-    /// Writes the missing keys of simulated clients, then starts the clients and returns. They run
-    /// whenever virtual time moves.
+    /// Writes the missing keys of simulated clients, then starts the clients. They run whenever
+    /// virtual time moves. Returns the number of keys written.
     ///
     /// # Errors
     /// E135 without nodes, E401 for a setting out of range, such as more than
     /// [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for values that are too large, E203 while other
     /// clients run. After an interrupt no client runs, but some keys may have been written.
     #[doc(hidden)]
-    pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
+    pub fn start_clients(&mut self, options: ClientsOptions) -> Result<u64, Error> {
         let keys = self.workload.prepare(&self.world, &self.observers, options)?;
         let batch_keys = (BATCH_BYTES / options.value_size.max(1)).clamp(1, BATCH_KEYS);
 
@@ -44,7 +45,7 @@ impl Cluster {
         }
 
         self.workload.start(&mut self.world, &mut self.observers, options, keys, preloaded);
-        Ok(())
+        Ok(preloaded)
     }
 
     /// Writes `keys` concurrently, and returns how many puts were acknowledged.

@@ -127,7 +127,8 @@ fn start_clients(cluster: &mut Cluster, keys: u64) -> Result<(), Error> {
         reads: 0.2,
         duration: Duration::from_millis(200),
         ..usual
-    })
+    })?;
+    Ok(())
 }
 
 #[test]
