@@ -131,7 +131,8 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
         required("N", ArgKind::Count),
         "the number of keys (1000), all under the reserved prefix kvsim:client:. Simulated clients \
          that read first write the missing ones. Without --keys or --workload, they read all keys \
-         that exist, and add 10 of their own for each percent of writes",
+         that exist, and add 10 of their own for each percent of writes. Only their own keys \
+         change, so use a small --keys to see stale reads",
     ),
     option(
         "--zipf",
