@@ -77,7 +77,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             out.line(&format!("{request}, a request of the stopped command, has ended:"));
             write_response(out, response);
         }
-        Response::PutMany(results) => key_results(out, results, "written", put_line),
+        Response::PutMany(results) => key_results(out, results, "written", mput_key),
         Response::GetMany(results) => key_results(out, results, "read", get_line),
         Response::Loaded(load) => loaded(out, load),
         Response::Filled { keys, took, prefix } => filled(out, *keys, *took, prefix),
@@ -232,6 +232,13 @@ fn lists_no_nodes(response: &Response) -> bool {
 fn put(out: &mut TextWriter, put: &PutResponse) {
     put_line(out, put);
     write_details(out, "stored", &put.report);
+}
+
+/// Writes one key of `mput`, and returns how long its put took.
+fn mput_key(out: &mut TextWriter, put: &PutResponse) -> Duration {
+    let took = put_line(out, put);
+    faults::skew_retry(out, &put.report);
+    took
 }
 
 /// Writes the first line of a put, and returns how long the put took. A long value is cut, and its

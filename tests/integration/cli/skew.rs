@@ -29,6 +29,7 @@ fn only_retried_writes_name_the_rule() {
         ("put apple green", true),
         ("explain put apple green", true),
         ("del apple", true),
+        ("mput pear green apple green", true),
         ("put pear green", false),
     ] {
         let commands = format!("{FIRST_WRITE}; skew node3 -1s; {write} --via node3");
