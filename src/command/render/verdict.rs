@@ -100,7 +100,7 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
     let Anomalies { unchecked_writes, sole_writes, lost_sole_writes, .. } = *anomalies;
     if lost_writes > 0 {
         let writes = counted(lost_writes, "lost write");
-        out.line(&format!("{writes}: acknowledged, but the key was left with an older value"));
+        out.line(&format!("{writes}: acknowledged, but discarded rather than overwritten"));
     }
     if unchecked_writes > 0 {
         let (some, all) = (grouped(unchecked_writes), counted(acknowledged, "acknowledged write"));
