@@ -250,9 +250,6 @@ impl WorkloadState {
 
         if let Ok(OpReport::Read(report)) = answer {
             clients.stale += u64::from(report.missed.is_some());
-        }
-
-        if let Ok(OpReport::Read(report)) = answer {
             match report.source {
                 Some(ValueSource::Cache) => clients.cache.hits += 1,
                 Some(ValueSource::Disk) => clients.cache.misses += 1,
