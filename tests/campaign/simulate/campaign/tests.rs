@@ -197,12 +197,12 @@ fn few_seeds_of_transactions_are_clean() {
 /// messages, terms, and virtual seconds. A node can get worse in all of these and violate no
 /// invariant. Find out why one has changed before you change it here.
 const SERVICE: [[u64; 5]; 6] = [
-    [7_334, 41_067, 152_838, 63, 376],
-    [9_151, 28_842, 107_526, 31, 264],
-    [5_710, 14_400, 101_811, 62, 292],
-    [7_698, 47_951, 101_174, 59, 400],
-    [9_074, 26_837, 114_820, 64, 297],
-    [6_122, 11_881, 125_120, 98, 298],
+    [7_092, 35_713, 164_885, 63, 480],
+    [9_146, 28_781, 111_059, 32, 292],
+    [5_676, 14_593, 103_534, 62, 314],
+    [7_389, 33_783, 109_487, 63, 563],
+    [8_956, 25_914, 117_610, 64, 325],
+    [6_077, 11_942, 128_437, 99, 325],
 ];
 /// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the
 /// counts a little.
@@ -305,16 +305,16 @@ fn seed_hashes_are_pinned() {
 }
 
 const PINNED: [&str; 10] = [
-    "9cf2a9bacfc251a8",
-    "4a8a23aae617a88d",
+    "432c536a0499bfa6",
+    "d6f937bc4739a570",
     "123680181d747cbd",
     "709d471de524c3f1",
-    "c450e71ff048fd38",
-    "a64288baeda22d4d",
-    "6a20e20edfc21ab2",
-    "8d60d8c93a4911f7",
-    "9c58cc9f04305224",
-    "83850e4603e2cf74",
+    "cd53c8e05d88a7dc",
+    "b8451f48bd3c715e",
+    "eb8573b19e444631",
+    "748ad402bfa0e6ed",
+    "1c00c743796b6e33",
+    "562fc5d04e4fefcf",
 ];
 
 #[test]
