@@ -577,3 +577,15 @@ fn leaver_partitioned_after_copy_loses_nothing() {
     cluster.session().take_ring_change().unwrap().1.unwrap();
     assert_kept(&mut cluster, &key);
 }
+
+#[test]
+fn message_to_itself_dies_with_the_node() {
+    let mut cluster = cluster_of(1, small(1));
+    cluster.start_put(b"apple", b"red", &at(Level::One)).unwrap();
+
+    cluster.kill("node1").unwrap();
+    cluster.restart("node1").unwrap();
+    cluster.advance(Duration::SECOND);
+
+    assert_eq!(cluster.get(b"apple", &at(Level::One)).unwrap().value, None);
+}

@@ -150,12 +150,17 @@ impl World {
         number: u64,
         sink: &mut impl Sink,
     ) {
-        if self.process(envelope.from).is_none_or(|process| process.node.run() != envelope.run) {
+        if self.has_sender_ended(&envelope) {
             let cause = LossCause::Unsent;
             return sink.observe(self, Observation::Lost { envelope: &envelope, number, cause });
         }
         self.release_reply(&envelope);
         self.transmit(envelope, number, sink);
+    }
+
+    /// Returns true if the process that sent a message no longer runs.
+    fn has_sender_ended(&self, envelope: &Envelope) -> bool {
+        self.process(envelope.from).is_none_or(|process| process.node.run() != envelope.run)
     }
 
     /// Hands a message to the network. A node's message to itself bypasses the network.
@@ -240,7 +245,8 @@ impl World {
         if envelope.travels() {
             self.network.arrived(!is_down);
         }
-        if is_down {
+        // A node's message to itself never leaves its memory, so it cannot reach the next run.
+        if is_down || (!envelope.travels() && self.has_sender_ended(&envelope)) {
             sink.observe(
                 self,
                 Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped },
