@@ -17,7 +17,7 @@ use kvsim_core::ring::naive::NaiveRing;
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::ring::{Member, Ring};
 use kvsim_core::types::{
-    Duration, Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value,
+    Duration, Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value, Version,
 };
 
 use super::summary::{balance, copies_by_node, fair_shares, primary_shares};
@@ -52,8 +52,11 @@ pub struct MoveTracker {
     between_others: BTreeSet<(Key, NodeId)>,
     /// Copies sent to a node that already was a replica, and so had missed the write.
     caught_up: BTreeSet<(Key, NodeId)>,
-    /// Copies that had expired when they were sent, and so do not count as moved.
+    /// Copies that had expired when they arrived, and so do not count as moved.
     expired: BTreeSet<(Key, NodeId)>,
+    /// The tombstones that have arrived. One may stand for an expired value that another donor still
+    /// sends, and the receiver does not count that value.
+    tombstones: BTreeSet<(Key, Version, NodeId)>,
 }
 
 /// Key counts per (old primary, new primary). Keys that stay have the same node twice.
@@ -149,18 +152,25 @@ impl MoveTracker {
             between_others: BTreeSet::new(),
             caught_up: BTreeSet::new(),
             expired: BTreeSet::new(),
+            tombstones: BTreeSet::new(),
         }
     }
 
-    /// Observes a request that the change sends to the node `to`.
+    /// Observes a request of the change that arrives at the node `to`.
     pub(crate) fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
         let Request::Absorb { entries, .. } = request else { return };
         // Entries arrive in token order, so most have the same owners as the previous one.
         let mut necessary = None;
-        for (key, entry) in entries.iter().filter(|(_, entry)| entry.value.is_some()) {
+        for (key, entry) in entries.iter() {
+            if entry.value.is_none() {
+                self.tombstones.insert((key.clone(), entry.version, to));
+                continue;
+            }
             let token = key.token();
             if entry.visible(now).is_none() {
-                self.expired.insert((key.clone(), to));
+                if !self.tombstones.contains(&(key.clone(), entry.version, to)) {
+                    self.expired.insert((key.clone(), to));
+                }
                 continue;
             }
             if necessary.is_some_and(|range: TokenRange| range.contains(token)) {

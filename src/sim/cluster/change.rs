@@ -87,7 +87,7 @@ impl ChangeLog {
     }
 
     /// Shows a message to the tracker of the running change, if it is a request of that change.
-    pub(super) fn on_send(&mut self, envelope: &Envelope, now: Time) {
+    pub(super) fn on_arrival(&mut self, envelope: &Envelope, now: Time) {
         if let (Body::Request(request), RequestId::Change { change, .. }) =
             (&envelope.body, envelope.request_id)
             && let Some(ObservedChange { id, tracker: Some(tracker), .. }) = &mut self.running

@@ -24,6 +24,7 @@ impl Cluster {
         match event {
             SimEvent::Arrive { envelope, is_damaged, number } => {
                 let node = envelope.to;
+                self.changes.on_arrival(&envelope, self.world.now);
                 if self.world.deliver(envelope, is_damaged, number, &mut self.observers) {
                     self.handle_outputs(node);
                 }
@@ -112,7 +113,6 @@ impl Cluster {
             for output in outputs.drain(..) {
                 match output {
                     NodeOutput::Send(envelope) => {
-                        self.changes.on_send(&envelope, self.world.now);
                         self.workload.on_send(&envelope);
                         self.world.send(envelope, &mut self.observers);
                     }

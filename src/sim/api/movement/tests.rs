@@ -177,3 +177,21 @@ fn modulo_placement_follows_label_order() {
     assert!(MemberSet::new(&[], 2).by_modulo(&keys(1)[0]).is_empty());
     assert_eq!(MemberSet::new(&members(&["a"]), 3).by_modulo(&keys(1)[0]).len(), 1);
 }
+
+#[test]
+fn expired_value_counts_only_if_it_arrives_before_its_tombstone() {
+    let keys = keys(1);
+    let tombstone = absorb(&keys, None);
+    let mut value = absorb(&keys, Some(b"v"));
+    let Request::Absorb { entries, .. } = &mut value else { unreachable!() };
+    let expiring = Entry::new(entries[0].1.value.clone(), entries[0].1.version, Some(Time(2)));
+    *entries = [(keys[0].clone(), expiring)].into();
+
+    for (requests, expired) in [([&value, &tombstone], 1), ([&tombstone, &value], 0)] {
+        let mut tracker = track(&members(&["a", "b"]), &members(&["a", "b", "c"]), 3, &[]);
+        for request in requests {
+            tracker.on_request(id("c"), request, Time(3));
+        }
+        assert_eq!(tracker.expired.len(), expired);
+    }
+}
