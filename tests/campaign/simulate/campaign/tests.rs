@@ -312,7 +312,7 @@ const PINNED: [&str; 10] = [
     "cd53c8e05d88a7dc",
     "b8451f48bd3c715e",
     "eb8573b19e444631",
-    "748ad402bfa0e6ed",
+    "0e54247a03d8acb7",
     "1c00c743796b6e33",
     "562fc5d04e4fefcf",
 ];
