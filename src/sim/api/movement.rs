@@ -54,8 +54,8 @@ pub struct MoveTracker {
     caught_up: BTreeSet<(Key, NodeId)>,
     /// Copies that had expired when they arrived, and so do not count as moved.
     expired: BTreeSet<(Key, NodeId)>,
-    /// The tombstones that have arrived. One may stand for an expired value that another donor still
-    /// sends, and the receiver does not count that value.
+    /// The tombstones that have arrived. One may stand for an expired value that another donor
+    /// still sends, and the receiver does not count that value.
     tombstones: BTreeSet<(Key, Version, NodeId)>,
 }
 
