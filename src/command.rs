@@ -48,7 +48,7 @@ pub mod wrap;
 pub(crate) use availability::RealCluster;
 pub use error::{CommandError, UsageError};
 pub use execute::execute;
-pub(crate) use execute::{admin_name, repeat_dump, take_ended};
+pub(crate) use execute::{admin_name, execute_with, repeat_dump, take_ended};
 pub(crate) use files::FileAccess;
 pub use grammar::Command;
 pub(crate) use grammar::Effect;

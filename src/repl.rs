@@ -43,6 +43,7 @@ mod session;
 mod side_thread;
 mod simulation;
 mod spinner;
+mod spool;
 mod standalone;
 mod status;
 mod tracked_disk;

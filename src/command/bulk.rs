@@ -18,6 +18,7 @@ use kvsim_sim::api::{
 use self::input::{FileProblem, Input, Pair, Records};
 use self::window::{FailedPut, PutWindow};
 use super::error::{CommandError, lines_are};
+use super::files::OpenFn;
 use super::grammar::{FileFormat, FileLayout};
 use super::numbers::counted;
 use super::response::{DumpSize, LoadReport, Milestone, ProgressFn, Response};
@@ -82,6 +83,7 @@ pub(super) fn fill(
 pub(super) fn load(
     backend: &mut impl Backend,
     path: &Path,
+    open_input: OpenFn<'_>,
     layout: &FileLayout,
     options: &RequestOptions,
     progress: ProgressFn<'_>,
@@ -103,8 +105,8 @@ pub(super) fn load(
         source: error,
     };
 
-    let mut file =
-        open(path, layout, backend.max_value()).map_err(|problem| failure(problem, 0))?;
+    let mut file = open(path, open_input, layout, backend.max_value())
+        .map_err(|problem| failure(problem, 0))?;
     let mut puts = PutWindow::new();
     let mut lines = 0;
     let mut next_report = LINES_PER_REPORT;
@@ -158,11 +160,12 @@ pub(super) fn load(
 
 fn open(
     path: &Path,
+    open_input: OpenFn<'_>,
     layout: &FileLayout,
     max_value: usize,
 ) -> Result<Box<dyn Records>, FileProblem> {
     // Escaping expands a byte to at most six in JSON, versus four in the native format.
-    let input = Input::open(path, 2 * lines::max_line(max_value))?;
+    let input = Input::open(path, open_input, 2 * lines::max_line(max_value))?;
     Ok(match layout.format.or(FileFormat::of(path)) {
         None => Box::new(lines::LineReader::new(input, max_value)),
         Some(FileFormat::Csv) => Box::new(table::TableReader::new(input, b',', layout)),

@@ -13,6 +13,7 @@ use kvsim_sim::api::{
 };
 
 use super::bulk::{get, put};
+use super::files::{self, OpenFn};
 use super::grammar::{
     BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, TimeCommand,
 };
@@ -39,6 +40,16 @@ pub fn execute(
     command: Command,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
+    execute_with(backend, command, &files::open_input, progress)
+}
+
+/// Like [`execute`], but opens the file that the command reads with `open_input`.
+pub(crate) fn execute_with(
+    backend: &mut impl Backend,
+    command: Command,
+    open_input: OpenFn<'_>,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
     let sender = match command {
         Command::Data(DataCommand::Get { quiet: true, .. }) => Some(RequestSender::QuietGet),
         Command::Data(DataCommand::Exists { .. }) => Some(RequestSender::Exists),
@@ -54,11 +65,11 @@ pub fn execute(
             Some(name) => transaction::take_step(backend, name, command),
             None => access_keys(backend, command).map_err(CommandError::from),
         },
-        Command::Bulk(command) => access_in_bulk(backend, command, progress),
+        Command::Bulk(command) => access_in_bulk(backend, command, open_input, progress),
         Command::Transaction(command) => transaction::control(backend, command),
         Command::Inspect(command) => inspect(backend, command).map_err(CommandError::from),
         Command::Operator(command) => operate(backend, command, progress),
-        Command::Fault(command) => change_fault(backend, command),
+        Command::Fault(command) => change_fault(backend, command, open_input),
         Command::Time(command) => match Cluster::downcast(backend) {
             Some(cluster) => simulate(cluster, command, progress),
             None => pass_real_time(
@@ -153,11 +164,13 @@ fn access_keys(backend: &mut impl Backend, command: DataCommand) -> Result<Respo
 fn access_in_bulk(
     backend: &mut impl Backend,
     command: BulkCommand,
+    open_input: OpenFn<'_>,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     match command {
         BulkCommand::Load { path, layout, options, .. } => {
-            bulk::load(backend, &path, &layout, &options, progress).map(Response::Loaded)
+            bulk::load(backend, &path, open_input, &layout, &options, progress)
+                .map(Response::Loaded)
         }
         BulkCommand::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
         BulkCommand::Dump { path, format, options } => {
@@ -429,6 +442,7 @@ fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, Comman
 fn change_fault(
     backend: &mut impl Backend,
     command: FaultCommand,
+    open_input: OpenFn<'_>,
 ) -> Result<Response, CommandError> {
     // Check for fault support before opening a latency file.
     backend.faults()?;
@@ -452,7 +466,11 @@ fn change_fault(
         }
         FaultCommand::Drop { percent } => Fault::Drop { percent },
         FaultCommand::Duplicate { percent } => Fault::Duplicate { percent },
-        FaultCommand::Latency { spec } => Fault::Latency(latency::read(&spec)?),
+        FaultCommand::Latency { spec } => {
+            let latency =
+                latency::read_with(&spec, |path| files::read_text_from(open_input(path)?.reader))?;
+            Fault::Latency(latency)
+        }
         FaultCommand::Slow { id, factor } => Fault::Slow { node: id, factor },
         FaultCommand::Skew { id, us } => Fault::Skew { node: id, us },
         FaultCommand::Disk { id, fault } => Fault::Disk { node: id, fault },

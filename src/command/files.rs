@@ -11,7 +11,7 @@
 //! creates a link.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::path::{Component, Path, PathBuf};
 
 use kvsim_core::storage::directory::{FORMAT, LOCK};
@@ -108,6 +108,26 @@ impl FileAccess {
     }
 }
 
+/// A file or a pipe that a command reads.
+pub(crate) struct InputFile {
+    pub reader: Box<dyn BufRead>,
+    /// The size in bytes, or 0 if that is unknown.
+    pub size: u64,
+}
+
+/// Opens the input of a command, as [`open_input`] does.
+pub(crate) type OpenFn<'a> = &'a dyn Fn(&Path) -> io::Result<InputFile>;
+
+/// Opens a file, or standard input for `-`.
+pub(crate) fn open_input(path: &Path) -> io::Result<InputFile> {
+    if is_stream(path) {
+        return Ok(InputFile { reader: Box::new(io::stdin().lock()), size: 0 });
+    }
+    let file = open(path)?;
+    let size = file.metadata()?.len();
+    Ok(InputFile { reader: Box::new(BufReader::new(file)), size })
+}
+
 /// Opens a file for reading.
 pub(crate) fn open(path: &Path) -> io::Result<File> {
     // Unix would open a directory and fail at the first read. Windows would say that access is
@@ -140,10 +160,15 @@ pub(crate) fn read_hint(error: &io::Error) -> &'static str {
 
 /// Reads a whole file as text. Fails if it is larger than 16 MiB.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    read_text_from(open(path)?)
+}
+
+/// Like [`read_text`], for a file that is already open.
+pub(super) fn read_text_from(reader: impl Read) -> io::Result<String> {
     let max_bytes = MAX_TEXT_MIB << 20;
     let mut bytes = Vec::new();
     // Read one extra byte to detect an oversized file.
-    open(path)?.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    reader.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
         return Err(io::Error::other(format!("is larger than {MAX_TEXT_MIB} MiB")));
     }

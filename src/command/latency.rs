@@ -1,5 +1,8 @@
 //! Parses a latency distribution as users type it, and reads the file that it may name.
 
+use std::io;
+use std::path::Path;
+
 use kvsim_sim::api::latency::Latency;
 
 use super::paths::FILE_PREFIX;
@@ -10,6 +13,14 @@ use super::{CommandError, UsageError, escape, files, paths};
 /// # Errors
 /// E401 says what was expected, and where. E402 says what is wrong with the file.
 pub fn read(spec: &str) -> Result<Latency, CommandError> {
+    read_with(spec, files::read_text)
+}
+
+/// Like [`read`], but gets the text of a file from `read_text`.
+pub(super) fn read_with(
+    spec: &str,
+    read_text: impl FnOnce(&Path) -> io::Result<String>,
+) -> Result<Latency, CommandError> {
     let Some(path) = paths::named_by(spec) else {
         return Latency::parse(spec).map_err(|error| {
             let typed = escape::escaped(spec.as_bytes());
@@ -21,8 +32,8 @@ pub fn read(spec: &str) -> Result<Latency, CommandError> {
     let name = escape::abbreviated(spec.strip_prefix(FILE_PREFIX).unwrap_or(spec).as_bytes());
     let failure =
         |problem: String, remedy| CommandError::file(&name, &problem, "no latency was set", remedy);
-    let text = files::read_text(&path)
-        .map_err(|error| failure(error.to_string(), files::read_hint(&error)))?;
+    let text =
+        read_text(&path).map_err(|error| failure(error.to_string(), files::read_hint(&error)))?;
     Latency::measured(&name, &text).map_err(|error| {
         let problem = format!("line {} is invalid: expected {}", error.at, error.expected);
         failure(problem, "write one number per line, in milliseconds, and start other lines with #")

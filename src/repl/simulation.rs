@@ -8,6 +8,7 @@
 //! `tests/integration/fuzzing/sessions.rs`.
 
 mod data_dir;
+mod inputs;
 mod journal;
 mod narration;
 mod player;
@@ -28,7 +29,7 @@ use kvsim_sim::api::{Error, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 pub use self::data_dir::DataDir;
-use self::journal::{Action, Entry, Impact, InputFile, Journal};
+use self::journal::{Action, Entry, Impact, Journal};
 use self::narration::{Narration, Picture};
 use self::player::Player;
 use self::replay::{ReplayError, replay};
@@ -183,14 +184,15 @@ impl Simulation {
         progress: &mut dyn Progress,
     ) -> CommandResult {
         let opens_file = parsed.opens_file();
-        let ParsedCommand { command, effect, mut files, .. } = parsed;
-        files.retain(|path| command.written_file() != Some(path));
-        let files = files.into_iter().map(InputFile::new).collect();
+        let ParsedCommand { command, effect, .. } = parsed;
 
         let mut entry = Entry::new(typed, Action::Nothing);
         let hash = self.cluster().inspect().event_hash();
         let mut on_progress = |milestone| progress.show(milestone);
-        let result = self.player.play_command(&mut entry, &command, effect, &mut on_progress);
+        let open_input = |path: &Path| self.journal.inputs.open(path);
+        let result =
+            self.player.play_command(&mut entry, &command, effect, &open_input, &mut on_progress);
+        let input = self.journal.inputs.finish();
         let has_played = self.cluster().inspect().event_hash() != hash
             || entry.outcome.ended != entry.outcome.began;
 
@@ -218,7 +220,7 @@ impl Simulation {
             }
             (_, command) => {
                 entry.action = Action::Execute(command, effect);
-                entry.files = files;
+                entry.input = input;
             }
         }
         self.push(entry);

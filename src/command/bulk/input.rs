@@ -1,12 +1,11 @@
 //! Line-by-line input for `load`, and the types shared by all format readers.
 
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, Read};
 use std::path::Path;
 
 use kvsim_core::types::Duration;
 
-use crate::command::files::{self, UTF_16_MARKS};
-use crate::command::paths;
+use crate::command::files::{self, InputFile, OpenFn, UTF_16_MARKS};
 use crate::command::response::LoadReport;
 
 /// A reader of one format.
@@ -44,8 +43,12 @@ pub struct Input {
 }
 
 impl Input {
-    pub fn open(path: &Path, max_line: usize) -> Result<Input, FileProblem> {
-        let (reader, size) = open(path).map_err(|error| unreadable(&error))?;
+    pub fn open(
+        path: &Path,
+        open_input: OpenFn<'_>,
+        max_line: usize,
+    ) -> Result<Input, FileProblem> {
+        let InputFile { reader, size } = open_input(path).map_err(|error| unreadable(&error))?;
         Ok(Input { reader, max_line, line: Vec::new(), number: 0, bytes_read: 0, size })
     }
 
@@ -79,16 +82,6 @@ pub fn bad_line(number: u64, what: &str) -> FileProblem {
 
 fn unreadable(error: &io::Error) -> FileProblem {
     (error.to_string(), files::read_hint(error))
-}
-
-/// Opens a file or standard input. Returns its size too, or 0 if that is unknown.
-fn open(path: &Path) -> io::Result<(Box<dyn BufRead>, u64)> {
-    if paths::is_stream(path) {
-        return Ok((Box::new(io::stdin().lock()), 0));
-    }
-    let file = files::open(path)?;
-    let metadata = file.metadata()?;
-    Ok((Box::new(BufReader::new(file)), metadata.len()))
 }
 
 /// Returns true if a file's first line has the byte order mark of UTF-16, or a zero as every other

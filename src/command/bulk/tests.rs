@@ -27,7 +27,14 @@ fn loaded_as(
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, content).unwrap();
     let mut cluster = cluster();
-    let result = load(&mut cluster, file.path(), &layout, &RequestOptions::default(), &mut |_| {});
+    let result = load(
+        &mut cluster,
+        file.path(),
+        &files::open_input,
+        &layout,
+        &RequestOptions::default(),
+        &mut |_| {},
+    );
     (cluster, result)
 }
 

@@ -15,7 +15,7 @@ use kvsim_core::types::clock::boot_id;
 use kvsim_sim::cluster::Backing;
 use tempfile::SpooledTempFile;
 
-use super::replay::{ReplayError, check_interrupt};
+use super::replay::{LARGER_TMPDIR, ReplayError, check_interrupt};
 use crate::command::{CommandError, escape};
 use crate::repl::CtrlC;
 use crate::repl::side_thread::SideThread;
@@ -159,7 +159,7 @@ impl DataDir {
     fn restore(&mut self, to: &dyn Disk, interrupt: &CtrlC) -> Result<(), ReplayError> {
         let start = self.start.as_mut().map_err(|error| {
             let why = format!("the data directory could not be copied at the start ({error})");
-            ReplayError::impossible(why, "next time, set TMPDIR to a directory with enough space")
+            ReplayError::impossible(why, LARGER_TMPDIR)
         })?;
         let restored = start.restore(to, interrupt);
         check_interrupt(interrupt)?;

@@ -11,18 +11,15 @@
 //! leaves that command undone, and starts the detour with a copy that stops early.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::Read;
-use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use kvsim_core::types::{Duration, ErrorCode, Time};
 use kvsim_sim::api::{RequestOptions, Spoils};
-use xxhash_rust::xxh3::Xxh3;
 
+use super::inputs::{Inputs, KeptInput};
 use super::narration::Narration;
 use crate::command::numbers::counted;
-use crate::command::{Command, Effect, escape, paths};
+use crate::command::{Command, Effect, escape};
 use crate::repl::input::{LostStep, Typed, entered_by};
 
 /// The commands of a session.
@@ -36,6 +33,7 @@ pub struct Journal {
     last_id: u64,
     /// The approximate size of all entries.
     bytes: usize,
+    pub inputs: Inputs,
 }
 
 /// A statement, or a paragraph of text between statements.
@@ -47,8 +45,8 @@ pub struct Entry {
     pub typed: Option<Typed>,
     pub action: Action,
     pub stop: Option<Stop>,
-    /// The files that the action reads.
-    pub files: Vec<InputFile>,
+    /// The bytes that the action has read from a file or a pipe.
+    pub input: Option<KeptInput>,
     /// The response, if a replay cannot reproduce it.
     pub answer: Option<Rc<Narration>>,
     /// The outcome of the entry's last run.
@@ -122,14 +120,6 @@ pub struct ResultDigest {
 pub struct RingShape {
     pub vnodes: u16,
     pub replicas: u8,
-}
-
-/// A file that a command has read. A replay reads it again.
-#[derive(Clone)]
-pub struct InputFile {
-    pub path: PathBuf,
-    /// A pipe has no hash, because it can be read only once.
-    hash: Option<u64>,
 }
 
 impl Journal {
@@ -258,33 +248,6 @@ impl Entry {
             + 2 * self.text().len()
             + self.answer.as_ref().map_or(0, |answer| answer.bytes())
     }
-}
-
-impl InputFile {
-    pub fn new(path: PathBuf) -> InputFile {
-        InputFile { hash: hash_of(&path), path }
-    }
-
-    pub fn is_pipe(&self) -> bool {
-        self.hash.is_none()
-    }
-
-    pub fn has_changed(&self) -> bool {
-        hash_of(&self.path) != self.hash
-    }
-}
-
-fn hash_of(path: &Path) -> Option<u64> {
-    if paths::is_stream(path) || !path.is_file() {
-        return None;
-    }
-    let mut file = File::open(path).ok()?;
-    let mut hash = Xxh3::new();
-    let mut buffer = vec![0; 1 << 16];
-    while let count @ 1.. = file.read(&mut buffer).ok()? {
-        hash.update(&buffer[..count]);
-    }
-    Some(hash.digest())
 }
 
 /// The journal's size limit: about 300,000 short commands.

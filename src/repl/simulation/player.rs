@@ -3,14 +3,17 @@
 
 use std::hash::{Hash, Hasher};
 use std::iter;
+use std::path::Path;
 
 use kvsim_core::types::{ErrorCode, Level};
 use kvsim_sim::api::{Backend, Error, OpReport, OpenReport, RequestOptions, Spoils};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint, TestOptions};
 use xxhash_rust::xxh3::Xxh3;
 
+use super::inputs;
 use super::journal::{Action, Entry, Impact, ResultDigest, RingShape, Stop};
 use super::narration::{self, Narration, Picture};
+use crate::command::files::OpenFn;
 use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand, TransactionCommand};
 use crate::command::numbers::plural;
 use crate::command::response::{PutResponse, TransactionResponse};
@@ -56,7 +59,9 @@ impl Player {
     /// Runs the action of an entry, and sets its outcome.
     pub fn play(&mut self, entry: &mut Entry, progress: ProgressFn<'_>) {
         if let Action::Execute(command, effect) = entry.action.clone() {
-            return drop(self.play_command(entry, &command, effect, progress));
+            let input = entry.input.clone();
+            let open_input = |_: &Path| inputs::reopen(input.clone());
+            return drop(self.play_command(entry, &command, effect, &open_input, progress));
         }
 
         self.begin(entry, true);
@@ -87,6 +92,7 @@ impl Player {
         entry: &mut Entry,
         command: &Command,
         effect: Effect,
+        open_input: OpenFn<'_>,
         progress: ProgressFn<'_>,
     ) -> CommandResult {
         // Never stop a transaction step halfway, or the commit could apply a partial transaction.
@@ -101,7 +107,10 @@ impl Player {
             Command::Session(SessionCommand::CheckHistory) => {
                 (self.check_history(progress), Effect::Reads)
             }
-            command => (command::execute(&mut self.cluster, command.clone(), progress), effect),
+            command => (
+                command::execute_with(&mut self.cluster, command.clone(), open_input, progress),
+                effect,
+            ),
         };
         let is_cut_off =
             entry.stop == Some(Stop::After(self.cluster.now().since(entry.outcome.began)));

@@ -8,7 +8,7 @@ use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
 use super::journal::{Action, Entry, Impact};
 use super::player::Player;
-use crate::command::{Command, CommandError, escape};
+use crate::command::{Command, CommandError};
 use crate::repl::interrupt::{self, CtrlC};
 use crate::repl::progress::Progress;
 
@@ -36,7 +36,6 @@ pub fn replay(
     interrupt: &CtrlC,
     progress: &mut dyn Progress,
 ) -> Result<Player, ReplayError> {
-    check_files(entries)?;
     let opened = Player::open(config, test_options.clone(), backing, records, interrupt);
     // Check this first, because an interrupt can make opening fail with an unrelated error.
     check_interrupt(interrupt)?;
@@ -77,27 +76,6 @@ pub fn replay(
     Ok(player)
 }
 
-/// Fails unless every file that the entries have read can be read again.
-pub fn check_files(entries: &[Entry]) -> Result<(), ReplayError> {
-    for entry in entries {
-        for file in &entry.files {
-            if file.is_pipe() {
-                let why =
-                    format!("'{}' has read a pipe, so it cannot be replayed", entry.short_text());
-                return Err(ReplayError::impossible(why, "next time, read the data from a file"));
-            }
-            if file.has_changed() {
-                let why = format!(
-                    "{} has changed since it was read, so it cannot be replayed",
-                    escape::path(&file.path)
-                );
-                return Err(ReplayError::impossible(why, "restore the file"));
-            }
-        }
-    }
-    Ok(())
-}
-
 pub fn check_interrupt(interrupt: &CtrlC) -> Result<(), ReplayError> {
     if interrupt.is_set() { Err(ReplayError::Interrupted) } else { Ok(()) }
 }
@@ -119,5 +97,7 @@ impl ReplayError {
     }
 }
 
+/// The remedy for a temporary file that could not be written.
+pub const LARGER_TMPDIR: &str = "next time, set TMPDIR to a directory with enough space";
 /// The remedy for a journal that cannot be replayed.
 pub const NEW_SESSION: &str = "continue without undo; it works again in the next session";

@@ -28,6 +28,9 @@ pub fn write(simulation: &Simulation) -> SavedScript {
             "the disk failed during this session, and the script does not repeat that".to_owned(),
         );
     }
+    if journal.inputs.error().is_some() {
+        caveats.insert("the script needs the files that it reads, as they were".to_owned());
+    }
     if journal.is_full() {
         caveats.insert(format!(
             "the script ends where the commands had filled the journal of {MAX_JOURNAL_MIB} MiB"
@@ -84,7 +87,7 @@ fn caveat(entry: &Entry) -> Option<String> {
         Action::Execute(..) if matches!(entry.stop, Some(Stop::Poll(_))) => {
             "was stopped, and the script runs it to its end"
         }
-        _ if !entry.files.is_empty() => "needs its file, as it was",
+        _ if entry.input.is_some() => "needs its file, as it was",
         _ => return None,
     };
     Some(format!("'{}' {problem}", entry.text()))

@@ -1,6 +1,7 @@
 mod directory;
 
 use std::fs;
+use std::io::BufRead;
 
 use kvsim_core::types::Time;
 use kvsim_sim::cluster::TestOptions;
@@ -368,7 +369,7 @@ fn interrupted_command_replays_identically() {
 }
 
 #[test]
-fn replay_rereads_loads_and_skips_dumps() {
+fn replay_touches_no_files() {
     let folder = tempfile::tempdir().unwrap();
     let (loaded, dumped) = (folder.path().join("in.tsv"), folder.path().join("out.tsv"));
     fs::write(&loaded, "a\t1\nb\t2\n").unwrap();
@@ -376,18 +377,53 @@ fn replay_rereads_loads_and_skips_dumps() {
     world.run(&format!("load '{}'", loaded.display())).unwrap();
     world.run(&format!("dump '{}'", dumped.display())).unwrap();
     world.run("put c 3").unwrap();
+    fs::remove_file(&loaded).unwrap();
     fs::remove_file(&dumped).unwrap();
     assert_eq!(world.back(1), ["put c 3"]);
     assert_eq!(
         (world.cluster().inspect().event_hash(), dumped.exists()),
         (world.outcome(1).proof.unwrap().1, false)
     );
-    fs::write(&loaded, "a\t1\nb\t3\n").unwrap();
-    world.run("put c 4").unwrap();
-    let error = world.run("back").unwrap_err().to_string();
-    assert!(error.contains("has changed since it was read"), "{error}");
-    // Undoing the load would not need its file, but redoing it would.
-    assert!(world.error("back 2").contains("has changed since it was read"));
+}
+
+#[test]
+fn replay_reads_each_version_of_a_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("input");
+    let load = format!("load '{}'", file.display());
+    let latency = format!("latency 'file:{}'", file.display());
+    let mut world = World::new();
+    for (line, content, is_valid) in [
+        (&load, "a\t1\nbad\nc\t3\n", false),
+        (&latency, "bad\n", false),
+        (&latency, "2\n3\n", true),
+        (&load, "a\t1\nb\t2\nc\t3", true),
+    ] {
+        fs::write(&file, content).unwrap();
+        assert_eq!(world.run(line).is_ok(), is_valid, "{content}");
+    }
+    fs::remove_file(&file).unwrap();
+
+    let hash = world.cluster().inspect().event_hash();
+    world.back(2);
+    assert_eq!(world.cluster().inspect().count(), 1);
+    world.travel("redo");
+    assert_eq!(world.cluster().inspect().event_hash(), hash);
+    assert!(world.simulation.export(&mut NoProgress).is_ok());
+    let replayed = world.run("config vnodes 4").unwrap();
+    assert!(matches!(replayed, Response::Replayed { change, .. } if change.notes.is_empty()));
+}
+
+#[test]
+fn partly_read_input_does_not_look_complete() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "first\nsecond\n").unwrap();
+    let inputs = inputs::Inputs::default();
+    inputs.open(file.path()).unwrap().reader.skip_until(b'\n').unwrap();
+
+    let mut lines = inputs::reopen(inputs.finish()).unwrap().reader.lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "first");
+    assert!(lines.next().unwrap().is_err());
 }
 
 /// A command that is left out of a replay must change nothing: `check` once did.

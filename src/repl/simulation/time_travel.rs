@@ -10,7 +10,7 @@ use super::Simulation;
 use super::journal::{
     Action, Entry, Impact, MAX_JOURNAL_MIB, ResultDigest, RingShape, Stop, missing_commands,
 };
-use super::replay::{NEW_SESSION, ReplayError, check_files};
+use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError};
 use crate::command::numbers::{counted, duration_literal, timespan};
 use crate::command::response::Direction;
 use crate::command::{CommandError, CommandResult, Response, UsageError};
@@ -230,6 +230,10 @@ impl Simulation {
                 format!("this session's commands have filled the journal of {MAX_JOURNAL_MIB} MiB");
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
+        if let Some(error) = self.journal.inputs.error() {
+            let why = format!("the loaded data could not be kept in a temporary file ({error})");
+            return Err(ReplayError::impossible(why, LARGER_TMPDIR));
+        }
         Ok(self.journal.past().cloned().collect())
     }
 
@@ -283,7 +287,6 @@ impl Simulation {
         progress: &mut dyn Progress,
     ) -> Result<(), ReplayError> {
         self.check_may_travel()?;
-        check_files(&past[count..])?;
         if let Some(error) = self.directory.as_ref().and_then(|directory| directory.disk.error()) {
             let why = format!(
                 "the disk failed during this session ({error}), and a replay cannot repeat that"

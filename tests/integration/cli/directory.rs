@@ -417,21 +417,6 @@ fn undo_persists_and_stops_at_session_start() {
     }
 }
 
-#[cfg(unix)]
-#[test]
-fn undo_cannot_replay_piped_load() {
-    let (folder, commands) = (temporary(), "load /dev/stdin; put b 2; back; count");
-    let output = kvsim(folder.path())
-        .args(["-c", commands])
-        .write_stdin("a\t1\n")
-        .output()
-        .expect("the program");
-    assert!(
-        text(&output.stdout).ends_with("2 keys\n") && text(&output.stderr).contains("KV-E142"),
-        "{output:?}"
-    );
-}
-
 /// A real disk that is full. Only root may mount one.
 #[cfg(target_os = "linux")]
 #[test]

@@ -334,15 +334,12 @@ fn dump_can_be_piped_into_load() {
     assert!(text(&dumped.stderr).contains("dumped 2 keys"), "{dumped:?}");
 
     let loaded = kvsim(&work)
-        .args(["-c", "load -; put c 3; back; keys"])
+        .args(["-c", "load -; put c 3; back 2; redo 1; keys"])
         .write_stdin(dumped.stdout)
         .output()
         .unwrap();
-    assert!(
-        text(&loaded.stdout).contains("\na\nb\nc\n")
-            && text(&loaded.stderr).contains("has read a pipe"),
-        "{loaded:?}"
-    );
+    assert!(loaded.status.success(), "{loaded:?}");
+    assert!(text(&loaded.stdout).contains("\na\nb\n2 keys"), "{loaded:?}");
     assert!(home.run(&["run", SCRIPT], "load ./-; dump -").contains("other\t1\n"));
 }
 

@@ -452,6 +452,7 @@ fn save_replays_to_the_live_recording() {
     }
 }
 
+#[cfg(unix)]
 #[test]
 fn session_that_cannot_be_replayed_needs_the_flag() {
     let folder = tempdir().unwrap();
@@ -459,12 +460,13 @@ fn session_that_cannot_be_replayed_needs_the_flag() {
         kvsim(folder.path())
             .args(["-c", "load -; save a.html"])
             .args(flags)
-            .write_stdin("a\t1\n")
+            .env("TMPDIR", "missing")
+            .write_stdin(format!("a\t{}\n", "x".repeat(600_000)).repeat(2))
             .output()
             .unwrap()
     };
     let error = text(&run(&[]).stderr);
-    assert!(error.contains("has read a pipe") && error.contains("--save FILE"), "{error}");
+    assert!(error.contains("could not be kept") && error.contains("--save FILE"), "{error}");
     assert!(run(&["--save", "b.html"]).status.success());
 }
 

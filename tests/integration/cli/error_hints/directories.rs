@@ -431,22 +431,22 @@ fn e140_directory_opens_without_flag() {
     workspace.is_whole(&[]);
 }
 
+#[cfg(unix)]
 #[test]
-fn e142_load_from_a_file_can_be_undone() {
+fn e142_large_load_is_undone_with_a_tmpdir() {
     let workspace = Workspace::new();
-    let mut session = kvsim(workspace.0.path());
-    let output = session
-        .args(["-c", "load /dev/stdin; put b 2; back 2"])
-        .write_stdin("a\t1\n")
-        .output()
-        .unwrap();
-    assert_advises(&text(&output.stderr), "KV-E142", "read the data from a file");
-    std::fs::write(workspace.0.path().join("a.tsv"), "a\t1\n").unwrap();
-    let output = kvsim(workspace.0.path())
-        .args(["-c", "load a.tsv; put b 2; back 2; count"])
-        .output()
-        .unwrap();
-    assert!(text(&output.stdout).ends_with("0 keys\n"), "{output:?}");
+    let run = |tmpdir: &str| {
+        kvsim(workspace.0.path())
+            .args(["-c", "load -; put c 3; back; count"])
+            .env("TMPDIR", workspace.0.path().join(tmpdir))
+            .write_stdin(format!("a\t{0}\nb\t{0}\n", "x".repeat(600_000)))
+            .output()
+            .unwrap()
+    };
+    let refused = run("missing");
+    assert_advises(&text(&refused.stderr), "KV-E142", "set TMPDIR");
+    assert!(text(&refused.stdout).ends_with("3 keys\n"), "{refused:?}");
+    assert!(text(&run(".").stdout).ends_with("2 keys\n"));
 }
 
 #[test]
