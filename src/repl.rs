@@ -42,6 +42,7 @@ mod script;
 mod session;
 mod side_thread;
 mod simulation;
+mod snapshot;
 mod spinner;
 mod spool;
 mod standalone;

@@ -4,8 +4,8 @@
 //! page's timeline replay a part of it on a new cluster, which then replaces the old one. `save`
 //! writes it as a [`script`], or replays it on a scratch cluster that records.
 //!
-//! Tests: `simulation/tests.rs`, the golden scripts `undo` and `redo`, and
-//! `tests/integration/fuzzing/sessions.rs`.
+//! Tests: `simulation/tests.rs`, the golden scripts `undo` and `redo`,
+//! `tests/integration/fuzzing/sessions.rs` and `tests/integration/fuzzing/model.rs`.
 
 mod data_dir;
 mod inputs;
@@ -465,7 +465,7 @@ impl Simulation {
     /// Replays the session in memory with recording enabled.
     fn record(&mut self, progress: &mut dyn Progress) -> Result<Player, ReplayError> {
         let mut past = self.past()?;
-        let backing = match &mut self.directory {
+        let backing = match &self.directory {
             Some(directory) => directory.scratch_copy(&self.interrupt)?,
             None => Backing::Memory,
         };

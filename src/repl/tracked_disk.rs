@@ -1,5 +1,5 @@
-//! A session's real disk. It fsyncs files on a wall-clock timer, and closes them while a replay
-//! replaces them.
+//! A session's real disk. It fsyncs files on a wall-clock timer, closes them while a replay
+//! replaces them, and lets the [`Snapshot`] copy them before their original content is lost.
 //!
 //! Simulated nodes fsync their WALs every 100 ms of virtual time. However, virtual time stands
 //! still while the session blocks on input or output, or only inspects the cluster. A background
@@ -17,6 +17,7 @@ use std::time::Duration;
 use kvsim_core::storage::disk::{Disk, DiskFile, is_inside};
 
 use super::side_thread::SideThread;
+use super::snapshot::Snapshot;
 
 /// A disk that tracks its open files and its dirty files.
 #[derive(Debug)]
@@ -31,8 +32,9 @@ pub struct TrackedDisk {
 }
 
 /// The state that a disk shares with its files.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct DiskState {
+    snapshot: Mutex<Snapshot>,
     skips_syncs: AtomicBool,
     /// The first error of a write or a sync.
     error: Mutex<Option<String>>,
@@ -53,13 +55,23 @@ struct FileState {
 
 impl TrackedDisk {
     pub fn new(inner: Arc<dyn Disk>) -> TrackedDisk {
+        let shared = DiskState {
+            snapshot: Mutex::new(Snapshot::take(Arc::clone(&inner))),
+            skips_syncs: AtomicBool::new(false),
+            error: Mutex::default(),
+        };
         TrackedDisk {
             inner,
             files: Mutex::default(),
             is_on: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
-            shared: Arc::default(),
+            shared: Arc::new(shared),
         }
+    }
+
+    /// Locks the snapshot of the initial files. Release it before using the disk.
+    pub fn snapshot(&self) -> MutexGuard<'_, Snapshot> {
+        lock(&self.shared.snapshot)
     }
 
     /// Starts the thread that fsyncs dirty files. The timer is off at first.
@@ -140,6 +152,7 @@ impl TrackedDisk {
     fn track(&self, name: &str, inner: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         let state = Arc::clone(lock(&self.files).entry(name.to_owned()).or_default());
         let file = Arc::new(TrackedFile {
+            name: name.to_owned(),
             inner: Mutex::new(Some(inner)),
             state: Arc::clone(&state),
             disk: Arc::clone(&self.shared),
@@ -168,6 +181,8 @@ impl DiskState {
 
 impl Disk for TrackedDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+        // If another program has removed the original, the new file must not be mistaken for it.
+        self.snapshot().preserve(name);
         Ok(self.track(name, self.shared.watch(self.inner.create(name))?))
     }
 
@@ -184,6 +199,8 @@ impl Disk for TrackedDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.snapshot().preserve(from);
+        self.snapshot().preserve(to);
         let mut files = lock(&self.files);
         self.shared.watch(self.inner.rename(from, to))?;
         files.remove(to);
@@ -194,6 +211,7 @@ impl Disk for TrackedDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        self.snapshot().preserve(name);
         let mut files = lock(&self.files);
         self.inner.remove(name)?;
         files.remove(name);
@@ -201,6 +219,7 @@ impl Disk for TrackedDisk {
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
+        self.snapshot().preserve(dir);
         let mut files = lock(&self.files);
         // Untrack first, because a failed removal may still delete some files.
         files.retain(|name, _| !is_inside(name, dir));
@@ -214,6 +233,8 @@ impl Disk for TrackedDisk {
 
 #[derive(Debug)]
 struct TrackedFile {
+    /// The name under which it was opened.
+    name: String,
     /// `None` while it is closed.
     inner: Mutex<Option<Arc<dyn DiskFile>>>,
     disk: Arc<DiskState>,
@@ -243,6 +264,7 @@ impl DiskFile for TrackedFile {
     }
 
     fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        // The snapshot needs no copy, because these are the bytes that the file already has.
         self.mark_after(self.file()?.rewrite(offset, bytes))
     }
 
@@ -260,6 +282,7 @@ impl DiskFile for TrackedFile {
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {
+        lock(&self.disk.snapshot).preserve_beyond(&self.name, size);
         self.mark_after(self.file()?.truncate(size))
     }
 }

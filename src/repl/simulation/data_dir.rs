@@ -4,7 +4,8 @@
 //! so a crash leaves either the old files or the new ones. After a failure, the session continues
 //! with the old cluster and the old files.
 
-use std::io::{self, Read, Seek, Write};
+use std::collections::BTreeMap;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,12 +14,13 @@ use kvsim_core::storage::directory::{LockedDir, rewrite};
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::types::clock::boot_id;
 use kvsim_sim::cluster::Backing;
-use tempfile::SpooledTempFile;
 
-use super::replay::{LARGER_TMPDIR, ReplayError, check_interrupt};
+use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError, check_interrupt};
 use crate::command::{CommandError, escape};
 use crate::repl::CtrlC;
 use crate::repl::side_thread::SideThread;
+use crate::repl::snapshot::{CHUNK_BYTES, SnapshotError};
+use crate::repl::spool::SpoolReader;
 use crate::repl::tracked_disk::TrackedDisk;
 
 /// A locked data directory.
@@ -27,7 +29,6 @@ pub struct DataDir {
     pub path: PathBuf,
     _timer: SideThread,
     locked: LockedDir,
-    start: io::Result<Snapshot>,
     /// The id of the cluster, if the snapshot is empty.
     new_uid: u64,
     /// The error of a rewrite that was neither committed nor rolled back.
@@ -37,7 +38,6 @@ pub struct DataDir {
 impl DataDir {
     /// Takes a snapshot of the directory at `path`, and starts the timer that syncs it.
     pub fn new(path: &Path, mut locked: LockedDir) -> Result<DataDir, StorageError> {
-        let start = Snapshot::take(&*locked.disk);
         let disk = Arc::new(TrackedDisk::new(locked.disk));
         locked.disk = Arc::clone(&disk) as Arc<dyn Disk>;
         Ok(DataDir {
@@ -47,7 +47,6 @@ impl DataDir {
             disk,
             path: path.to_owned(),
             locked,
-            start,
             new_uid: boot_id::random(),
             lost_by: None,
         })
@@ -65,7 +64,7 @@ impl DataDir {
 
     /// Returns true if the session has created the cluster.
     pub fn is_new(&self) -> bool {
-        self.start.as_ref().is_ok_and(|start| start.files.is_empty())
+        self.disk.snapshot().is_empty()
     }
 
     /// Fails after a rewrite that was neither committed nor rolled back. The next start might
@@ -75,7 +74,7 @@ impl DataDir {
     }
 
     /// Returns a copy of the snapshot in memory.
-    pub fn scratch_copy(&mut self, interrupt: &CtrlC) -> Result<Backing, ReplayError> {
+    pub fn scratch_copy(&self, interrupt: &CtrlC) -> Result<Backing, ReplayError> {
         let copy = MemoryDisk::new();
         self.restore(&copy, interrupt)?;
         Ok(Backing::Disk(Arc::new(copy)))
@@ -89,7 +88,7 @@ impl DataDir {
         build: impl FnOnce(Backing) -> Result<T, ReplayError>,
     ) -> Result<T, ReplayError> {
         self.rewrite(nodes, |directory| {
-            directory.restore(&*Arc::clone(&directory.disk), interrupt)?;
+            directory.restore(&*directory.disk, interrupt)?;
             build(directory.backing(None, None))
         })
     }
@@ -109,7 +108,7 @@ impl DataDir {
             new_uid,
         };
         let built = self.rewrite(nodes, |_| build(backing))?;
-        self.start = Ok(Snapshot::empty());
+        self.disk.snapshot().clear();
         self.new_uid = new_uid;
         Ok(built)
     }
@@ -118,7 +117,7 @@ impl DataDir {
     fn rewrite<T>(
         &mut self,
         nodes: &[String],
-        build: impl FnOnce(&mut DataDir) -> Result<T, ReplayError>,
+        build: impl FnOnce(&DataDir) -> Result<T, ReplayError>,
     ) -> Result<T, ReplayError> {
         if let Some(why) = &self.lost_by {
             return Err(ReplayError::DirectoryLost(why.clone()));
@@ -156,12 +155,12 @@ impl DataDir {
         built
     }
 
-    fn restore(&mut self, to: &dyn Disk, interrupt: &CtrlC) -> Result<(), ReplayError> {
-        let start = self.start.as_mut().map_err(|error| {
-            let why = format!("the data directory could not be copied at the start ({error})");
-            ReplayError::impossible(why, LARGER_TMPDIR)
+    fn restore(&self, to: &dyn Disk, interrupt: &CtrlC) -> Result<(), ReplayError> {
+        let files = self.disk.snapshot().files().map_err(|error| match error {
+            SnapshotError::Read(_) => ReplayError::impossible(error, NEW_SESSION),
+            SnapshotError::Write(_) => ReplayError::impossible(error, LARGER_TMPDIR),
         })?;
-        let restored = start.restore(to, interrupt);
+        let restored = write_files(files, to, interrupt);
         check_interrupt(interrupt)?;
         restored.map_err(disk_failed)
     }
@@ -199,59 +198,23 @@ pub fn disk_failed(error: impl ToString) -> ReplayError {
     )
 }
 
-/// A copy of a data directory's files, held in memory or, if large, in an anonymous temporary file.
-struct Snapshot {
-    /// The name and size of each file, in the order of `bytes`.
-    files: Vec<(String, u64)>,
-    bytes: SpooledTempFile,
-}
-
-impl Snapshot {
-    fn empty() -> Snapshot {
-        Snapshot { files: Vec::new(), bytes: SpooledTempFile::new(MAX_SNAPSHOT_IN_MEMORY) }
-    }
-
-    fn take(disk: &dyn Disk) -> io::Result<Snapshot> {
-        let Snapshot { mut files, mut bytes } = Snapshot::empty();
-        let mut buffer = vec![0; CHUNK_BYTES];
-        for name in rewrite::files(disk)? {
-            let file = disk.open(&name)?;
-            let size = file.size()?;
-            for (offset, length) in chunks(size) {
-                file.read_at(offset, &mut buffer[..length])?;
-                bytes.write_all(&buffer[..length])?;
+/// Writes `files` to `disk`, which must have none of them. They are not synced:
+/// [`rewrite::commit`] does that.
+fn write_files(
+    files: BTreeMap<String, SpoolReader>,
+    disk: &dyn Disk,
+    interrupt: &CtrlC,
+) -> io::Result<()> {
+    let mut buffer = vec![0; CHUNK_BYTES];
+    for (name, mut content) in files {
+        rewrite::create_parent(disk, &name)?;
+        let file = disk.create(&name)?;
+        while let length @ 1.. = content.read(&mut buffer)? {
+            if interrupt.is_set() {
+                return Err(io::ErrorKind::Interrupted.into());
             }
-            files.push((name, size));
+            file.append(&buffer[..length])?;
         }
-        Ok(Snapshot { files, bytes })
     }
-
-    /// Writes the files to `disk`, which must have none of them. They are not synced:
-    /// [`rewrite::commit`] does that.
-    fn restore(&mut self, disk: &dyn Disk, interrupt: &CtrlC) -> io::Result<()> {
-        self.bytes.rewind()?;
-        let mut buffer = vec![0; CHUNK_BYTES];
-        for (name, size) in &self.files {
-            rewrite::create_parent(disk, name)?;
-            let file = disk.create(name)?;
-            for (_, length) in chunks(*size) {
-                if interrupt.is_set() {
-                    return Err(io::ErrorKind::Interrupted.into());
-                }
-                self.bytes.read_exact(&mut buffer[..length])?;
-                file.append(&buffer[..length])?;
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
-
-/// Returns the offset and the length of each part of a file of `size` bytes.
-fn chunks(size: u64) -> impl Iterator<Item = (u64, usize)> {
-    (0..size).step_by(CHUNK_BYTES).map(move |at| (at, (size - at).min(CHUNK_BYTES as u64) as usize))
-}
-
-/// Small enough to stay in the CPU cache while copying.
-const CHUNK_BYTES: usize = 256 << 10;
-/// Larger snapshots spill to a temporary file.
-const MAX_SNAPSHOT_IN_MEMORY: usize = 32 << 20;

@@ -74,3 +74,54 @@ fn next_sync_of_any_handle_reports_a_failed_round() {
     file.rewrite(0, b"abcdef").and_then(|()| file.sync()).unwrap();
     assert_eq!(below.synced("log").unwrap(), 6);
 }
+
+const WAL: &str = "node1/00000000000000000001.wal";
+
+/// Returns a disk that began with one WAL, and the disk below it.
+fn with_wal() -> (TrackedDisk, Arc<dyn Disk>) {
+    let below: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+    below.create_dir("node1").unwrap();
+    below.create(WAL).unwrap().append(b"old").unwrap();
+    below.sync_dir("node1").unwrap();
+    (TrackedDisk::new(Arc::clone(&below)), below)
+}
+
+#[test]
+fn snapshot_survives_every_change() {
+    let changes: [fn(&TrackedDisk) -> io::Result<()>; 7] = [
+        |disk| disk.open(WAL)?.truncate(3),
+        |disk| disk.open(WAL)?.truncate(2),
+        |disk| disk.remove(WAL),
+        |disk| disk.remove_dir_all("node1"),
+        |disk| disk.rename("node1", "aside"),
+        |disk| disk.rename(WAL, "node1/other"),
+        |disk| disk.rename("other", WAL),
+    ];
+    for (index, change) in changes.iter().enumerate() {
+        let (disk, _) = with_wal();
+        disk.create("other").unwrap().append(b"other").unwrap();
+        disk.open(WAL).unwrap().append(b"new").unwrap();
+        change(&disk).unwrap();
+
+        let mut files = disk.snapshot().files().unwrap();
+        assert_eq!(io::read_to_string(files.remove(WAL).unwrap()).unwrap(), "old", "{index}");
+        assert!(files.is_empty(), "{index}");
+    }
+}
+
+#[test]
+fn file_that_keeps_its_content_is_not_copied() {
+    let (disk, below) = with_wal();
+    let file = disk.open(WAL).unwrap();
+    file.rewrite(0, b"old").unwrap();
+    file.append(b"new").unwrap();
+    file.truncate(3).unwrap();
+    disk.create("other").unwrap().truncate(0).unwrap();
+    disk.remove("other").unwrap();
+
+    // Without a copy, the snapshot is lost when another program removes the file.
+    below.remove(WAL).unwrap();
+    disk.create(WAL).unwrap().append(b"new").unwrap();
+    assert!(disk.snapshot().files().is_err());
+    assert!(!disk.snapshot().is_empty());
+}

@@ -123,6 +123,44 @@ fn back_and_redo_restore_every_byte() {
     assert!(LockedDir::lock(folder.path()).is_err(), "the session still has the lock");
 }
 
+/// Each case needs its own session, because the first undo copies every file.
+#[test]
+fn back_restores_files_of_an_earlier_session() {
+    let directory = tempdir().unwrap();
+    let path = directory.path();
+    open(path).0.run_all(&["fill 5", "advance 1s"]);
+    let overwrite = format!("put a {}", "x".repeat(12_000));
+    let compaction = [overwrite.as_str(), "advance 1s"].repeat(10);
+    let cases: [&[&str]; 3] =
+        [&["put a 1", "kill node1 --power-loss"], &["removenode node4"], &compaction];
+    for lines in cases {
+        let (mut world, disk) = open(path);
+        let before = contents(&*disk, path);
+        for line in lines {
+            world.run(line).unwrap();
+        }
+        assert!(lines != compaction || disk.compactions.load(Relaxed) > 0);
+        world.back(lines.len());
+        assert!(contents(&*disk, path) == before, "{:.30}", lines[0]);
+    }
+}
+
+#[test]
+fn back_undoes_corruption_of_an_old_record() {
+    let directory = tempdir().unwrap();
+    let path = directory.path();
+    open(path).0.run_all(&["fill 50", "advance 1s"]);
+    let (mut world, disk) = open(path);
+    let before = contents(&*disk, path);
+    world.cluster().rig().rot_record("node1").unwrap();
+    world.run("kill node1").unwrap();
+    let damaged = contents(&*disk, path);
+    assert!(damaged.iter().zip(&before).any(|((new, _), (old, _))| !new.starts_with(old)));
+
+    world.back(1);
+    assert!(contents(&*disk, path) == before);
+}
+
 #[test]
 fn compaction_closes_its_files() {
     let folder = tempdir().unwrap();
