@@ -9,6 +9,7 @@ mod frames;
 mod grammar;
 mod log_records;
 mod messages;
+mod model;
 mod progress;
 mod scripts;
 mod sessions;

@@ -11,7 +11,7 @@ use proptest::string::string_regex;
 use proptest::test_runner::RngSeed;
 
 use super::supply::{Supply, damaged};
-use super::{grammar, log_records, messages, progress, scripts, sessions};
+use super::{grammar, log_records, messages, model, progress, scripts, sessions};
 
 fn cases(cases: u32) -> ProptestConfig {
     // The same cases each time: what other seeds find is for whoever fuzzes, not for who changes
@@ -163,6 +163,11 @@ proptest! {
     }
 
     #[test]
+    fn session_matches_the_model(bytes in vec(any::<u8>(), 40..80)) {
+        model::judge(&bytes);
+    }
+
+    #[test]
     fn every_key_has_all_copies(bytes in vec(any::<u8>(), 15..40)) {
         progress::judge_copies(&bytes);
     }
@@ -208,6 +213,12 @@ proptest! {
 
 proptest! {
     #![proptest_config(cases(150))]
+
+    #[test]
+    #[ignore = "slow"]
+    fn session_matches_the_model_in_many_scripts(bytes in vec(any::<u8>(), 40..120)) {
+        model::judge(&bytes);
+    }
 
     #[test]
     #[ignore = "slow"]
