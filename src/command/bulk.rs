@@ -168,8 +168,8 @@ fn open(
     let input = Input::open(path, open_input, 2 * lines::max_line(max_value))?;
     Ok(match layout.format.or(FileFormat::of(path)) {
         None => Box::new(lines::LineReader::new(input, max_value)),
-        Some(FileFormat::Csv) => Box::new(table::TableReader::new(input, b',', layout)),
-        Some(FileFormat::Tsv) => Box::new(table::TableReader::new(input, b'\t', layout)),
+        Some(FileFormat::Csv) => Box::new(table::TableReader::csv(input, layout)?),
+        Some(FileFormat::Tsv) => Box::new(table::TableReader::tsv(input, layout)),
         Some(FileFormat::JsonLines) => Box::new(json_lines::JsonReader::new(input, layout)),
     })
 }

@@ -102,7 +102,7 @@ impl Records for LineReader {
             Err((problem, _)) if number == 1 && text.starts_with(b"[") => {
                 Err((problem, "convert a JSON array to JSON Lines first: jq -c '.[]'"))
             }
-            Err((problem, _)) if number == 1 && text.contains(&b',') => {
+            Err((problem, _)) if number == 1 && text.iter().any(|byte| b",;".contains(byte)) => {
                 Err((problem, "for CSV, add --as csv"))
             }
             Err((problem, _)) if found.quoted_cells > 0 => {

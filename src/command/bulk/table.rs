@@ -8,12 +8,14 @@ use kvsim_core::error::first_names;
 
 use super::input::{FileProblem, Input, Pair, Records, SAVE_AS_UTF_8, bad_line};
 use crate::command::escape;
+use crate::command::files::BYTE_ORDER_MARK;
 use crate::command::grammar::FileLayout;
 use crate::command::numbers::plural;
 use crate::command::response::LoadReport;
 
 pub struct TableReader {
     rows: csv::Reader<LineFeed>,
+    delimiter: u8,
     layout: FileLayout,
     /// Set when the first row is read.
     columns: Option<Columns>,
@@ -40,14 +42,24 @@ struct LineFeed {
 }
 
 impl TableReader {
-    pub fn new(input: Input, delimiter: u8, layout: &FileLayout) -> TableReader {
-        let feed = LineFeed { input, taken: 0, row: None, problem: None };
+    /// Reads the first row at once, to detect the delimiter.
+    pub fn csv(input: Input, layout: &FileLayout) -> Result<TableReader, FileProblem> {
+        let mut feed = LineFeed::new(input);
+        let delimiter = feed.detect_delimiter()?;
+        Ok(TableReader::new(feed, delimiter, layout))
+    }
+
+    pub fn tsv(input: Input, layout: &FileLayout) -> TableReader {
+        TableReader::new(LineFeed::new(input), b'\t', layout)
+    }
+
+    fn new(feed: LineFeed, delimiter: u8, layout: &FileLayout) -> TableReader {
         let rows = csv::ReaderBuilder::new()
             .delimiter(delimiter)
             .has_headers(false)
             .flexible(true)
             .from_reader(feed);
-        TableReader { rows, layout: layout.clone(), columns: None }
+        TableReader { rows, delimiter, layout: layout.clone(), columns: None }
     }
 
     fn next_row(&mut self) -> Result<Option<(u64, StringRecord)>, FileProblem> {
@@ -97,6 +109,9 @@ impl Records for TableReader {
 
     fn describe(&self, report: &mut LoadReport) {
         let Some(Columns { names, header_line, key, value }) = &self.columns else { return };
+        if self.delimiter == b';' {
+            report.notes.push("the columns are separated by semicolons".to_owned());
+        }
         let column = |at: usize| format!("column {}", escape::abbreviated(names[at].as_bytes()));
         let value = value.map_or("the row as a JSON object".to_owned(), column);
         report.notes.push(format!("the key is {}, and the value is {value}", column(*key)));
@@ -123,7 +138,7 @@ impl Columns {
         }
         if first.len() < 2 && layout.value.is_none() {
             let remedy =
-                "CSV needs commas, not semicolons, and TSV tabs; for a list of keys, add --value 1";
+                "CSV needs commas or semicolons, and TSV tabs; for a list of keys, add --value 1";
             return Err((format!("line {line} has only one column"), remedy));
         }
 
@@ -162,6 +177,46 @@ impl Columns {
 }
 
 impl LineFeed {
+    fn new(input: Input) -> LineFeed {
+        LineFeed { input, taken: 0, row: None, problem: None }
+    }
+
+    /// Returns the comma or semicolon that ends the first cell. The parser still gets that row.
+    fn detect_delimiter(&mut self) -> Result<u8, FileProblem> {
+        self.advance()?;
+        while self.row.is_none() && !self.input.line.is_empty() {
+            self.advance()?;
+        }
+        let line = &self.input.line;
+        let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+
+        // Files meant for Excel may name their delimiter on a line that is not a row.
+        if let Some(&[delimiter @ (b',' | b';')]) = line.trim_ascii_end().strip_prefix(b"sep=") {
+            self.row = None;
+            self.input.line.clear();
+            return Ok(delimiter);
+        }
+        if !line.starts_with(b"\"") {
+            return Ok(first_delimiter(line));
+        }
+
+        // A quoted cell may contain both delimiters, and span lines.
+        let mut lines = Vec::new();
+        let mut is_quoted = false;
+        loop {
+            lines.extend_from_slice(&self.input.line);
+            for &byte in &self.input.line {
+                if byte == b'"' {
+                    is_quoted = !is_quoted;
+                } else if !is_quoted && b",;\n".contains(&byte) {
+                    self.input.line = lines;
+                    return Ok(if byte == b';' { b';' } else { b',' });
+                }
+            }
+            self.advance()?;
+        }
+    }
+
     fn advance(&mut self) -> Result<(), FileProblem> {
         self.taken = 0;
         let has_line = self.input.advance()?;
@@ -195,6 +250,14 @@ impl Read for LineFeed {
         self.taken += count;
         Ok(count)
     }
+}
+
+/// Returns the first comma or semicolon of a line. Prefers one without a space after it, because
+/// Excel does not quote the comma in `Name, first name;Age`.
+fn first_delimiter(line: &[u8]) -> u8 {
+    let mut candidates = line.windows(2).filter(|pair| b",;".contains(&pair[0]));
+    let unspaced = candidates.clone().find(|pair| pair[1] != b' ');
+    unspaced.or(candidates.next()).map_or(b',', |pair| pair[0])
 }
 
 /// Checks the parsed cells against the raw text, because a stray quote makes the parser silently

@@ -236,6 +236,7 @@ fn mixed_line_ends_are_reported() {
 #[test]
 fn other_formats_of_a_spreadsheet_are_named() {
     assert_refused(b"name,age\nann,3\n", "--as csv");
+    assert_refused(b"name;age\nann;3\n", "--as csv");
     assert_refused(b"[1,2]\n", "JSON array");
     assert!(loaded(b"key\tvalue\n").1.unwrap().notes[0].contains("--as tsv"));
     assert_refused(b"PK\x03\x04\t1\n", "is a ZIP archive");
@@ -280,4 +281,38 @@ fn bad_row_is_reported_with_its_line() {
         assert!(error.contains(problem) && error.contains("first 4 lines are"), "{error}");
         assert_eq!(cluster.inspect().count(), 1, "{error}");
     }
+}
+
+#[test]
+fn csv_delimiter_is_detected() {
+    let semicolons = [
+        "\u{feff}item;price",
+        "\r\nitem;price,net,EUR",
+        "item, name;price",
+        "item; price",
+        ";price",
+        "\u{feff}\"a,\"\"b\"\",\nc\";price",
+        "sep=;\r\na,b;price",
+    ];
+    let commas = ["item,a;b;c", "\"a;b\",price", "27\" wide,price", "a, b; c", "sep=,\na;b,c"];
+    for (headers, row, value) in
+        [(&semicolons[..], "tea;3,50", "3,50"), (&commas[..], "tea,3;50", "3;50")]
+    {
+        for header in headers {
+            let content = format!("{header}\r\n{row}");
+            let (mut cluster, result) = loaded_as(Some(FileFormat::Csv), content.as_bytes());
+            assert_eq!(result.unwrap().keys, 1, "{header}");
+            let found = read(&mut cluster, b"tea").value;
+            assert_eq!(found.as_deref(), Some(value.as_bytes()), "{header}");
+        }
+    }
+}
+
+#[test]
+fn delimiter_detection_ends_with_the_file() {
+    for content in ["", "\n\n", "sep=;", "\"a\";b"] {
+        assert_eq!(loaded_as(Some(FileFormat::Csv), content.as_bytes()).1.unwrap().keys, 0);
+    }
+    let error = loaded_as(Some(FileFormat::Csv), b"\"a;b\n1;2").1.unwrap_err();
+    assert!(error.to_string().contains("line 1 has a quote that is not closed"), "{error}");
 }
