@@ -155,6 +155,14 @@ pub(super) fn load(
         ..LoadReport::default()
     };
     file.describe(&mut report);
+    if report.lines > report.keys {
+        let choice = match layout.format.or(FileFormat::of(path)) {
+            None => "column with --as tsv --key COLUMN",
+            Some(FileFormat::Csv | FileFormat::Tsv) => "column with --key",
+            Some(FileFormat::JsonLines) => "field with --key",
+        };
+        report.notes.push(format!("to keep every row, choose a unique {choice}"));
+    }
     Ok(report)
 }
 

@@ -316,3 +316,18 @@ fn delimiter_detection_ends_with_the_file() {
     let error = loaded_as(Some(FileFormat::Csv), b"\"a;b\n1;2").1.unwrap_err();
     assert!(error.to_string().contains("line 1 has a quote that is not closed"), "{error}");
 }
+
+#[test]
+fn repeated_keys_suggest_another_column() {
+    for (format, header, row) in [
+        (None, "", "a\t1\n"),
+        (Some(FileFormat::Csv), "k,v\n", "a,1\n"),
+        (Some(FileFormat::JsonLines), "", "{\"key\":1,\"value\":2}\n"),
+    ] {
+        for rows in [1, 2] {
+            let content = header.to_owned() + &row.repeat(rows);
+            let notes = loaded_as(format, content.as_bytes()).1.unwrap().notes;
+            assert_eq!(notes.concat().contains("--key"), rows == 2, "{notes:?}");
+        }
+    }
+}
