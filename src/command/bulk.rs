@@ -218,6 +218,12 @@ pub(super) fn dump(
         _ => failure(&error.to_string(), "check the name, the permissions and the free space"),
     };
 
+    if format.is_none()
+        && let Some(remedy) = unsupported_format_hint(path)
+    {
+        return Err(failure("kvsim cannot write this format", remedy));
+    }
+
     // Fail early. The final rename checks again.
     let is_stream = paths::is_stream(path);
     if !is_stream && path.symlink_metadata().is_ok() {
@@ -263,6 +269,19 @@ pub(super) fn dump(
     file.persist_noclobber(path).map_err(|error| unwritable(error.error))?;
     files::sync_name(path)?;
     Ok(Response::Dumped { size, lines: None, notes })
+}
+
+/// Returns a hint if the extension promises a well-known format that `dump` does not write.
+fn unsupported_format_hint(path: &Path) -> Option<&'static str> {
+    match path.extension()?.to_ascii_lowercase().to_str()? {
+        "json" => Some("dump to a .jsonl file, which has one JSON object per line"),
+        "xlsx" | "xls" | "ods" => Some("dump to a .csv file, which spreadsheets open"),
+        "xml" | "html" | "yaml" | "yml" | "toml" | "pdf" | "parquet" | "sql" | "sqlite" | "rdb"
+        | "zip" | "tar" | "gz" | "bz2" | "xz" | "zst" => {
+            Some("dump to a .tsv, .csv or .jsonl file")
+        }
+        _ => None,
+    }
 }
 
 /// Reads each of `keys`, and passes its line to `write`.

@@ -331,3 +331,16 @@ fn repeated_keys_suggest_another_column() {
         }
     }
 }
+
+#[test]
+fn dump_refuses_a_misleading_extension() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = RequestOptions::default();
+    for (name, hint) in [("a.json", ".jsonl"), ("a.XLSX", ".csv"), ("a.csv.gz", ".tsv")] {
+        let path = directory.path().join(name);
+        let error = dump(&mut cluster(), &path, None, &options, &mut |_| {}).unwrap_err();
+        assert!(error.to_string().contains(hint) && !path.exists(), "{error}");
+        // `--as` overrides the extension.
+        dump(&mut cluster(), &path, Some(FileFormat::JsonLines), &options, &mut |_| {}).unwrap();
+    }
+}

@@ -24,7 +24,7 @@ const COLUMN: Argument = required("COLUMN", ArgKind::Value);
 pub(super) const FILE_FORMAT: Flag = option(
     "--as",
     required("FORMAT", ArgKind::FileFormat),
-    "csv, tsv or jsonl (by the extension; .tsv and any other mean kvsim's native format)",
+    "csv, tsv or jsonl (by the extension; .tsv and unknown ones mean kvsim's native format)",
 );
 pub(super) const FILE: Argument = required("FILE", ArgKind::Path);
 pub(super) const LEVEL: Argument = required("L", ArgKind::Level);
