@@ -16,7 +16,7 @@ use kvsim_sim::api::{
 };
 
 use self::input::{FileProblem, Input, Pair, Records};
-use self::window::{FailedPut, PutWindow};
+use self::window::{FailedPut, MAX_BYTES, PutWindow};
 use super::error::{CommandError, lines_are};
 use super::files::OpenFn;
 use super::grammar::{FileFormat, FileLayout};
@@ -302,39 +302,27 @@ fn write_lines(
     write(header)?;
 
     let mut size = DumpSize { bytes: header.len() as u64, ..DumpSize::default() };
-    let all = keys.len() as u64;
-    for (number, key) in (1_u64..).zip(keys) {
-        if backend.must_stop() {
-            return Err(CommandError::Stopped {
-                command: "dump",
-                holds: ": no file was written".to_owned(),
-            });
-        }
-        if number.is_multiple_of(KEYS_PER_REPORT) {
-            progress(Milestone::Dumped(number, all));
-        }
-
-        let read = backend.read_with_ttl(dump_request(&key, options)?)?;
-        // The key may have expired or been deleted since the scan.
-        let Some(value) = read.value else { continue };
-        let line =
-            format_record(format, &key, &value, read.ttl.map(Into::into)).map_err(|what| {
-                let problem = format!(
-                    "this format cannot hold the {what} of '{}'",
-                    escape::abbreviated(&key)
-                );
-                CommandError::file(
-                    name,
-                    &problem,
-                    "no file was written",
-                    "dump to a .tsv file, without --as",
-                )
-            })?;
+    read_keys(backend, &keys, options, progress, |ReadReport { key, value, ttl, .. }| {
+        let Some(value) = value else {
+            size.missing += 1;
+            return Ok(());
+        };
+        let line = format_record(format, &key, &value, ttl.map(Into::into)).map_err(|what| {
+            let problem =
+                format!("this format cannot hold the {what} of '{}'", escape::abbreviated(&key));
+            CommandError::file(
+                name,
+                &problem,
+                "no file was written",
+                "dump to a .tsv file, without --as",
+            )
+        })?;
         write(&line)?;
         size.keys += 1;
-        size.ttls += u64::from(read.ttl.is_some());
+        size.ttls += u64::from(ttl.is_some());
         size.bytes += line.len() as u64;
-    }
+        Ok(())
+    })?;
     Ok(size)
 }
 
@@ -344,23 +332,48 @@ pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
     if lacks_a_range(backend, &skipped, options) {
         return;
     }
-    for key in found {
-        if backend.must_stop()
-            || dump_request(&key, options).and_then(|get| backend.call(get)).is_err()
-        {
-            return;
-        }
-    }
+    // The original dump has reported any error.
+    let _ = read_keys(backend, &found, options, &mut |_| {}, |_| Ok(()));
 }
 
-/// Returns a get that only peeks into the caches, because reading every key would evict the values
-/// that clients use.
-fn dump_request(key: &[u8], options: &RequestOptions) -> Result<KeyRequest, Error> {
-    KeyRequest::new(
-        key,
-        KeyAction::Get,
-        &RequestOptions { cache: CacheMode::Peek, ..options.clone() },
-    )
+/// Reads `keys` in batches, and passes the replies to `on_read` in order.
+fn read_keys(
+    backend: &mut impl Backend,
+    keys: &[Vec<u8>],
+    options: &RequestOptions,
+    progress: ProgressFn<'_>,
+    mut on_read: impl FnMut(ReadReport) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    // Reading every key through the caches would evict the values that clients use.
+    let options = RequestOptions { cache: CacheMode::Peek, ..options.clone() };
+    let mut done = 0;
+    let mut batch_size = 1;
+    while done < keys.len() {
+        if backend.must_stop() {
+            return Err(CommandError::Stopped {
+                command: "dump",
+                holds: ": no file was written".to_owned(),
+            });
+        }
+
+        let batch = keys[done..].iter().take(batch_size);
+        let gets = batch.map(|key| KeyRequest::new(key, KeyAction::Get, &options));
+        let mut bytes = 0;
+        for reply in backend.call_batch(gets.collect::<Result<_, _>>()?) {
+            let read = reply?.into_read();
+            bytes += read.value.as_ref().map_or(0, |value| value.len());
+            on_read(read)?;
+            done += 1;
+            if (done as u64).is_multiple_of(KEYS_PER_REPORT) {
+                progress(Milestone::Dumped(done as u64, keys.len() as u64));
+            }
+        }
+
+        // A scan does not report sizes, so assume that the next values are like these.
+        let mean_bytes = (bytes / batch_size).max(1);
+        batch_size = (MAX_BYTES / mean_bytes).clamp(1, backend.max_batch());
+    }
+    Ok(())
 }
 
 /// Returns true if some range has too few live replicas for a read. The scan could then silently

@@ -396,6 +396,8 @@ pub struct DumpSize {
     pub keys: u64,
     /// The number of keys that have a TTL.
     pub ttls: u64,
+    /// The number of keys that the scan listed, but that had no value when they were read.
+    pub missing: u64,
     /// The bytes of all lines.
     #[serde(skip)]
     pub bytes: u64,

@@ -41,10 +41,8 @@ pub trait Engine: Sync {
         Ok(())
     }
 
-    /// Returns the maximum batch size for [`Client::write_batch`].
-    fn max_batch(&self) -> usize {
-        1
-    }
+    /// Returns the maximum batch size for [`Client::call_batch`].
+    fn max_batch(&self) -> usize;
 
     /// Returns a client. Clients with different numbers prefer different nodes, where the store
     /// leaves a choice.
@@ -120,14 +118,12 @@ pub trait Client: Send {
     /// Executes a request. It must not be retried once it may have had an effect.
     fn call(&mut self, request: &Request) -> Result<OpReport, Error>;
 
-    /// Batches puts or deletes of distinct keys. All must have the same level and no `via`.
+    /// Sends writes or gets of distinct keys at once. All must have the same level and `via`.
     ///
     /// Returns one result per request. `None` means that it had no effect and needs its own
     /// [`Client::call`]. If an `only_if_absent` put would find a value, all results are `None`,
     /// because `load` must stop there.
-    fn write_batch(&mut self, requests: &[Request]) -> BatchResults {
-        requests.iter().map(|_| None).collect()
-    }
+    fn call_batch(&mut self, requests: &[Request]) -> BatchResults;
 
     /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters,
     /// digits and colons.
@@ -147,8 +143,8 @@ pub trait Client: Send {
     }
 }
 
-/// The results of [`Client::write_batch`].
-pub type BatchResults = Vec<Option<Result<Answer, Error>>>;
+/// The results of [`Client::call_batch`].
+pub type BatchResults = Vec<Option<Result<OpReport, Error>>>;
 
 /// A request for one key.
 pub(crate) struct Request<'a> {

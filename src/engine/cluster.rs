@@ -763,11 +763,16 @@ impl EngineCluster {
     }
 
     /// Executes and records a request from the prompt.
-    fn send(
-        &mut self,
-        KeyRequest { mut key, action, options }: KeyRequest,
-        reads_ttl: bool,
-    ) -> Result<OpReport, Error> {
+    fn send(&mut self, request: &KeyRequest) -> Result<OpReport, Error> {
+        let request = self.prepare_request(request)?;
+        self.history.call(&mut *self.client, &request)
+    }
+
+    /// Fills in the defaults of a request, checks it, and charges it to the quota.
+    fn prepare_request<'a>(
+        &self,
+        KeyRequest { key, action, options }: &'a KeyRequest,
+    ) -> Result<Request<'a>, Error> {
         let endpoints = self.access.endpoints();
         let named = |label: String| {
             let known = || endpoints.iter().map(|node| node.name.clone()).collect();
@@ -777,29 +782,19 @@ impl EngineCluster {
                 .cloned()
                 .ok_or_else(|| Error::UnknownNode { label, known: known() })
         };
-        if self.put_mode == PutMode::Scratch && self.is_guest() {
-            self.use_prefix()?;
-            key = Key::new([self.prefix.as_bytes(), key.bytes()].concat())?;
-        }
 
         let usual =
             if matches!(action, KeyAction::Get) { self.levels.read } else { self.levels.write };
         let request = Request {
-            key: &key,
-            action: &action,
-            level: options.level.unwrap_or(usual),
-            via: options.via.map(named).transpose()?,
+            via: options.via.clone().map(named).transpose()?,
             ttl: options.ttl.map(Into::into),
-            only_if_absent: self.must_keep(&key),
-            reads_ttl,
+            only_if_absent: self.must_keep(key),
             cache: options.cache,
-            sent_to: None.into(),
+            ..Request::new(key, action, options.level.unwrap_or(usual))
         };
         self.engine.check(&request)?;
         self.permit.as_ref().map_or(Ok(()), |permit| permit.charge(&request))?;
-        let report = self.history.call(&mut *self.client, &request)?;
-        self.note_created(&key, &report);
-        Ok(report)
+        Ok(request)
     }
 }
 

@@ -3,13 +3,14 @@
 //! Every member holds every key, and every write goes through Raft to a majority. A read at level
 //! one is *serializable*: the node answers from its own copy. A read at quorum is *linearizable*.
 //!
-//! Each key with a TTL gets its own lease. Leases have a resolution of one second.
+//! A TTL is a lease, with a resolution of one second. Only the keys of one batch share leases.
 //!
 //! Keys are sent to the members in the URL. Other members are used only with `--via`, after
 //! verifying their identity.
 //!
 //! The gateway writes 64-bit numbers as strings, and omits fields that are zero or false.
 
+mod batch;
 mod call;
 mod gateway;
 mod room;
@@ -21,7 +22,7 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value as Json;
 
-use self::call::{Bytes, Call, Compare, Delete, Id, Number, Put, Range, Write};
+use self::call::{Bytes, Call, Compare, Delete, Id, Number, Put, Range, Step};
 use self::gateway::{Gateway, member_id};
 pub use self::room::FOOTPRINT;
 use kvsim_core::types::{Duration, Entry, Found, KeyChange, Level, Levels, Time, Version};
@@ -180,11 +181,12 @@ impl EtcdClient {
         Ok((reply, Answer { needed, acks: vec![node], replicas, ..Answer::default() }))
     }
 
-    /// Checks that `node` sees a lease which a named member has just granted.
+    /// Checks that an unnamed `via` node sees a lease which a named member has just granted.
     ///
     /// Ids are not enough: etcd derives them from the peer URLs, so identically configured clusters
     /// share them.
-    fn prove(&mut self, node: &Endpoint) -> Result<(), Error> {
+    fn prove_via(&mut self, request: &Request) -> Result<(), Error> {
+        let Some(node) = request.via.as_ref().filter(|node| !node.is_named) else { return Ok(()) };
         let lease = id_of(&self.post(&Call::GrantLease { seconds: PROOF_SECONDS })?);
         let seen = self.gateway.post(node, &Call::ReadLease(lease));
         // If this fails, the lease expires anyway.
@@ -216,7 +218,7 @@ impl EtcdClient {
             KeyAction::Delete => Call::Delete(Delete { key }),
             KeyAction::Put(value) if request.only_if_absent => Call::Transaction {
                 compare: vec![Compare::is_absent(key)],
-                success: vec![Write::Put(put(value))],
+                success: vec![Step::Put(put(value))],
             },
             KeyAction::Put(value) => Call::Put(put(value)),
         };
@@ -236,27 +238,20 @@ impl EtcdClient {
         };
         let lease = wide_number(&reply["kvs"][0]["lease"]);
         if request.reads_ttl && lease != NO_LEASE {
-            self.with_ttl(request, lease, answer)
+            Ok(with_ttl(answer, self.lease_ttl(request, lease)?))
         } else {
             Ok(answer)
         }
     }
 
-    /// Adds the remaining TTL of `lease` to a get's response.
-    fn with_ttl(
-        &mut self,
-        request: &Request,
-        lease: Number,
-        answer: Answer,
-    ) -> Result<Answer, Error> {
+    /// Returns the remaining TTL of `lease`, or `None` if it has expired.
+    fn lease_ttl(&mut self, request: &Request, lease: Number) -> Result<Option<Duration>, Error> {
         let (reply, _) = self.send(request, &Call::ReadLease(Id { id: lease }))?;
-        // The lease expired after the get, deleting the value.
         if reply["TTL"].as_str().is_some_and(|seconds| seconds.starts_with('-')) {
-            return Ok(Answer { value: None, version: None, ..answer });
+            return Ok(None);
         }
         // etcd drops the fraction of a second.
-        let seconds = number(&reply["TTL"]).saturating_add(1);
-        Ok(Answer { ttl: Some(Duration::from_secs(seconds)), ..answer })
+        Ok(Some(Duration::from_secs(number(&reply["TTL"]).saturating_add(1))))
     }
 
     /// Runs a read-modify-write as a compare-and-swap on the key's revision, retrying on conflict.
@@ -277,7 +272,7 @@ impl EtcdClient {
             let mod_revision = Number(old.as_ref().map_or(0, |old| old.version.time.0.into()));
             let keeps_lease = old.is_some() && matches!(change, KeyChange::Increment(_));
             let compare = vec![Compare::Modified { key, mod_revision }];
-            let success = vec![Write::new(key, value.as_deref(), lease, keeps_lease)];
+            let success = vec![Step::write(key, value.as_deref(), lease, keeps_lease)];
             let (reply, answer) = self.send(request, &Call::Transaction { compare, success })?;
             if reply["succeeded"] == true {
                 let version = Some(version_of(&reply["header"]["revision"]));
@@ -286,6 +281,21 @@ impl EtcdClient {
         }
         Err(Error::Contended { may_have_written: false })
     }
+}
+
+/// Adds the [TTL of its lease](EtcdClient::lease_ttl) to a get's response.
+fn with_ttl(answer: Answer, ttl: Option<Duration>) -> Answer {
+    match ttl {
+        Some(_) => Answer { ttl, ..answer },
+        // The lease expired after the get, deleting the value.
+        None => Answer { value: None, version: None, ..answer },
+    }
+}
+
+/// Returns the length of the lease that a put needs. It is rounded up, because a lock must not
+/// expire early.
+fn lease_seconds(put: &Request) -> Option<u64> {
+    put.ttl.map(|ttl| ttl.as_micros().div_ceil(Duration::SECOND.as_micros()))
 }
 
 /// Returns the first value in the reply to a range, with its version.
@@ -302,12 +312,8 @@ fn version_of(revision: &Json) -> Version {
 
 impl EtcdClient {
     fn answer(&mut self, request: &Request) -> Result<Answer, Error> {
-        if let Some(node) = request.via.as_ref().filter(|node| !node.is_named) {
-            self.prove(node)?;
-        }
-        let Some(ttl) = request.ttl else { return self.run(request, NO_LEASE) };
-        // Rounded up, because a lock must not expire early.
-        let seconds = ttl.as_micros().div_ceil(Duration::SECOND.as_micros());
+        self.prove_via(request)?;
+        let Some(seconds) = lease_seconds(request) else { return self.run(request, NO_LEASE) };
         let (lease, _) = self.send(request, &Call::GrantLease { seconds })?;
         let lease = id_of(&lease);
         let result = self.run(request, lease.id);
@@ -330,50 +336,8 @@ impl Client for EtcdClient {
         Ok(self.answer(request)?.into_report(request))
     }
 
-    /// Sends one transaction, stopping before the first put that needs a lease.
-    ///
-    /// One condition covers all keys. Nested transactions would allow one each, but etcd 3.4 skips
-    /// their access checks.
-    fn write_batch(&mut self, requests: &[Request]) -> BatchResults {
-        let mut results: BatchResults = requests.iter().map(|_| None).collect();
-        // A later put must not overtake one that may stop the load.
-        let batch =
-            &requests[..requests.iter().take_while(|request| request.ttl.is_none()).count()];
-        let Some(first) = batch.first() else { return results };
-
-        let mut compare = Vec::new();
-        let mut success = Vec::new();
-        for request in batch {
-            let key = Bytes(request.key.bytes());
-            if request.only_if_absent {
-                compare.push(Compare::is_absent(key));
-            }
-            success.push(Write::new(
-                key,
-                request.action.value().map(|value| &value[..]),
-                NO_LEASE,
-                false,
-            ));
-        }
-
-        let sent = self.send(first, &Call::Transaction { compare, success });
-        let node = first.sent_to.take();
-        batch.iter().for_each(|request| request.sent_to.set(node.clone()));
-        match sent {
-            Ok((reply, answer)) if reply["succeeded"] == true => {
-                for (at, result) in results[..batch.len()].iter_mut().enumerate() {
-                    let existed =
-                        number(&reply["responses"][at]["response_delete_range"]["deleted"]) > 0;
-                    *result = Some(Ok(Answer { existed, ..answer.clone() }));
-                }
-            }
-            Err(error) if error.is_indeterminate() => {
-                results[..batch.len()].fill_with(|| Some(Err(Error::Relayed(error.diagnostic()))));
-            }
-            // A key exists, access is denied, or the transaction is too large.
-            _ => {}
-        }
-        results
+    fn call_batch(&mut self, requests: &[Request]) -> BatchResults {
+        batch::call(self, requests)
     }
 
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {

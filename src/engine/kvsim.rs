@@ -6,16 +6,18 @@ use std::{env, io};
 
 use kvsim_core::types::{Duration, Key, Level, Levels};
 use kvsim_sim::api::{
-    ClusterSettings, Error, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned,
+    ClusterSettings, Error, KeyRequest, MemberState, NodeState, OpReport, RequestOptions, Role,
+    Scanned,
 };
 use serde::de::DeserializeOwned;
 
 use super::adapter::{
-    Access, Client, Endpoint, Engine, Launch, NodeView, Request, Site, one_group, refused,
+    Access, BatchResults, Client, Endpoint, Engine, Launch, NodeView, Request, Site, one_group,
+    refused,
 };
 use crate::engine::live::messages::{MembersPage, StatusPage};
 use crate::engine::live::{
-    ClientSettings, LiveClient, NodeAddr, NodeRequest, RoutingTable, sender_name,
+    ClientSettings, LiveClient, MAX_BATCH, NodeAddr, NodeRequest, RoutingTable, sender_name,
 };
 
 pub struct Kvsim;
@@ -23,6 +25,10 @@ pub struct Kvsim;
 impl Engine for Kvsim {
     fn default_levels(&self) -> Levels {
         Levels { read: Level::Quorum, write: Level::Quorum }
+    }
+
+    fn max_batch(&self) -> usize {
+        MAX_BATCH
     }
 
     fn client(&self, access: Arc<Access>, _number: usize) -> Box<dyn Client> {
@@ -78,16 +84,25 @@ fn client_of_started_nodes(timeout: Duration) -> LiveClient {
 
 impl Client for LiveClient {
     fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
-        let via = request.via.as_ref().map(|node| node.name.clone());
-        let options = RequestOptions {
-            level: Some(request.level),
-            via,
-            ttl: request.ttl.map(Into::into),
-            cache: request.cache,
-        };
-        let result = self.request(request.key, request.action, &options);
+        let result = self.request(request.key, request.action, &options(request));
         request.sent_to.set(self.take_last_asked());
         result
+    }
+
+    fn call_batch(&mut self, requests: &[Request]) -> BatchResults {
+        let to_owned = |request: &Request| KeyRequest {
+            key: request.key.clone(),
+            action: request.action.clone(),
+            options: options(request),
+        };
+        let batch: Vec<_> = requests.iter().map(to_owned).collect();
+        let results =
+            self.request_batch(&batch).into_iter().zip(requests).map(|(reply, request)| {
+                let reply = reply?;
+                request.sent_to.set(Some(reply.node));
+                Some(reply.result)
+            });
+        results.collect()
     }
 
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
@@ -127,6 +142,15 @@ impl Client for LiveClient {
                 ring.owners(key).map(|member| member.label.to_string()).collect()
             }),
         })
+    }
+}
+
+fn options(request: &Request) -> RequestOptions {
+    RequestOptions {
+        level: Some(request.level),
+        via: request.via.as_ref().map(|node| node.name.clone()),
+        ttl: request.ttl.map(Into::into),
+        cache: request.cache,
     }
 }
 

@@ -46,7 +46,8 @@ use serde::de::DeserializeOwned;
 pub(crate) use self::flags::{ClientFlags, parse_peer};
 use self::http::{HttpClient, NoResponse};
 pub(crate) use self::http::{
-    NodeRequest, NodeResponse, never_connected, peer_agent, peer_config, sender_agent, sender_name,
+    MAX_BATCH, NodeRequest, NodeResponse, never_connected, peer_agent, peer_config, sender_agent,
+    sender_name,
 };
 pub(crate) use self::identity::{Identity, is_node_address};
 use self::messages::{RingPage, StatusPage};
@@ -413,10 +414,15 @@ impl LiveClient {
         }
     }
 
+    /// Returns the time to wait for a node's response.
+    fn full_timeout(&self) -> Duration {
+        // The node itself waits up to the timeout. The extra quarter lets its answer arrive.
+        self.config.timeout.plus(self.config.timeout.divided_by(4))
+    }
+
     /// Returns a node's timeout, shortened if it did not answer last time.
     fn timeout_for(&self, node: &NodeAddr) -> Duration {
-        // The node itself waits up to the timeout. The extra quarter lets its answer arrive.
-        let timeout = self.config.timeout.plus(self.config.timeout.divided_by(4));
+        let timeout = self.full_timeout();
         if self.silent.contains_key(&node.address) { timeout.min(SHORT_TIMEOUT) } else { timeout }
     }
 

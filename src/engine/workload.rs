@@ -72,20 +72,19 @@ impl SharedHistory {
     }
 }
 
-/// Sends the requests of a [batch](Client::write_batch) without recording them. Requests that
+/// Sends the requests of a [batch](Client::call_batch) without recording them. Requests that
 /// cannot be batched are sent in order, up to the first failure. Each report gets its share of the
 /// batch's time.
 pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
     let clock = MonotonicClock::start();
-    let answers = client.write_batch(requests);
+    let answers = client.call_batch(requests);
     let share = clock.elapsed().divided_by(answers.iter().flatten().count().max(1) as u64);
 
     let mut has_failed = false;
     let mut results = Vec::new();
     for (request, answer) in requests.iter().zip(answers) {
         let result = match answer {
-            Some(answer) => answer
-                .and_then(|answer| finish(client, request, answer.into_report(request), share)),
+            Some(answer) => answer.and_then(|report| finish(client, request, report, share)),
             None if has_failed => Err(error(
                 ErrorCode::Unavailable,
                 "an earlier request has failed",

@@ -208,12 +208,8 @@ fn assert_dump_keeps_ttl(backend: &mut impl Backend) {
         run(backend, line).unwrap();
     }
     let mut ttl = |key: &[u8]| {
-        backend
-            .read_with_ttl(
-                KeyRequest::new(key, KeyAction::Get, &RequestOptions::default()).unwrap(),
-            )
-            .unwrap()
-            .ttl
+        let get = KeyRequest::new(key, KeyAction::Get, &RequestOptions::default()).unwrap();
+        backend.call_batch(vec![get]).remove(0).unwrap().into_read().ttl
     };
     assert!((1..=3_600_000_000).contains(&ttl(b"lease").unwrap().as_micros()));
     assert_eq!(ttl(b"kept"), None);

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, max_line, parse_line};
 use super::*;
 use crate::command::files::BYTE_ORDER_MARK;
+use crate::command::render::{TextStyle, text};
 use crate::command::units;
 
 fn cluster() -> Cluster {
@@ -343,4 +344,47 @@ fn dump_refuses_a_misleading_extension() {
         // `--as` overrides the extension.
         dump(&mut cluster(), &path, Some(FileFormat::JsonLines), &options, &mut |_| {}).unwrap();
     }
+}
+
+/// Loads 500 keys with this TTL and dumps them. Returns the number of keys before the dump, its
+/// size, and the printed text.
+fn dumped_with_ttl(ttl: &str) -> (u64, DumpSize, String) {
+    let lines: String = (0..500).map(|key| format!("\t\"{key}\"\t\"v\"\tttl={ttl}\n")).collect();
+    let (mut cluster, _) = loaded(lines.as_bytes());
+    let listed = cluster.inspect().count();
+    let response =
+        dump(&mut cluster, Path::new("-"), None, &RequestOptions::default(), &mut |_| {}).unwrap();
+    let printed = String::from_utf8(text::render(&response, TextStyle::default())).unwrap();
+    let Response::Dumped { size, .. } = response else { panic!("{response:?}") };
+    (listed, size, printed)
+}
+
+/// One at a time, the disk reads alone would take 500 ms.
+#[test]
+fn dump_outruns_short_ttls() {
+    let (_, size, printed) = dumped_with_ttl("100ms");
+    assert_eq!((size.keys, size.missing), (500, 0));
+    assert!(!printed.contains("left out"), "{printed}");
+}
+
+#[test]
+fn dump_counts_expired_keys() {
+    let (listed, size, printed) = dumped_with_ttl("3ms");
+    assert_eq!(size.keys + size.missing, listed);
+    assert!(printed.contains(&format!("left out {} keys", size.missing)), "{printed}");
+}
+
+#[test]
+fn large_values_are_read_one_at_a_time() {
+    let options = RequestOptions::default();
+    let virtual_time = |bytes| {
+        let mut cluster = cluster();
+        for key in [b"a", b"b", b"c", b"d"] {
+            put(&mut cluster, key, vec![0; bytes].into(), &options).unwrap();
+        }
+        let before = cluster.now();
+        read_all(&mut cluster, &options);
+        cluster.now().since(before)
+    };
+    assert!(virtual_time(MAX_BYTES) > virtual_time(1).plus(Duration::MILLISECOND));
 }

@@ -9,9 +9,7 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use kvsim_core::types::{ByToken, Duration, Key, Time};
 use kvsim_sim::Cluster;
-use kvsim_sim::api::{
-    Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions, Setting, SettingName,
-};
+use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The puts in flight. They count as acknowledged in the order in which they were started.
@@ -75,7 +73,8 @@ impl<B: Backend> PutWindow<B> {
         options: &RequestOptions,
     ) -> Result<(), FailedPut> {
         let started = match KeyRequest::new(key, KeyAction::Put(value.into()), options) {
-            Ok(request) if backend.max_batch() > 1 => {
+            // Other backends block in `start`.
+            Ok(request) if Cluster::downcast(backend).is_none() => {
                 return self.add_to_batch(backend, number, request, value.len());
             }
             Ok(request) => {
@@ -107,13 +106,7 @@ impl<B: Backend> PutWindow<B> {
             }
         }
 
-        // Pipeline only on simulated nodes with unlimited capacity. Other backends block in
-        // `start`, and limited nodes might shed queued puts or let them time out.
-        let overlaps = Cluster::downcast(backend).is_some_and(|it| {
-            it.config().setting(SettingName::Capacity) == Setting::Capacity(None)
-        });
-        let max_puts = if overlaps { MAX_PUTS } else { 1 };
-        while self.in_flight.len() >= max_puts || self.bytes >= MAX_BYTES {
+        while self.in_flight.len() >= backend.max_batch() || self.bytes >= MAX_BYTES {
             self.wait_for_oldest(backend)?;
         }
         Ok(())
@@ -158,7 +151,7 @@ impl<B: Backend> PutWindow<B> {
         let (numbers, batch): (Vec<u64>, Vec<KeyRequest>) = self.batch.drain(..).unzip();
         let puts =
             Vec::from_iter(batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())));
-        let replies = backend.put_batch(batch);
+        let replies = backend.call_batch(batch);
 
         let may_be_written = |reply: &Result<OpReport, Error>| {
             reply.as_ref().err().is_none_or(Error::is_indeterminate)
@@ -188,15 +181,10 @@ impl<B: Backend> PutWindow<B> {
         self.keys.remove(&oldest.key);
         let before = virtual_time(backend);
         match backend.wait_for(oldest.pending) {
-            Ok(report) => {
+            Ok(_) => {
                 // The latencies of puts that overlap must not be added up.
-                let waited =
-                    virtual_time(backend).zip(before).map(|(now, before)| now.since(before));
-                self.acknowledge(
-                    &oldest.key,
-                    oldest.has_ttl,
-                    waited.unwrap_or(report.into_written().took.into()),
-                );
+                let waited = virtual_time(backend).since(before);
+                self.acknowledge(&oldest.key, oldest.has_ttl, waited);
                 Ok(())
             }
             Err(error) => {
@@ -213,11 +201,9 @@ impl<B: Backend> PutWindow<B> {
     }
 }
 
-fn virtual_time(backend: &mut impl Backend) -> Option<Time> {
-    Cluster::downcast(backend).map(|cluster| cluster.now())
+fn virtual_time(backend: &mut impl Backend) -> Time {
+    Cluster::downcast(backend).expect("only a simulated cluster has puts in flight").now()
 }
 
-/// Large enough for group commit, small enough for the CPU cache.
-const MAX_PUTS: usize = 128;
-/// Bounds memory use with large values.
-const MAX_BYTES: usize = 1 << 20;
+/// The size of the values in flight. It bounds memory use with large values.
+pub(super) const MAX_BYTES: usize = 1 << 20;

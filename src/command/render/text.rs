@@ -187,8 +187,14 @@ fn demonstrated(out: &mut TextWriter, lines: &[String]) {
     }
 }
 
-fn dumped(out: &mut TextWriter, DumpSize { keys, ttls, bytes: size }: DumpSize) {
+fn dumped(out: &mut TextWriter, DumpSize { keys, ttls, missing, bytes: size }: DumpSize) {
     out.line(&format!("dumped {}, {}", counted(keys, "key"), bytes(size)));
+    if missing > 0 {
+        out.line(&format!(
+            "left out {} (expired or deleted during the dump, or not yet replicated)",
+            counted(missing, "key")
+        ));
+    }
     if ttls > 0 {
         out.dim(&format!(
             "{} with a TTL; the time left counts again from the load",

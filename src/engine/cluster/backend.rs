@@ -8,7 +8,7 @@ use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, Error,
     ErrorCode, FailoverReport, FaultInjection, Inspection, KeyRequest, OpReport, OpenTransactions,
-    ReadReport, Scanned, Servers, ServersReport,
+    Scanned, Servers, ServersReport,
 };
 
 use super::{EngineCluster, check_sees_roles};
@@ -32,19 +32,15 @@ impl Backend for EngineCluster {
     }
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
-        self.send(request, false)
+        self.send(&request)
     }
 
     fn max_batch(&mut self) -> usize {
         self.engine.max_batch()
     }
 
-    fn put_batch(&mut self, puts: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
-        self.send_batch(&puts)
-    }
-
-    fn read_with_ttl(&mut self, get: KeyRequest) -> Result<ReadReport, Error> {
-        Ok(self.send(get, true)?.into_read())
+    fn call_batch(&mut self, requests: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
+        self.send_batch(requests).unwrap_or_else(|error| vec![Err(error)])
     }
 
     fn wait_for(&mut self, reply: OpReport) -> Result<OpReport, Error> {

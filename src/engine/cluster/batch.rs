@@ -1,4 +1,4 @@
-//! Batched puts for `load`, with protection against overwriting existing values.
+//! The batches of `load`, `fill` and `dump`, with protection against overwriting existing values.
 
 use kvsim_core::types::Key;
 use kvsim_sim::api::{Error, KeyRequest, OpReport};
@@ -7,52 +7,40 @@ use super::{EngineCluster, PutMode};
 use crate::engine::adapter::Request;
 
 impl EngineCluster {
-    /// Implements [`Backend::put_batch`](kvsim_sim::api::Backend::put_batch). The puts share all
-    /// options except TTL.
-    pub(super) fn send_batch(&mut self, puts: &[KeyRequest]) -> Vec<Result<OpReport, Error>> {
-        let mut requests = Vec::from_iter(puts.iter().map(|put| Request {
-            ttl: put.options.ttl.map(Into::into),
-            only_if_absent: self.must_keep(&put.key),
-            ..Request::new(&put.key, &put.action, put.options.level.unwrap_or(self.levels.write))
-        }));
-        let has_via = puts.iter().any(|put| put.options.via.is_some());
-        // Only `send` adds the guest's key prefix.
-        let needs_prefix = self.put_mode == PutMode::Scratch && self.is_guest();
-        if has_via
-            || needs_prefix
-            || requests.iter().any(|request| self.engine.check(request).is_err())
-        {
-            return self.send_each(puts);
+    /// Implements [`Backend::call_batch`](kvsim_sim::api::Backend::call_batch). An outer error
+    /// means that nothing was sent.
+    pub(super) fn send_batch(
+        &mut self,
+        mut batch: Vec<KeyRequest>,
+    ) -> Result<Vec<Result<OpReport, Error>>, Error> {
+        if self.put_mode == PutMode::Scratch && self.is_guest() {
+            self.use_prefix()?;
+            for put in &mut batch {
+                put.key = Key::new([self.prefix.as_bytes(), put.key.bytes()].concat())?;
+            }
         }
 
-        // Truncate the batch at the first put that exceeds the quota.
-        let charge = |(at, request)| Some((at, self.permit.as_ref()?.charge(request).err()?));
-        let refused = requests.iter().enumerate().find_map(charge);
-        requests.truncate(refused.as_ref().map_or(puts.len(), |(at, _)| *at));
-        let mut results = if requests.is_empty() {
-            Vec::new()
-        } else {
-            self.history.call_batch(&mut *self.client, &requests)
-        };
-        results.extend(refused.map(|(_, error)| Err(error)));
-        for (put, result) in puts.iter().zip(&results) {
+        // The batch ends at the first request that is refused, such as a put beyond the quota.
+        let mut requests = Vec::new();
+        let mut refusal = None;
+        for request in &batch {
+            match self.prepare_request(request) {
+                Ok(request) => requests.push(Request { reads_ttl: !request.is_write(), ..request }),
+                Err(error) => {
+                    refusal = Some(error);
+                    break;
+                }
+            }
+        }
+
+        let mut results = self.history.call_batch(&mut *self.client, &requests);
+        for (request, result) in requests.iter().zip(&results) {
             if let Ok(report) = result {
-                self.note_created(&put.key, report);
+                self.note_created(request.key, report);
             }
         }
-        results
-    }
-
-    /// Sends one put at a time, until one fails.
-    fn send_each(&mut self, puts: &[KeyRequest]) -> Vec<Result<OpReport, Error>> {
-        let mut results = Vec::new();
-        for put in puts {
-            results.push(self.send(put.clone(), false));
-            if results.last().is_some_and(Result::is_err) {
-                break;
-            }
-        }
-        results
+        results.extend(refusal.map(Err));
+        Ok(results)
     }
 
     /// Returns true if a put must not replace the value of `key`.
@@ -62,7 +50,7 @@ impl EngineCluster {
     }
 
     /// Lets later puts replace a key that a put has just created.
-    pub(super) fn note_created(&mut self, key: &Key, report: &OpReport) {
+    fn note_created(&mut self, key: &Key, report: &OpReport) {
         if self.must_keep(key)
             && let (PutMode::KeepExisting { created }, OpReport::Written(written)) =
                 (&mut self.put_mode, report)

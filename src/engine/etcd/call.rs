@@ -14,7 +14,7 @@ pub enum Call<'a> {
     /// Runs `success` if all of `compare` hold.
     Transaction {
         compare: Vec<Compare<'a>>,
-        success: Vec<Write<'a>>,
+        success: Vec<Step<'a>>,
     },
     GrantLease {
         #[serde(rename = "TTL")]
@@ -67,7 +67,9 @@ impl Call<'_> {
     pub fn is_write(&self) -> bool {
         match self {
             Call::Put(_) | Call::Delete(_) => true,
-            Call::Transaction { success, .. } => !success.is_empty(),
+            Call::Transaction { success, .. } => {
+                success.iter().any(|step| !matches!(step, Step::Range(_)))
+            }
             _ => false,
         }
     }
@@ -102,24 +104,26 @@ pub struct Delete<'a> {
 
 /// A step of a transaction.
 #[derive(Serialize)]
-pub enum Write<'a> {
+pub enum Step<'a> {
+    #[serde(rename = "request_range")]
+    Range(Range<'a>),
     #[serde(rename = "request_put")]
     Put(Put<'a>),
     #[serde(rename = "request_delete_range")]
     Delete(Delete<'a>),
 }
 
-impl<'a> Write<'a> {
+impl<'a> Step<'a> {
     /// Returns a put of `value`, or a delete if there is none.
-    pub fn new(
+    pub fn write(
         key: Bytes<'a>,
         value: Option<&'a [u8]>,
         lease: Number,
         ignore_lease: bool,
-    ) -> Write<'a> {
+    ) -> Step<'a> {
         match value {
-            Some(value) => Write::Put(Put { key, value: Bytes(value), lease, ignore_lease }),
-            None => Write::Delete(Delete { key }),
+            Some(value) => Step::Put(Put { key, value: Bytes(value), lease, ignore_lease }),
+            None => Step::Delete(Delete { key }),
         }
     }
 }
@@ -158,7 +162,7 @@ impl Serialize for Bytes<'_> {
 }
 
 /// A 64-bit integer, sent to the gateway as a string. User-chosen lease ids may be negative.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Number(pub i128);
 
 impl Serialize for Number {

@@ -278,7 +278,7 @@ impl HttpClient {
         if waiting.iter().any(|(_, result)| result.is_none()) {
             std::mem::replace(&mut *workers, Workers::new()).agent.shutdown();
         }
-        workers.threads.truncate(MAX_IDLE_THREADS);
+        workers.threads.truncate(MAX_BATCH);
 
         let late = || {
             Err(if self.is_interrupted() {
@@ -305,7 +305,10 @@ type Job = Box<dyn FnOnce(&Agent) + Send>;
 
 impl Workers {
     fn new() -> Workers {
-        Workers { agent: peer_agent(MAX_DURATION), threads: Vec::new() }
+        let config = peer_config(MAX_DURATION)
+            .max_idle_connections(MAX_IDLE_CONNECTIONS)
+            .max_idle_connections_per_host(MAX_BATCH);
+        Workers { agent: config.build().into(), threads: Vec::new() }
     }
 
     /// Hands a job to the thread with this index, and starts that thread if need be.
@@ -391,9 +394,11 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
 const TOO_LATE: &str = "timed out";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
-/// The threads that a client keeps between requests. Only reports ask several nodes at once, and
-/// they are rare.
-const MAX_IDLE_THREADS: usize = 1;
+/// The requests in a batch, and the threads that a client keeps for them. A connection through a
+/// proxy takes three file descriptors, and macOS allows a process 256 by default.
+pub(crate) const MAX_BATCH: usize = 32;
+/// More than a batch needs, because each batch is spread differently over the nodes.
+const MAX_IDLE_CONNECTIONS: usize = 48;
 /// The timeout per request step: longer than the ring change timeout.
 const MAX_DURATION: std::time::Duration = std::time::Duration::from_secs(130);
 /// The maximum response size: enough for the largest value or a page of keys.
@@ -418,12 +423,12 @@ mod tests {
     }
 
     #[test]
-    fn requests_share_one_thread() {
+    fn requests_reuse_threads() {
         let client = HttpClient::new();
         let first = sending_thread(&client);
-        for count in [1, 3, 1] {
+        for (count, kept) in [(1, 1), (3, 3), (1, 3), (MAX_BATCH + 1, MAX_BATCH)] {
             assert!(are_refused(&client, count));
-            assert_eq!(client.workers.borrow().threads.len(), 1);
+            assert_eq!(client.workers.borrow().threads.len(), kept);
             assert_eq!(sending_thread(&client), first);
         }
     }

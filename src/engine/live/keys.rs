@@ -1,5 +1,7 @@
 //! Routes key requests to nodes, and turns the responses into reports.
 
+mod batch;
+
 use axum::http::HeaderName;
 use axum::http::header::ETAG;
 use kvsim_core::types::{
@@ -172,10 +174,20 @@ impl LiveClient {
         let level = options.level.unwrap_or_default();
         let request = NodeRequest::read(key, level, self.config.timeout, options.cache);
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
+        self.read_report(key, &node, &response, started)
+    }
+
+    fn read_report(
+        &mut self,
+        key: &Key,
+        node: &NodeAddr,
+        response: &NodeResponse,
+        started: Time,
+    ) -> Result<ReadReport, Error> {
         let (value, version) = response.found()?.unzip();
         let (expires, ttl) = response.expiry()?.map(|(expires, ttl)| (expires, ttl.into())).unzip();
 
-        let Quorum { replicas, acks, needed } = self.quorum_info(key, &node, &response)?;
+        let Quorum { replicas, acks, needed } = self.quorum_info(key, node, response)?;
         let took = self.http.now().duration_since(started);
         let key = key.bytes().to_vec();
         Ok(ReadReport {
@@ -342,13 +354,7 @@ impl LiveClient {
                         .push(NoResponse::Unreached(response.error().to_string()).describe(&node));
                 }
                 Ok(response) => {
-                    self.observe(&node, None);
-                    // The node may be cut off from the replicas, which another node still reaches.
-                    if response.status >= 500 {
-                        self.failing.insert(node.address.clone(), self.http.now().plus(SILENT_FOR));
-                    } else {
-                        self.failing.remove(&node.address);
-                    }
+                    self.observe_response(&node, &response);
                     self.notes.extend(
                         newly_silent.iter().map(|silent| format!("{silent}: asked {}", node.label)),
                     );
@@ -387,6 +393,17 @@ impl LiveClient {
             )
         };
         Err(Error::NoNodeAnswered { asked, is_write, remedy })
+    }
+
+    /// Records that `node` has responded, for later routing.
+    fn observe_response(&mut self, node: &NodeAddr, response: &NodeResponse) {
+        self.observe(node, None);
+        // The node may be cut off from the replicas, which another node still reaches.
+        if response.status >= 500 {
+            self.failing.insert(node.address.clone(), self.http.now().plus(SILENT_FOR));
+        } else {
+            self.failing.remove(&node.address);
+        }
     }
 
     /// Returns the nodes to ask for a key, in order.

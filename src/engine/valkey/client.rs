@@ -165,8 +165,8 @@ impl Client for ValkeyClient {
         if had_map && is_unsent { self.call(request) } else { result }
     }
 
-    fn write_batch(&mut self, requests: &[Request]) -> BatchResults {
-        batch::write(self, requests)
+    fn call_batch(&mut self, requests: &[Request]) -> BatchResults {
+        batch::call(self, requests)
     }
 
     /// Lists only string keys, because `get` cannot read other types.

@@ -13,7 +13,7 @@ use super::open_transactions::OpenTransactions;
 use super::report::{
     ClientsOptions, ClientsReport, FailoverReport, Fault, FaultReport, HealReport, HealScope,
     LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport,
-    ReadReport, ReplicaCopy, RingReport, ServersReport, StatsReport, StatusReport,
+    ReplicaCopy, RingReport, ServersReport, StatsReport, StatusReport,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
 
@@ -52,22 +52,20 @@ pub trait Backend: Any {
         self.wait_for(pending)
     }
 
-    /// Returns the maximum batch size for [`put_batch`](Backend::put_batch); 1 if the backend does
-    /// not batch.
+    /// Returns the number of requests that a bulk command may have in flight.
     fn max_batch(&mut self) -> usize {
         1
     }
 
-    /// Executes puts to distinct keys, and returns their replies in order. After a failure, the
-    /// remaining puts may fail without being sent, or get no reply.
-    fn put_batch(&mut self, puts: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
-        puts.into_iter().map(|put| self.call(put)).collect()
-    }
-
-    /// Executes a get, and reports the value's [TTL](ReadReport::ttl) even if that takes another
-    /// request.
-    fn read_with_ttl(&mut self, get: KeyRequest) -> Result<ReadReport, Error> {
-        Ok(self.call(get)?.into_read())
+    /// Executes up to [`max_batch`](Backend::max_batch) requests at once, and returns their replies
+    /// in order. After a failure, the remaining requests may fail without being sent, or get no
+    /// reply.
+    ///
+    /// The requests are all puts or all gets, have distinct keys, and share all options except the
+    /// TTL. A get reports the value's TTL, even if that takes another request.
+    fn call_batch(&mut self, requests: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
+        let started: Vec<_> = requests.into_iter().map(|request| self.start(request)).collect();
+        started.into_iter().map(|pending| self.wait_for(pending?)).collect()
     }
 
     /// Returns true if the user has interrupted the running command.

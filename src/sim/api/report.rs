@@ -151,7 +151,7 @@ pub struct ReadReport {
     /// The version's expiry time, on the nodes' clock.
     pub expires: Option<Time>,
     /// The remaining TTL, on the coordinator's clock. A real engine reports it only through
-    /// [`read_with_ttl`](super::Backend::read_with_ttl).
+    /// [`call_batch`](super::Backend::call_batch).
     pub ttl: Option<std::time::Duration>,
     /// The replicas that read repair updated before the answer.
     pub repaired: Vec<Arc<str>>,

@@ -18,6 +18,9 @@ use crate::api::{
 /// The events between two reports of a ring change. They carry whole pages of keys, so they take
 /// long.
 const EVENTS_PER_REPORT: u64 = 2_000;
+/// The requests that a bulk command has in flight: enough for group commit, and few enough for the
+/// CPU cache.
+const MAX_BATCH: usize = 128;
 
 /// Virtual time advances only while the caller waits for a reply.
 impl Backend for Cluster {
@@ -58,6 +61,11 @@ impl Backend for Cluster {
                 return Err(STOPPED);
             }
         }
+    }
+
+    /// Nodes with a limited capacity might shed queued requests, or let them time out.
+    fn max_batch(&mut self) -> usize {
+        if self.world.config.capacity.is_some() { 1 } else { MAX_BATCH }
     }
 
     fn must_stop(&mut self) -> bool {

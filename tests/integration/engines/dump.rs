@@ -2,6 +2,9 @@
 
 use std::fs;
 
+use serde_json::json;
+
+use super::connect::Server;
 use super::{PATIENT, Run};
 
 #[test]
@@ -42,6 +45,82 @@ fn dump_and_check_leave_the_caches() {
     let misses =
         Vec::from_iter(stats.map(|stats| stats["nodes"][0]["cache_misses"].as_u64().unwrap()));
     assert!(output.status.success() && misses[0] == misses[1], "{output:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn kvsim_processes_keep_order_in_batches() {
+    keeps_order_in_batches("kvsim", "nodes");
+    // The client finds out in the middle of a batch.
+    keeps_order_in_batches("kvsim", "kill node2");
+}
+
+#[test]
+#[ignore = "needs etcd and Valkey: .ci/test-engines runs it"]
+fn other_stores_keep_order_in_batches() {
+    keeps_order_in_batches("etcd", "nodes");
+    keeps_order_in_batches("valkey", "nodes");
+}
+
+/// Loads and dumps several batches, with repeated keys and with a TTL on every third key.
+fn keeps_order_in_batches(engine: &str, first_command: &str) {
+    let mut input = String::new();
+    let mut expected = Vec::new();
+    for key in 100..400 {
+        if key % 70 == 0 {
+            input += &format!("{key}\told\n");
+        }
+        let (line, ttl) = match key % 3 {
+            0 => (format!("\t\"{key}\"\t\"v{key}\""), "\tttl=1h"),
+            _ => (format!("{key}\tv{key}"), ""),
+        };
+        input += &format!("{line}{ttl}\n");
+        expected.push(line);
+    }
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("in.tsv"), input).unwrap();
+
+    let commands = format!("{first_command}; load in.tsv; dump out.tsv");
+    let run =
+        Run::in_folder(directory.path(), &["--engine", engine, "--timeout", PATIENT], &commands);
+    assert_eq!(run.codes(), [""; 0], "{:?}", run.errors);
+    let dumped = fs::read_to_string(directory.path().join("out.tsv")).unwrap();
+    let lines: Vec<_> = dumped.lines().filter_map(|line| line.split("\tttl=").next()).collect();
+    assert_eq!(lines, expected);
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_batch_shares_its_leases() {
+    let server = Server::etcd("etcd", "http", "");
+    let lines: String =
+        (0..50).map(|key| format!("\t\"{key}\"\t\"v\"\tttl={}h\n", 1 + key % 2)).collect();
+    fs::write(server.folder.path().join("a.tsv"), lines).unwrap();
+    // The second load writes nothing, so it must revoke its leases.
+    assert_eq!(server.run("load a.tsv; load a.tsv; dump b.tsv").last("dump")["ttls"], 50);
+    assert_eq!(server.post("lease/leases", &json!({}))["leases"].as_array().unwrap().len(), 2);
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn redis_fills_and_dumps_in_pipelines() {
+    let server = Server::start("redis", "redis-server --port PORT --enable-debug-command yes");
+    server.cli("DEBUG POPULATE 2000");
+    assert_eq!(server.run("dump a.tsv; fill 2000").codes(), [""; 0]);
+    let stats = server.cli("INFO stats");
+    let reads = stats.lines().find_map(|line| line.strip_prefix("total_reads_processed:"));
+    assert!(reads.unwrap().trim().parse::<u64>().unwrap() < 1_000, "{stats}");
+}
+
+/// The small first value makes `dump` ask for all the large ones in one batch.
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn dump_evicts_no_keys() {
+    let settings = "--maxmemory 16mb --maxmemory-policy allkeys-lru --enable-debug-command yes";
+    let server = Server::start("redis", &format!("redis-server --port PORT {settings}"));
+    server.cli("DEBUG POPULATE 100 owner 100000");
+    assert_eq!(server.run("put a 1; dump a.tsv").last("dump")["keys"], 101);
+    assert_eq!(server.count(), 101);
 }
 
 /// Takes keys from the simulated cluster to the engine, and back.

@@ -1,11 +1,11 @@
-//! Batched writes: one pipeline per primary, followed by one `WAIT`.
+//! Batches: one pipeline per primary. Writes are followed by one `WAIT`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvsim_sim::api::Error;
 
-use super::{ValkeyClient, command, is_redirection, wait_for_replicas};
+use super::{ValkeyClient, bulk, command, is_redirection, ttl_of, wait_for_replicas};
 use crate::engine::adapter::{Access, Answer, BatchResults, Endpoint, Request};
 use crate::engine::valkey::connection::{Connection, Reply};
 
@@ -14,13 +14,12 @@ struct Pipeline {
     node: Endpoint,
     /// The routing fields shared by all responses.
     routed: Answer,
-    /// The indices of the requests in the batch, and their commands.
+    /// The indices of the requests in the batch.
     indices: Vec<usize>,
-    commands: Vec<Vec<Vec<u8>>>,
 }
 
-/// Implements [`Client::write_batch`](crate::engine::adapter::Client::write_batch).
-pub fn write(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
+/// Implements [`Client::call_batch`](crate::engine::adapter::Client::call_batch).
+pub fn call(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
     let mut results: BatchResults = requests.iter().map(|_| None).collect();
     // On error, fall back to single requests, which report it or recover.
     let Ok(pipelines) = pipelines(client, requests) else { return results };
@@ -29,9 +28,14 @@ pub fn write(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
     }
 
     let access = Arc::clone(&client.access);
+    let is_write = requests.iter().any(Request::is_write);
     for pipeline in &pipelines {
         let sent = client.with(&pipeline.node, |connection| {
-            send(connection, &access, pipeline, requests, &mut results)
+            if is_write {
+                write(connection, &access, pipeline, requests, &mut results)
+            } else {
+                read(connection, pipeline, requests, &mut results)
+            }
         });
         if sent.is_err()
             || pipeline.indices.iter().any(|index| !matches!(results[*index], Some(Ok(_))))
@@ -48,14 +52,8 @@ fn pipelines(client: &mut ValkeyClient, requests: &[Request]) -> Result<Vec<Pipe
     for (index, request) in requests.iter().enumerate() {
         let (node, routed) = client.route(request)?;
         let name = node.name.clone();
-        let pipeline = pipelines.entry(name).or_insert(Pipeline {
-            node,
-            routed,
-            indices: vec![],
-            commands: vec![],
-        });
+        let pipeline = pipelines.entry(name).or_insert(Pipeline { node, routed, indices: vec![] });
         pipeline.indices.push(index);
-        pipeline.commands.push(command(request)?);
     }
     Ok(pipelines.into_values().collect())
 }
@@ -78,17 +76,19 @@ fn are_absent(client: &mut ValkeyClient, pipeline: &Pipeline, requests: &[Reques
     asked.is_ok() && replies.iter().all(|reply| *reply == Reply::Integer(0))
 }
 
-/// Sends a pipeline and fills in `results`. Returns an error if the connection must be closed.
-fn send(
+/// Sends writes and fills in `results`. Returns an error if the connection must be closed.
+fn write(
     connection: &mut Connection,
     access: &Access,
     pipeline: &Pipeline,
     requests: &[Request],
     results: &mut BatchResults,
 ) -> Result<(), Error> {
+    let commands = pipeline.indices.iter().map(|index| command(&requests[*index]));
+    let commands = commands.collect::<Result<Vec<_>, _>>()?;
     let needed = pipeline.routed.needed;
     let mut replies = Vec::new();
-    let mut ended = connection.pipeline(&pipeline.commands, true, &mut replies);
+    let mut ended = connection.pipeline(&commands, true, &mut replies);
     if ended.is_ok() && needed > 1 {
         ended = wait_for_replicas(connection, access, needed);
     }
@@ -105,13 +105,83 @@ fn send(
             (reply, _) => {
                 let was_kept = requests[index].only_if_absent && reply == Some(&Reply::Null);
                 let existed = was_kept || reply == Some(&Reply::Integer(1));
-                Some(Ok(Answer {
-                    existed,
-                    acks: vec![connection.node.name.clone()],
-                    ..pipeline.routed.clone()
-                }))
+                let acks = vec![connection.node.name.clone()];
+                let answer = Answer { existed, acks, ..pipeline.routed.clone() };
+                Some(Ok(answer.into_report(&requests[index])))
             }
         };
     }
     ended
 }
+
+/// Reads values with their TTLs, and fills in `results` for the reads that succeed.
+fn read(
+    connection: &mut Connection,
+    pipeline: &Pipeline,
+    requests: &[Request],
+    results: &mut BatchResults,
+) -> Result<(), Error> {
+    for group in group_by_size(connection, &pipeline.indices, requests)? {
+        // Each key needs its own transaction, because a transaction cannot span slots.
+        let mut commands: Vec<Vec<&[u8]>> = Vec::new();
+        for &index in &group {
+            let key = requests[index].key.bytes();
+            commands.push(vec![b"MULTI"]);
+            commands.push(vec![b"GET", key]);
+            commands.push(vec![b"PTTL", key]);
+            commands.push(vec![b"EXEC"]);
+        }
+        let mut replies = Vec::new();
+        connection.pipeline(&commands, false, &mut replies)?;
+
+        for (index, replies) in group.into_iter().zip(replies.chunks(4)) {
+            if let [_, _, _, Reply::Array(executed)] = replies
+                && let [value, Reply::Integer(milliseconds)] = &executed[..]
+                && matches!(value, Reply::BulkString(_) | Reply::Null)
+            {
+                let answer = Answer {
+                    value: bulk(value).map(Into::into),
+                    ttl: ttl_of(*milliseconds),
+                    acks: vec![connection.node.name.clone()],
+                    ..pipeline.routed.clone()
+                };
+                requests[index].note_node(&connection.node);
+                results[index] = Some(Ok(answer.into_report(&requests[index])));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Splits gets into groups of one value or at most [`MAX_READ_BYTES`]. Leaves out the keys whose
+/// size the node does not report.
+fn group_by_size(
+    connection: &mut Connection,
+    indices: &[usize],
+    requests: &[Request],
+) -> Result<Vec<Vec<usize>>, Error> {
+    let commands: Vec<_> =
+        indices.iter().map(|index| [b"STRLEN", requests[*index].key.bytes()]).collect();
+    let mut replies = Vec::new();
+    connection.pipeline(&commands, false, &mut replies)?;
+
+    let mut groups: Vec<Vec<usize>> = Vec::new();
+    let mut free = 0;
+    for (&index, reply) in indices.iter().zip(replies) {
+        let Reply::Integer(size) = reply else { continue };
+        let size = size.unsigned_abs();
+        match groups.last_mut() {
+            Some(group) if size <= free => group.push(index),
+            _ => {
+                groups.push(vec![index]);
+                free = MAX_READ_BYTES;
+            }
+        }
+        free = free.saturating_sub(size);
+    }
+    Ok(groups)
+}
+
+/// The size of the values in one pipeline of gets. Buffered replies count towards `maxmemory`, so
+/// large ones would make the server evict its owner's keys.
+const MAX_READ_BYTES: u64 = 64 << 10;

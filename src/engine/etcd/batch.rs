@@ -1,0 +1,129 @@
+//! Batches: one transaction for all keys, plus one request per lease.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvsim_core::types::Level;
+use kvsim_sim::api::Error;
+use serde_json::Value as Json;
+
+use super::call::{Bytes, Call, Compare, Id, Range, Step};
+use super::{EtcdClient, NO_LEASE, found_in, id_of, lease_seconds, number, wide_number, with_ttl};
+use crate::engine::adapter::{Answer, BatchResults, Request};
+
+/// Implements [`Client::call_batch`](crate::engine::adapter::Client::call_batch).
+pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResults {
+    let Some(first) = requests.first() else { return Vec::new() };
+    let mut leases = BTreeMap::new();
+    let result = match client.prove_via(first) {
+        Ok(()) if first.is_write() => write(client, requests, &mut leases),
+        Ok(()) => read(client, requests).map(Some),
+        Err(error) => Err(error),
+    };
+    match result {
+        Ok(Some(answers)) => answers
+            .into_iter()
+            .zip(requests)
+            .map(|(answer, request)| Some(Ok(answer.into_report(request))))
+            .collect(),
+        Err(error) if error.is_indeterminate() => {
+            requests.iter().map(|_| Some(Err(Error::Relayed(error.diagnostic())))).collect()
+        }
+        // A key exists, access is denied, or the transaction is too large. Nothing was written, so
+        // revoking the leases deletes no key.
+        Ok(None) | Err(_) => {
+            for lease in leases.into_values() {
+                // The rest expire anyway, and each attempt could take a whole timeout.
+                if client.send(first, &Call::RevokeLease(lease)).is_err() {
+                    break;
+                }
+            }
+            requests.iter().map(|_| None).collect()
+        }
+    }
+}
+
+/// Writes all keys, or returns `None` if one that must be absent exists. Adds the leases that it
+/// has granted to `leases`, by their length in seconds.
+///
+/// One condition covers all keys. Nested transactions would allow one each, but etcd 3.4 skips
+/// their access checks.
+fn write(
+    client: &mut EtcdClient,
+    requests: &[Request],
+    leases: &mut BTreeMap<u64, Id>,
+) -> Result<Option<Vec<Answer>>, Error> {
+    // The shortest lease comes last, so that it does not expire while the others are granted.
+    let lengths: BTreeSet<u64> = requests.iter().filter_map(lease_seconds).collect();
+    for seconds in lengths.into_iter().rev() {
+        let (reply, _) = client.send(&requests[0], &Call::GrantLease { seconds })?;
+        leases.insert(seconds, id_of(&reply));
+    }
+
+    let mut compare = Vec::new();
+    let mut success = Vec::new();
+    for request in requests {
+        let key = Bytes(request.key.bytes());
+        if request.only_if_absent {
+            compare.push(Compare::is_absent(key));
+        }
+        let value = request.action.value().map(|value| &value[..]);
+        let lease = lease_seconds(request).map_or(NO_LEASE, |seconds| leases[&seconds].id);
+        success.push(Step::write(key, value, lease, false));
+    }
+
+    let (reply, routed) = send(client, requests, &Call::Transaction { compare, success })?;
+    if reply["succeeded"] != true {
+        return Ok(None);
+    }
+    let answers = (0..requests.len()).map(|at| {
+        let deleted = number(&reply["responses"][at]["response_delete_range"]["deleted"]);
+        Answer { existed: deleted > 0, ..routed.clone() }
+    });
+    Ok(Some(answers.collect()))
+}
+
+/// Reads all keys, with their TTLs.
+fn read(client: &mut EtcdClient, requests: &[Request]) -> Result<Vec<Answer>, Error> {
+    let serializable = requests[0].level == Level::One;
+    let ranges = requests.iter().map(|request| {
+        Step::Range(Range { key: Bytes(request.key.bytes()), serializable, ..Range::default() })
+    });
+    let transaction = Call::Transaction { compare: Vec::new(), success: ranges.collect() };
+    let (reply, mut routed) = send(client, requests, &transaction)?;
+    if serializable {
+        routed.needed = 1;
+    }
+
+    let mut ttls = BTreeMap::new();
+    let mut answers = Vec::new();
+    for (at, request) in requests.iter().enumerate() {
+        let range = &reply["responses"][at]["response_range"];
+        let (value, version) = found_in(range).unzip();
+        let mut answer = Answer { value, version, ..routed.clone() };
+        let lease = wide_number(&range["kvs"][0]["lease"]);
+        if lease != NO_LEASE {
+            let ttl = match ttls.entry(lease) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(new) => *new.insert(client.lease_ttl(request, lease)?),
+            };
+            answer = with_ttl(answer, ttl);
+        }
+        answers.push(answer);
+    }
+    Ok(answers)
+}
+
+/// Sends one call for all `requests`, and records its node in each.
+fn send(
+    client: &mut EtcdClient,
+    requests: &[Request],
+    call: &Call,
+) -> Result<(Json, Answer), Error> {
+    let result = client.send(&requests[0], call);
+    let node = requests[0].sent_to.take();
+    for request in requests {
+        request.sent_to.set(node.clone());
+    }
+    result
+}

@@ -1,0 +1,95 @@
+//! Batches: concurrent requests, each on its own connection to the first node of its route.
+
+use kvsim_core::types::Time;
+use kvsim_sim::api::{Error, KeyAction, KeyRequest, OpReport};
+
+use super::is_declined;
+use crate::engine::live::http::{NoResponse, NodeRequest, NodeResponse};
+use crate::engine::live::{LiveClient, NodeAddr};
+
+/// The result of one request in a batch.
+pub(crate) struct BatchReply {
+    /// The name of the node that was asked.
+    pub node: String,
+    pub result: Result<OpReport, Error>,
+}
+
+impl LiveClient {
+    /// Sends gets, puts and deletes at once. Returns `None` for a request that had no effect and is
+    /// left to [`LiveClient::request`], which also tries the other nodes.
+    pub(crate) fn request_batch(&mut self, requests: &[KeyRequest]) -> Vec<Option<BatchReply>> {
+        self.refresh();
+        let mut replies: Vec<_> = requests.iter().map(|_| None).collect();
+        let mut nodes = Vec::new();
+        let mut encoded = Vec::new();
+        for request in requests {
+            let Some((node, request)) = self.first_attempt(request) else { break };
+            nodes.push(node);
+            encoded.push(request);
+        }
+
+        let started = self.http.now();
+        let attempts = nodes.iter().zip(encoded).map(|(node, request)| {
+            // Giving up early on a silent node helps only if the request can go to another.
+            let wait =
+                if request.is_repeatable { self.timeout_for(node) } else { self.full_timeout() };
+            (node, request, wait)
+        });
+        let responses = self.http.send_all(attempts.collect());
+        for (at, (node, response)) in nodes.into_iter().zip(responses).enumerate() {
+            let result = self.batch_result(&requests[at], &node, response, started);
+            replies[at] = result.map(|result| BatchReply { node: node.label, result });
+        }
+        replies
+    }
+
+    /// Returns the node to ask first and the request for it, or `None` if it cannot be batched.
+    fn first_attempt(
+        &mut self,
+        KeyRequest { key, action, options }: &KeyRequest,
+    ) -> Option<(NodeAddr, NodeRequest)> {
+        let level = options.level.unwrap_or_default();
+        let timeout = self.config.timeout;
+        let ttl = options.ttl.map(Into::into);
+        let write = |method, body| NodeRequest::for_key(method, key, body, level, timeout, ttl);
+        let request = match action {
+            KeyAction::Get => NodeRequest::read(key, level, timeout, options.cache),
+            KeyAction::Put(value) => write("PUT", value.to_vec()),
+            KeyAction::Delete => write("DELETE", Vec::new()),
+            KeyAction::Change(_) | KeyAction::Transaction(_) => return None,
+        };
+        let route = self.route(key, options, action.is_write()).ok()?;
+        Some((route.into_iter().next()?, request))
+    }
+
+    /// Returns the result of a request, or `None` if it has failed and is safe to send again.
+    fn batch_result(
+        &mut self,
+        KeyRequest { key, action, .. }: &KeyRequest,
+        node: &NodeAddr,
+        response: Result<NodeResponse, NoResponse>,
+        started: Time,
+    ) -> Option<Result<OpReport, Error>> {
+        let is_write = action.is_write();
+        let response = match response {
+            Ok(response) if !is_declined(&response, is_write) => response,
+            Err(failure @ (NoResponse::Unsure(_) | NoResponse::Stopped)) if is_write => {
+                self.observe(node, Some(&failure));
+                return Some(Err(Error::WriteUnanswered { asked: failure.describe(node) }));
+            }
+            _ => return None,
+        };
+        self.observe_response(node, &response);
+
+        if !is_write {
+            // A read may have timed out only because the batch had many large values.
+            let report = self.read_report(key, node, &response, started).ok()?;
+            return Some(Ok(OpReport::Read(report)));
+        }
+        if !response.is_success() {
+            return Some(Err(response.error()));
+        }
+        let is_delete = matches!(action, KeyAction::Delete);
+        Some(self.write_report(key, node, &response, is_delete, started).map(OpReport::Written))
+    }
+}
