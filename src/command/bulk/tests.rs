@@ -346,11 +346,19 @@ fn dump_refuses_a_misleading_extension() {
     }
 }
 
-/// Loads 500 keys with this TTL and dumps them. Returns the number of keys before the dump, its
+/// Returns three nodes with `keys` keys. On a single node, reads would take no virtual time.
+fn filled(keys: usize, options: &RequestOptions) -> Cluster {
+    let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
+    let mut cluster = Cluster::open(config, Backing::Memory).unwrap().0;
+    fill(&mut cluster, keys, options, &mut |_| {}).unwrap();
+    cluster
+}
+
+/// Puts 500 keys with this TTL and dumps them. Returns the number of keys before the dump, its
 /// size, and the printed text.
-fn dumped_with_ttl(ttl: &str) -> (u64, DumpSize, String) {
-    let lines: String = (0..500).map(|key| format!("\t\"{key}\"\t\"v\"\tttl={ttl}\n")).collect();
-    let (mut cluster, _) = loaded(lines.as_bytes());
+fn dumped_with_ttl(milliseconds: u64) -> (u64, DumpSize, String) {
+    let ttl = Some(Duration::from_millis(milliseconds).into());
+    let mut cluster = filled(500, &RequestOptions { ttl, ..RequestOptions::default() });
     let listed = cluster.inspect().count();
     let response =
         dump(&mut cluster, Path::new("-"), None, &RequestOptions::default(), &mut |_| {}).unwrap();
@@ -359,17 +367,17 @@ fn dumped_with_ttl(ttl: &str) -> (u64, DumpSize, String) {
     (listed, size, printed)
 }
 
-/// One at a time, the disk reads alone would take 500 ms.
+/// One at a time, the reads would take about 500 ms.
 #[test]
 fn dump_outruns_short_ttls() {
-    let (_, size, printed) = dumped_with_ttl("100ms");
+    let (_, size, printed) = dumped_with_ttl(100);
     assert_eq!((size.keys, size.missing), (500, 0));
     assert!(!printed.contains("left out"), "{printed}");
 }
 
 #[test]
 fn dump_counts_expired_keys() {
-    let (listed, size, printed) = dumped_with_ttl("3ms");
+    let (listed, size, printed) = dumped_with_ttl(10);
     assert_eq!(size.keys + size.missing, listed);
     assert!(printed.contains(&format!("left out {} keys", size.missing)), "{printed}");
 }
@@ -378,13 +386,13 @@ fn dump_counts_expired_keys() {
 fn large_values_are_read_one_at_a_time() {
     let options = RequestOptions::default();
     let virtual_time = |bytes| {
-        let mut cluster = cluster();
-        for key in [b"a", b"b", b"c", b"d"] {
-            put(&mut cluster, key, vec![0; bytes].into(), &options).unwrap();
+        let mut cluster = filled(1, &options);
+        for key in b'a'..=b'h' {
+            put(&mut cluster, &[key], vec![0; bytes].into(), &options).unwrap();
         }
         let before = cluster.now();
         read_all(&mut cluster, &options);
         cluster.now().since(before)
     };
-    assert!(virtual_time(MAX_BYTES) > virtual_time(1).plus(Duration::MILLISECOND));
+    assert!(virtual_time(MAX_BYTES) > virtual_time(1).times(2));
 }

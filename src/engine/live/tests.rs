@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use kvsim_core::types::{Condition, Key, KeyChange, KeyWrite, Level, Transaction};
-use kvsim_sim::api::{Inspection, RequestOptions};
+use kvsim_sim::api::{Inspection, KeyAction, KeyRequest, RequestOptions};
 use serde_json::json;
 
 use super::messages::tests::status;
@@ -192,6 +192,22 @@ fn key_of(client: &LiveClient, label: &str) -> Vec<u8> {
 fn get(client: &mut LiveClient, key: &[u8]) -> Result<String, Error> {
     let read = client.get(&Key::new(key)?, &RequestOptions::default())?;
     Ok(String::from_utf8(read.value.unwrap_or_default().to_vec()).unwrap())
+}
+
+#[test]
+fn batch_repeats_no_unanswered_write() {
+    let (mut client, _a, _b) = pair(|_| None);
+    let keys = [key_of(&client, "b"), key_of(&client, "a")];
+    let mut send = |action: KeyAction| {
+        let request = |key| KeyRequest::new(key, action.clone(), &RequestOptions::default());
+        let batch = [request(&keys[0]).unwrap(), request(&keys[1]).unwrap()];
+        let mut replies = client.request_batch(&batch);
+        assert!(replies.remove(1).unwrap().result.is_ok());
+        replies.remove(0)
+    };
+    assert!(send(KeyAction::Get).is_none());
+    let put = send(KeyAction::Put(b"v"[..].into()));
+    assert!(put.unwrap().result.unwrap_err().is_indeterminate());
 }
 
 #[test]

@@ -4,8 +4,16 @@ use std::fs;
 
 use serde_json::json;
 
+use super::Run;
 use super::addresses::{redis_cluster, replicated};
 use super::connect::Server;
+
+#[test]
+#[ignore = "slow"]
+fn kvsim_processes_get_puts_at_once() {
+    let flags = ["--engine", "kvsim", "--nodes", "1", "--timeout", "2s"];
+    Run::with(&flags, "pause node1; fill 5").assert_advises("those up to key5 may be written");
+}
 
 #[test]
 #[ignore = "needs etcd: .ci/test-engines runs it"]
