@@ -29,6 +29,7 @@
 mod adapter;
 mod cluster;
 mod etcd;
+pub(crate) mod file_limit;
 mod kvsim;
 pub(crate) mod live;
 mod local;

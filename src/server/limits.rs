@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::engine::file_limit::raise_file_limit;
+
 /// Limits a queue or a set of buffers by bytes, because item sizes vary widely.
 #[derive(Clone, Debug)]
 pub struct ByteBudget {
@@ -32,33 +34,6 @@ pub fn descriptors_for_connections(wanted: usize) -> usize {
     let needed = wanted + wanted.max(SPARE_DESCRIPTORS);
     let limit = raise_file_limit(needed as u64).and_then(|limit| usize::try_from(limit).ok());
     limit.map_or(wanted, |limit| wanted.min(limit / 2))
-}
-
-/// Raises the limit of open files towards `needed`. Returns the limit, or `None` if there is none.
-#[cfg(unix)]
-fn raise_file_limit(needed: u64) -> Option<u64> {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-    /// macOS may refuse more than this, even if its hard limit is unlimited.
-    const OPEN_MAX: u64 = 10_240;
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let current = current?;
-    let allowed = needed.min(maximum.unwrap_or(needed));
-
-    for limit in [allowed, allowed.min(OPEN_MAX)] {
-        if limit > current
-            && setrlimit(Resource::Nofile, Rlimit { current: Some(limit), maximum }).is_ok()
-        {
-            return Some(limit);
-        }
-    }
-    Some(current)
-}
-
-/// Sockets and files do not share a limit here.
-#[cfg(not(unix))]
-fn raise_file_limit(_needed: u64) -> Option<u64> {
-    None
 }
 
 /// The descriptors requested beyond those for connections: enough for 64 WALs with all files open.
