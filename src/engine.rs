@@ -13,6 +13,7 @@
 //! | `room` | a guest's space quota |
 //! | `local` | the nodes on this machine, and their faults |
 //! | `process`, `proxy` | their processes; the proxies that cut and delay their links |
+//! | `file_limit` | the limit of open files, which the proxies and `server` raise |
 //! | `etcd`, `valkey`, `kvsim` | the adapters |
 //! | `url`, `tls` | the URL of `--connect`; encrypted connections |
 //! | `adapter` | the traits that an adapter implements |

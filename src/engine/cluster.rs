@@ -27,6 +27,7 @@ use super::adapter::{
     Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Site, error,
     locked, unsupported,
 };
+use super::file_limit::raise_file_limit;
 use super::local::LocalCluster;
 use super::process::KeyCleaner;
 use super::read_back::{self, ReadBack};
@@ -109,6 +110,7 @@ impl EngineCluster {
         let mut cluster = EngineCluster::new(kind, Access::new(settings.timeout), settings)?;
         let (nodes, replicas) = cluster.engine.size(settings.nodes, settings.replicas)?;
         check_size(nodes)?;
+        raise_file_limit(PROXY_DESCRIPTORS);
         let local = cluster.local.insert(LocalCluster::start(
             cluster.engine,
             (nodes, replicas),
@@ -834,6 +836,9 @@ const MAX_NODES: usize = 24;
 const MAX_CLIENTS: usize = 100;
 /// How long `restart` waits for a response.
 const MAX_RESTART: Duration = Duration::from_secs(5);
+/// The open files requested for a local cluster. A connection through a proxy takes three, so one
+/// batch could exhaust the 256 that macOS allows by default.
+const PROXY_DESCRIPTORS: u64 = 4_096;
 /// The history's size limit: about five million small operations.
 const MAX_HISTORY_BYTES: usize = 1 << 30;
 /// The prefix of benchmark keys, after the session's prefix.

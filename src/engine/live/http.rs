@@ -394,11 +394,11 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
 const TOO_LATE: &str = "timed out";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
-/// The requests in a batch, and the threads that a client keeps for them. A connection through a
-/// proxy takes three file descriptors, and macOS allows a process 256 by default.
-pub(crate) const MAX_BATCH: usize = 32;
+/// The requests in a batch, and the threads that a client keeps for them. Each request takes a
+/// connection, and macOS allows a process 256 open files by default.
+pub(crate) const MAX_BATCH: usize = 64;
 /// More than a batch needs, because each batch is spread differently over the nodes.
-const MAX_IDLE_CONNECTIONS: usize = 48;
+const MAX_IDLE_CONNECTIONS: usize = 96;
 /// The timeout per request step: longer than the ring change timeout.
 const MAX_DURATION: std::time::Duration = std::time::Duration::from_secs(130);
 /// The maximum response size: enough for the largest value or a page of keys.

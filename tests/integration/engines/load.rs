@@ -1,18 +1,29 @@
 //! `load` sends many keys at a time, and still says truly which lines it has written.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::json;
 
-use super::Run;
 use super::addresses::{redis_cluster, replicated};
 use super::connect::Server;
+use super::{PATIENT, Run};
 
 #[test]
 #[ignore = "slow"]
 fn kvsim_processes_get_puts_at_once() {
     let flags = ["--engine", "kvsim", "--nodes", "1", "--timeout", "2s"];
     Run::with(&flags, "pause node1; fill 5").assert_advises("those up to key5 may be written");
+}
+
+#[test]
+#[ignore = "slow"]
+fn batch_works_with_a_low_file_limit() {
+    let script =
+        format!("ulimit -Sn 64; exec \"$0\" --engine kvsim --timeout {PATIENT} -c 'fill 200'");
+    let output =
+        Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_kvsim")]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
