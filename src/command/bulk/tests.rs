@@ -319,6 +319,51 @@ fn delimiter_detection_ends_with_the_file() {
 }
 
 #[test]
+fn first_line_of_another_format_gets_a_hint() {
+    for (line, hint) in [("{}", "--as jsonl"), ("[1]", "jq -c"), ("a,b", "--as csv")] {
+        assert_refused(line.as_bytes(), hint);
+        let later = loaded(format!("a\t1\n{line}").as_bytes()).1.unwrap_err().to_string();
+        assert!(later.contains("fix the line"), "{later}");
+    }
+    assert_refused(b"word", "fix the line");
+}
+
+#[test]
+fn json_null_is_a_value_but_not_a_key() {
+    let content = b"{\"key\":\"a\",\"value\":null}\n{\"key\":null,\"value\":1}\n";
+    let (mut cluster, result) = loaded_as(Some(FileFormat::JsonLines), content);
+    assert!(result.unwrap_err().to_string().contains("line 2 has null as its key"));
+    assert_eq!(read(&mut cluster, b"a").value.as_deref(), Some(&b"null"[..]));
+}
+
+#[test]
+fn largest_value_loads_from_escaped_json() {
+    let size = cluster().max_value();
+    let line = json_lines::format_object("a", &"\u{1}".repeat(size));
+    let (mut cluster, result) = loaded_as(Some(FileFormat::JsonLines), &line);
+    result.unwrap();
+    assert_eq!(read(&mut cluster, b"a").value.unwrap().len(), size);
+}
+
+#[test]
+fn overlong_line_is_not_split() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "123\n1234\n").unwrap();
+    let mut input = Input::open(file.path(), &files::open_input, 4).unwrap();
+    assert_eq!(input.advance(), Ok(true));
+    assert_eq!(input.advance(), Err(input::bad_line(2, input::TOO_LONG)));
+}
+
+#[test]
+fn key_that_looks_like_a_file_signature_survives() {
+    for key in [BYTE_ORDER_MARK, input::ZIP_MARK, files::UTF_16_MARKS[0]] {
+        let (mut cluster, result) = loaded(&format_line(key, b"1", None));
+        result.unwrap();
+        assert!(read(&mut cluster, key).value.is_some(), "{key:?}");
+    }
+}
+
+#[test]
 fn repeated_keys_suggest_another_column() {
     for (format, header, row) in [
         (None, "", "a\t1\n"),

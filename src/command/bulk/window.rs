@@ -207,3 +207,6 @@ fn virtual_time(backend: &mut impl Backend) -> Time {
 
 /// The size of the values in flight. It bounds memory use with large values.
 pub(super) const MAX_BYTES: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,56 @@
+use kvsim_sim::api::{Scanned, WriteReport};
+
+use super::*;
+
+/// A backend that records the size of each batch.
+#[derive(Default)]
+struct BatchSizes(Vec<usize>);
+
+impl Backend for BatchSizes {
+    type Pending = ();
+
+    fn start(&mut self, _: KeyRequest) -> Result<(), Error> {
+        panic!("a put was sent outside a batch")
+    }
+
+    fn wait_for(&mut self, (): ()) -> Result<OpReport, Error> {
+        panic!("no put was started")
+    }
+
+    fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+        panic!("puts need no scan")
+    }
+
+    fn max_batch(&mut self) -> usize {
+        3
+    }
+
+    fn call_batch(&mut self, requests: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
+        self.0.push(requests.len());
+        requests.iter().map(|_| Ok(OpReport::Written(WriteReport::default()))).collect()
+    }
+}
+
+/// Puts one key for each letter, and returns the sizes of the batches.
+fn batch_sizes(keys: &str, value_bytes: usize) -> Vec<usize> {
+    let mut backend = BatchSizes::default();
+    let mut puts = PutWindow::new();
+    let value = vec![0; value_bytes];
+    for (number, key) in (1..).zip(keys.bytes()) {
+        assert!(puts.put(&mut backend, number, &[key], &value, &RequestOptions::default()).is_ok());
+    }
+    assert!(puts.finish(&mut backend).is_ok());
+    backend.0
+}
+
+#[test]
+fn batch_is_limited_by_count_and_size() {
+    assert_eq!(batch_sizes("abcde", 1), [3, 2]);
+    assert_eq!(batch_sizes("abcde", MAX_BYTES / 2), [2, 2, 1]);
+}
+
+/// A backend may apply the puts of one batch in any order.
+#[test]
+fn repeated_key_starts_a_new_batch() {
+    assert_eq!(batch_sizes("ababc", 1), [2, 3]);
+}
