@@ -454,6 +454,8 @@ fn full_journal_refuses_undo_but_still_redoes() {
         world.simulation.add_answered("x".repeat(journal::MAX_JOURNAL_MIB << 19).into(), None, None)
     };
     fill(&mut world);
+    let reports = world.simulation.take_reports();
+    assert!(matches!(&reports[..], [Report::Note(note)] if note.contains("journal is full")));
     assert_eq!(world.travel("redo"), ["put apple green"]);
 
     world.back(1);
@@ -464,6 +466,71 @@ fn full_journal_refuses_undo_but_still_redoes() {
         assert!(world.error(line).contains("have filled the journal"), "{line}");
     }
     assert!(script::write(&world.simulation).caveats[0].contains("filled the journal"));
+}
+
+#[test]
+fn discarded_commands_free_their_space() {
+    let mut journal = Journal::default();
+    // The journal counts a text twice, so this entry fills half of it.
+    let text = "x".repeat(journal::MAX_JOURNAL_MIB << 18);
+    for _ in 0..2 {
+        journal.push(Entry::new(text.clone().into(), Action::Nothing));
+        assert!(!journal.is_full());
+        journal.move_to(0, Vec::new());
+        journal.discard_undone();
+    }
+}
+
+#[test]
+fn checkpoint_limits_undo() {
+    let mut world = World::new();
+    world.run("put a 1").unwrap();
+    world.simulation.set_checkpoint();
+    assert!(!world.simulation.can_go_back());
+    assert!(!world.simulation.return_to_checkpoint().unwrap());
+
+    world.run("put b 2").unwrap();
+    assert!(world.simulation.can_go_back());
+    assert!(world.simulation.return_to_checkpoint().unwrap());
+    assert_eq!(world.cluster().inspect().count(), 1);
+}
+
+/// `config vnodes` compares these digests to name the commands whose result has changed.
+#[test]
+fn digest_depends_on_the_value_read() {
+    for read in ["get a", "mget a b", "explain get a", "incr a", "explain incr a"] {
+        let mut world = World::new();
+        world.run_all(&["put a 1", read, "put a 2", read]);
+        let [first, second] = [1, 3].map(|index| world.outcome(index).result);
+        assert!(first != second && !first.has_failed, "{read}");
+    }
+}
+
+#[test]
+fn partly_failed_mput_discards_undone_commands() {
+    let mut world = World::new();
+    world.run_all(&["kill node1", "kill node2", "advance 1ms", "back"]);
+    assert!(!world.run("mput a 1 b 2 c 3 d 4 e 5 f 6").unwrap().ok());
+    assert!(world.cluster().inspect().count() > 0);
+    assert!(!world.simulation.can_redo());
+}
+
+#[test]
+fn script_warns_only_about_a_dump_to_a_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut world = World::new();
+    world.run("dump -").unwrap();
+    assert!(script::write(&world.simulation).caveats.is_empty());
+    world.run(&format!("dump '{}'", directory.path().join("a.tsv").display())).unwrap();
+    assert!(script::write(&world.simulation).caveats[0].contains("fails while its file exists"));
+}
+
+#[test]
+fn missing_file_keeps_its_error_in_a_replay() {
+    let mut world = World::new();
+    world.error("load missing.tsv");
+    let entry = &world.simulation.journal.done()[0];
+    assert!(matches!(entry.action, Action::Spoil(_) | Action::Nothing) && entry.answer.is_some());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 use kvsim_core::storage::disk::{FaultyDisk, MemoryDisk, SyncFault};
 
 use super::*;
+use crate::repl::snapshot::CHUNK_BYTES;
 
 /// Returns a disk whose timer is on, and the disk below it, which knows what is synced.
 fn tracked() -> (TrackedDisk, Arc<FaultyDisk>) {
@@ -107,6 +108,15 @@ fn snapshot_survives_every_change() {
         assert_eq!(io::read_to_string(files.remove(WAL).unwrap()).unwrap(), "old", "{index}");
         assert!(files.is_empty(), "{index}");
     }
+}
+
+#[test]
+fn snapshot_copies_a_file_of_several_chunks() {
+    let (_, below) = with_wal();
+    let rest = "12345".repeat(CHUNK_BYTES);
+    below.open(WAL).unwrap().append(rest.as_bytes()).unwrap();
+    let mut files = Snapshot::take(below).files().unwrap();
+    assert!(io::read_to_string(files.remove(WAL).unwrap()).unwrap() == format!("old{rest}"));
 }
 
 #[test]

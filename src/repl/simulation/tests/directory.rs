@@ -162,6 +162,65 @@ fn back_undoes_corruption_of_an_old_record() {
 }
 
 #[test]
+fn goto_asks_before_it_drops_several_commands() {
+    let directory = tempdir().unwrap();
+    let (mut world, _) = open(directory.path());
+    world.run_all(&["put a 1", "put b 2", "put c 3"]);
+    let question = |index| world.simulation.question_before_goto(world.outcome(index).began);
+    assert!(question(0).unwrap().starts_with("Undo 3 commands"));
+    assert!(question(1).unwrap().starts_with("Undo 2 commands"));
+    assert_eq!(question(2), None);
+
+    let future = world.cluster().now();
+    world.back(1);
+    assert_eq!(world.simulation.question_before_goto(future), None);
+    world.back(1);
+    assert!(world.simulation.question_before_goto(future).unwrap().starts_with("Discard 2"));
+}
+
+#[test]
+fn exit_does_not_wait_for_undeliverable_hints() {
+    for fault in ["kill node4", "pause node4", "partition node4 | node1,node2,node3"] {
+        let directory = tempdir().unwrap();
+        let (mut world, _) = open(directory.path());
+        for line in [fault, "mput a 1 b 2 c 3 d 4 --via node1", "advance 2s"] {
+            world.run(line).unwrap();
+        }
+        let before = world.cluster().now();
+        world.simulation.shut_down().unwrap();
+        assert_eq!(world.cluster().now(), before, "{fault}");
+    }
+}
+
+#[test]
+fn exit_reports_a_real_disk_failure() {
+    let directory = tempdir().unwrap();
+    let (mut world, disk) = open(directory.path());
+    world.run_all(&["config sync always", "kill node4", "mput a 1 b 2 c 3 d 4", "restart node4"]);
+    // The disk fails while the hints are delivered.
+    disk.faults.fail_syncs(SyncFault::Always);
+    assert!(world.simulation.shut_down().is_err());
+}
+
+#[test]
+fn script_of_a_new_directory_is_complete() {
+    let directory = tempdir().unwrap();
+    let (world, _) = open(directory.path());
+    assert!(script::write(&world.simulation).caveats.is_empty());
+}
+
+#[test]
+fn closing_message_counts_stopped_nodes() {
+    for (line, has_stopped_node) in [("put a 1", false), ("kill node1", true)] {
+        let directory = tempdir().unwrap();
+        let (mut world, _) = open(directory.path());
+        world.run(line).unwrap();
+        let message = world.simulation.close().unwrap().unwrap();
+        assert_eq!(message.ends_with("down or stopped)"), has_stopped_node, "{message}");
+    }
+}
+
+#[test]
 fn compaction_closes_its_files() {
     let folder = tempdir().unwrap();
     let (mut world, disk) = open(folder.path());
