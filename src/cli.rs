@@ -325,8 +325,6 @@ enum CliCommand {
         #[command(flatten)]
         flags: live::ClientFlags,
         #[command(flatten)]
-        vnodes: VnodesFlag,
-        #[command(flatten)]
         request: RequestFlags,
         #[command(flatten)]
         format: FormatFlag,
@@ -413,14 +411,9 @@ impl CliCommand {
                     ClusterFlags { replicas, vnodes, capacity: hedge.into(), ..no_cluster };
                 SharedFlags { storage, request, cluster, ..none }
             }
-            Self::Client { vnodes, request, format, bail, trust, .. } => SharedFlags {
-                cluster: ClusterFlags { vnodes, ..no_cluster },
-                request,
-                format,
-                bail,
-                trust,
-                ..none
-            },
+            Self::Client { request, format, bail, trust, .. } => {
+                SharedFlags { request, format, bail, trust, ..none }
+            }
             Self::Balance { format, .. } => SharedFlags { format, ..none },
             Self::Completions { .. }
             | Self::Guide { .. }
@@ -531,11 +524,6 @@ impl Cli {
             Some(CliCommand::Node { .. }) => return Ok(()),
             Some(CliCommand::Client { flags, .. }) if let Some(peer) = flags.duplicate_peer() => {
                 &format!("--peers lists {peer} twice")
-            }
-            Some(CliCommand::Client { flags, .. })
-                if vnodes.value.is_some() && !flags.is_static =>
-            {
-                "--vnodes requires --static: otherwise the cluster sets it"
             }
             // The prompt has a data directory by default too.
             _ if storage.recover.is_some() && storage.data_dir.is_none() && is_script => {

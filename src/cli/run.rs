@@ -12,7 +12,7 @@ use super::{Cli, CliCommand, command, help};
 use crate::benchmark;
 use crate::command::render::json;
 use crate::command::{CommandError, escape};
-use crate::engine::{EngineSettings, EngineUrl};
+use crate::engine::EngineUrl;
 use crate::guide;
 use crate::repl::{self, LineSource, OutputFormat, ReplError, SessionOptions, SessionStatus};
 use crate::server::node;
@@ -71,15 +71,11 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         }
         CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(&flags)),
         CliCommand::Node { flags, .. } => node::run(&shared.node(flags, print_line)).map(done)?,
-        CliCommand::Client { flags, .. } => {
-            let static_vnodes = flags.is_static.then_some(shared.config().vnodes);
-            let settings = EngineSettings { static_vnodes, ..shared.engine_settings() };
-            repl::run_connected(
-                &EngineUrl::of_peers(&flags.peers),
-                &settings,
-                &typed(flags.commands),
-            )?
-        }
+        CliCommand::Client { flags, .. } => repl::run_connected(
+            &EngineUrl::of_peers(&flags.peers),
+            &shared.engine_settings(),
+            &typed(flags.commands),
+        )?,
         CliCommand::Balance { nodes, vnodes, replicas, .. } => {
             repl::run_balance(&BalanceOptions { nodes, vnodes, replicas: replicas.value }, format)?
         }

@@ -290,7 +290,6 @@ impl SharedFlags {
             timeout: self.config().timeout,
             options: self.started.set.clone(),
             room: self.connected.room,
-            static_vnodes: None,
         }
     }
 

@@ -52,8 +52,6 @@ pub struct EngineSettings {
     pub options: Vec<(String, String)>,
     /// kvsim's space quota on an external cluster, in bytes.
     pub room: Option<u64>,
-    /// `--static`: the number of virtual nodes per standalone kvsim node.
-    pub static_vnodes: Option<u16>,
 }
 
 /// The behaviour of puts on an external cluster.

@@ -6,8 +6,7 @@ use std::{env, io};
 
 use kvsim_core::types::{Duration, Key, Level, Levels};
 use kvsim_sim::api::{
-    ClusterSettings, Error, KeyRequest, MemberState, NodeState, OpReport, RequestOptions, Role,
-    Scanned,
+    Error, KeyRequest, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned,
 };
 use serde::de::DeserializeOwned;
 
@@ -72,14 +71,7 @@ impl Engine for Kvsim {
 
 /// Returns a client without a ring. It gets one when the cluster has settled.
 fn client_of_started_nodes(timeout: Duration) -> LiveClient {
-    let vnodes = ClusterSettings::default().vnodes;
-    LiveClient::new(ClientSettings {
-        peers: Vec::new(),
-        is_static: false,
-        vnodes,
-        timeout,
-        restart_command: "restart NODE",
-    })
+    LiveClient::new(ClientSettings { peers: Vec::new(), timeout, restart_command: "restart NODE" })
 }
 
 impl Client for LiveClient {

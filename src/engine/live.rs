@@ -10,8 +10,10 @@
 //!
 //! Any node can report the ring's members, and the client computes the tokens with the nodes' own
 //! [`Ring`](kvsim_core::ring::Ring). It discovers new nodes by refreshing the ring every second
-//! while in use, and whenever a response contradicts it. With `--static` the peers are the whole
-//! ring, with one copy of each key, and only a key's owner is asked.
+//! while in use, and whenever a response contradicts it.
+//!
+//! If the peers are independent nodes, the client builds the ring from their list. Each key then
+//! has one copy, and only its owner is asked. [`discovery`] tells the two cases apart.
 //!
 //! # Caveats
 //! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes
@@ -24,6 +26,7 @@
 
 mod admin;
 mod backend;
+mod discovery;
 mod flags;
 mod http;
 pub(crate) mod identity;
@@ -50,7 +53,7 @@ pub(crate) use self::http::{
     sender_name,
 };
 pub(crate) use self::identity::{Identity, is_node_address};
-use self::messages::{RingPage, StatusPage};
+use self::messages::StatusPage;
 pub(crate) use self::movement::Baseline;
 pub(crate) use self::routing_table::RoutingTable;
 use kvsim_core::error::first_names;
@@ -79,10 +82,6 @@ impl fmt::Display for NodeAddr {
 pub(crate) struct ClientSettings {
     /// The nodes to ask for the ring.
     pub peers: Vec<NodeAddr>,
-    /// True if the peers are the whole ring, and do not know each other.
-    pub is_static: bool,
-    /// The virtual nodes of each peer in a static ring.
-    pub vnodes: u16,
     /// The coordinator's timeout for replica responses.
     pub timeout: Duration,
     /// The command that starts a node again, for hints.
@@ -114,7 +113,7 @@ impl LiveClient {
     /// Creates a client without contacting any node. The peers stand in for the ring until it is
     /// fetched.
     pub(crate) fn new(config: ClientSettings) -> LiveClient {
-        let routing = Arc::new(RoutingTable::of_peers(&config.peers, config.vnodes));
+        let routing = Arc::new(RoutingTable::of_peers(&config.peers));
         LiveClient::with_routing(config, routing)
     }
 
@@ -187,96 +186,13 @@ impl LiveClient {
 
     /// Returns commands for a new user to try.
     pub(crate) fn suggestions(&self) -> String {
-        let overview = if self.config.is_static { "nodes" } else { "members" };
+        let overview = if self.routing.is_sharded() { "nodes" } else { "members" };
         format!("Try put apple red, get apple or {overview}. help lists the commands.")
     }
 
     /// Takes the user-facing notes collected since the last call.
     pub(crate) fn take_notes(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notes)
-    }
-
-    /// Asks all peers for the ring, adopts the newest, and reports unusable peers.
-    ///
-    /// # Errors
-    /// E145 if no peer answers, or none knows a ring.
-    pub(crate) fn connect(&mut self) -> Result<(), Error> {
-        let peers = self.config.peers.clone();
-        let pages = self.pages::<RingPage>(&peers, "/ring")?;
-        if pages.iter().all(|(_, page)| page.is_none()) {
-            let asked = format!(
-                "{} {} not answer",
-                addresses(&peers),
-                if peers.len() == 1 { "does" } else { "do" }
-            );
-            return Err(unanswered(
-                asked,
-                "start them (kvsim node PORT), or connect to other nodes",
-            ));
-        }
-
-        let rings: Vec<_> =
-            pages.iter().map(|(_, page)| RoutingTable::read(page.as_ref()?)).collect();
-        // If the peers span several clusters, use the first one.
-        let cluster = rings.iter().flatten().find_map(|ring| ring.cluster);
-        let foreign: Vec<bool> = rings
-            .iter()
-            .map(|ring| ring.as_ref().is_some_and(|ring| ring.cluster != cluster))
-            .collect();
-
-        if self.config.is_static {
-            for (peer, ring) in peers.iter().zip(&rings) {
-                if let Some(ring) = ring
-                    && ring.members.len() > 1
-                {
-                    self.notes.push(not_static(peer, ring.members.len()));
-                }
-            }
-        } else {
-            let own_rings = rings.into_iter().flatten().filter(|ring| ring.cluster == cluster);
-            let newest = own_rings.max_by_key(|ring| ring.epoch);
-            let asked =
-                format!("no reachable node has joined a ring (tried {})", addresses(&peers));
-            let remedy = "wait until they have joined, or connect to other nodes";
-            self.routing = Arc::new(newest.ok_or_else(|| unanswered(asked, remedy))?);
-        }
-        self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
-
-        self.note_unused_peers(&pages, &foreign);
-        Ok(())
-    }
-
-    /// Notes the peers that are silent, outside the ring, or in another cluster. `foreign` has one
-    /// flag per page.
-    fn note_unused_peers(&mut self, pages: &[(NodeAddr, Option<RingPage>)], foreign: &[bool]) {
-        let members = self.routing.nodes();
-        let member_at =
-            |peer: &NodeAddr| members.iter().find(|member| member.address == peer.address);
-        for (peer, _) in pages.iter().filter(|(_, page)| page.is_none()) {
-            self.notes.push(format!("{} does not answer", member_at(peer).unwrap_or(peer)));
-        }
-
-        let mut separate = Vec::new();
-        for ((peer, page), &is_foreign) in pages.iter().zip(foreign) {
-            // Static peers are expected to be separate clusters.
-            if is_foreign && !self.config.is_static {
-                separate.push(&*peer.label);
-            } else if page.is_some() && member_at(peer).is_none() {
-                self.notes.push(format!("{peer} is not in the ring, so it is not used"));
-            }
-        }
-
-        if !separate.is_empty()
-            && let Some(member) = members.first()
-        {
-            let nodes = first_names(&separate, MAX_LISTED);
-            let address = &member.address;
-            self.notes.push(format!("not used, because they are not in this cluster: {nodes}"));
-            self.notes.push(format!(
-                "to make one cluster, start them with --join {address} and a new --data-dir; \
-                 to spread keys over separate nodes, run kvsim client --static"
-            ));
-        }
     }
 
     /// Returns a line such as `2 of 3 nodes (a, b), 3 replicas, wall clock; leader a`.
@@ -296,8 +212,8 @@ impl LiveClient {
         // A node in an older term may still name a leader that has been replaced.
         let newest =
             pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status.term);
-        let ring = if self.config.is_static {
-            "client-side ring".to_owned()
+        let ring = if self.routing.is_sharded() {
+            "sharded by the client".to_owned()
         } else if let Some(leader) = newest.and_then(|status| status.leader.as_ref()) {
             format!("leader {leader}")
         } else {
@@ -311,7 +227,7 @@ impl LiveClient {
 
     /// Refreshes the ring if due. The timeout is short, because a stale ring is still usable.
     pub(crate) fn refresh(&mut self) {
-        if self.config.is_static || self.http.now() < self.refresh_at {
+        if self.routing.is_sharded() || self.http.now() < self.refresh_at {
             return;
         }
 
@@ -393,11 +309,11 @@ impl LiveClient {
         format!("start {nodes} again ({})", self.config.restart_command)
     }
 
-    /// Rejects `what` in `--static` mode, which has no leader and no gossip.
+    /// Rejects `what` on independent nodes, which share no leader and no gossip.
     pub(crate) fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
-        if self.config.is_static {
-            let instead = "start the nodes with --join, and the client without --static";
-            let message = format!("{what} is not available on peers that do not know each other");
+        if self.routing.is_sharded() {
+            let instead = format!("to form a cluster, {}", self.join_advice());
+            let message = format!("{what} is not available on independent nodes");
             return Err(Error::Relayed(
                 Diagnostic::new(ErrorCode::Unsupported, message).hint(instead),
             ));
@@ -458,11 +374,6 @@ fn unanswered(asked: String, remedy: &str) -> Error {
 /// Returns E145 for a request that would have changed something.
 fn undelivered(asked: String, remedy: &str) -> Error {
     Error::NoNodeAnswered { asked, is_write: true, remedy: remedy.to_owned() }
-}
-
-/// Returns the warning for a `--static` peer that belongs to a cluster.
-fn not_static(node: &NodeAddr, members: usize) -> String {
-    format!("{node} is in a ring of {members} nodes: omit --static to use that ring")
 }
 
 fn addresses(nodes: &[NodeAddr]) -> String {

@@ -3,7 +3,7 @@
 use kvsim_core::types::Duration;
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_sim::api::backend::unsupported;
-use kvsim_sim::api::{AdminResult, ClusterSettings, Error, ErrorCode};
+use kvsim_sim::api::{AdminResult, Error, ErrorCode};
 use kvsim_sim::history::HistoryRecorder;
 
 use super::{EngineCluster, EngineSettings};
@@ -21,8 +21,6 @@ impl EngineCluster {
         let mut client = LiveClient::new(ClientSettings {
             // The addresses were validated when the URL was parsed.
             peers: url.addresses.iter().filter_map(|address| parse_peer(address).ok()).collect(),
-            is_static: settings.static_vnodes.is_some(),
-            vnodes: settings.static_vnodes.unwrap_or(ClusterSettings::default().vnodes),
             timeout: settings.timeout,
             restart_command: "kvsim node PORT",
         });

@@ -107,10 +107,10 @@ impl LiveClient {
         Ok(AdminResult::Repaired(RepairReport { pairs, left_out, remedy: None, compared, took }))
     }
 
-    /// Deletes every key. The peers of a static ring are cleared one by one.
+    /// Deletes every key. Independent nodes are cleared one by one.
     pub(crate) fn clear(&mut self) -> Result<AdminResult, Error> {
         let cleared = AdminResult::Cleared(self.scan()?.found.len() as u64);
-        if !self.config.is_static {
+        if !self.routing.is_sharded() {
             self.post_to_any("/clear", None).and_then(confirm_cleared)?;
             return Ok(cleared);
         }
@@ -119,7 +119,10 @@ impl LiveClient {
         if let Some((peer, _)) =
             self.all_pages::<StatusPage>("/status")?.iter().find(|(_, page)| page.is_none())
         {
-            return Err(undelivered(format!("{peer} does not answer"), "start it again"));
+            return Err(undelivered(
+                format!("{peer} does not answer"),
+                &self.missing_shard_advice(),
+            ));
         }
         for (done, peer) in self.routing.nodes().iter().enumerate() {
             self.post(peer, "/clear")

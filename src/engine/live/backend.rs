@@ -108,7 +108,7 @@ impl Inspection for LiveClient {
         // Host IDs depend on the cluster id, which a down node cannot report.
         let any_cluster = pages.iter().find_map(|(_, status)| Some(status.as_ref()?.cluster.0));
         let reports = pages.iter().filter_map(|(node, status)| {
-            // Each peer of a static ring is a cluster of its own.
+            // An independent node is a cluster of its own.
             let cluster =
                 status.as_ref().map(|status| status.cluster.0).or(any_cluster).unwrap_or_default();
             let host_id = node_uid(cluster, &node.label, self.routing.member(&node.label)?.id);

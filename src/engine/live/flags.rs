@@ -7,7 +7,7 @@ use super::NodeAddr;
 /// The flags of `kvsim client` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ClientFlags {
-    /// Nodes to contact first; the others are discovered from them
+    /// Independent nodes to shard the keys over, or any nodes of one cluster
     #[arg(
         long,
         value_name = "HOST:PORT,..",
@@ -16,10 +16,6 @@ pub(crate) struct ClientFlags {
         default_value = DEFAULT_PEERS
     )]
     pub peers: Vec<NodeAddr>,
-
-    /// Treat the peers as the whole ring, with one replica per key; they need not form a cluster
-    #[arg(long = "static")]
-    pub is_static: bool,
 
     /// Run these commands and exit
     #[arg(short = 'c', value_name = "COMMANDS", allow_hyphen_values = true)]
@@ -104,7 +100,7 @@ mod tests {
     fn duplicate_peer_is_found_after_normalizing() {
         let flags = |peers: &[&str]| {
             let peers = peers.iter().map(|text| parse_peer(text).unwrap()).collect();
-            ClientFlags { peers, is_static: false, commands: None }
+            ClientFlags { peers, commands: None }
         };
         assert_eq!(
             flags(&["a:1", "localhost:1", "127.0.0.1:1"]).duplicate_peer(),

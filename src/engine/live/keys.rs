@@ -17,7 +17,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::messages::{BadField, EXPIRES, ErrorReply, Quorum, TTL, WriteReply, header};
 use super::transaction::{decode_response, encode_request};
-use super::{LiveClient, NodeAddr, SILENT_FOR, not_static};
+use super::{LiveClient, NodeAddr, SILENT_FOR};
 
 impl NodeRequest {
     /// Returns a request for a key. The node waits for the replicas up to `timeout`.
@@ -384,8 +384,8 @@ impl LiveClient {
         if is_write && is_unsure {
             return Err(Error::WriteUnanswered { asked });
         }
-        let remedy = if self.config.is_static {
-            "start it again (keys on the other nodes are still available)".to_owned()
+        let remedy = if self.routing.is_sharded() {
+            self.missing_shard_advice()
         } else {
             format!(
                 "restart nodes ({}) until a quorum of the key's replicas is up",
@@ -415,8 +415,8 @@ impl LiveClient {
     ) -> Result<Vec<NodeAddr>, Error> {
         let mut owners: Vec<NodeAddr> =
             self.routing.owners(key).filter_map(|owner| self.routing.node(owner)).collect();
-        // In a static ring, reads would never find a value stored on a non-owner.
-        if self.config.is_static {
+        // On independent nodes, reads would never find a value stored on a non-owner.
+        if self.routing.is_sharded() {
             return Ok(owners);
         }
 
@@ -454,18 +454,21 @@ impl LiveClient {
     ) -> Result<Quorum, Error> {
         let Quorum { replicas, acks, needed } = response.quorum()?;
 
-        if !self.config.is_static {
+        if !self.routing.is_sharded() {
             // The node and the client disagree on the replicas, so the client's ring may be old.
             let expected = self.routing.locate(key).replicas;
             if !replicas.iter().map(|node| &**node).eq(&expected) {
                 self.refresh_at = Time(0);
             }
         } else if replicas.len() < 2 {
-            // A static ring is the client's own, and so are the names in it.
+            // This ring is the client's own, and so are the names in it.
             let replicas = vec![node.label.as_str().into()];
             return Ok(Quorum { acks: replicas.clone(), replicas, needed });
-        } else if !self.notes.contains(&not_static(node, replicas.len())) {
-            self.notes.push(not_static(node, replicas.len()));
+        } else {
+            let note = format!("{node} is now in a cluster: restart the client to use its ring");
+            if !self.notes.contains(&note) {
+                self.notes.push(note);
+            }
         }
         Ok(Quorum { replicas, acks, needed })
     }

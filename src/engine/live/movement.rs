@@ -8,7 +8,7 @@ use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyRecord};
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::movement::MoveTracker;
-use kvsim_sim::api::{PairReport, RingChangeReport, StoredKeys};
+use kvsim_sim::api::{ClusterSettings, PairReport, RingChangeReport, StoredKeys};
 
 use super::LiveClient;
 use super::messages::{JoinStatus, StatusPage};
@@ -77,7 +77,7 @@ impl LiveClient {
             // a change completes only when the new replicas have their keys.
             tracker.recount(&current, |_, _| true);
         }
-        let empty = Topology::empty(self.routing.copies, self.config.vnodes);
+        let empty = Topology::empty(self.routing.copies, ClusterSettings::default().vnodes);
         let topology =
             Topology::new(TopologyRecord { members: after, epoch, ..empty.record().clone() });
         let mut report = tracker.report(&topology, pairs, &[], took);

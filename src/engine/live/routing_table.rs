@@ -1,8 +1,8 @@
 //! The ring as a client knows it: the owners of a key, and their addresses.
 //!
 //! Tokens depend only on the members' labels and vnode counts, so they are the same as on the
-//! nodes. In a static ring the labels come from the addresses: neither the order of the peers nor
-//! their health moves a key.
+//! nodes. When the client shards keys over independent nodes, the labels come from the addresses:
+//! neither the order of the peers nor their health moves a key.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::engine::live::{Identity, is_node_address};
 
 #[derive(Debug)]
 pub(crate) struct RoutingTable {
-    /// The number of the cluster; `None` for a static ring.
+    /// The number of the cluster; `None` for independent nodes.
     pub cluster: Option<u64>,
     pub epoch: Epoch,
     pub copies: u8,
@@ -69,11 +69,11 @@ impl RoutingTable {
         })
     }
 
-    /// Returns the static ring of peers that do not know each other.
-    pub(crate) fn of_peers(peers: &[NodeAddr], vnodes: u16) -> RoutingTable {
+    /// Returns the ring that shards keys over independent nodes.
+    pub(crate) fn of_peers(peers: &[NodeAddr]) -> RoutingTable {
         let numbered = || (1..).map(NodeId).zip(peers);
         let members: Vec<_> = numbered()
-            .map(|(id, peer)| Member { id, label: (*peer.label).into(), vnodes })
+            .map(|(id, peer)| Member { id, label: (*peer.label).into(), vnodes: SHARD_VNODES })
             .collect();
         let addresses = numbered().map(|(id, peer)| (id, peer.address.clone())).collect();
         let ring = Ring::of_members(&members, 1);
@@ -86,6 +86,11 @@ impl RoutingTable {
             change: None,
             addresses,
         }
+    }
+
+    /// Returns true if the members are independent nodes, and only the client knows this ring.
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.cluster.is_none() && !self.members.is_empty()
     }
 
     /// Returns the members whose address is known, sorted by label.
@@ -138,6 +143,10 @@ impl RoutingTable {
     }
 }
 
+/// The virtual nodes of each independent node. With another number, clients would no longer find
+/// the keys that are already stored.
+const SHARD_VNODES: u16 = 128;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -154,8 +163,8 @@ mod tests {
     #[test]
     fn peer_order_does_not_affect_placement() {
         let (one, other) = (
-            RoutingTable::of_peers(&peers(&[8081, 8082, 8083]), 128),
-            RoutingTable::of_peers(&peers(&[8083, 8081, 8082]), 128),
+            RoutingTable::of_peers(&peers(&[8081, 8082, 8083])),
+            RoutingTable::of_peers(&peers(&[8083, 8081, 8082])),
         );
         for number in 0..1_000 {
             let key = Key::new(format!("key{number}")).unwrap();

@@ -135,20 +135,15 @@ fn refusal(code: Option<&str>, message: &str) -> String {
 
 const CLUSTER: &str = "00000000000000c1";
 
-fn client(peers: &[&str], is_static: bool) -> LiveClient {
-    connect(peers, is_static).unwrap()
+fn client(peers: &[&str]) -> LiveClient {
+    connect(peers).unwrap()
 }
 
-fn connect(peers: &[&str], is_static: bool) -> Result<LiveClient, Error> {
+fn connect(peers: &[&str]) -> Result<LiveClient, Error> {
     let peers =
         peers.iter().map(|address| contact(address.rsplit_once(':').unwrap().1, address)).collect();
-    let config = ClientSettings {
-        peers,
-        is_static,
-        vnodes: 64,
-        timeout: Duration::from_millis(400),
-        restart_command: "start",
-    };
+    let config =
+        ClientSettings { peers, timeout: Duration::from_millis(400), restart_command: "start" };
     let mut client = LiveClient::new(config);
     client.connect().map(|()| client)
 }
@@ -178,7 +173,7 @@ fn pair(
         Box::new(move |request, _| of_a(request).or_else(|| ok(&["b", "a"], "from a"))),
     );
     let b = Fake::serve(b, Box::new(move |request, _| pages(request).or_else(|| of_b(request))));
-    (client(&[&a.address, &b.address], false), a, b)
+    (client(&[&a.address, &b.address]), a, b)
 }
 
 /// A key whose primary is that node.
@@ -246,7 +241,7 @@ fn write_goes_to_next_node_if_connecting_times_out() {
     };
     let a = Fake::serve(a, Box::new(answer));
 
-    let mut client = client(&[&a_at], false);
+    let mut client = client(&[&a_at]);
     client.config.timeout = Duration::SECOND;
     let key = Key::new(key_of(&client, "b")).unwrap();
     for mut client in [client.fork(), client] {
@@ -316,7 +311,7 @@ fn scan_reads_the_keys_with_intents() {
         _ => page_for(request, &page),
     };
     let node = Fake::serve(listener, Box::new(words));
-    assert_eq!(client(&[&node.address], false).scan().unwrap().found, [&b"new"[..], b"plain"]);
+    assert_eq!(client(&[&node.address]).scan().unwrap().found, [&b"new"[..], b"plain"]);
     assert_eq!(node.asked("GET /kv").len(), 2);
 }
 
@@ -354,24 +349,30 @@ fn node_with_wrong_identity_is_skipped() {
 }
 
 #[test]
-fn foreign_cluster_peer_is_reported_and_ignored() {
-    let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
-    let (own, other) =
-        (ring(3, &[("a", &a_at)]), ring(9, &[("b", &b_at)]).replace(CLUSTER, "00000000000000c2"));
-    let a = Fake::serve(a, Box::new(move |request, _| page_for(request, &own)));
-    let b = Fake::serve(b, Box::new(move |request, _| page_for(request, &other)));
-    let mut client = client(&[&a.address, &b.address], false);
-    assert_eq!(client.nodes(), ["a"]);
-    let port = b.address.rsplit_once(':').unwrap().1;
-    let notes = client.take_notes();
-    assert_eq!(notes[0], format!("not used, because they are not in this cluster: {port}"));
-    assert!(
-        notes[1].contains(&format!("--join {}", a.address)) && notes[1].contains("--static"),
-        "{notes:?}"
-    );
-    client.refresh_at = Time(0);
-    client.refresh();
-    assert_eq!(client.nodes(), ["a"]);
+fn peers_are_one_cluster_or_independent() {
+    let peer = |cluster: &str, size: usize| {
+        let (listener, address) = Fake::listen();
+        let members = [("a", &*address), ("b", "127.0.0.1:1")];
+        let page = ring(3, &members[..size]).replace(CLUSTER, &cluster.repeat(16));
+        Fake::serve(listener, Box::new(move |request, _| page_for(request, &page))).address
+    };
+    let [single, other_single, removed] = ["1", "2", "1"].map(|cluster| peer(cluster, 1));
+    let [member, other_member] = ["3", "4"].map(|cluster| peer(cluster, 2));
+    let joiner = peer("1", 0);
+    let missing = "127.0.0.1:1";
+
+    let is_sharded = |peers: &[&str]| client(peers).routing.is_sharded();
+    assert!(is_sharded(&[&single, &other_single]));
+    assert!(is_sharded(&[missing, &single]));
+    assert!(!is_sharded(&[&single]));
+    assert!(!is_sharded(&[&single, &joiner]));
+    assert!(!is_sharded(&[&single, &removed]));
+    assert!(!is_sharded(&[missing, &member]));
+    for mixture in [[&*single, &member], [&member, &single], [&member, &other_member]] {
+        let error = connect(&mixture).unwrap_err();
+        assert_eq!(error.code(), "KV-E140");
+        assert!(error.diagnostic().hint.unwrap().ends_with(&format!("--peers {member}")));
+    }
 }
 
 /// A node that is shutting down replies with KV-E203.
@@ -418,7 +419,7 @@ fn only_sent_writes_are_indeterminate() {
         _ => None,
     };
     let fake = Fake::serve(listener, Box::new(words));
-    let mut client = client(&[&fake.address], true);
+    let mut client = client(&[&fake.address]);
     let put = |client: &mut LiveClient| {
         client.write(&Key::new("k").unwrap(), Some(b"v"), &RequestOptions::default()).unwrap_err()
     };
@@ -427,24 +428,23 @@ fn only_sent_writes_are_indeterminate() {
     let error = get(&mut client, b"k").unwrap_err();
     assert_eq!(error.code(), "KV-E145", "{error}");
     // Nobody listens there.
-    client.routing = RoutingTable::of_peers(&[contact("x", "127.0.0.1:1")], 8).into();
+    client.routing = RoutingTable::of_peers(&[contact("x", "127.0.0.1:1")]).into();
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E145", "{error}");
     assert!(error.to_string().contains("node x (127.0.0.1:1) does not answer"), "{error}");
 }
 
 #[test]
-fn unjoined_peer_requires_static_mode() {
+fn unjoined_peer_is_refused() {
     let (listener, _) = Fake::listen();
     let page = ring(0, &[]);
     let fake = Fake::serve(listener, Box::new(move |request, _| page_for(request, &page)));
-    let error = connect(&[&fake.address], false).unwrap_err();
+    let error = connect(&[&fake.address]).unwrap_err();
     assert!(
         error.code() == "KV-E145"
             && error.to_string().contains("no reachable node has joined a ring"),
         "{error}"
     );
-    assert_eq!(connect(&[&fake.address], true).unwrap().nodes().len(), 1);
 }
 
 #[test]
@@ -491,7 +491,7 @@ fn key_list_merges_pages_by_newest_version() {
             pages(request).or_else(|| Some((200, String::new(), newer.clone())))
         }),
     );
-    let mut client = client(&[&a.address, &b.address], false);
+    let mut client = client(&[&a.address, &b.address]);
     assert_eq!(client.scan().unwrap().found, [b"kept".to_vec(), b"\xff\xff".to_vec()]);
     assert_eq!(client.keys_on("a").unwrap().len(), 3);
     assert_eq!(client.keys_on("c").unwrap_err().code(), "KV-E133");
@@ -508,7 +508,7 @@ fn ctrl_c_interrupts_pending_request() {
         },
     };
     let fake = Fake::serve(listener, Box::new(words));
-    let mut client = client(&[&fake.address], true);
+    let mut client = client(&[&fake.address]);
     client.config.timeout = Duration::from_secs(60);
     let interrupt = Arc::new(AtomicBool::new(false));
     client.set_interrupt(Arc::clone(&interrupt));

@@ -7,6 +7,7 @@
 )]
 
 use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Output, Stdio};
 use std::thread::{self, JoinHandle};
@@ -362,7 +363,7 @@ fn error_lists_unreachable_peers() {
         "{said}"
     );
     assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
-    let output = run(&nobody, "get a", &["--static", "--format", "json"]);
+    let output = run(&nobody, "get a", &["--format", "json"]);
     assert_eq!(cli::objects(&output.stderr)[0]["code"], "KV-E145");
 }
 
@@ -410,41 +411,67 @@ fn client_discovers_new_node() {
 }
 
 #[test]
-fn static_mode_shards_over_standalone_nodes() {
+fn three_nodes_and_client_need_no_flags() {
+    let commands = "kvsim node 8081 &\nkvsim node 8082 &\nkvsim node 8083 &\nkvsim client\n";
+    assert!(include_str!("../../../README.md").contains(commands));
+    let nodes = world::DEFAULT_PORTS.map(|port| Node { first: port, port });
+    // Another run of this test may have the ports.
+    let _reservation =
+        world::patiently("the ports are free", || UdpSocket::bind(nodes[0].address()).ok());
+    if nodes.iter().any(|node| TcpListener::bind(node.address()).is_err()) {
+        eprintln!("skipped: one of the ports 8081 to 8083 is in use");
+        return;
+    }
+    let mut world = World::new();
+    for node in nodes {
+        world.spawn(node, world.bare_command(node));
+        world.await_ready(node);
+    }
+
+    // A busy machine may exceed the default timeout.
+    let output = world.until("the client succeeds", || {
+        let mut client = cli::kvsim(&std::env::temp_dir());
+        client.arg("client").write_stdin("SET username Alice\nGET username\nfill 29\n").ok().ok()
+    });
+    let answers = cli::text(&output.stdout);
+    assert!(answers.starts_with("[8082] PUT username = Alice\n"), "{answers}");
+    assert!(answers.contains("\nAlice\n"), "{answers}");
+    let notes = cli::text(&output.stderr);
+    assert!(notes.contains("no replication") && notes.contains("--join 127.0.0.1:8081"), "{notes}");
+    let keys = nodes.map(|node| world.page(node, "status")["keys"].as_u64().unwrap());
+    assert!(!keys.contains(&0) && keys.iter().sum::<u64>() == 30, "{keys:?}");
+}
+
+#[test]
+fn client_shards_over_independent_nodes() {
     let mut world = World::new();
     let nodes: Vec<Node> = (0..3).flat_map(|_| world.cluster(1)).collect();
     let reversed: Vec<Node> = nodes.iter().rev().copied().collect();
-    let flags = ["--static"];
     let keys: Vec<String> = nodes
         .iter()
         .map(|node| {
             let keys = (0..).map(|number| format!("key{number}"));
-            keys.take(100)
-                .find(|key| primary(&nodes, key, &flags) == node.port.to_string())
-                .unwrap()
+            keys.take(100).find(|key| primary(&nodes, key, &[]) == node.port.to_string()).unwrap()
         })
         .collect();
     for (node, key) in nodes.iter().zip(&keys) {
-        let put = &json(&nodes, &format!("put {key} v"), &flags)[0];
+        let put = &json(&nodes, &format!("put {key} v"), &[])[0];
         assert_eq!(
             (&put["node"], &put["needed"]),
             (&node.port.to_string().into(), &1.into()),
             "{put}"
         );
         assert_eq!(put["replicas"].as_array().unwrap().len(), 1, "{put}");
-        assert_eq!(
-            json(&reversed, &format!("get {key}"), &flags)[0]["node"],
-            *node.port.to_string()
-        );
+        assert_eq!(json(&reversed, &format!("get {key}"), &[])[0]["node"], *node.port.to_string());
     }
-    assert_eq!(json(&nodes, "count", &flags)[0]["count"], 3);
-    let refused = run(&nodes, "leader; members; repair; removenode x", &flags);
+    assert_eq!(json(&nodes, "count", &[])[0]["count"], 3);
+    let refused = run(&nodes, "leader; members; repair; removenode x", &[]);
     assert_eq!(cli::text(&refused.stderr).matches("KV-E147").count(), 4, "{refused:?}");
     world.kill(nodes[1]);
     let output = run(
         &nodes,
         &format!("put {} w; get {1}; put {0} x; get {2}", keys[0], keys[1], keys[2]),
-        &flags,
+        &[],
     );
     let (answers, said) = (cli::text(&output.stdout), cli::text(&output.stderr));
     assert_eq!(answers.matches("; quorum 1;").count(), 3, "{answers}");
@@ -463,13 +490,12 @@ fn static_mode_shards_over_standalone_nodes() {
         )),
         "{said}"
     );
+    let hint = format!("use one node alone: kvsim client --peers {}\n", nodes[0].address());
+    assert!(said.contains(&hint), "{said}");
+    assert!(run(&nodes[..1], &format!("get {}", keys[1]), &[]).status.success());
     assert_eq!(output.status.code(), Some(1));
-    let cleared = run(&[nodes[0], nodes[2]], "clear --data --yes; count", &flags);
+    let cleared = run(&[nodes[0], nodes[2]], "clear --data --yes; count", &[]);
     assert_eq!(cli::text(&cleared.stdout), "cleared 2 keys\n0 keys\n");
-    // One that is in a ring of several is no peer of its own.
-    let joined = world.cluster(2);
-    let said = cli::text(&run(&joined, "put a 1", &flags).stderr);
-    assert!(said.contains("is in a ring of 2 nodes: omit --static"), "{said}");
 }
 
 #[test]
@@ -567,7 +593,7 @@ fn hung_node_does_not_block_client() {
     assert!(said.contains("does not answer: asked ") && code == Some(0), "{said}");
     world.signal(hung, "CONT");
     // Ctrl-C does not wait for it.
-    let flags = ["--static", "--timeout", "60s"];
+    let flags = ["--timeout", "60s"];
     let mut talk = Talk::start(&nodes, &flags);
     assert_eq!(talk.ask("where username")["replicas"][0], *node);
     world.signal(hung, "STOP");
@@ -620,7 +646,7 @@ fn interactive_prompt_works_on_live_nodes() {
     terminal.expect(Eof).expect("the end");
 }
 
-/// Covers a removal of several nodes, and `clear` with `--static`.
+/// Covers a removal of several nodes, and `clear` on independent nodes.
 #[test]
 fn rejected_multi_node_commands_change_nothing() {
     let mut world = World::new();
@@ -636,11 +662,11 @@ fn rejected_multi_node_commands_change_nothing() {
     let mut alone = World::new();
     let peers: Vec<Node> = (0..3).map(|_| alone.cluster(1)[0]).collect();
     let keys: Vec<String> = (0..20).map(|number| format!("put k{number} v")).collect();
-    assert!(run(&peers, &keys.join("; "), &["--static"]).status.success());
+    assert!(run(&peers, &keys.join("; "), &[]).status.success());
     alone.kill(peers[1]);
-    let left = |peers: &[Node]| json(peers, "count", &["--static"])[0]["count"].clone();
+    let left = |peers: &[Node]| json(peers, "count", &[])[0]["count"].clone();
     let before = left(&peers);
-    let refused = run(&peers, "clear --data --yes", &["--static"]);
+    let refused = run(&peers, "clear --data --yes", &[]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("KV-E145"), "{refused:?}");
     assert_eq!(left(&peers), before);
 }

@@ -203,13 +203,20 @@ impl World {
         node
     }
 
-    fn command(&self, Node { port, .. }: Node, flags: &[&str]) -> Command {
+    /// Returns `kvsim node PORT`, without flags.
+    pub(crate) fn bare_command(&self, node: Node) -> Command {
         let mut command = Command::new(assert_cmd::cargo::cargo_bin!("kvsim"));
-        command.args(["node", &port.to_string()]).args(flags).current_dir(self.directory.path());
-        // A machine with much else to do is slow, and that is no failure.
-        command.args(["--timeout", "10s"]).envs(self.environment.iter().cloned());
+        command.args(["node", &node.port.to_string()]).current_dir(self.directory.path());
+        command.envs(self.environment.iter().cloned());
         with_dead_proxy(&mut command);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    }
+
+    fn command(&self, node: Node, flags: &[&str]) -> Command {
+        let mut command = self.bare_command(node);
+        // A machine with much else to do is slow, and that is no failure.
+        command.args(flags).args(["--timeout", "10s"]);
         command
     }
 
@@ -229,6 +236,10 @@ impl World {
                 .args(["--id", &node.first.to_string(), "--data-dir"])
                 .arg(self.directory(node.first));
         }
+        self.spawn(node, command);
+    }
+
+    pub(crate) fn spawn(&mut self, node: Node, mut command: Command) {
         let mut child = command.spawn().unwrap();
         // A full pipe would stop it.
         let output = BufReader::new(child.stdout.take().unwrap());
@@ -426,7 +437,8 @@ pub(crate) fn free_port() -> u16 {
     loop {
         let address = ("127.0.0.1", first + NEXT.fetch_add(1, Ordering::Relaxed));
         assert!(address.1 < 10_000, "no port is free");
-        if let Ok(reservation) = UdpSocket::bind(address)
+        if !DEFAULT_PORTS.contains(&address.1)
+            && let Ok(reservation) = UdpSocket::bind(address)
             && TcpListener::bind(address).is_ok()
         {
             RESERVATIONS.with_borrow_mut(|reservations| reservations.push(reservation));
@@ -526,6 +538,9 @@ pub(crate) fn page(node: Node, name: &str) -> Option<Json> {
     let (status, body) = ask(node, "GET", &format!("/{name}"), b"")?;
     if status == 200 { serde_json::from_str(&body).ok() } else { None }
 }
+
+/// The ports that `kvsim client` uses without `--peers`.
+pub(crate) const DEFAULT_PORTS: [u16; 3] = [8081, 8082, 8083];
 
 /// How long anything may take: more than two rounds of anti-entropy, which comes once a minute.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(150);

@@ -177,15 +177,26 @@ fn e146_removed_directory_joins_anew() {
 }
 
 #[test]
-fn e147_client_without_static_lists_members() {
+fn e147_joined_nodes_list_members() {
     let mut world = World::new();
-    let node = world.cluster(1)[0];
-    assert_advises(
-        &text(&client(node, "members", &["--static"]).stderr),
-        "KV-E147",
-        "the client without --static",
-    );
-    assert!(client(node, "members", &[]).status.success());
+    let [first, second] = [(); 2].map(|()| world.cluster(1)[0]);
+    let members = || client(first, "members", &["--peers", &second.address()]);
+    let advice = format!("--join {} and a new --data-dir", first.address());
+    assert_advises(&text(&members().stderr), "KV-E147", &advice);
+    world.kill(second);
+    world.start(second, &["--join", &first.address(), "--data-dir", "new"]);
+    world.await_members(second, 2);
+    assert!(members().status.success());
+}
+
+#[test]
+fn e140_client_connects_to_one_cluster() {
+    let mut world = World::new();
+    let single = world.cluster(1)[0];
+    let member = world.cluster(2)[0];
+    let refused = client(single, "put a 1", &["--peers", &member.address()]);
+    assert_advises(&text(&refused.stderr), "KV-E140", &format!("--peers {}", member.address()));
+    assert!(client(member, "put a 1", &[]).status.success());
 }
 
 #[test]
@@ -250,19 +261,22 @@ fn e199_unknown_code_keeps_its_message_and_hint() {
                     200,
                     concat!(
                         r#"{"cluster":"00000000000000c1","epoch":0,"copies":1,"#,
-                        r#""ring_change":null,"members":[]}"#
+                        r#""ring_change":null,"members":[{"node":"a","number":1,"vnodes":1,"#,
+                        r#""address":"ADDRESS","share":1.0}]}"#
                     ),
                 ),
                 _ => (404, ""),
             };
+            let body = body.replace("ADDRESS", &listener.local_addr().unwrap().to_string());
             let _ = write!(
                 stream,
-                "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+                "HTTP/1.1 {status} -\r\nkvsim-cluster: 00000000000000c1\r\nkvsim-node: 1\r\n\
+                 connection: close\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
         }
     });
-    let arguments = ["client", "--static", "--peers", &address, "--timeout", "10s", "-c", "get a"];
+    let arguments = ["client", "--peers", &address, "--timeout", "10s", "-c", "get a"];
     let errors = text(&kvsim(&std::env::temp_dir()).args(arguments).output().unwrap().stderr);
     assert_advises(&errors, "KV-E199", "wait; retry");
     assert!(errors.contains("the node reports KV-E777: too warm\n"), "{errors}");
