@@ -567,6 +567,7 @@ Environment:
   KVSIM_DATA_DIR  The prompt's data directory, if --data-dir is not given
   KVSIM_PASSWORD  The password for --connect; KVSIM_USER is its user
   NO_COLOR        Disables colour, if set and not empty
+  RUST_LOG        What kvsim node logs: off, warn, info (the default) or debug
 
 Exit codes: 0 success, 1 a command or a check failed, 2 invalid arguments,
 3 a check could not decide. At the prompt, help lists the commands.";

@@ -70,7 +70,7 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             repl::run_curve(curve, &shared.benchmark(&flags), shared.save.value.as_deref(), format)?
         }
         CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(&flags)),
-        CliCommand::Node { flags, .. } => node::run(&shared.node(flags, print_line)).map(done)?,
+        CliCommand::Node { flags, .. } => node::run(&shared.node(flags)).map(done)?,
         CliCommand::Client { flags, .. } => repl::run_connected(
             &EngineUrl::of_peers(&flags.peers),
             &shared.engine_settings(),
@@ -218,11 +218,6 @@ fn print(bytes: &[u8]) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         other => other,
     }
-}
-
-/// Prints a line on standard output, with control characters escaped.
-fn print_line(line: &str) {
-    let _ = writeln!(io::stdout(), "{}", escape::escaped(line.as_bytes()));
 }
 
 /// Prints a line on standard error. It is escaped, since it may repeat what the user typed.

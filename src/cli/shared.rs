@@ -293,7 +293,7 @@ impl SharedFlags {
         }
     }
 
-    pub(super) fn node(&self, flags: node::NodeFlags, print: fn(&str)) -> node::NodeSettings {
+    pub(super) fn node(&self, flags: node::NodeFlags) -> node::NodeSettings {
         let data_dir = self.directory(Some(format!("./kvsim-node-{}", flags.port).into()));
         let is_alone = self.storage.recover.as_deref() == Some("alone");
         node::NodeSettings {
@@ -303,7 +303,6 @@ impl SharedFlags {
             vnodes: self.cluster.vnodes.value,
             config: self.config().settings(),
             is_alone,
-            print,
         }
     }
 

@@ -21,16 +21,19 @@ mod error;
 mod event_loop;
 mod handle;
 mod joining;
+mod logger;
 mod peers;
 mod rpc;
 
+use std::io::{self, Write};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::Duration;
-use std::{io, thread};
 
+use log::{info, warn};
 use tokio::runtime::{Builder, Runtime};
 
 pub use self::error::NodeError;
@@ -100,8 +103,6 @@ pub struct NodeSettings {
     pub config: ClusterSettings,
     /// `--recover alone`: the operator says that no other node of its cluster runs, or ever will.
     pub is_alone: bool,
-    /// Prints a line for the user.
-    pub print: fn(&str),
 }
 
 impl NodeSettings {
@@ -128,9 +129,10 @@ struct ProcessState {
 /// A signal during startup exits immediately, because no operation is running yet.
 pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     let port = settings.flags.port;
-    let print = settings.print;
     let failed = |error| NodeError::Port(port, error);
-    print(&format!("Starting Node on Port {port}..."));
+    let _ = writeln!(io::stdout(), "Starting Node on Port {port}...");
+    let _flush = logger::start(port).map_err(failed)?;
+    info!("starting kvsim {} with its data in {}", env!("CARGO_PKG_VERSION"), settings.place());
 
     let runtime =
         Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(failed)?;
@@ -140,6 +142,8 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     runtime.spawn(async move {
         termination.await;
         if !shared.is_serving.load(Ordering::SeqCst) {
+            info!("stopped during startup");
+            log::logger().flush();
             std::process::exit(INTERRUPTED_EXIT_CODE);
         }
         shared.must_stop.store(true, Ordering::SeqCst);
@@ -148,19 +152,19 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     let mut exit = serve(settings, &runtime, &state, false)?;
     while exit == NodeExit::JoinAborted {
         state.is_serving.store(false, Ordering::SeqCst);
-        print("the join was aborted: a node did not answer in time; retrying");
+        warn!("the join was aborted: a node did not answer in time; retrying");
         exit = serve(settings, &runtime, &state, true)?;
     }
 
     let left = "the node has left its cluster and is exiting";
-    print(&match (exit, &settings.data_dir) {
+    match (exit, &settings.data_dir) {
         (NodeExit::Left, Some(path)) => {
-            format!("{left}; remove {} to use it for a new node", path.display())
+            info!("{left}; remove {} to use it for a new node", path.display());
         }
-        (NodeExit::Left, None) => left.to_owned(),
-        (_, Some(path)) => format!("the log is synced in {}", path.display()),
-        (_, None) => "the node has stopped; its data was in memory, and is gone".to_owned(),
-    });
+        (NodeExit::Left, None) => info!("{left}"),
+        (_, Some(path)) => info!("the node has stopped; the log is synced in {}", path.display()),
+        (_, None) => info!("the node has stopped; its data was in memory, and is gone"),
+    }
     Ok(())
 }
 
@@ -191,13 +195,16 @@ fn serve(
     let (dir, number) = joining::find_identity(settings, &address, rejoins)?;
     let directory_notes = dir.directory.finish_recovery();
     for note in dir.recovery_note.iter().chain(&directory_notes) {
-        (settings.print)(&format!("note: {note}"));
+        warn!("{note}");
     }
 
     let (event_loop, inputs) = NodeLoop::open(dir, number, &address)?;
     let handle = NodeHandle::new(event_loop.identity(), inputs);
     state.is_serving.store(true, Ordering::SeqCst);
-    (settings.print)(&format!("listening on http://{listening}"));
+    if !rejoins {
+        // Scripts wait for this line, so it does not depend on `RUST_LOG`.
+        let _ = writeln!(io::stdout(), "listening on http://{listening}");
+    }
     let thread = thread::Builder::new()
         .name("node".to_owned())
         .spawn(|| event_loop.run())

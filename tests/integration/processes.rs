@@ -11,6 +11,7 @@ mod health;
 mod http;
 mod late_effects;
 mod load;
+mod logging;
 mod rebuild;
 mod transactions;
 pub(crate) mod world;
@@ -320,7 +321,7 @@ fn startup_errors_report_their_codes() {
 fn removed_node_exits_and_cannot_restart() {
     let mut world = World::new();
     let nodes = world.cluster(2);
-    world.says(nodes[1], "not serving: KV-E203 the node is not in the ring yet");
+    world.says(nodes[1], "joining the ring");
     world.says(nodes[1], "serving clients");
     world.remove(nodes[0], &nodes[1].port.to_string());
     world.await_exit(nodes[1]);

@@ -16,6 +16,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
+use log::{Level, log};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tower_service::Service;
@@ -185,8 +186,8 @@ impl Client<'_> {
     }
 }
 
-/// Runs the handler of a request, unless it is from another origin or for another node. Counts the
-/// response.
+/// Runs the handler of a request, unless it is from another origin or for another node. Counts and
+/// logs the response.
 async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Response, Infallible> {
     let guarded = request::check_origin(request.method(), request.uri(), request.headers());
     // Do not reveal the node's identity to cross-origin pages.
@@ -194,13 +195,21 @@ async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Respon
     let checked = guarded.and_then(|()| {
         server.identity.map_or(Ok(()), |own| identity::check(own, request.headers()))
     });
-    let (uri, mut response) = match checked {
-        Ok(()) => (Some(request.uri().clone()), call_within_memory(server, request).await?),
+    let method = request.method().clone();
+    let uri = request.uri().clone();
+    let (route, mut response) = match checked {
+        Ok(()) => {
+            let response = call_within_memory(server, request).await?;
+            (routes::pattern(uri.path(), &response), response)
+        }
         Err(error) => (None, error.into_response()),
     };
 
+    // Peers send frames all the time. The query is left out, because it may hold an increment.
+    let level = if route == Some("/peer/frames") { Level::Trace } else { Level::Debug };
+    log!(level, "{method} {} {}", uri.path(), response.status().as_u16());
+
     response.headers_mut().extend(identity.iter().cloned());
-    let route = uri.as_ref().and_then(|uri| routes::pattern(uri.path(), &response));
     server.counters.count_response(
         route,
         response.status().as_u16(),

@@ -30,9 +30,11 @@ use kvsim_core::types::clock::boot_id;
 use kvsim_core::types::rng::RngStreams;
 use kvsim_core::types::{Epoch, Limits, NodeId, check_label};
 use kvsim_sim::api::Error;
+use log::{info, warn};
 
 use super::address_book::AddressBook;
 use super::{NodeError, NodeSettings};
+use crate::command::numbers::counted;
 use crate::engine::live::messages::JoinResponse;
 
 /// An open data directory, and the node that it belongs to.
@@ -220,8 +222,13 @@ impl NodeDir {
 
         let (mut node, recovered) = Node::open(config, &now, &mut TopologyCache::default())?;
         node.set_limits(Limits::REAL_TIME);
+        if recovered.wal.records > 0 {
+            let records = counted(recovered.wal.records, "record");
+            let keys = counted(node.replica().store().stats().keys, "key");
+            info!("recovered {keys} from {records} of the write-ahead log");
+        }
         if let Some(note) = recovered.rollback_note(&self.label) {
-            (self.settings.print)(&format!("note: {note}"));
+            warn!("{note}");
         }
         if self.directory.is_new {
             self.directory.finish_creation()?;
@@ -271,16 +278,9 @@ mod tests {
                 NodeFlags { port: 1, id: None, join: None, advertise: None },
                 Some(directory.path().into()),
             );
-            let (config, print) = (ClusterSettings::default(), |_: &str| {});
-            let settings = NodeSettings {
-                flags,
-                data_dir,
-                copies: None,
-                vnodes: None,
-                config,
-                is_alone,
-                print,
-            };
+            let config = ClusterSettings::default();
+            let settings =
+                NodeSettings { flags, data_dir, copies: None, vnodes: None, config, is_alone };
             let dir = NodeDir::open(&settings, None).unwrap();
             dir.open_node(
                 me,

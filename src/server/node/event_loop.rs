@@ -6,6 +6,7 @@
 //! meanwhile inputs wait in a bounded queue.
 
 mod changes;
+mod events;
 mod operations;
 mod status;
 
@@ -13,16 +14,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 
+use log::warn;
 use tokio::sync::OwnedSemaphorePermit;
 
 use self::changes::PendingChanges;
 pub use self::changes::{RpcReply, no_leader};
+use self::events::LoggedState;
 use self::operations::PendingOperations;
 pub use self::operations::QueuedRequest;
 use std::sync::Arc;
 
 use kvsim_core::error::outcome::NodeFacts;
-use kvsim_core::node::{MAX_LINGER, Node, NodeEvent, NodeOutage, NodeOutput, Now};
+use kvsim_core::node::{MAX_LINGER, Node, NodeEvent, NodeOutput, Now};
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::envelope::{Body, OperationId, RequestId};
 use kvsim_core::protocol::wire::{Envelope, Frame, PeerAddr, PeerList};
@@ -79,7 +82,7 @@ pub struct NodeLoop {
     removed: BTreeSet<NodeId>,
     /// The time at which this node saw that it is out of the ring.
     left_at: Option<Time>,
-    printed_outage: Option<NodeOutage>,
+    logged: LoggedState,
 }
 
 impl NodeLoop {
@@ -111,7 +114,6 @@ impl NodeLoop {
             cluster: dir.cluster(),
             own_address: address.to_owned(),
             links: BTreeMap::new(),
-            print: dir.settings.print,
         };
         for peer in others() {
             peers.set_address(peer.clone());
@@ -134,7 +136,7 @@ impl NodeLoop {
             announce_at: Time(0),
             removed: BTreeSet::new(),
             left_at: None,
-            printed_outage: None,
+            logged: LoggedState::default(),
         };
         // Nodes listen on this machine only.
         event_loop.node.share_clock();
@@ -164,18 +166,6 @@ impl NodeLoop {
         self.node.replica().topology()
     }
 
-    /// Tells the user when the node stops serving, and why, and when it serves again.
-    fn print_outage(&mut self) {
-        let outage = self.outage();
-        if outage != self.printed_outage {
-            let line = outage
-                .as_ref()
-                .map_or("serving clients".to_owned(), |outage| format!("not serving: {outage}"));
-            (self.dir.settings.print)(&line);
-            self.printed_outage = outage;
-        }
-    }
-
     /// Runs until the node is stopped or leaves the ring, then fsyncs and closes its WAL.
     pub fn run(mut self) -> Result<NodeExit, Error> {
         // A node that is alone has no leader to wait for.
@@ -194,7 +184,7 @@ impl NodeLoop {
             if !self.is_member {
                 self.update_membership();
             }
-            self.print_outage();
+            self.log_changes();
             self.retry_rpcs();
             if self.announce_at <= now.monotonic {
                 self.announce(now.monotonic);
@@ -365,12 +355,12 @@ impl NodeLoop {
                     }
                     NodeOutput::Event(NodeEvent::Agent(event)) => self.on_agent_event(event),
                     NodeOutput::Event(NodeEvent::RolledBack { witness }) => {
-                        (self.dir.settings.print)(&format!(
-                            "note: {} has seen a newer log of this node, so this one may be from a \
+                        warn!(
+                            "{} has seen a newer log of this node, so this one may be from a \
                              backup. The node recovers the rest from other replicas, if there \
                              are any.",
                             self.name(witness)
-                        ))
+                        );
                     }
                     NodeOutput::Event(_) => {}
                 }

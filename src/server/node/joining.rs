@@ -10,6 +10,7 @@ use kvsim_core::storage::directory::FORMAT;
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, NodeId, Time, check_new_label};
 use kvsim_sim::api::{Error, ErrorCode};
+use log::{info, warn};
 
 use super::address_book::AddressBook;
 use super::data_dir::NodeDir;
@@ -56,9 +57,7 @@ pub fn find_identity(
             return Ok((dir, Some(number)));
         }
         if !exists || (!dir.has_wal && contacts.is_empty()) {
-            (settings.print)(&format!(
-                "starting a new cluster; to add a node: kvsim node PORT --join {address}"
-            ));
+            info!("starting a new cluster; to add a node: kvsim node PORT --join {address}");
             return Ok((dir, None));
         }
 
@@ -144,7 +143,7 @@ fn find_peers(
             }
             Ok(peers) => _ = known.merge(&peers),
             // The other contacts may know the addresses.
-            Err(RpcError::Malformed(problem)) => (dir.settings.print)(&format!("note: {problem}")),
+            Err(RpcError::Malformed(problem)) => warn!("{problem}"),
             // A member that accepts the connection and then hangs is still there.
             Err(RpcError::Transport(ureq::Error::Timeout(step)))
                 if dir.settings.is_alone && step != ureq::Timeout::Connect =>
@@ -245,7 +244,7 @@ fn join(
                     if !is_transient || clock.elapsed() >= JOIN_TIMEOUT {
                         return Err(NodeError::Refused(refusal));
                     }
-                    (settings.print)(&format!("{address} replied: {refusal}; retrying"));
+                    info!("{address} replied: {refusal}; retrying");
                     None
                 }
                 Err(RpcError::OtherNode) => {

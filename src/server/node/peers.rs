@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use kvsim_core::protocol::wire::{FrameError, PeerAddr};
 use kvsim_core::types::NodeId;
+use log::warn;
 use tokio::sync::OwnedSemaphorePermit;
 use ureq::Agent;
 
@@ -29,8 +30,6 @@ pub struct Peers {
     /// The address that this node advertises.
     pub own_address: String,
     pub links: BTreeMap<NodeId, PeerLink>,
-    /// Prints a line about a peer for the user.
-    pub print: fn(&str),
 }
 
 /// The send queue for one peer. When it is dropped, its thread drains the queue and exits.
@@ -56,9 +55,8 @@ impl Peers {
 
         let (queue, waiting) = sync_channel(MAX_QUEUED_BATCHES);
         let identity = Identity { cluster: self.cluster, node: Some(node) };
-        let print = self.print;
         let agent = sender_agent(TIMEOUT, &self.own_address);
-        let thread = thread::spawn(move || deliver(&agent, &waiting, &peer, identity, print));
+        let thread = thread::spawn(move || deliver(&agent, &waiting, &peer, identity));
         let budget = ByteBudget::new(MAX_QUEUED_BYTES);
         // This drops the link to the old address, whose thread then ends.
         self.links.insert(
@@ -83,7 +81,7 @@ impl Peers {
             && !link.has_reported_unsent.get()
         {
             link.has_reported_unsent.set(true);
-            (self.print)(&format!("a message to node {label} was not sent: {error}"));
+            warn!("a message to node {label} was not sent: {error}");
         }
     }
 
@@ -99,13 +97,7 @@ impl Peers {
 }
 
 /// Posts queued frames to a peer until the queue is closed. Repeated rejections are printed once.
-fn deliver(
-    agent: &Agent,
-    queue: &Receiver<QueuedFrames>,
-    peer: &PeerAddr,
-    identity: Identity,
-    print: fn(&str),
-) {
+fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, identity: Identity) {
     let mut last_status = ACCEPTED;
     while let Ok((mut batch, _)) = queue.recv() {
         while batch.len() < BATCH_BYTES
@@ -131,7 +123,7 @@ fn deliver(
             421 => "a different node is listening at that address",
             _ => continue,
         };
-        print(&format!("node {} ({}) does not answer: {why}", peer.label, peer.address));
+        warn!("node {} ({}) does not answer: {why}", peer.label, peer.address);
     }
 }
 
@@ -280,11 +272,23 @@ mod tests {
     #[test]
     fn unsent_message_is_reported_once() {
         static LINES: std::sync::Mutex<Vec<String>> = std::sync::Mutex::new(Vec::new());
-        let print = |line: &str| LINES.lock().unwrap().push(line.to_owned());
-        let (mut peers, node) = (
-            Peers { cluster: 1, own_address: String::new(), links: BTreeMap::new(), print },
-            NodeId(2),
-        );
+        struct Capture;
+        impl log::Log for Capture {
+            fn enabled(&self, metadata: &log::Metadata) -> bool {
+                metadata.target() == "kvsim::server::node::peers"
+            }
+            fn log(&self, record: &log::Record) {
+                if self.enabled(record.metadata()) {
+                    LINES.lock().unwrap().push(record.args().to_string());
+                }
+            }
+            fn flush(&self) {}
+        }
+        log::set_logger(&Capture).unwrap();
+        log::set_max_level(log::LevelFilter::Warn);
+
+        let (mut peers, node) =
+            (Peers { cluster: 1, own_address: String::new(), links: BTreeMap::new() }, NodeId(2));
         let since = kvsim_core::types::Time(0);
         peers.set_address(PeerAddr {
             node,

@@ -22,7 +22,7 @@ fn closed_terminal_stops_a_node_gracefully() {
     kill_process(Pid::from_child(&node), Signal::HUP).unwrap();
     let output = node.wait_with_output().unwrap();
     assert!(
-        output.status.success() && text(&output.stdout).contains("the log is synced"),
+        output.status.success() && text(&output.stderr).contains("the log is synced"),
         "{output:?}"
     );
 }
@@ -58,7 +58,7 @@ fn start_node(launcher: &str, folder: &Path) -> Child {
         "d",
     ]);
     command.current_dir(folder).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut node = command.spawn().unwrap();
+    let mut node = command.env_remove("RUST_LOG").spawn().unwrap();
     let mut lines = BufReader::new(node.stdout.as_mut().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().starts_with("listening on")));
     node

@@ -141,7 +141,44 @@ pub(crate) struct World {
     directory: TempDir,
     running: BTreeMap<Node, Child>,
     /// What each has printed since it was started.
-    said: BTreeMap<Node, Arc<Mutex<String>>>,
+    said: BTreeMap<Node, Transcript>,
+}
+
+/// Collects the standard output and the standard error of a process.
+struct Transcript {
+    text: Arc<Mutex<String>>,
+    readers: Vec<thread::JoinHandle<()>>,
+}
+
+impl Transcript {
+    fn new(child: &mut Child) -> Transcript {
+        let mut transcript = Transcript { text: Arc::default(), readers: Vec::new() };
+        transcript.follow(child.stdout.take());
+        transcript.follow(child.stderr.take());
+        transcript
+    }
+
+    fn follow(&mut self, pipe: Option<impl Read + Send + 'static>) {
+        let Some(pipe) = pipe else { return };
+        let text = Arc::clone(&self.text);
+        self.readers.push(thread::spawn(move || {
+            for line in BufReader::new(pipe).lines().map_while(Result::ok) {
+                text.lock().unwrap().extend([&line, "\n"]);
+            }
+        }));
+    }
+
+    fn so_far(&self) -> String {
+        self.text.lock().unwrap().clone()
+    }
+
+    /// Returns all the output of a process that has ended.
+    fn finish(&mut self) -> String {
+        for reader in self.readers.drain(..) {
+            reader.join().unwrap();
+        }
+        self.so_far()
+    }
 }
 
 impl World {
@@ -207,7 +244,7 @@ impl World {
     pub(crate) fn bare_command(&self, node: Node) -> Command {
         let mut command = Command::new(assert_cmd::cargo::cargo_bin!("kvsim"));
         command.args(["node", &node.port.to_string()]).current_dir(self.directory.path());
-        command.envs(self.environment.iter().cloned());
+        command.env_remove("RUST_LOG").envs(self.environment.iter().cloned());
         with_dead_proxy(&mut command);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
@@ -241,20 +278,14 @@ impl World {
 
     pub(crate) fn spawn(&mut self, node: Node, mut command: Command) {
         let mut child = command.spawn().unwrap();
-        // A full pipe would stop it.
-        let output = BufReader::new(child.stdout.take().unwrap());
-        let said: Arc<Mutex<String>> = Arc::default();
-        self.said.insert(node, Arc::clone(&said));
-        thread::spawn(move || {
-            output.lines().map_while(Result::ok).for_each(|line| *said.lock().unwrap() += &line)
-        });
+        self.said.insert(node, Transcript::new(&mut child));
         self.running.insert(node, child);
     }
 
     /// What it has printed since it was started, once `what` is there.
     pub(crate) fn says(&self, node: Node, what: &str) -> String {
         self.until("it says so", || {
-            Some(self.said[&node].lock().unwrap().clone()).filter(|said| said.contains(what))
+            Some(self.said[&node].so_far()).filter(|said| said.contains(what))
         })
     }
 
@@ -324,8 +355,7 @@ impl World {
     pub(crate) fn await_exit(&mut self, node: Node) {
         let mut child = self.running.remove(&node).unwrap();
         let status = patiently("it ends", || child.try_wait().unwrap());
-        let mut said = String::new();
-        child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
+        let said = self.said.get_mut(&node).unwrap().finish();
         assert!(status.success(), "{status}: {said}");
     }
 
@@ -335,8 +365,7 @@ impl World {
         let mut ended = Vec::new();
         self.running.retain(|node, child| {
             let Some(status) = child.try_wait().unwrap() else { return true };
-            let mut said = String::new();
-            child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
+            let said = self.said.get_mut(node).unwrap().finish();
             ended.push((*node, status, said));
             false
         });

@@ -14,6 +14,7 @@ use kvsim_core::protocol::ring_change::{Change, ChangeOutcome, RepairStats, Tran
 use kvsim_core::protocol::wire::PeerAddr;
 use kvsim_core::types::{Duration, NodeId, Time};
 use kvsim_sim::api::{AdminCommand, Error, PairReport};
+use log::warn;
 use tokio::sync::oneshot;
 
 use super::NodeLoop;
@@ -227,7 +228,8 @@ impl NodeLoop {
         if let AgentEvent::Committed(_) = event {
             self.update_membership();
         }
-        self.print_possible_loss(&event);
+        self.log_event(&event);
+        self.log_possible_loss(&event);
         self.record_join(&event);
 
         for (id, rpc) in std::mem::take(&mut self.changes.running) {
@@ -259,7 +261,7 @@ impl NodeLoop {
     }
 
     /// Warns that a restore had too few intact replicas, which only the leader knows.
-    fn print_possible_loss(&mut self, event: &AgentEvent) {
+    fn log_possible_loss(&mut self, event: &AgentEvent) {
         match (event, self.changes.restore) {
             (&AgentEvent::ChangeBegun { change, task: LeaderTask::Restore(node) }, _) => {
                 self.changes.restore = Some((change, node));
@@ -273,10 +275,7 @@ impl NodeLoop {
                 } else {
                     "too few other replicas were intact: writes that none of them kept are gone"
                 };
-                (self.dir.settings.print)(&format!(
-                    "note: {} is restored, but {loss}",
-                    self.name(node)
-                ));
+                warn!("{} is restored, but {loss}", self.name(node));
             }
             _ => {}
         }
