@@ -60,7 +60,7 @@ impl EngineUrl {
             let (server, database) = rest.split_once('/').unwrap_or((rest, ""));
             (vec![address(server, usual_port)?], database)
         };
-        let database = match database_in(query)?.unwrap_or(database) {
+        let database = match database_in(query)?.as_deref().unwrap_or(database) {
             "" => 0,
             _ if kind == EngineKind::Etcd => return Err("etcd has no databases"),
             number => number
@@ -139,13 +139,12 @@ fn address(text: &str, usual_port: u16) -> Result<String, &'static str> {
 
 /// Returns the `db` option. Skips client tuning options and rejects all others, because ignoring
 /// `ssl=true` would send the password in the clear.
-fn database_in(query: &str) -> Result<Option<&str>, &'static str> {
+fn database_in(query: &str) -> Result<Option<String>, &'static str> {
     let mut database = None;
-    for option in query.split('&').filter(|option| !option.is_empty()) {
-        match option.split_once('=').unwrap_or((option, "")) {
-            ("db", number) => database = Some(number),
-            (name, _)
-                if name.to_ascii_lowercase().contains("timeout") || TUNING.contains(&name) => {}
+    for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+        match &*name {
+            "db" => database = Some(value.into_owned()),
+            name if name.to_ascii_lowercase().contains("timeout") || TUNING.contains(&name) => {}
             _ => {
                 return Err(
                     "unknown option after the ?: omit it; for TLS, use rediss:// and so on",

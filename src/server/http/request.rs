@@ -82,12 +82,15 @@ impl Parameters {
     pub fn parse(uri: &Uri, known: &[&str]) -> Result<Parameters, HttpError> {
         let mut parameters = Parameters::default();
         let mut seen = Vec::new();
-        for part in uri.query().unwrap_or_default().split('&').filter(|part| !part.is_empty()) {
-            let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            if !known.contains(&name) {
-                let what = format!("unknown parameter '{}'", escape::abbreviated(name.as_bytes()));
+        // The parser would replace bytes that are not UTF-8, but `after` may be any key. So the
+        // escapes pass through it unchanged, and are decoded to bytes below.
+        let query = uri.query().unwrap_or_default().replace('%', "%25");
+        for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+            let name = decoded(&name)?;
+            let Some(&name) = known.iter().find(|known| known.as_bytes() == name) else {
+                let what = format!("unknown parameter '{}'", escape::abbreviated(&name));
                 return Err(HttpError::bad_request(&what, &allowed(known)));
-            }
+            };
             if seen.contains(&name) {
                 return Err(HttpError::bad_request(
                     &format!("the parameter '{name}' is given twice"),
@@ -95,7 +98,7 @@ impl Parameters {
                 ));
             }
             seen.push(name);
-            parameters.set(name, &decoded(value)?)?;
+            parameters.set(name, &decoded(&value)?)?;
         }
         Ok(parameters)
     }

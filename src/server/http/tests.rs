@@ -114,6 +114,18 @@ fn key_listing_is_paginated() {
 }
 
 #[test]
+fn plus_in_query_is_a_space() {
+    let server = server();
+    let call = |query: &str| {
+        assert_eq!(server.ask("GET", &format!("/keys?{query}"), "").status, 200, "{query}");
+        server.fake.last_call()
+    };
+    assert_eq!(call("after=a+b"), call("%61fter=a%20b"));
+    assert_ne!(call("after=a+b"), call("after=a%2Bb"));
+    assert_ne!(call("after=a+b"), call("after=a%2520b"));
+}
+
+#[test]
 fn matching_etag_returns_304() {
     let server = server();
     let version = server.ask("PUT", "/kv/k", "v").field("etag").to_owned();
