@@ -301,6 +301,8 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
             None if is_hinted => "believed to be down".to_owned(),
             // It may be one of the unnamed replicas.
             None if unnamed > 0 => continue,
+            // A real coordinator replies at quorum, so a healthy replica is usually outstanding.
+            None if out.base == TimeBase::Wall => continue,
             None => "not confirmed".to_owned(),
         };
         let hint = if is_hinted { ", hint kept" } else { "" };

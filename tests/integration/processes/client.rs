@@ -222,7 +222,7 @@ fn requests_are_routed_to_primary() {
         lines[1].starts_with(&format!("stored on {node} ")) && lines[1].contains("; quorum 2; "),
         "{said}"
     );
-    assert!(!said.contains("virtual"), "{said}");
+    assert!(!said.contains("virtual") && !said.contains("not confirmed"), "{said}");
     assert_eq!(lines[2], "Alice");
     assert!(
         lines[3].starts_with(&format!("read from {node} ")) && lines[3].contains("; quorum 2; "),
