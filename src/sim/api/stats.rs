@@ -1,7 +1,8 @@
 //! The counts and latencies of client operations.
 
 use hdrhistogram::Histogram;
-use kvsim_core::types::Duration;
+use kvsim_core::node::ClientOp;
+use kvsim_core::types::{Duration, KeyChange};
 
 use super::Error;
 use super::report::{OperationKind, OperationMetrics};
@@ -31,6 +32,21 @@ impl OpStatus {
             OpStatus::Ok => "ok",
             OpStatus::Failed => "failed",
             OpStatus::Indeterminate => "indeterminate",
+        }
+    }
+}
+
+impl OperationKind {
+    /// Returns the kind as which a simulated cluster counts a request. An increment counts as a
+    /// put.
+    pub(crate) fn of(op: &ClientOp) -> OperationKind {
+        match op {
+            ClientOp::Put { value: None, .. }
+            | ClientOp::Change { change: KeyChange::Write { value: None, .. }, .. }
+            | ClientOp::Delete => OperationKind::Delete,
+            ClientOp::Put { .. } | ClientOp::Change { .. } => OperationKind::Put,
+            ClientOp::Get => OperationKind::Get,
+            ClientOp::Transaction(_) => OperationKind::Transaction,
         }
     }
 }

@@ -8,33 +8,17 @@
 
 use std::collections::BTreeMap;
 
-use kvsim_core::node::ClientOp;
 use kvsim_core::protocol::envelope::{Body, Envelope};
 use kvsim_core::protocol::hints::HintCounts;
 use kvsim_core::protocol::message::Reply;
 use kvsim_core::protocol::ring_change::{ChangeOutcome, TransferStats};
-use kvsim_core::types::{Duration, KeyChange, NodeId};
+use kvsim_core::types::{Duration, NodeId};
 
 use crate::api::stats::{OpStats, OpStatus};
 use crate::api::{MetricsReport, NodeMetrics, OperationKind, OperationMetrics, RepairCounts};
 use crate::cluster::check::ack_history::{AckHistory, loss_reports};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{Observation, Sink};
-
-impl OperationKind {
-    /// Returns the kind as which a simulated cluster counts a request. An increment counts as a
-    /// put.
-    pub(crate) fn of(op: &ClientOp) -> OperationKind {
-        match op {
-            ClientOp::Put { value: None, .. }
-            | ClientOp::Change { change: KeyChange::Write { value: None, .. }, .. }
-            | ClientOp::Delete => OperationKind::Delete,
-            ClientOp::Put { .. } | ClientOp::Change { .. } => OperationKind::Put,
-            ClientOp::Get => OperationKind::Get,
-            ClientOp::Transaction(_) => OperationKind::Transaction,
-        }
-    }
-}
 
 /// Counts and latencies since the cluster was opened.
 #[derive(Debug, Default)]
