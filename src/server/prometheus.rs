@@ -1,5 +1,7 @@
 //! Writes metrics in the Prometheus text format.
 
+use kvsim_sim::api::OperationMetrics;
+
 /// Returns a family of samples, each with its labels in braces. A name that ends in `_total` is a
 /// counter.
 pub(super) fn family(
@@ -17,4 +19,18 @@ pub(super) fn family(
 /// Returns a metric with one sample and no labels.
 pub(super) fn figure(name: &str, help: &str, value: u64) -> String {
     family(name, help, [("", value)])
+}
+
+/// Returns a summary with the latency quantiles of each kind of operation, in seconds.
+pub(super) fn latency_summary(name: &str, help: &str, operations: &[OperationMetrics]) -> String {
+    let mut text = format!("# HELP kvsim_{name} {help}\n# TYPE kvsim_{name} summary\n");
+    for op in operations.iter().filter(|op| op.ok > 0) {
+        let kind = op.kind.name();
+        for (quantile, latency) in [(0.5, op.p50), (0.95, op.p95), (0.99, op.p99)] {
+            let seconds = std::time::Duration::from(latency).as_secs_f64();
+            text += &format!("kvsim_{name}{{op=\"{kind}\",quantile=\"{quantile}\"}} {seconds}\n");
+        }
+        text += &format!("kvsim_{name}_count{{op=\"{kind}\"}} {}\n", op.ok);
+    }
+    text
 }

@@ -39,7 +39,21 @@ pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
         "log",
     ];
     out.table(header, 1, rows);
+    node_latencies(out, nodes);
     out.dim("operations are counted at their coordinator, since its start");
+}
+
+fn node_latencies(out: &mut TextWriter, nodes: &[NodeCounters]) {
+    let mut rows = Vec::new();
+    for node in nodes {
+        for [op, ok, _, _, mean, p50, p95, p99, max] in node.latencies.iter().map(row) {
+            rows.push([node.id.clone(), op, ok, mean, p50, p95, p99, max]);
+        }
+    }
+    if !rows.is_empty() {
+        out.line("latency of successful operations:");
+        out.table(["node", "op", "ok", "mean", "p50", "p95", "p99", "max"], 2, rows);
+    }
 }
 
 pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {

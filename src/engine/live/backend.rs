@@ -249,6 +249,7 @@ impl LiveClient {
             all.push(NodeCounters {
                 id: node.label,
                 operations: status.operation_counts(),
+                latencies: status.latencies,
                 cache_hits: status.cache_hits,
                 cache_misses: status.cache_misses,
                 hints: status.hints,

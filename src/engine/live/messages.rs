@@ -16,7 +16,8 @@ use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::store::KeyListing;
 use kvsim_core::types::{Epoch, Key, NodeId, Value};
 use kvsim_sim::api::{
-    AdminCommand, Diagnostic, ErrorCode, MemberState, NodeState, OperationCounts, PairReport,
+    AdminCommand, Diagnostic, ErrorCode, MemberState, NodeState, OperationCounts, OperationMetrics,
+    PairReport,
 };
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -53,6 +54,8 @@ pub(crate) struct StatusPage {
     /// The hints that wait for unreachable replicas.
     pub hints: u64,
     pub operations: EndedOperations,
+    /// The same operations by kind, with the latencies of the successful ones.
+    pub latencies: Vec<OperationMetrics>,
     /// The last join that the node has led, unless that was aborted or left to another leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_join: Option<JoinStatus>,

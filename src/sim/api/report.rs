@@ -742,6 +742,8 @@ pub struct NodeCounters {
     pub id: String,
     /// Operations that it coordinated.
     pub operations: OperationCounts,
+    /// The same operations by kind, with the wall-clock latencies of the successful ones.
+    pub latencies: Vec<OperationMetrics>,
     /// Values read from this replica's cache.
     pub cache_hits: u64,
     /// Values read from the WAL, or not found.

@@ -37,9 +37,9 @@ impl OpStatus {
 }
 
 impl OperationKind {
-    /// Returns the kind as which a simulated cluster counts a request. An increment counts as a
-    /// put.
-    pub(crate) fn of(op: &ClientOp) -> OperationKind {
+    /// Returns the kind as which a request is counted. An increment counts as a put.
+    #[doc(hidden)]
+    pub fn of(op: &ClientOp) -> OperationKind {
         match op {
             ClientOp::Put { value: None, .. }
             | ClientOp::Change { change: KeyChange::Write { value: None, .. }, .. }
@@ -53,7 +53,7 @@ impl OperationKind {
 
 /// The counts and latencies of a group of operations.
 #[derive(Debug, Default)]
-pub(crate) struct OpStats {
+pub struct OpStats {
     /// Indexed by [`OpStatus`].
     pub(crate) counts: [u64; 3],
     /// In microseconds.
@@ -62,7 +62,7 @@ pub(crate) struct OpStats {
 
 impl OpStats {
     /// Counts an operation, and records its latency if it has one.
-    pub(crate) fn ended(&mut self, status: OpStatus, took: Option<Duration>) {
+    pub fn ended(&mut self, status: OpStatus, took: Option<Duration>) {
         self.counts[status as usize] += 1;
         if let Some(took) = took {
             // This cannot fail: the histogram grows to fit any value.
@@ -101,7 +101,8 @@ impl OpStats {
         sum
     }
 
-    pub(crate) fn report(&self, kind: OperationKind) -> OperationMetrics {
+    /// Returns the counts and the latency quantiles, labelled as `kind`.
+    pub fn report(&self, kind: OperationKind) -> OperationMetrics {
         let of = |figure: &dyn Fn(&Histogram<u64>) -> u64| {
             Duration::from_micros(self.latencies.as_ref().map_or(0, figure))
         };

@@ -112,6 +112,22 @@ fn dump_and_writes_leave_live_caches() {
 }
 
 #[test]
+fn live_metrics_include_latencies() {
+    let mut world = World::new();
+    let nodes = world.cluster(1);
+    let answers = json(&nodes, "put a x; put b x; incr a; get a; metrics", &[]);
+    let latencies = &answers[3]["nodes"][0]["latencies"];
+    assert_eq!([&latencies[0]["name"], &latencies[1]["name"]], ["put", "get"]);
+    assert_eq!([&latencies[0]["ok"], &latencies[0]["failed"], &latencies[1]["ok"]], [2, 1, 1]);
+    assert!(latencies[0]["p50_us"].as_u64().unwrap() > 0, "{latencies}");
+
+    let text = cli::text(&run(&nodes, "metrics", &[]).stdout);
+    assert!(text.contains(" p99 ") && text.contains(" put "), "{text}");
+    let (_, page) = world::Client::new().ask(nodes[0], "GET", "/metrics", b"").unwrap();
+    assert!(page.contains(r#"operation_duration_seconds{op="put",quantile="0.99"} "#), "{page}");
+}
+
+#[test]
 fn live_replicas_share_reads_at_one() {
     let mut world = World::new();
     let nodes = world.cluster(3);

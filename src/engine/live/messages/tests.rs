@@ -26,6 +26,10 @@ pub fn status() -> Json {
         "in_flight": 0,
         "hints": 0,
         "operations": { "ok": 7, "failed": 8, "indeterminate": 9 },
+        "latencies": [{
+            "name": "put", "ok": 7, "failed": 8, "indeterminate": 9,
+            "mean_us": 2, "p50_us": 1, "p95_us": 3, "p99_us": 4, "max_us": 5,
+        }],
     })
 }
 

@@ -8,10 +8,11 @@ use kvsim_core::node::{ClientAnswer, ClientRequest, NodeOutage};
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::operation::Outcome;
 use kvsim_core::protocol::transaction::Conclusion;
-use kvsim_core::types::{Duration, Entry, NodeId};
-use kvsim_sim::api::stats::OpStatus;
+use kvsim_core::types::{Duration, Entry, NodeId, Time};
+use kvsim_sim::api::stats::{OpStats, OpStatus};
 use kvsim_sim::api::{
-    ClusterSettings, Error, KeyRequest, OpReport, ReadReport, TransactionReport, WriteReport,
+    ClusterSettings, Error, KeyRequest, OpReport, OperationKind, OperationMetrics, ReadReport,
+    TransactionReport, WriteReport,
 };
 use tokio::sync::oneshot;
 
@@ -29,14 +30,26 @@ pub struct QueuedRequest {
 
 type ReplySender = oneshot::Sender<Result<OpReport, Error>>;
 
-/// The operations that this node is coordinating, and counts of the finished ones.
+/// The operations that this node is coordinating, and statistics of the finished ones.
 #[derive(Default)]
 pub struct PendingOperations {
-    waiting: BTreeMap<OperationId, ReplySender>,
+    waiting: BTreeMap<OperationId, RunningOperation>,
     next: u64,
-    pub ok: u64,
-    pub failed: u64,
-    pub indeterminate: u64,
+    finished: BTreeMap<OperationKind, OpStats>,
+}
+
+impl PendingOperations {
+    /// Returns the counts and latencies of each kind of operation that has occurred.
+    pub fn metrics(&self) -> Vec<OperationMetrics> {
+        self.finished.iter().map(|(kind, stats)| stats.report(*kind)).collect()
+    }
+}
+
+struct RunningOperation {
+    kind: OperationKind,
+    /// The monotonic time at which the event loop took the request.
+    started: Time,
+    reply: ReplySender,
 }
 
 impl NodeLoop {
@@ -69,7 +82,9 @@ impl NodeLoop {
 
         let operation = OperationId(self.operations.next);
         self.operations.next += 1;
-        self.operations.waiting.insert(operation, reply);
+        let running =
+            RunningOperation { kind: OperationKind::of(&op), started: now.monotonic, reply };
+        self.operations.waiting.insert(operation, running);
         self.node.request(
             &now,
             operation,
@@ -94,14 +109,12 @@ impl NodeLoop {
     }
 
     fn finish(&mut self, operation: OperationId, result: Result<OpReport, Error>) {
-        let Some(reply) = self.operations.waiting.remove(&operation) else { return };
-        match OpStatus::of(&result) {
-            OpStatus::Ok => self.operations.ok += 1,
-            OpStatus::Failed => self.operations.failed += 1,
-            OpStatus::Indeterminate => self.operations.indeterminate += 1,
-        }
+        let Some(running) = self.operations.waiting.remove(&operation) else { return };
+        let took = result.is_ok().then(|| self.clock.now().since(running.started));
+        let stats = self.operations.finished.entry(running.kind).or_default();
+        stats.ended(OpStatus::of(&result), took);
         // The client may have gone.
-        let _ = reply.send(result);
+        let _ = running.reply.send(result);
     }
 
     fn reply_to(

@@ -6,21 +6,21 @@ use kvsim_core::protocol::membership::{MemberState, MemberView};
 use kvsim_core::ring::Member;
 use kvsim_core::storage::store::KeyListing;
 use kvsim_core::types::{Key, NodeId, TokenRange};
-use kvsim_sim::api::NodeState;
 use kvsim_sim::api::recording::{RecordedEvent, Recording, figures_event, view_of};
 use kvsim_sim::api::summary::primary_shares;
+use kvsim_sim::api::{NodeState, OperationMetrics};
 
 use super::NodeLoop;
 use crate::engine::live::messages::{
     EndedOperations, GossipMember, MembersPage, RingMember, RingPage, StatusPage,
 };
-use crate::server::prometheus::{family, figure};
+use crate::server::prometheus::{family, figure, latency_summary};
 
 impl NodeLoop {
     pub fn status_page(&self) -> StatusPage {
         let topology = self.topology();
         let agent = self.node.agent();
-        let counts = &self.operations;
+        let operations = self.operations.metrics();
         let stats = self.node.replica().store().stats();
         StatusPage {
             node: self.dir.label.to_string(),
@@ -41,11 +41,8 @@ impl NodeLoop {
             cache_misses: stats.misses,
             in_flight: self.node.tasks().count() as u64,
             hints: self.node.hints().counts().pending,
-            operations: EndedOperations {
-                ok: counts.ok,
-                failed: counts.failed,
-                indeterminate: counts.indeterminate,
-            },
+            operations: totals(&operations),
+            latencies: operations,
             last_join: self.changes.last_join.as_ref().map(|(_, join)| join.clone()),
         }
     }
@@ -155,10 +152,11 @@ impl NodeLoop {
     /// Returns the metrics in the Prometheus text format.
     pub fn metrics(&self) -> String {
         let agent = self.node.agent();
-        let counts = &self.operations;
+        let operations = self.operations.metrics();
         let stats = self.node.replica().store().stats();
         let hints = self.node.hints().counts();
 
+        let counts = totals(&operations);
         let ended =
             [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
         let ended = ended.map(|(ending, count)| (format!("{{ending=\"{ending}\"}}"), count));
@@ -172,6 +170,11 @@ impl NodeLoop {
 
         [
             family("operations_total", "Operations that this node coordinated, by outcome.", ended),
+            latency_summary(
+                "operation_duration_seconds",
+                "Latency of the successful operations that this node coordinated.",
+                &operations,
+            ),
             figure(
                 "operations_in_flight",
                 "Operations in flight.",
@@ -197,5 +200,13 @@ impl NodeLoop {
             ),
         ]
         .concat()
+    }
+}
+
+fn totals(by_kind: &[OperationMetrics]) -> EndedOperations {
+    EndedOperations {
+        ok: by_kind.iter().map(|kind| kind.ok).sum(),
+        failed: by_kind.iter().map(|kind| kind.failed).sum(),
+        indeterminate: by_kind.iter().map(|kind| kind.indeterminate).sum(),
     }
 }

@@ -2,7 +2,7 @@
 
 use kvsim_core::protocol::hints::HintCounts;
 use kvsim_core::types::{Duration, Time, Version, named_enum, serde_by_name};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{RepairCounts, fields};
 
@@ -135,7 +135,7 @@ pub struct NodeMetrics {
 }
 
 /// The counts and latencies of one kind of operation.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct OperationMetrics {
     /// The kind.
     #[serde(rename = "name")]
