@@ -23,11 +23,17 @@ impl RealCluster {
     /// Other errors are unchanged. A backend that knows a more specific reason reports it as
     /// [`Error::Relayed`].
     pub(crate) fn refusal(self, parsed: &ParsedCommand, error: CommandError) -> CommandError {
-        let (what, on) = match self {
-            RealCluster::Nodes => (parsed.spec.name, "live nodes"),
-            RealCluster::Engine(name) => (refused_form(parsed), name),
+        let alternative = self.alternative(parsed.spec);
+        let (what, on, instead) = match self {
+            // Nodes refuse a transaction only if they do not form a cluster.
+            RealCluster::Nodes if matches!(parsed.spec.need, Need::Transactions) => {
+                let instead = "form a cluster with --join: see kvsim guide nodes";
+                ("a transaction", "independent nodes", Some(instead))
+            }
+            RealCluster::Nodes => (parsed.spec.name, "live nodes", alternative),
+            RealCluster::Engine(name) => (refused_form(parsed), name, alternative),
         };
-        match (error, self.alternative(parsed.spec)) {
+        match (error, instead) {
             (CommandError::Cluster(Error::Unsupported { .. }), Some(instead)) => {
                 Error::Unsupported { what, on, instead }.into()
             }

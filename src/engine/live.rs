@@ -184,6 +184,11 @@ impl LiveClient {
         self.routing.labels()
     }
 
+    /// Returns true if the client shards the keys over independent nodes.
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.routing.is_sharded()
+    }
+
     /// Returns commands for a new user to try.
     pub(crate) fn suggestions(&self) -> String {
         let overview = if self.routing.is_sharded() { "nodes" } else { "members" };

@@ -21,14 +21,11 @@ impl Backend for EngineCluster {
     type Pending = OpReport;
 
     fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
-        if let Some(own) = self.client.own_nodes() {
-            own.check_is_cluster("a transaction")?;
-        }
         Ok(&mut self.transactions)
     }
 
     fn runs_transactions(&mut self) -> bool {
-        self.client.own_nodes().is_some()
+        self.client.own_nodes().is_some_and(|own| !own.is_sharded())
     }
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {

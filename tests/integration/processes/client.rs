@@ -480,6 +480,9 @@ fn client_shards_over_independent_nodes() {
         assert_eq!(put["replicas"].as_array().unwrap().len(), 1, "{put}");
         assert_eq!(json(&reversed, &format!("get {key}"), &[])[0]["node"], *node.port.to_string());
     }
+    // The steps of a refused transaction must not run one by one.
+    let said = cli::text(&run(&nodes, "begin; put half 1; commit", &[]).stderr);
+    assert!(said.contains("a transaction is not available on independent nodes"), "{said}");
     assert_eq!(json(&nodes, "count", &[])[0]["count"], 3);
     let refused = run(&nodes, "leader; members; repair; removenode x", &[]);
     assert_eq!(cli::text(&refused.stderr).matches("KV-E147").count(), 4, "{refused:?}");
