@@ -212,7 +212,7 @@ impl LiveClient {
         let counted =
             |number: usize, noun| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
         let nodes = counted(all, "node");
-        let copies = counted(self.routing.copies.into(), "replica");
+        let copies = counted(all.min(self.routing.copies.into()), "replica");
 
         // A node in an older term may still name a leader that has been replaced.
         let newest =

@@ -511,7 +511,11 @@ fn client_shards_over_independent_nodes() {
     );
     let hint = format!("use one node alone: kvsim client --peers {}\n", nodes[0].address());
     assert!(said.contains(&hint), "{said}");
-    assert!(run(&nodes[..1], &format!("get {}", keys[1]), &[]).status.success());
+    let alone = run(&nodes[..1], &format!("get {}", keys[1]), &[]);
+    assert!(
+        alone.status.success() && cli::text(&alone.stderr).contains(" 1 replica,"),
+        "{alone:?}"
+    );
     assert_eq!(output.status.code(), Some(1));
     let cleared = run(&[nodes[0], nodes[2]], "clear --data --yes; count", &[]);
     assert_eq!(cli::text(&cleared.stdout), "cleared 2 keys\n0 keys\n");
