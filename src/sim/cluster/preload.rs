@@ -2,8 +2,9 @@
 //!
 //! The preload consists of ordinary puts, so nodes and checkers need not know about it. It ends
 //! before the run begins, and should take little virtual time. So its puts bypass the queues of
-//! busy nodes, and a key is skipped if too few of its replicas can be reached. They do cross the
-//! network, so a slow or lossy one delays the start of the run.
+//! busy nodes and are not dropped, and a key is skipped if too few of its replicas can be reached.
+//! Each batch still takes a round trip: coordinators learn the network's latency from their
+//! requests, and would mistake it for a queue after a faster preload.
 //!
 //! Tests: `tests/integration/cluster/client_keys.rs`.
 
@@ -38,7 +39,7 @@ impl Cluster {
             }
             let began = self.world.now;
             preloaded += self.preload(batch, &options);
-            // On a network this bad, every further batch would wait for a timeout too.
+            // On a network this slow, every further batch would wait for a timeout too.
             if self.world.now.since(began) >= self.world.config.timeout {
                 break;
             }

@@ -119,6 +119,7 @@ fn preload_waits_for_no_faulty_node() {
         cluster.inspect().count()
     };
     assert_eq!(keys_after(|it| it.pause("node1").unwrap()), 50);
+    assert_eq!(keys_after(|it| it.drop_messages(50.0)), 50);
     assert_eq!(keys_after(|it| it.slow("node1", 1_000.0).unwrap()), 50);
     assert_eq!(
         keys_after(|it| it.partition(&[vec!["node1"], vec!["node2", "node3"]], false).unwrap()),
@@ -135,7 +136,7 @@ fn preload_waits_for_no_faulty_node() {
 fn preload_ends_after_one_timeout() {
     let timeout = Duration::from_millis(40);
     let mut cluster = cluster_of(2, ClusterConfig { timeout, ..small(1) });
-    cluster.drop_messages(100.0);
+    cluster.slow("node1", 1_000.0).unwrap();
     assert_eq!(preload_time(&mut cluster, on_keys(5_000, 0.5)), timeout);
 }
 

@@ -55,12 +55,14 @@ impl RandomFault {
     }
 }
 
-/// The class of a message. Each class draws its delays from its own stream, so one does not shift
-/// the other.
+/// The class of a message. Data and control messages draw their delays from separate streams, so
+/// one does not shift the other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Traffic {
     /// Requests and their answers.
     Data,
+    /// Data that is never dropped at random, because its resends would delay a run of clients.
+    Preload,
     /// Gossip and elections.
     Control,
 }
@@ -109,14 +111,17 @@ impl Network {
             self.counts.dropped += 1;
             return MessageFate::Cut;
         }
-        if self.drop.strikes() {
+        if traffic != Traffic::Preload && self.drop.strikes() {
             self.counts.dropped += 1;
             return MessageFate::Dropped;
         }
 
         self.counts.in_flight += 1;
         let factor = self.slowness(from, to);
-        let rng = if traffic == Traffic::Data { &mut self.data_rng } else { &mut self.control_rng };
+        let rng = match traffic {
+            Traffic::Data | Traffic::Preload => &mut self.data_rng,
+            Traffic::Control => &mut self.control_rng,
+        };
         let delay = times(self.latency.sample(rng), factor);
 
         let again = if self.duplicate.strikes() {

@@ -186,8 +186,13 @@ impl World {
             is_damaged = true;
         }
 
-        let traffic =
-            if matches!(request_id, RequestId::Agent) { Traffic::Control } else { Traffic::Data };
+        let traffic = match request_id {
+            RequestId::Agent => Traffic::Control,
+            RequestId::Task { operation, .. } if self.clients.preload.contains(&operation.0) => {
+                Traffic::Preload
+            }
+            _ => Traffic::Data,
+        };
         let (delay, again) = match self.network.send(from, to, traffic) {
             MessageFate::Dropped => {
                 return sink.observe(
