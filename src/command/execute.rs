@@ -323,7 +323,7 @@ fn pass_real_time(
         TimeCommand::Clients(options) => Response::ClientsStarted {
             options: store.start_clients(options)?,
             until: Time::after_start(options.duration),
-            slow_preload: None,
+            preload: None,
         },
         TimeCommand::StopClients => {
             Response::ClientsEnded(Box::new(store.stop_clients().ok_or(UsageError::NoClients)?))
@@ -395,16 +395,13 @@ fn simulate(
 }
 
 fn start_clients(cluster: &mut Cluster, options: ClientsOptions) -> Result<Response, CommandError> {
-    // On a healthy cluster a preload takes a few milliseconds, which are not worth a line.
-    const NOTICEABLE: Duration = Duration::from_millis(50);
-
     let before = cluster.now();
     match cluster.start_clients(options) {
         Ok(keys) => {
             let took = cluster.now().since(before);
-            let slow_preload = (took >= NOTICEABLE).then_some(Preload { keys, took });
+            let preload = (keys > 0).then_some(Preload { keys, took });
             let until = cluster.now().plus(options.duration);
-            Ok(Response::ClientsStarted { options, until, slow_preload })
+            Ok(Response::ClientsStarted { options, until, preload })
         }
         Err(error) if error.is_interrupt() => {
             let holds = " while preloading keys: no client has started".to_owned();

@@ -197,7 +197,7 @@ pub enum Response {
     Reset { nodes: Vec<String> },
     /// `clients`, when they start. In real time, `until` counts from now.
     #[serde(skip)]
-    ClientsStarted { options: ClientsOptions, until: Time, slow_preload: Option<Preload> },
+    ClientsStarted { options: ClientsOptions, until: Time, preload: Option<Preload> },
     /// `clients`, when they have ended
     #[serde(skip)]
     ClientsEnded(Box<ClientsReport>),

@@ -158,9 +158,6 @@ fn keys_read(out: &mut TextWriter, report: &ClientsReport) {
         None if report.options.ycsb == Some(Ycsb::D) => "reads chose the latest keys".to_owned(),
         None => format!("reads chose from {}", counted(report.options.keys, "client key")),
     };
-    if let Some(preloaded @ 1..) = report.preloaded {
-        line += &format!(" ({} preloaded)", grouped(preloaded));
-    }
     if hits + misses > 0 {
         line += &format!("; cache hit rate {}", share(hits, hits + misses));
     }

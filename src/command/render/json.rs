@@ -178,8 +178,8 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Travelled { direction, commands, .. } => {
             merge([json!({ direction.name(): commands }), derived(response)])
         }
-        Response::ClientsStarted { options, until, slow_preload } => {
-            clients_started(options, *until, *slow_preload)
+        Response::ClientsStarted { options, until, preload } => {
+            clients_started(options, *until, *preload)
         }
         Response::ClientsEnded(report) => clients_ended(report, base),
         Response::Settings(settings) => merge(settings.iter().map(derived)),
@@ -539,15 +539,15 @@ fn store(response: &StoreResponse) -> Value {
     }
 }
 
-fn clients_started(options: &ClientsOptions, until: Time, slow_preload: Option<Preload>) -> Value {
+fn clients_started(options: &ClientsOptions, until: Time, preload: Option<Preload>) -> Value {
     let level = options.level.map(Level::name);
     let rest = json!({
         "reads": options.reads,
         "level": level,
         "until_us": (until < Time::NEVER).then_some(until),
     });
-    let preload = slow_preload.map(|it| json!({ "keys": it.keys, "virtual_us": it.took }));
-    merge([json!({ "done": false }), load(options), rest, optional("slow_preload", preload)])
+    let preload = preload.map(|it| json!({ "keys": it.keys, "virtual_us": it.took }));
+    merge([json!({ "done": false }), load(options), rest, optional("preload", preload)])
 }
 
 fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {

@@ -117,8 +117,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             moment(out, *now, in_flight);
             nodes::running_change(out, change.as_ref());
         }
-        Response::ClientsStarted { options, until, slow_preload } => {
-            if let Some(preload) = slow_preload {
+        Response::ClientsStarted { options, until, preload } => {
+            if let Some(preload) = preload {
                 clients::preloaded(out, *preload);
             }
             clients::started(out, options, *until)
