@@ -95,5 +95,5 @@ function Totals() {
     sum("conflict") && counted(sum("conflict"), "conflict"),
     sum("lost") && counted(sum("lost"), "lost write"),
   ];
-  return <p class="totals">All requests so far: {parts.filter(Boolean).join(", ")}</p>;
+  return <p class="totals">On the timeline so far: {parts.filter(Boolean).join(", ")}</p>;
 }
