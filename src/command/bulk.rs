@@ -9,7 +9,7 @@ mod window;
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::Path;
 
-use kvsim_core::types::{CacheMode, Duration, Value};
+use kvsim_core::types::{CacheMode, Duration, Level, Value};
 use kvsim_sim::api::summary::down_note;
 use kvsim_sim::api::{
     Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport,
@@ -234,11 +234,13 @@ pub(super) fn dump(
     if lacks_a_range(backend, &skipped, options) {
         let problem =
             format!("too few replicas of some keys are up (down: {})", skipped.join(", "));
-        return Err(failure(
-            &problem,
-            "restart those nodes; or risk missing keys, with a lower --consistency or \
-             removenode --force",
-        ));
+        let weakest = RequestOptions { level: Some(Level::One), ..options.clone() };
+        let remedy = if lacks_a_range(backend, &skipped, &weakest) {
+            "restart those nodes, because some keys have no other replica"
+        } else {
+            "restart those nodes, or risk missing keys with --consistency one"
+        };
+        return Err(failure(&problem, remedy));
     }
     let notes = skipped_note(&skipped);
 

@@ -251,6 +251,7 @@ fn dump_refuses_without_a_read_quorum() {
     let output =
         crate::cli::run("kill node3; fill 5; kill node1; kill node2; restart node3; dump -", &[]);
     assert!(text(&output.stderr).contains("too few replicas of some keys are up"), "{output:?}");
+    assert!(text(&output.stderr).contains("--consistency one"), "{output:?}");
 }
 
 #[test]
@@ -266,6 +267,7 @@ fn dump_refuses_when_all_replicas_of_a_range_are_down() {
         code == Some(1) && said.contains("too few replicas of some keys are up (down: node1)"),
         "{said}"
     );
+    assert!(!said.contains("--consistency"), "{said}");
     assert!(!home.path("work/keys.tsv").exists());
 
     let (code, said) = dump("3");
