@@ -69,8 +69,9 @@ fn assert_refused_unchanged(root: &Path, expected: &str) {
         assert!(error.starts_with("KV-E104 ") && error.contains(expected), "{error}")
     };
     for arguments in ["-c check", "-c check --recover prefix", &format!("node {}", free_port())] {
-        let output =
-            kvsim(root).args(arguments.split(' ')).args(["--data-dir", "d"]).output().unwrap();
+        let mut program = kvsim(root);
+        program.env("RUST_LOG", "off").args(arguments.split(' ')).args(["--data-dir", "d"]);
+        let output = program.output().unwrap();
         assert_error(text(&output.stderr));
         assert_eq!(output.status.code(), Some(1));
     }
