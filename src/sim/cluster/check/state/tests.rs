@@ -8,6 +8,7 @@ use kvsim_core::protocol::election::HardState;
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::protocol::operation::NodeList;
+use kvsim_core::protocol::ring_change::SILENCE_TIMEOUT;
 use kvsim_core::ring::Ring;
 use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::storage::directory::LockedDir;
@@ -507,6 +508,9 @@ fn aborted_joiner_is_not_holder() {
     while cluster.world.topology_at(NodeId(3)).is_some_and(|topology| topology.stage().is_none()) {
         assert!(cluster.step());
     }
+    // The leader cannot reach the joiner, and gives up 500 ms after the put.
+    cluster.partition(&[vec!["node1"], vec!["joiner"]], true).unwrap();
+    cluster.advance(SILENCE_TIMEOUT.minus(Duration::from_millis(500)));
     let effect = TrapEffect::Delay(Duration::from_millis(900));
     cluster
         .rig()
@@ -517,16 +521,18 @@ fn aborted_joiner_is_not_holder() {
             effect,
         })
         .unwrap();
-    cluster.put(b"a", b"1", &RequestOptions::default()).unwrap();
+
+    let options = RequestOptions { via: Some("node2".to_owned()), ..RequestOptions::default() };
+    cluster.put(b"a", b"1", &options).unwrap();
     cluster.advance(Duration::from_millis(2));
-    cluster.kill("joiner").unwrap();
+    assert!(matches!(cluster.peek("joiner", b"a"), Some(Some(_))));
+    cluster.advance(Duration::from_millis(700));
+    assert_eq!(cluster.world.topology.stage(), None);
     cluster.advance(Duration::from_secs(3));
+
     let write = cluster.observers.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
-    assert!(
-        cluster.world.members().len() == 2 && !write.confirmed().contains(NodeId(3)),
-        "{:?}",
-        write.confirmed()
-    );
+    assert_eq!(cluster.world.ring_members().len(), 2);
+    assert!(!write.confirmed().contains(NodeId(3)), "{:?}", write.confirmed());
 }
 
 #[test]
