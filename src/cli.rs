@@ -86,7 +86,7 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
         cli.shared.cluster.capacity.capacity.get_or_insert(benchmark::Curve::DEFAULT_CAPACITY);
     }
     cli.check_values().map_err(invalid)?;
-    cli.shared.cluster.capacity.validate().map_err(invalid)?;
+    cli.shared.cluster.validate().map_err(invalid)?;
     run::run(cli, format)
 }
 
@@ -427,6 +427,7 @@ impl CliCommand {
 fn reworded_for_benchmark(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "nodes" => flag.help("Number of nodes [default: 5]"),
+        "zones" => flag.hide(true),
         "save" => flag.help("With --curve: save it as a page (.html) or a picture (.svg)"),
         "capacity" => flag.help(
             "Requests that each simulated node serves per second of virtual time [default: \
@@ -455,6 +456,7 @@ impl Cli {
         );
         let url = connect.as_deref().map(EngineUrl::parse);
         let is_own = matches!(&url, Some(Ok(url)) if !url.is_foreign());
+        let has_real_nodes = url.is_some() || engine.iter().any(|choice| choice.0.is_some());
         let problem = match &self.action {
             // Validated here because clap's error would echo the password in the URL.
             _ if let Some(Err(problem)) = url => &format!("--connect: {problem}"),
@@ -464,6 +466,12 @@ impl Cli {
             _ if room.is_some() && connect.is_none() => "--room requires --connect",
             _ if !set.is_empty() && !matches!(engine[..], [EngineChoice(Some(_))]) => {
                 "--set requires --engine with one real engine"
+            }
+            Some(CliCommand::Benchmark { .. }) if cluster.zones.is_some() => {
+                "benchmark does not take --zones"
+            }
+            _ if cluster.zones.is_some() && has_real_nodes => {
+                "the script has --zones, which only a simulated cluster takes"
             }
             Some(CliCommand::Benchmark { .. }) if is_own => {
                 "benchmark does not take kvsim://: use --engine kvsim"

@@ -44,6 +44,7 @@ pub(crate) mod topics;
 mod transaction;
 pub mod units;
 pub mod wrap;
+pub(crate) mod zone;
 
 pub(crate) use availability::RealCluster;
 pub use error::{CommandError, UsageError};

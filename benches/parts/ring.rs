@@ -16,8 +16,7 @@ fn names(nodes: u32) -> Vec<String> {
 }
 
 fn members(nodes: u32) -> Vec<Member> {
-    let member =
-        |(id, name): (u32, String)| Member { id: NodeId(id), label: name.into(), vnodes: VNODES };
+    let member = |(id, name): (u32, String)| Member::new(NodeId(id), name, VNODES);
     (1..).zip(names(nodes)).map(member).collect()
 }
 

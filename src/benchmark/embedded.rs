@@ -114,6 +114,7 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
         copies: config.replicas,
         vnodes: config.vnodes,
         cluster_uid: 0,
+        has_zones: false,
     };
     let (directory, labels) = Directory::open(&run.directory, &fresh)?;
 

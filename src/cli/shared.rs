@@ -267,6 +267,7 @@ impl SharedFlags {
             copies: self.cluster.replicas.value,
             vnodes: self.cluster.vnodes.value,
             nodes: self.cluster.nodes.value.map(usize::from),
+            zones: self.cluster.zones.clone(),
             directory: self.directory(default),
             format,
             bail: self.bail.value,

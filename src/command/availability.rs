@@ -71,7 +71,9 @@ fn refused_form(parsed: &ParsedCommand) -> &'static str {
     match parsed.command {
         Command::Inspect(InspectCommand::ShowNamed { .. }) => "show with a node or a key",
         Command::Inspect(InspectCommand::KeysOn { .. }) => "keys NODE",
-        Command::Operator(OperatorCommand::AddNode { .. }) => "addnode with --weight or --via",
+        Command::Operator(OperatorCommand::AddNode { .. }) => {
+            "addnode with --weight, --zone or --via"
+        }
         Command::Operator(OperatorCommand::RemoveNode { .. }) => "removenode with several nodes",
         // `abort` works after a refused `begin`.
         Command::Transaction(_) => "a transaction",

@@ -6,6 +6,7 @@
 use clap::{Args, value_parser};
 use kvsim_core::types::{MAX_COPIES, MAX_NODES};
 use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::zone_layout::ZoneLayout;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::capacity_flags::CapacityFlags;
@@ -17,6 +18,11 @@ use super::{CommandError, UsageError, latency, settings};
 pub(crate) struct ClusterFlags {
     #[command(flatten)]
     pub nodes: NodesFlag,
+
+    /// Put the nodes of a new cluster into N zones in turn, or into zones of these sizes, such as
+    /// 1,4,4. A key's replicas are spread over the zones
+    #[arg(long, value_name = "N|SIZES")]
+    pub zones: Option<ZoneLayout>,
 
     #[command(flatten)]
     pub replicas: ReplicasFlag,
@@ -87,6 +93,7 @@ impl ClusterFlags {
     pub(crate) fn or(self, other: ClusterFlags) -> ClusterFlags {
         ClusterFlags {
             nodes: NodesFlag { value: self.nodes.value.or(other.nodes.value) },
+            zones: self.zones.or(other.zones),
             replicas: ReplicasFlag { value: self.replicas.value.or(other.replicas.value) },
             vnodes: VnodesFlag { value: self.vnodes.value.or(other.vnodes.value) },
             seed: SeedFlag { value: self.seed.value.or(other.seed.value) },
@@ -95,10 +102,29 @@ impl ClusterFlags {
         }
     }
 
+    /// Rejects flags that contradict each other.
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        if let Some(zones) = &self.zones {
+            let given = self.nodes.value.map(usize::from);
+            let needed = zones.closest_size(given.unwrap_or(DEFAULT_NODES));
+            if needed > MAX_NODES {
+                return Err(format!("--zones {zones} needs more than {MAX_NODES} nodes"));
+            }
+            if let Some(given) = given
+                && given != needed
+            {
+                return Err(format!("--zones {zones} contradicts --nodes {given}: try {needed}"));
+            }
+        }
+        self.capacity.validate()
+    }
+
     /// Applies the given flags on top of `usual`.
     pub(crate) fn config(&self, usual: ClusterConfig) -> ClusterConfig {
+        let zones = self.zones.clone().unwrap_or(usual.zones);
         ClusterConfig {
-            nodes: self.nodes.value.map_or(usual.nodes, usize::from),
+            nodes: self.nodes.value.map_or(zones.closest_size(usual.nodes), usize::from),
+            zones,
             replicas: self.replicas.value.unwrap_or(usual.replicas),
             vnodes: self.vnodes.value.unwrap_or(usual.vnodes),
             seed: self.seed.value.unwrap_or(usual.seed),

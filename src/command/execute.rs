@@ -8,8 +8,8 @@ use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     AdminCommand, Backend, ClientsOptions, Error, Explanation, Fault, Inspection, KeyAction,
-    KeyRequest, MetricsView, OpReport, RequestOptions, RequestSender, Scanned, Servers, Setting,
-    SettingName, StoppedRequest,
+    KeyRequest, KillStage, MetricsView, OpReport, RequestOptions, RequestSender, Scanned, Servers,
+    Setting, SettingName, StoppedRequest,
 };
 
 use super::bulk::{get, put};
@@ -19,7 +19,7 @@ use super::grammar::{
 };
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, Preload, ProgressFn, PutResponse, StoreResponse};
-use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
+use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction, zone};
 
 /// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show
 /// no bar.
@@ -193,12 +193,15 @@ fn operate(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     match command {
-        OperatorCommand::AddNode { id, weight, via } => {
+        OperatorCommand::AddNode { id, weight, zone, via } => {
             check_weight(backend, weight)?;
-            administer(backend, AdminCommand::AddNode { label: id, weight, via }, progress)
+            administer(backend, AdminCommand::AddNode { label: id, weight, zone, via }, progress)
         }
         OperatorCommand::RemoveNode { ids, force } => {
             administer(backend, AdminCommand::RemoveNodes { labels: ids, force }, progress)
+        }
+        OperatorCommand::Restart { id } if let Some(zone) = zone::named_by(&id) => {
+            Ok(zone::restart(backend, zone, progress)?)
         }
         OperatorCommand::Restart { id } => {
             administer(backend, AdminCommand::Restart { label: id }, progress)
@@ -210,11 +213,14 @@ fn operate(
         OperatorCommand::ClearData { confirmed: false } => {
             Err(UsageError::NotConfirmed { command: "clear --data" }.into())
         }
-        OperatorCommand::PlanAddNode { id, weight } => {
+        OperatorCommand::PlanAddNode { id, weight, zone } => {
             check_weight(backend, weight)?;
             let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
             Ok(Response::Planned(
-                cluster.inspect().plan_add_node(&id, weight).map_err(reword_for_plan)?,
+                cluster
+                    .inspect()
+                    .plan_add_node(&id, weight, zone.as_ref())
+                    .map_err(reword_for_plan)?,
             ))
         }
         OperatorCommand::PlanRemoveNode { ids } => {
@@ -448,14 +454,16 @@ fn change_fault(
             return Ok(Response::Healed(backend.faults()?.heal_faults(scope)));
         }
         FaultCommand::Resume { id } => return Ok(resume(backend, id)?),
-        FaultCommand::Kill { id, at: None, power_loss } => {
-            return Ok(kill(backend, id, power_loss)?);
-        }
-        FaultCommand::Kill { id, at: Some(at), power_loss } => {
-            Fault::ScheduledKill { node: id, at, power_loss }
+        FaultCommand::Kill { id, at, power_loss } => {
+            return Ok(match zone::named_by(&id) {
+                Some(zone) => zone::kill(backend, zone, |it, node| kill(it, node, at, power_loss))?,
+                None => kill(backend, id, at, power_loss)?,
+            });
         }
         FaultCommand::Pause { id } => Fault::Pause { node: id },
         FaultCommand::Partition { sides, is_one_way } => {
+            let sides = sides.into_iter().map(|side| zone::expand(backend, side));
+            let sides = sides.collect::<Result<Vec<_>, _>>()?;
             if let [side] = &sides[..] {
                 check_other_side(backend, side)?;
             }
@@ -483,7 +491,18 @@ fn resume(backend: &mut impl Backend, node: String) -> Result<Response, Error> {
     })
 }
 
-fn kill(backend: &mut impl Backend, node: String, power_loss: bool) -> Result<Response, Error> {
+/// Kills a node now, or `at` a stage of the next ring change.
+fn kill(
+    backend: &mut impl Backend,
+    node: String,
+    at: Option<KillStage>,
+    power_loss: bool,
+) -> Result<Response, Error> {
+    if let Some(at) = at {
+        let fault = Fault::ScheduledKill { node, at, power_loss };
+        return Ok(Response::Faulted(backend.faults()?.inject(fault)?));
+    }
+
     let mut orphans = Cluster::downcast(backend)
         .map(|cluster| cluster.inspect().requests_in_flight())
         .unwrap_or_default();

@@ -22,6 +22,7 @@ pub(crate) use command::{
 };
 pub use table::SPECS;
 
+use kvsim_core::ring::Zone;
 use kvsim_core::types::{Duration, Level, Version, named_enum};
 use kvsim_sim::api::{HealScope, KillStage, SettingName, Ycsb};
 use kvsim_sim::cluster::EventKind;
@@ -124,6 +125,8 @@ named_enum! {
         NewNode = "a node id",
         /// The id of a node, or else a key.
         NodeOrKey = "a node id or a key",
+        /// The name of a zone, which may be new.
+        Zone = "a zone: up to 20 letters, digits and dashes (b, us-east-1a)",
         /// A key: any bytes.
         Key = "a key",
         /// A value: any bytes.
@@ -229,6 +232,10 @@ impl ArgKind {
             Self::Offset => as_typed(units::offset(text).is_some()),
             Self::Command => as_typed(HelpSubject::find(text).is_some()),
             Self::Weight => units::weight(text).map(|weight| weight.to_string()),
+            Self::Zone => {
+                let zone = Zone::new(&text.to_ascii_lowercase());
+                zone.is_valid().then(|| zone.to_string())
+            }
             Self::RingChange => command(&["addnode", "removenode"]),
             Self::Operation => command(&["put", "get", "incr", "commit"]),
             Self::Transaction => as_typed(
@@ -254,6 +261,7 @@ impl ArgKind {
             Self::Latency => Vec::from_iter(paths::named_by(typed)),
             Self::Node
             | Self::NewNode
+            | Self::Zone
             | Self::Key
             | Self::Value
             | Self::Command

@@ -155,6 +155,9 @@ pub enum Response {
     /// `kill --power-loss`
     #[serde(skip)]
     PowerLost { report: PowerLossReport, orphans: Vec<InFlightReport>, now: Time },
+    /// `kill zone:Z` and `restart zone:Z`, with the notes on all nodes
+    #[serde(skip)]
+    Zone { zone: String, results: Vec<NodeResult>, notes: Vec<String> },
     /// `partition`, `drop`, `slow`, `pause`, `resume` and the other fault commands
     #[serde(skip)]
     Faulted(FaultReport),
@@ -389,6 +392,13 @@ pub struct KeyResult<T> {
     pub result: Result<T, Error>,
 }
 
+/// The result for one node of a zone. Each node succeeds or fails by itself.
+#[derive(Debug)]
+pub struct NodeResult {
+    pub node: String,
+    pub result: Result<Response, Error>,
+}
+
 /// The size of a dump.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct DumpSize {
@@ -437,6 +447,7 @@ impl Response {
         match self {
             Response::PutMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
             Response::GetMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
+            Response::Zone { results, .. } => results.iter().all(|node| node.result.is_ok()),
             Response::Checked { report, .. } => report.violations.is_empty(),
             Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
             Response::Findings(findings) => !findings.has_failed,
@@ -476,7 +487,7 @@ impl Response {
             Response::Balance(report) => &report.notes,
             Response::Configured(change) | Response::Replayed { change, .. } => &change.notes,
             Response::Loaded(load) => &load.notes,
-            Response::Consistency { notes, .. } => notes,
+            Response::Consistency { notes, .. } | Response::Zone { notes, .. } => notes,
             Response::Dumped { notes, .. }
             | Response::Judged { notes, .. }
             | Response::Travelled { notes, .. } => notes,

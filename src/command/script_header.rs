@@ -86,7 +86,7 @@ pub fn read(flags: &str, access: &FileAccess) -> Result<ScriptHeader, String> {
         .try_get_matches_from_mut(flags.split_whitespace())
         .and_then(|matches| ScriptHeader::from_arg_matches(&matches))
         .map_err(|error| describe(&error, &parser))?;
-    header.cluster.capacity.validate().map_err(|problem| format!("`# with:` {problem}"))?;
+    header.cluster.validate().map_err(|problem| format!("`# with:` {problem}"))?;
     Ok(header)
 }
 

@@ -46,6 +46,10 @@ pub enum Error {
     Limit(LimitError),
     /// E133: no node is named `label`. `known` lists the existing nodes.
     UnknownNode { label: String, known: Vec<String> },
+    /// E133: no node is in `zone`. `known` lists the existing zones.
+    UnknownZone { zone: String, known: Vec<String> },
+    /// E133: a command names a zone, but all nodes are in the default one.
+    NoZones,
     /// E134: a node with this name exists. Names are compared ignoring case.
     NodeExists { label: String },
     /// E135: the cluster has no nodes.
@@ -65,6 +69,10 @@ pub enum Error {
     NodeGivenUp { label: String, leavers: Vec<String> },
     /// E136: the node to restart is already up.
     NodeUp { label: String },
+    /// E136: all nodes of the zone to kill are down.
+    ZoneDown { zone: String },
+    /// E136: no node of the zone to restart is down.
+    ZoneUp { zone: String },
     /// E136: the node is paused, and the command needs it running or down.
     NodePaused { label: String },
     /// E136: the node to resume is not paused.
@@ -233,7 +241,9 @@ impl Error {
     pub fn code(&self) -> ErrorCode {
         match self {
             Error::Limit(error) => error.code(),
-            Error::UnknownNode { .. } => ErrorCode::UnknownNode,
+            Error::UnknownNode { .. } | Error::UnknownZone { .. } | Error::NoZones => {
+                ErrorCode::UnknownNode
+            }
             Error::NodeExists { .. } => ErrorCode::NodeExists,
             Error::NoNodes => ErrorCode::NoNodes,
             Error::NodeDown { .. }
@@ -243,6 +253,8 @@ impl Error {
             | Error::LeavingNodeUnheard { .. }
             | Error::NodeGivenUp { .. }
             | Error::NodeUp { .. }
+            | Error::ZoneDown { .. }
+            | Error::ZoneUp { .. }
             | Error::NodePaused { .. }
             | Error::NotPaused { .. }
             | Error::ChangeAborted { .. }
@@ -361,6 +373,11 @@ impl Error {
             Self::UnknownNode { label, known } => {
                 error(format!("unknown node '{label}'")).hint(known_nodes(known, "node"))
             }
+            Self::UnknownZone { zone, known } => {
+                error(format!("unknown zone '{zone}'")).hint(known_nodes(known, "zone"))
+            }
+            Self::NoZones => error("this cluster has no zones".to_owned())
+                .hint("name its nodes instead, or start another: kvsim --ephemeral --zones 3"),
             Self::NodeExists { label } => {
                 error(format!("node '{label}' already exists (names ignore case)"))
                     .hint("choose another name")
@@ -369,6 +386,10 @@ impl Error {
                 .hint("add one first (at the prompt: addnode node1)"),
             Self::NodeDown { label } => error(format!("node '{label}' is down"))
                 .hint(format!("restart it first (at the prompt: restart {label})")),
+            Self::ZoneDown { zone } => error(format!("all nodes of zone '{zone}' are down"))
+                .hint(format!("restart them first (at the prompt: restart zone:{zone})")),
+            Self::ZoneUp { zone } => error(format!("no node of zone '{zone}' is down"))
+                .hint(format!("kill them first (at the prompt: kill zone:{zone})")),
             Self::LeavingNodeDown { label } => {
                 error(format!("node '{label}' is down")).hint(format!(
                     "restart it first (at the prompt: restart {label}), or copy from the survivors \

@@ -15,9 +15,20 @@
 //! D joins  ---A-----D-----B-------C---     (A, D] moves from B to D; nothing else moves
 //! ```
 //!
+//! [Zones](Zone) take turns, so that a key survives the loss of one. List the distinct nodes
+//! clockwise from the key: a node's *rank* is the number of earlier nodes from its own zone. The
+//! replicas are the nodes of the lowest ranks, and the earlier ones among equals. With one zone
+//! those are simply the first nodes. A joining node still displaces at most one replica of a key.
+//!
+//! ```text
+//! zone of each node, clockwise   a  a  b  a  c  b
+//! rank                           0  1  0  2  0  1
+//! three replicas                 *     *     *
+//! ```
+//!
 //! Replica lists are precomputed in linear time by walking the circle backwards: a token's replicas
-//! are its own node, followed by those of the next token. A lookup indexes by the top bits of the
-//! hash, then checks a token or two.
+//! are chosen from its own node, followed by those of the next token. A lookup indexes by the top
+//! bits of the hash, then checks a token or two.
 //!
 //! Caveats: a token costs about 45 bytes, so the largest cluster (1,024 nodes of 4,096 vnodes) has
 //! a ring of 180 MB. If the tokens of two members collide, the smaller label wins, and the other
@@ -30,6 +41,7 @@ pub mod naive;
 #[cfg(test)]
 mod tests;
 pub mod topology;
+mod zone;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,6 +50,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
+pub use self::zone::Zone;
 use crate::types::{
     DEFAULT_COPIES, DEFAULT_VNODES, MAX_COPIES, MAX_VNODES, NodeId, Replicas, Token, TokenRange,
 };
@@ -45,9 +58,10 @@ use crate::types::{
 /// Places keys on named nodes by consistent hashing. It stores no keys.
 ///
 /// When a node is added, keys move only to that node. When one is removed, only its keys move.
-/// Placement depends on the names, weights, replica count and virtual node count, but not on
-/// insertion order or platform. A cluster with the same nodes and settings places keys identically.
-/// So does a [`KeyValueStore`](crate::KeyValueStore), which defaults to 150 virtual nodes.
+/// Placement depends on the names, weights, [zones](Ring::add_node_in_zone), replica count and
+/// virtual node count, but not on insertion order or platform. A cluster with the same nodes and
+/// settings places keys identically. So does a [`KeyValueStore`](crate::KeyValueStore), which
+/// defaults to 150 virtual nodes.
 ///
 /// ```
 /// use kvsim_core::Ring;
@@ -89,35 +103,55 @@ impl Ring {
     /// Like [`Ring::new`], with a [weight](Ring::add_node) for each name. A repeated name keeps its
     /// first weight.
     pub fn weighted(nodes: impl IntoIterator<Item = (impl AsRef<str>, f64)>) -> Ring {
-        let nodes = nodes.into_iter().map(|(name, weight)| (Arc::from(name.as_ref()), weight));
-        Ring::of_weights(nodes, DEFAULT_COPIES, DEFAULT_VNODES)
+        let nodes = nodes
+            .into_iter()
+            .map(|(name, weight)| WeightedNode::new(name.as_ref(), weight, Zone::default()));
+        Ring::from_nodes(nodes.collect(), DEFAULT_COPIES, DEFAULT_VNODES)
     }
 
     /// Sets the number of replicas per key, clamped to `1..=7`.
     #[must_use]
     pub fn with_replicas(self, replicas: u8) -> Ring {
-        Ring::of_weights(self.weights(), replicas, self.vnodes)
+        Ring::from_nodes(self.nodes.into(), replicas, self.vnodes)
     }
 
     /// Sets the number of virtual nodes per unit of weight, clamped to `1..=4096`. More spread the
     /// keys more evenly.
     #[must_use]
     pub fn with_vnodes(self, vnodes: u16) -> Ring {
-        Ring::of_weights(self.weights(), self.copies, vnodes.clamp(1, MAX_VNODES))
+        Ring::from_nodes(self.nodes.into(), self.copies, vnodes.clamp(1, MAX_VNODES))
     }
 
-    /// Adds a node. Returns false, and changes nothing, if the ring has a node of that name.
+    /// Adds a node to the smallest [zone](Ring::add_node_in_zone). Returns false, and changes
+    /// nothing, if the ring has a node of that name.
     ///
     /// The node's share of the keys is proportional to its `weight`, normally 1. It gets `weight`
     /// times [`vnodes`](Ring::with_vnodes) virtual nodes, rounded and clamped to `1..=4096`.
     pub fn add_node(&mut self, name: &str, weight: f64) -> bool {
+        self.add_node_in_zone(name, weight, self.smallest_zone().name())
+    }
+
+    /// Like [`Ring::add_node`], in a zone that may be new. By default all nodes are in zone `a`.
+    ///
+    /// A zone is a group of nodes that can fail together, such as a rack. The replicas of a key are
+    /// spread as evenly as possible over the zones, so nodes in a small zone hold more keys.
+    ///
+    /// ```
+    /// let mut ring = kvsim_core::Ring::default();
+    /// for (name, zone) in [("n1", "east"), ("n2", "east"), ("n3", "west"), ("n4", "north")] {
+    ///     ring.add_node_in_zone(name, 1.0, zone);
+    /// }
+    ///
+    /// let mut zones: Vec<_> = ring.replicas("apple").filter_map(|node| ring.zone(node)).collect();
+    /// zones.sort();
+    /// assert_eq!(zones, ["east", "north", "west"]);
+    /// ```
+    pub fn add_node_in_zone(&mut self, name: &str, weight: f64, zone: &str) -> bool {
         let is_new = !self.contains(name);
         if is_new {
-            *self = Ring::of_weights(
-                self.weights().chain([(name.into(), weight)]),
-                self.copies,
-                self.vnodes,
-            );
+            let mut nodes = self.nodes.to_vec();
+            nodes.push(WeightedNode::new(name, weight, Zone::new(zone)));
+            *self = Ring::from_nodes(nodes, self.copies, self.vnodes);
         }
         is_new
     }
@@ -126,8 +160,8 @@ impl Ring {
     pub fn remove_node(&mut self, name: &str) -> bool {
         let is_known = self.contains(name);
         if is_known {
-            let others = self.weights().filter(|(label, _)| **label != *name);
-            *self = Ring::of_weights(others, self.copies, self.vnodes);
+            let others = self.nodes.iter().filter(|node| *node.label != *name);
+            *self = Ring::from_nodes(others.cloned().collect(), self.copies, self.vnodes);
         }
         is_known
     }
@@ -135,6 +169,12 @@ impl Ring {
     /// Returns the names of the nodes, sorted.
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = &str> {
         self.nodes.iter().map(|node| &*node.label)
+    }
+
+    /// Returns the zone of a node, or `None` if the ring has no node of that name.
+    pub fn zone(&self, name: &str) -> Option<&str> {
+        let node = self.nodes.iter().find(|node| *node.label == *name)?;
+        Some(node.zone.name())
     }
 
     /// Returns the first replica of `key`, or `None` if the ring has no nodes.
@@ -153,31 +193,37 @@ impl Ring {
         self.nodes().any(|label| label == name)
     }
 
-    fn weights(&self) -> impl Iterator<Item = (Arc<str>, f64)> {
-        self.nodes.iter().map(|node| (Arc::clone(&node.label), node.weight))
+    /// Returns the zone with the fewest nodes, and among those the first by name.
+    pub(crate) fn smallest_zone(&self) -> Zone {
+        let mut sizes: BTreeMap<&Zone, usize> = BTreeMap::new();
+        for node in &self.nodes {
+            *sizes.entry(&node.zone).or_default() += 1;
+        }
+        match sizes.into_iter().min_by_key(|&(_, size)| size) {
+            Some((zone, _)) => zone.clone(),
+            None => Zone::default(),
+        }
     }
 
     #[inline]
     fn label(&self, id: NodeId) -> Option<&str> {
-        // Fast path: in a ring built by `of_weights`, a node's id is its index.
+        // Fast path: in a ring built by `from_nodes`, a node's id is its index.
         let guess = self.nodes.get(id.0 as usize).filter(|node| node.id == id);
         let node = guess.or_else(|| self.nodes.iter().find(|node| node.id == id))?;
         Some(&node.label)
     }
 
-    /// Builds a ring from labels and weights. Ids are assigned in label order, so the same nodes
-    /// give equal rings.
-    fn of_weights(weights: impl Iterator<Item = (Arc<str>, f64)>, copies: u8, vnodes: u16) -> Ring {
-        let mut by_label = BTreeMap::new();
-        for (label, weight) in weights {
-            // This turns NaN into 0, so that a ring equals itself.
-            by_label.entry(label).or_insert(weight.max(0.0));
+    /// Builds a ring from the first node of each label. Ids are assigned in label order, so the
+    /// same nodes give equal rings.
+    fn from_nodes(mut nodes: Vec<WeightedNode>, copies: u8, vnodes: u16) -> Ring {
+        nodes.sort_by(|one, other| one.label.cmp(&other.label));
+        nodes.dedup_by(|one, other| one.label == other.label);
+        for (node, id) in nodes.iter_mut().zip(0..) {
+            node.id = NodeId(id);
         }
 
-        let node = |((label, weight), id)| WeightedNode { id: NodeId(id), label, weight };
-        let nodes: Box<[WeightedNode]> = by_label.into_iter().zip(0..).map(node).collect();
         let members = Vec::from_iter(nodes.iter().map(|node| node.member(vnodes)));
-        Ring { nodes, vnodes, ..Ring::of_members(&members, copies) }
+        Ring { nodes: nodes.into(), vnodes, ..Ring::of_members(&members, copies) }
     }
 }
 
@@ -191,7 +237,8 @@ impl Default for Ring {
 /// Omits the tokens, which are derived from the other fields and number in the thousands.
 impl fmt::Debug for Ring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let nodes = Vec::from_iter(self.weights());
+        let nodes: Vec<_> =
+            self.nodes.iter().map(|node| (&node.label, node.weight, node.zone.name())).collect();
         f.debug_struct("Ring")
             .field("nodes", &nodes)
             .field("replicas", &self.copies)
@@ -209,6 +256,21 @@ pub struct Member {
     pub label: Arc<str>,
     /// The number of its tokens: `--vnodes` times its weight.
     pub vnodes: u16,
+    /// Its zone, which never changes. A [topology](topology::Topology::encode) encodes it apart.
+    #[serde(skip)]
+    pub zone: Zone,
+}
+
+impl Member {
+    /// Returns a member of the default zone.
+    pub fn new(id: NodeId, label: impl Into<Arc<str>>, vnodes: u16) -> Member {
+        Member { id, label: label.into(), vnodes, zone: Zone::default() }
+    }
+}
+
+/// Returns true if any of `members` is outside the default zone.
+pub fn has_zones(members: &[Member]) -> bool {
+    members.iter().any(|member| !member.zone.is_default())
 }
 
 /// A range of tokens whose replica *set* differs between two rings.
@@ -228,12 +290,20 @@ struct WeightedNode {
     id: NodeId,
     label: Arc<str>,
     weight: f64,
+    zone: Zone,
 }
 
 impl WeightedNode {
+    /// Returns a node that has no id yet.
+    fn new(name: &str, weight: f64, zone: Zone) -> WeightedNode {
+        // `max` turns NaN into 0, so that a ring equals itself.
+        WeightedNode { id: NodeId(0), label: name.into(), weight: weight.max(0.0), zone }
+    }
+
     fn of(member: &Member) -> WeightedNode {
         let weight = f64::from(member.vnodes) / f64::from(DEFAULT_VNODES);
-        WeightedNode { id: member.id, label: Arc::clone(&member.label), weight }
+        let Member { id, label, zone, .. } = member.clone();
+        WeightedNode { id, label, weight, zone }
     }
 
     fn member(&self, vnodes: u16) -> Member {
@@ -241,6 +311,7 @@ impl WeightedNode {
             id: self.id,
             label: Arc::clone(&self.label),
             vnodes: weighted_vnodes(vnodes, self.weight),
+            zone: self.zone.clone(),
         }
     }
 }
@@ -439,24 +510,35 @@ fn member_tokens(member: &Member, owns_label: bool) -> impl Iterator<Item = Toke
     })
 }
 
-/// Returns the first `copies` distinct nodes from each token on, around the circle.
+/// Returns the replicas of each token.
 fn replicas_by_token(placed: &[(Token, &Member)], copies: usize) -> Box<[Replicas]> {
-    // After the last token come the nodes from the first token on. `push` skips repeated nodes.
-    let mut behind = Replicas::NONE;
-    for (_, member) in placed {
-        if behind.push(member.id) && behind.len() == copies {
-            break;
-        }
+    // The first token follows the last one, so a first lap is needed to find its replicas.
+    let mut chosen = Vec::new();
+    for (_, member) in placed.iter().rev() {
+        put_first(&mut chosen, member, copies);
     }
 
     let mut owners = vec![Replicas::NONE; placed.len()].into_boxed_slice();
-    for (replicas, (_, Member { id: node, .. })) in owners.iter_mut().zip(placed).rev() {
-        // At most one of the following nodes is this token's own, so enough others remain.
-        let others = behind.as_slice().iter().filter(|other| *other != node);
-        *replicas = std::iter::once(node).chain(others).take(copies).copied().collect();
-        behind = *replicas;
+    for (replicas, (_, member)) in owners.iter_mut().zip(placed).rev() {
+        put_first(&mut chosen, member, copies);
+        *replicas = chosen.iter().map(|replica| replica.id).collect();
     }
     owners
+}
+
+/// Turns the replicas of a token into those of the previous token, which belongs to `first`.
+fn put_first<'a>(replicas: &mut Vec<&'a Member>, first: &'a Member, copies: usize) {
+    replicas.retain(|replica| replica.id != first.id);
+    replicas.insert(0, first);
+
+    if replicas.len() > copies {
+        let rank = |at: usize| {
+            replicas[..at].iter().filter(|earlier| earlier.zone == replicas[at].zone).count()
+        };
+        if let Some(worst) = (0..replicas.len()).max_by_key(|&at| (rank(at), at)) {
+            replicas.remove(worst);
+        }
+    }
 }
 
 /// Appends `next` to `moves`, or extends the last move if `next` continues it.

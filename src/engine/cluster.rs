@@ -569,11 +569,8 @@ impl EngineCluster {
         let ring = |sites: &[Site]| {
             let vnodes = ClusterSettings::default().vnodes;
             // Ports are unique, so they serve as node ids on both rings.
-            let member = |site: &Site| Member {
-                id: NodeId(site.client.own.into()),
-                label: (*site.name).into(),
-                vnodes,
-            };
+            let member =
+                |site: &Site| Member::new(NodeId(site.client.own.into()), &*site.name, vnodes);
             Ring::of_members(&Vec::from_iter(sites.iter().map(member)), replicas as u8)
         };
         let (old_ring, new_ring) = (ring(members_before), ring(&local.sites()));

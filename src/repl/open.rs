@@ -5,6 +5,7 @@ use std::path::Path;
 use kvsim_core::error::first_names;
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::types::{Level, Levels};
+use kvsim_sim::api::zone_layout::zone_sizes;
 use kvsim_sim::api::{Error, OpenReport};
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
@@ -43,20 +44,12 @@ pub fn simulated(
 
     let cluster = simulation.cluster();
     let ids = cluster.members();
-    // A recovered cluster keeps its own nodes, so a different `--nodes` would silently have no
-    // effect.
-    if let Some(asked) = options.nodes
-        && asked != ids.len()
-        && let Some(path) = directory
+    if let Some(path) = directory
+        && let Some((flag, actual)) = contradiction(options, cluster)
     {
         simulation.close()?;
-        let found = format!(
-            "{}, which has {} ({})",
-            escape::path(path),
-            plural(ids.len(), "node"),
-            ids.join(", ")
-        );
-        return Err(ReplError::Members(format!("--nodes {asked} contradicts {found}")));
+        let path = escape::path(path);
+        return Err(ReplError::Members(format!("{flag} contradicts {path}, which has {actual}")));
     }
 
     let place = place(cluster, &opened, directory);
@@ -69,6 +62,39 @@ pub fn simulated(
     Ok(Repl::new(Session::Simulated(Box::new(simulation)), output, target, options))
 }
 
+/// Returns a flag that a recovered cluster would silently ignore, and what the cluster has instead.
+fn contradiction(options: &SessionOptions, cluster: &Cluster) -> Option<(String, String)> {
+    let ids = cluster.members();
+    if let Some(nodes) = options.nodes
+        && nodes != ids.len()
+    {
+        let actual = format!("{} ({})", plural(ids.len(), "node"), ids.join(", "));
+        return Some((format!("--nodes {nodes}"), actual));
+    }
+
+    let members = cluster.world_view().ring_members().to_vec();
+    if let Some(zones) = &options.zones
+        && !zones.describes(&members)
+    {
+        let sizes: Vec<String> = zone_sizes(&members)
+            .into_iter()
+            .map(|(zone, size)| format!("{} in zone {zone}", plural(size, "node")))
+            .collect();
+        let actual = if sizes.is_empty() { "no nodes".to_owned() } else { sizes.join(", ") };
+        return Some((format!("--zones {zones}"), actual));
+    }
+    None
+}
+
+/// Returns `3 nodes`, or `9 nodes in 3 zones`.
+fn size(cluster: &Cluster) -> String {
+    let nodes = plural(cluster.members().len(), "node");
+    match zone_sizes(cluster.world_view().ring_members()).len() {
+        0 | 1 => nodes,
+        zones => format!("{nodes} in {zones} zones"),
+    }
+}
+
 /// Returns the first line of a script:
 /// `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory`.
 fn opening(cluster: &Cluster, place: &str) -> String {
@@ -79,7 +105,7 @@ fn opening(cluster: &Cluster, place: &str) -> String {
         (Level::Quorum, Level::Quorum) => format!("quorum {}", need(read)),
         _ => format!("reads need {}, writes {}", need(read), need(write)),
     };
-    let nodes = plural(cluster.members().len(), "node");
+    let nodes = size(cluster);
     let copies = plural(copies.into(), "replica");
     let capacity = cluster
         .config()
@@ -109,7 +135,7 @@ fn banner(cluster: &Cluster, nodes: &[String], place: &str) -> Vec<String> {
     };
 
     let mut lines = vec![
-        format!("A simulated key-value cluster of {}{names}", plural(nodes.len(), "node")),
+        format!("A simulated key-value cluster of {}{names}", size(cluster)),
         format!("Each key is stored on {}. {waits}.", plural(replicas, "node")),
         format!("Time is virtual: it passes only while a command runs. The random seed is {seed}."),
         format!("Data: {place}"),

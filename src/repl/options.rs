@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use kvsim_sim::api::SettingName;
+use kvsim_sim::api::zone_layout::ZoneLayout;
 use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
 use super::{LineSource, OutputFormat, Printer, is_on_terminal};
@@ -20,6 +21,8 @@ pub struct SessionOptions {
     pub vnodes: Option<u16>,
     /// `--nodes`, if it was given. Without it a new cluster has three.
     pub nodes: Option<usize>,
+    /// `--zones`, if it was given. A data directory must agree with it.
+    pub zones: Option<ZoneLayout>,
     /// The settings that a flag has set. They override those that the data directory has stored.
     pub set_by_flags: Vec<SettingName>,
     /// The data directory; `None` keeps the data in memory.

@@ -22,6 +22,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use kvsim_core::ring::Member;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, ErrorCode};
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
@@ -51,6 +52,8 @@ pub struct Simulation {
     journal: Journal,
     /// The configuration before the first entry.
     start: ClusterConfig,
+    /// The members at that time, if they were recovered from a data directory.
+    recovered: Vec<Member>,
     /// The configuration that the flags give a new cluster.
     fresh: ClusterConfig,
     directory: Option<DataDir>,
@@ -71,7 +74,7 @@ impl Simulation {
         interrupt: CtrlC,
     ) -> Result<(Simulation, OpenReport), Error> {
         let fresh = ClusterConfig {
-            nodes: options.nodes.unwrap_or(DEFAULT_NODES),
+            nodes: options.nodes.unwrap_or(options.config.zones.closest_size(DEFAULT_NODES)),
             ..options.config.clone()
         };
         let mut config = fresh.clone();
@@ -89,6 +92,12 @@ impl Simulation {
             nodes: player.cluster.members().len(),
             ..player.cluster.config().clone()
         };
+        let recovered = match &directory {
+            Some(directory) if !directory.is_new() => {
+                player.cluster.world_view().ring_members().to_vec()
+            }
+            _ => Vec::new(),
+        };
         let journal = Journal::default();
         let title = String::new();
         Ok((
@@ -96,6 +105,7 @@ impl Simulation {
                 player,
                 journal,
                 start,
+                recovered,
                 fresh,
                 directory,
                 interrupt,
@@ -410,6 +420,7 @@ impl Simulation {
         self.player = built.map_err(|error| error.trying_to("reset"))?;
         self.journal = Journal::default();
         self.start = self.fresh.clone();
+        self.recovered.clear();
         Ok(Response::Reset { nodes: self.cluster().members() })
     }
 

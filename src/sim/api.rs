@@ -9,6 +9,7 @@
 
 pub mod backend;
 pub mod balance;
+mod fair_share;
 pub mod latency;
 pub mod movement;
 mod open_transactions;
@@ -19,6 +20,7 @@ mod settings;
 pub mod stats;
 pub mod summary;
 pub mod workload;
+pub mod zone_layout;
 
 pub use kvsim_core::error::{Absence, Error};
 pub use kvsim_core::protocol::hints::{HintCounts, HintOptions, HintOutcome};

@@ -32,6 +32,7 @@
 //! random faults while a watcher checks every event through `view.rs`.
 
 mod admin;
+mod availability;
 mod backend;
 mod builder;
 mod change;
@@ -225,10 +226,15 @@ impl Cluster {
         self.wait(id).map(OpReport::into_written)
     }
 
-    /// Adds a node with `weight` times `vnodes` tokens, and waits until the ring has changed.
+    /// Adds a node with `weight` times `vnodes` tokens to the smallest
+    /// [zone](ClusterBuilder::zones), and waits until the ring has changed.
     pub fn add_node(&mut self, label: &str, weight: f64) -> Result<RingChangeReport, Error> {
-        let result =
-            self.run_admin(AdminCommand::AddNode { label: label.to_owned(), weight, via: None })?;
+        let result = self.run_admin(AdminCommand::AddNode {
+            label: label.to_owned(),
+            weight,
+            zone: None,
+            via: None,
+        })?;
         if let AdminResult::Added(report) = result {
             Ok(report)
         } else {

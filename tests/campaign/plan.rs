@@ -10,6 +10,7 @@
 
 use std::fmt;
 
+use kvsim_core::ring::Zone;
 use kvsim_core::types::{Duration, Level, named_enum};
 use kvsim_sim::api::{
     AdminCommand, DiskCorruption, DiskFault, Error, Fault, FaultInjection, HealScope,
@@ -222,8 +223,8 @@ pub enum NemesisOp {
     Trap(Trap),
     /// Deletes all data.
     Clear,
-    /// Adds a node of this weight.
-    Join(String, f64),
+    /// Adds a node of this weight, to the given zone or else to the smallest.
+    Join(String, f64, Option<Zone>),
     /// Removes `nodes` in one ring change; with `force` as dead ones.
     Leave { nodes: Vec<String>, force: bool },
     /// Runs anti-entropy.
@@ -287,9 +288,12 @@ impl NemesisOp {
     /// [several](NemesisOp::Together).
     pub(super) fn command(&self) -> Option<AdminCommand> {
         Some(match self {
-            NemesisOp::Join(node, weight) => {
-                AdminCommand::AddNode { label: node.clone(), weight: *weight, via: None }
-            }
+            NemesisOp::Join(node, weight, zone) => AdminCommand::AddNode {
+                label: node.clone(),
+                weight: *weight,
+                zone: zone.clone(),
+                via: None,
+            },
             NemesisOp::Leave { nodes, force } => {
                 AdminCommand::RemoveNodes { labels: nodes.clone(), force: *force }
             }
@@ -322,13 +326,11 @@ impl NemesisOp {
             NemesisOp::Restart(node) => _ = cluster.restart(node)?,
             NemesisOp::Resume(node) => cluster.resume(node)?,
             NemesisOp::Heal(scope) => cluster.heal(*scope),
-            NemesisOp::Join(node, weight) => cluster.start_add_node(node, *weight)?,
             NemesisOp::Trap(trap) => cluster.rig().set_trap(trap.clone())?,
-            NemesisOp::Clear => AdminJob::launch(cluster, AdminCommand::ClearData)?,
-            NemesisOp::Leave { nodes, force } => AdminJob::launch(
-                cluster,
-                AdminCommand::RemoveNodes { labels: nodes.clone(), force: *force },
-            )?,
+            NemesisOp::Join(..) | NemesisOp::Leave { .. } | NemesisOp::Clear => {
+                let Some(command) = self.command() else { unreachable!("{self} is a command") };
+                AdminJob::launch(cluster, command)?
+            }
             NemesisOp::Repair => _ = cluster.repair()?,
             NemesisOp::Together(_) => {
                 unreachable!("the run starts these, because it has to poll them")
@@ -368,7 +370,10 @@ impl fmt::Display for NemesisOp {
             NemesisOp::Restart(node) => write!(f, "restart {node}"),
             NemesisOp::Resume(node) => write!(f, "resume {node}"),
             NemesisOp::Heal(scope) => write!(f, "heal {}", scope.name()),
-            NemesisOp::Join(node, weight) => write!(f, "addnode {node} --weight {weight}"),
+            NemesisOp::Join(node, weight, None) => write!(f, "addnode {node} --weight {weight}"),
+            NemesisOp::Join(node, weight, Some(zone)) => {
+                write!(f, "addnode {node} --weight {weight} --zone {zone}")
+            }
             NemesisOp::Trap(trap) => write!(f, "{trap}"),
             NemesisOp::Clear => write!(f, "clear --data"),
             NemesisOp::Leave { nodes, force: true } => {

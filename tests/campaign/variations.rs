@@ -22,6 +22,7 @@ impl SeedPlan {
         let mut plan = SeedPlan::draw_plain(seed, profile, nodes, ops);
         vary(&mut plan, profile);
         super::rare_faults::add_to(&mut plan);
+        super::zones::add_to(&mut plan);
         let rng = &mut RngStreams::new(seed).stream("capacity");
         if rng.below(4) == 0 {
             limit_capacity(&mut plan, rng);
@@ -204,7 +205,7 @@ fn cut_off_before_changes(plan: &mut SeedPlan, rng: &mut Rng) {
 
         for op in operations(&plan.steps[change]) {
             match op {
-                NemesisOp::Join(node, _) => members.push(node.clone()),
+                NemesisOp::Join(node, ..) => members.push(node.clone()),
                 NemesisOp::Leave { nodes, .. } => members.retain(|member| !nodes.contains(member)),
                 _ => {}
             }
@@ -260,7 +261,7 @@ fn add_early_change(plan: &mut SeedPlan, rng: &mut Rng) -> usize {
     // The first requests store the data to move.
     let overlapping = steps.split_off(steps.len() / 4);
 
-    let join = PlanStep::Nemesis(NemesisOp::Join(EXTRA_NODE.to_owned(), 1.0));
+    let join = PlanStep::Nemesis(NemesisOp::Join(EXTRA_NODE.to_owned(), 1.0, None));
     if rng.below(2) == 0 {
         steps.push(join);
     } else {
@@ -299,7 +300,7 @@ fn end_faults(earlier: &[PlanStep]) -> Vec<PlanStep> {
 fn stalled_nodes(plan: &SeedPlan, change: &PlanStep, rng: &mut Rng) -> Vec<String> {
     let any = first_nodes(plan).swap_remove(rng.below(plan.config.nodes as u64) as usize);
     let subject = match operations(change) {
-        [NemesisOp::Join(joiner, _), ..] => joiner.clone(),
+        [NemesisOp::Join(joiner, ..), ..] => joiner.clone(),
         [NemesisOp::Leave { nodes, force: false }, ..] => nodes[0].clone(),
         _ => return vec![any],
     };
@@ -358,7 +359,7 @@ fn defeats_hints(op: &NemesisOp) -> bool {
     moves_clock || op.cuts_power() || matches!(op, NemesisOp::Damage { .. } | NemesisOp::Clear)
 }
 
-fn first_nodes(plan: &SeedPlan) -> Vec<String> {
+pub(super) fn first_nodes(plan: &SeedPlan) -> Vec<String> {
     (1..=plan.config.nodes).map(|number| format!("node{number}")).collect()
 }
 

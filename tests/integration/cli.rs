@@ -32,6 +32,7 @@ mod settings;
 mod simulate;
 mod skew;
 mod ui;
+mod zones;
 
 use std::path::Path;
 use std::process::Output;

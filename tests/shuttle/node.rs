@@ -300,8 +300,7 @@ fn on(disk: &MemoryDisk) -> Arc<dyn Disk> {
 
 /// Three nodes, and as many copies.
 fn topology(epoch: u64) -> Arc<Topology> {
-    let members =
-        NODES.map(|id| Member { id, label: format!("node{}", id.0).into(), vnodes: 1 }).to_vec();
+    let members = NODES.map(|id| Member::new(id, format!("node{}", id.0), 1)).to_vec();
     let record = Topology::empty(3, 1).record().clone();
     Arc::new(Topology::new(TopologyRecord {
         epoch: Epoch(epoch),

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::vec::IntoIter;
 
+use kvsim_core::ring::Zone;
 use kvsim_core::types::{CacheMode, Condition, KeyChange};
 use kvsim_sim::api::RequestOptions;
 
@@ -204,6 +205,10 @@ impl Args {
 
     pub(super) fn weight(&self) -> f64 {
         self.flag("--weight", units::weight).unwrap_or(1.0)
+    }
+
+    pub(super) fn zone(&self) -> Option<Zone> {
+        self.flag("--zone", |name| Some(Zone::new(name)))
     }
 
     /// Returns `--consistency`, `--via` and `--ttl`.

@@ -5,7 +5,7 @@ use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{ClientsOptions, KeyAction, Load, OperationKind, Setting, SettingName, Ycsb};
 
 use super::Effect::Looks;
-use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT};
+use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT, ZONE};
 use super::{
     ArgKind, Args, Command, InspectCommand, OperatorCommand, SessionCommand, Spec, TimeCommand,
     TransactionCommand, find,
@@ -36,13 +36,16 @@ pub(super) fn plan(args: &mut Args) -> Result<Command, UsageError> {
         [id] if is_addnode => Ok(Command::Operator(OperatorCommand::PlanAddNode {
             id: id.clone(),
             weight: args.weight(),
+            zone: args.zone(),
         })),
         [_, extra, ..] if is_addnode => Err(UsageError::ExtraArgument {
             command: args.spec.name,
             usage: args.spec.usage(),
             typed: extra.clone(),
         }),
-        _ if args.has(WEIGHT.name) => Err(args.bad_flag(WEIGHT.name, "applies only to addnode")),
+        _ if let Some(flag) = [WEIGHT, ZONE].iter().find(|flag| args.has(flag.name)) => {
+            Err(args.bad_flag(flag.name, "applies only to addnode"))
+        }
         _ => Ok(Command::Operator(OperatorCommand::PlanRemoveNode { ids })),
     }
 }

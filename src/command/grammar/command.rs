@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+use kvsim_core::ring::Zone;
 use kvsim_core::types::{Duration, KeyChange, Level, Time, Value};
 use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{
@@ -145,13 +146,13 @@ pub enum InspectCommand {
 /// An administrative command: it changes the ring, all the data or a setting, or plans a change.
 #[derive(Clone, Debug)]
 pub enum OperatorCommand {
-    /// `addnode ID [--weight W] [--via NODE]`. An ordinary node has weight 1.
-    AddNode { id: String, weight: f64, via: Option<String> },
+    /// `addnode ID [--weight W] [--zone Z] [--via NODE]`. An ordinary node has weight 1.
+    AddNode { id: String, weight: f64, zone: Option<Zone>, via: Option<String> },
     /// `removenode ID .. [--force]`. With `force` the nodes are down, and their data is copied from
     /// the survivors.
     RemoveNode { ids: Vec<String>, force: bool },
-    /// `plan addnode ID [--weight W]`
-    PlanAddNode { id: String, weight: f64 },
+    /// `plan addnode ID [--weight W] [--zone Z]`
+    PlanAddNode { id: String, weight: f64, zone: Option<Zone> },
     /// `plan removenode ID ..`
     PlanRemoveNode { ids: Vec<String> },
     /// `repair`
@@ -369,6 +370,15 @@ impl Command {
             | Command::Session(SessionCommand::Save { path, .. }) => Some(path),
             _ => None,
         }
+    }
+
+    /// Returns true if `zone:Z` may stand for the nodes that the command names.
+    pub(crate) fn accepts_zones(&self) -> bool {
+        matches!(
+            self,
+            Command::Fault(FaultCommand::Kill { .. } | FaultCommand::Partition { .. })
+                | Command::Operator(OperatorCommand::Restart { .. })
+        )
     }
 
     /// Returns true for a command that runs the lines of a script or a lesson.

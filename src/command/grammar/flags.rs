@@ -48,6 +48,11 @@ pub(super) const WEIGHT: Flag = option(
     required("W", ArgKind::Weight),
     "its share of the ring: 2 is twice that of an ordinary node",
 );
+pub(super) const ZONE: Flag = option(
+    "--zone",
+    required("Z", ArgKind::Zone),
+    "its zone, which may be new (the smallest one): see help zone",
+);
 pub(super) const TTL: Flag = option(
     "--ttl",
     required("D", ArgKind::Lifetime),

@@ -14,7 +14,8 @@ use super::flags::{
     AS, BALANCE_FLAGS, CLIENTS_FLAGS, CONSISTENCY, DISK_STATE, EVENT_KINDS_NAMED, FILE,
     FILE_FORMAT, HEAL_SCOPE, IF, IF_ABSENT, IF_VERSION, KEY, LEVEL, LOAD_FLAGS, NAMED_NODE,
     NEW_NODE, NODE, OPERATION, OPTIONAL_COUNT, OPTIONAL_KEY, OPTIONAL_VALUE, PERCENT, RING_CHANGE,
-    SETTING, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT, option, optional, required, switch,
+    SETTING, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT, ZONE, option, optional, required,
+    switch,
 };
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject,
@@ -213,9 +214,10 @@ pub static SPECS: &[Spec] = &[
     command(Ring, "addnode", Need::Administration, Writes, &[NEW_NODE])
         .brief("add a node; it takes over its share of the keys")
         .on_nodes("start one: kvsim node PORT --join HOST:PORT")
-        .on_engines("omit --weight and --via: only the simulated cluster has them")
+        .on_engines("omit --weight, --zone and --via: only the simulated cluster has them")
         .flags(&[
             WEIGHT,
+            ZONE,
             option("--via", NAMED_NODE, "the node that it joins through, which must be up"),
         ])
         .summary(
@@ -226,6 +228,7 @@ pub static SPECS: &[Spec] = &[
             Ok(Command::Operator(OperatorCommand::AddNode {
                 id: args.text()?,
                 weight: args.weight(),
+                zone: args.zone(),
                 via: args.flag_text("--via"),
             }))
         }),
@@ -252,7 +255,7 @@ pub static SPECS: &[Spec] = &[
         .brief("show what adding or removing a node would move")
         .on_nodes("run kvsim in your shell to plan on a simulated cluster")
         .repeats(1)
-        .flags(&[WEIGHT])
+        .flags(&[WEIGHT, ZONE])
         .summary(
             "Shows what adding or removing a node would move. Changes nothing. A node's status is \
              joining, leaving, down or valid (it is up and stays). The columns ring now and ring \
@@ -452,7 +455,7 @@ pub static SPECS: &[Spec] = &[
                  retiring, settled",
             ),
         ])
-        .summary("Kills a node's process. Its log stays on disk.")
+        .summary("Kills a node's process, or with zone:Z those of a zone. Logs stay on disk.")
         .example("kill node2")
         .build(|args| {
             let id = args.text()?;
@@ -465,8 +468,8 @@ pub static SPECS: &[Spec] = &[
         .brief("start a node again; it recovers from its log")
         .on_nodes("start its process again: kvsim node PORT")
         .summary(
-            "Starts a killed node again. It recovers from its log, which has a record for each \
-             write, ring change and vote.",
+            "Starts a killed node again, or with zone:Z those of a zone. A node recovers from its \
+             log, which has a record for each write, ring change and vote.",
         )
         .example("kill node2; restart node2")
         .build(|args| Ok(Command::Operator(OperatorCommand::Restart { id: args.text()? }))),
@@ -492,7 +495,8 @@ pub static SPECS: &[Spec] = &[
         .summary(
             "Drops all messages between the sides. A -> B drops only those from A to B. A single \
              side is cut off from all other nodes, even those added later. Otherwise, nodes on no \
-             side can talk to all. Several partitions can be active at once.",
+             side can talk to all. Several partitions can be active at once. zone:Z stands for \
+             the nodes that a zone has now.",
         )
         .example("partition node1,node2 | node3")
         .build(|args| {

@@ -27,7 +27,9 @@ use super::{TimeBase, findings};
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
-use crate::command::response::{KeyResult, LoadReport, Preload, Response, StoreResponse};
+use crate::command::response::{
+    KeyResult, LoadReport, NodeResult, Preload, Response, StoreResponse,
+};
 
 /// One line of output, with the `fields` of a response or an error.
 #[derive(Serialize)]
@@ -174,6 +176,9 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             merge([loss, optional("in_flight", orphans)])
         }
         Response::Admin(AdminResult::Restarted(report)) => derived(report),
+        Response::Zone { zone, results, .. } => {
+            json!({ "zone": zone, "results": list(results, |node| node_result(node, base)) })
+        }
         Response::Faulted(report) => merge([fault(report), virtual_time(report.now, base)]),
         Response::Travelled { direction, commands, .. } => {
             merge([json!({ direction.name(): commands }), derived(response)])
@@ -363,6 +368,14 @@ fn key_results<T>(results: &[KeyResult<T>], to_json: impl Fn(&T) -> Value) -> Va
     Value::from_iter([("results", results)])
 }
 
+fn node_result(NodeResult { node, result }: &NodeResult, base: TimeBase) -> Value {
+    let details = match result {
+        Ok(response) => fields(response, base),
+        Err(error) => derived(error.diagnostic()),
+    };
+    merge([json!({ "ok": result.is_ok(), "node": node }), details])
+}
+
 /// Lists the keys that are UTF-8 under `name`, and the others, if there are any, under
 /// `name_base64`.
 fn key_lists(name: &str, keys: &[Vec<u8>]) -> Value {
@@ -439,7 +452,7 @@ fn traced(message: &TracedMessage, trace: &Explanation) -> Value {
 /// Returns the same fields on every backend. Unmeasured values are null.
 fn ring_change(report: &RingChangeReport, base: TimeBase) -> Value {
     let count = |number: u64| report.is_counted().then_some(number);
-    json!({
+    let movement = json!({
         "node": report.nodes.join(", "),
         "tokens": count(report.tokens.into()),
         "moved_keys": count(report.moved_keys),
@@ -453,7 +466,8 @@ fn ring_change(report: &RingChangeReport, base: TimeBase) -> Value {
         "epoch": report.epoch,
         base.field(): Duration::from(report.took),
         "new_primaries": report.new_primaries,
-    })
+    });
+    merge([movement, optional("zone", &report.zone)])
 }
 
 fn removal(report: &RingChangeReport, base: TimeBase) -> Value {
@@ -511,10 +525,11 @@ fn repair(
 
 fn node_state(StatusReport { node, owns, host_id, .. }: &StatusReport) -> Value {
     let faults = Vec::from_iter(node.faults.iter().map(Fault::to_string));
-    json!({
+    let status = json!({
         "id": node.id, "state": node.state, "tokens": node.tokens, "faults": faults,
         "owns": owns, "host_id": Hex(*host_id),
-    })
+    });
+    merge([status, optional("zone", &node.zone)])
 }
 
 /// Serializes stats, reporting null rather than 0 for nodes that are down.

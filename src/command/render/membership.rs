@@ -32,6 +32,11 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
         state => format!("{} ({state})", voter.id),
     });
     out.line(&format!("voters: {}", Vec::from_iter(voters).join(", ")));
+    if let Some(zone) = &report.critical_zone {
+        out.line(&format!(
+            "warning: losing zone {zone} would leave no majority of the voters, and so no leader"
+        ));
+    }
     for node in &report.lost_votes {
         out.line(&format!(
             "{node} has lost its vote with part of its log, and waits to be restored"

@@ -1,5 +1,6 @@
 //! `nodes` and `stats`: tables with a row for each node.
 
+use kvsim_core::ring::Zone;
 use kvsim_sim::api::{
     ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, StatusReport,
     stage_name,
@@ -12,16 +13,26 @@ pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option
     let rows = nodes.iter().map(|StatusReport { node, primary, owns, .. }| {
         [
             node.id.clone(),
+            node.zone.as_ref().map_or(String::new(), Zone::to_string),
             state(node),
             grouped(node.tokens.into()),
             percent(*primary),
             percent(*owns),
         ]
     });
-    // A state with faults is wide, so a narrow window may have room for only one more column.
-    out.table_keeping(3, ["node", "state", "virtual nodes", "primary for", "replica for"], 2, rows);
+    let header = ["node", "zone", "state", "virtual nodes", "primary for", "replica for"];
+    // A state with faults is wide, so a narrow window may have room for only three columns.
+    if nodes.iter().any(|status| status.node.zone.is_some()) {
+        out.table_keeping(3, header, 3, rows);
+    } else {
+        out.table_keeping(3, without_zone(header), 2, rows.map(without_zone));
+    }
     out.dim("the percentages are shares of the ring; a key's primary is its first replica");
     running_change(out, change);
+}
+
+fn without_zone<T>([node, _zone, state, vnodes, primary, replica]: [T; 6]) -> [T; 5] {
+    [node, state, vnodes, primary, replica]
 }
 
 pub(super) fn running_change(out: &mut TextWriter, change: Option<&ChangeUnderWay>) {

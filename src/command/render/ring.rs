@@ -2,6 +2,9 @@
 //!
 //! The picture has a row for each node, and shows a part of the ring from left to right, to scale.
 
+use std::collections::BTreeSet;
+
+use kvsim_core::error::first_names;
 use kvsim_core::types::Key;
 use kvsim_sim::api::{OwnerReport, Placement, RingReport};
 
@@ -11,7 +14,11 @@ use crate::command::numbers::{counted, percent, significant};
 use crate::command::wrap::{clipped, widest};
 
 pub(super) fn placement(out: &mut TextWriter, key: &[u8], placement: &Placement, verbose: bool) {
-    out.line(&belongs_on(key, &placement.replicas));
+    let mut replicas = placement.replicas.clone();
+    for (replica, zone) in replicas.iter_mut().zip(&placement.zones) {
+        *replica += &format!(" (zone {zone})");
+    }
+    out.line(&belongs_on(key, &replicas));
     if verbose {
         out.dim(&hash_line(placement));
     }
@@ -55,7 +62,7 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
     }
     out.line("");
 
-    let label = widest(ring.owners.iter().map(|owner| &owner.id));
+    let label = widest(ring.owners.iter().map(row_label));
     let width = out.style.width.min(MAX_WIDTH);
     let bar = if width < label + SHARE_WIDTH + BAR_WIDTH + MIN_COLUMNS + MARK_WIDTH + 3 {
         0
@@ -87,7 +94,7 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
         let arcs = window
             .as_ref()
             .map_or(String::new(), |window| format!("|{}", window.row(&owner.id, replicas)));
-        let row = format!("{:label$}{share:>SHARE_WIDTH$} {bars}", owner.id);
+        let row = format!("{:label$}{share:>SHARE_WIDTH$} {bars}", row_label(owner));
         out.row(format!("{row:left$}{arcs}").trim_end());
     }
     let hidden = ring.owners.len() - rows.len();
@@ -99,13 +106,33 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
         out.line("");
         out.dim("o is a virtual node, and --- the keys that it owns.");
     }
+    let skipped = window.map(|window| window.skipped_for_zone(replicas)).unwrap_or_default();
     match replicas.len() {
         0 => {}
+        2.. if zone_count(ring) > 1 => {
+            out.dim("Clockwise from the key, the zones take turns to provide its replicas.")
+        }
         1 => out.dim("The first node clockwise from the key stores it."),
         count => {
             out.dim(&format!("The first {count} different nodes clockwise from the key store it."))
         }
     }
+    if !skipped.is_empty() {
+        let nodes = first_names(&skipped, MAX_NODES);
+        out.dim(&format!("Skipped because the zone has enough replicas: {nodes}"));
+    }
+}
+
+/// Returns `node1`, or `node1 (a)` if there are zones.
+fn row_label(owner: &OwnerReport) -> String {
+    match &owner.zone {
+        Some(zone) => format!("{} ({zone})", owner.id),
+        None => owner.id.clone(),
+    }
+}
+
+fn zone_count(ring: &RingReport) -> usize {
+    ring.owners.iter().map(|owner| &owner.zone).collect::<BTreeSet<_>>().len()
 }
 
 /// Returns a line such as `5 nodes, 128 virtual nodes each, 3 replicas per key`.
@@ -120,7 +147,11 @@ fn summary(ring: &RingReport) -> String {
     };
     let replicas =
         counted(ring.tokens.first().map_or(0, |token| token.replicas.len()) as u64, "replica");
-    format!("{}, {vnodes}, {replicas} per key", counted(ring.owners.len() as u64, "node"))
+    let mut nodes = counted(ring.owners.len() as u64, "node");
+    if let zones @ 2.. = zone_count(ring) {
+        nodes += &format!(" in {zones} zones");
+    }
+    format!("{nodes}, {vnodes}, {replicas} per key")
 }
 
 /// Returns true if a node gets a row. Large rings show only the replicas and the largest and
@@ -186,6 +217,17 @@ impl<'a> RingWindow<'a> {
         })
     }
 
+    /// Returns the nodes on the walk that are not `replicas`, in the order in which it meets them.
+    fn skipped_for_zone(&self, replicas: &[String]) -> Vec<&'a str> {
+        let mut skipped = Vec::new();
+        for node in self.walk.iter().filter_map(|index| self.ring.tokens[*index].replicas.first()) {
+            if !replicas.contains(node) && !skipped.contains(&node.as_str()) {
+                skipped.push(node.as_str());
+            }
+        }
+        skipped
+    }
+
     /// Returns the column of a hash; `None` outside the window.
     fn column(&self, hash: u64) -> Option<usize> {
         let distance = u128::from(hash.wrapping_sub(self.start));
@@ -235,9 +277,13 @@ impl<'a> RingWindow<'a> {
         for (nth, column) in
             self.walk.iter().copied().filter(is_own).filter_map(column_of).enumerate()
         {
-            // A node is a replica only once, so the walk skips its later tokens.
-            let mark =
-                format!(" {} ", if nth == 0 { rank.copied().unwrap_or_default() } else { "skip" });
+            let mark = match rank {
+                Some(rank) if nth == 0 => format!(" {rank} "),
+                // A node is a replica only once, so the walk skips its later tokens.
+                Some(_) => " skip ".to_owned(),
+                // Any other node is on the walk only if its zone has enough replicas.
+                None => " zone ".to_owned(),
+            };
             let is_free = |at: &usize| {
                 cells[*at..*at + mark.len()].iter().all(|cell| matches!(cell, '-' | ' '))
             };

@@ -15,7 +15,11 @@ pub(super) fn completed(out: &mut TextWriter, verb: &str, report: &RingChangeRep
     let noun = if report.nodes.len() == 1 { "Node" } else { "Nodes" };
     let headline = format!("{noun} {verb}: {}", report.nodes.join(", "));
     if report.is_counted() {
-        out.lead(&format!("{headline} ({})", counted(report.tokens.into(), "virtual node")));
+        let mut details = counted(report.tokens.into(), "virtual node");
+        if let Some(zone) = &report.zone {
+            details += &format!(", zone {zone}");
+        }
+        out.lead(&format!("{headline} ({details})"));
         movement(out, report, ["moved", "got"]);
     } else {
         // A note says that the totals are missing.
@@ -31,6 +35,9 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
         [member.status.name().to_owned(), percent(member.ring), percent(pending), member.id.clone()]
     });
     out.table(["status", "ring now", "ring after", "node"], 4, rows);
+    if let Some(zone) = &plan.change.zone {
+        out.line(&format!("{} would join zone {zone}", plan.change.nodes.join(", ")));
+    }
 
     movement(out, &plan.change, ["would move", "would get"]);
     if plan.change.copies > 0 {

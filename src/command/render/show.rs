@@ -1,10 +1,10 @@
 //! `show`: data placement for the whole cluster, one node or one key.
 
-use kvsim_sim::api::{CopyState, NodeReport, NodeState, ReplicaCopy, StatsReport};
+use kvsim_sim::api::{Availability, CopyState, NodeReport, NodeState, ReplicaCopy, StatsReport};
 
 use super::{TextWriter, nodes};
 use crate::command::escape;
-use crate::command::numbers::{counted, grouped, percent};
+use crate::command::numbers::{counted, grouped, percent, share};
 use crate::command::wrap::{flow, widest};
 
 /// Draws a bar for each node. Its length is the node's number of copies, relative to the fullest
@@ -52,6 +52,28 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
     out.dim(&format!(
         "{PRIMARY} primary: the node is the key's first replica   {OTHER} other copies"
     ));
+    if let Some(counts) = stats.availability
+        && counts.keys > 0
+    {
+        availability(out, counts);
+    }
+}
+
+fn availability(out: &mut TextWriter, counts: Availability) {
+    let Availability { keys, no_quorum, no_replica, partial_quorum } = counts;
+    let part = |count: u64| {
+        format!("{} of {} ({})", grouped(count), counted(keys, "key"), share(count, keys))
+    };
+
+    if no_quorum > 0 {
+        out.line(&format!("no quorum: {}", part(no_quorum)));
+        out.line(&format!("no running replica: {}", part(no_replica)));
+    }
+    if partial_quorum > 0 {
+        out.line(&format!("a quorum only through some nodes: {}", part(partial_quorum)));
+    } else if no_quorum == 0 {
+        out.line("every key still has a quorum: a majority of its replicas");
+    }
 }
 
 /// Returns the columns to the right of the bars, the most important first.

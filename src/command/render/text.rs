@@ -19,7 +19,9 @@ use super::{
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock};
-use crate::command::response::{DumpSize, KeyResult, LoadReport, PutResponse, Response};
+use crate::command::response::{
+    DumpSize, KeyResult, LoadReport, NodeResult, PutResponse, Response,
+};
 use crate::command::wrap::flow;
 use crate::command::{escape, help};
 
@@ -98,6 +100,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::PowerLost { report, orphans, .. } => {
             killed(out, &report.node, Some(report), orphans)
         }
+        Response::Zone { results, .. } => node_results(out, results),
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
         Response::Advanced { now, change, in_flight } => {
@@ -463,6 +466,15 @@ fn killed(
             bytes(size)
         )),
         None => {}
+    }
+}
+
+fn node_results(out: &mut TextWriter, results: &[NodeResult]) {
+    for NodeResult { node, result } in results {
+        match result {
+            Ok(response) => write_response(out, response),
+            Err(error) => out.failure(&error.diagnostic().context(format_args!("{node}"))),
+        }
     }
 }
 

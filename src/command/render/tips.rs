@@ -5,7 +5,7 @@ use kvsim_core::types::Duration;
 use kvsim_sim::api::{AdminResult, DiskFault, Fault, WriteReport};
 
 use crate::command::numbers::duration_literal;
-use crate::command::response::{PutResponse, Response};
+use crate::command::response::{NodeResult, PutResponse, Response};
 
 /// A suggestion, which a session shows once.
 #[derive(Debug)]
@@ -54,6 +54,10 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
             "kill",
             format!("advance 5s gives the others time to notice; restart {node} brings it back"),
         ),
+        Response::Zone { zone, results, .. } if results.iter().all(is_killed) => (
+            "kill zone",
+            format!("show counts the keys without a quorum; restart zone:{zone} brings it back"),
+        ),
         Response::ClientsStarted { options, .. } => {
             // Allow time for the last requests to finish. `ycsb-load` has no fixed duration.
             let long_enough = if options.duration == Duration::MAX {
@@ -73,6 +77,10 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
         _ => return None,
     };
     Some(Tip { subject, text })
+}
+
+fn is_killed(node: &NodeResult) -> bool {
+    matches!(node.result, Ok(Response::Killed { .. } | Response::PowerLost { .. }))
 }
 
 /// Explains the node in brackets, and the quorum.

@@ -32,7 +32,7 @@ fn header_sets_cluster_options() {
         ("--latency soon", "value: --latency soon"),
         ("--capacity 0", "value: --capacity 0 (expected requests per second, from 1 to 1M)"),
         ("--shed 1s", "--shed requires --capacity"),
-        ("--help", "does not take --help: only --nodes, --replicas, "),
+        ("--help", "does not take --help: only --nodes, --zones, --replicas, "),
         ("five", "does not take five"),
         ("--nodes -1", "value: --nodes -1"),
         ("--nodes", "needs a value for --nodes"),

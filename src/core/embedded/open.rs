@@ -56,6 +56,7 @@ pub fn on_disk(
         copies: settings.copies,
         vnodes: settings.tokens,
         cluster_uid: boot_id::random(),
+        has_zones: false,
     };
     let (directory, labels) = Directory::open(path, &manifest)?;
     directory.refuse_live_node()?;

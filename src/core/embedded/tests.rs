@@ -150,6 +150,7 @@ impl Machine {
             copies: self.settings.copies,
             vnodes: VNODES,
             cluster_uid: 1,
+            has_zones: false,
         };
         let (directory, labels) =
             Directory::on_disk(Arc::clone(&self.disk) as Arc<dyn Disk>, &manifest)?;

@@ -14,8 +14,8 @@ use super::{Now, Replica, list_page};
 use crate::protocol::agent::{Agent, ChangeId};
 use crate::protocol::membership::MemberState;
 use crate::protocol::ring_change::Change;
-use crate::ring::Member;
 use crate::ring::topology::{Topology, founding_voters};
+use crate::ring::{Member, Zone};
 use crate::types::sync::Arc;
 use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, TokenRange, check_new_label};
 
@@ -31,6 +31,8 @@ pub enum AdminCommand {
         label: String,
         /// Scales the node's number of virtual nodes.
         weight: f64,
+        /// A [valid](Zone::is_valid) zone, which may be new; `None` for the smallest one.
+        zone: Option<Zone>,
         /// The node to join through; `None` for the first one that serves.
         via: Option<String>,
     },
@@ -146,9 +148,20 @@ impl MemberHealth {
         MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
 }
 
-/// Like [`admission`], but validates the weight first.
-pub fn joiner(topology: &Topology, label: &str, weight: f64) -> Result<Member, Rejection> {
-    admission(topology, label, vnodes_of_weight(topology, weight)?)
+/// Like [`admission`], but validates the weight first, and puts the node into `zone` if one is
+/// given.
+pub fn joiner(
+    topology: &Topology,
+    label: &str,
+    weight: f64,
+    zone: Option<&Zone>,
+) -> Result<Member, Rejection> {
+    let mut member = admission(topology, label, vnodes_of_weight(topology, weight)?)?;
+    if let Some(zone) = zone {
+        assert!(zone.is_valid(), "a topology with zone '{zone}' could not be decoded");
+        member.zone = zone.clone();
+    }
+    Ok(member)
 }
 
 /// Returns the number of virtual nodes for `weight`.
@@ -160,7 +173,7 @@ pub fn vnodes_of_weight(topology: &Topology, weight: f64) -> Result<u16, Rejecti
 }
 
 /// Returns the member that a node called `label` becomes if it joins `topology` with `vnodes`
-/// tokens.
+/// tokens. It joins the smallest zone.
 ///
 /// # Errors
 /// [`Rejection::NameTaken`], [`Rejection::InvalidName`] or [`Rejection::RingFull`].
@@ -180,7 +193,8 @@ pub(crate) fn admission(
     if record.members.len() >= MAX_NODES {
         return Err(Rejection::RingFull);
     }
-    Ok(Member { id: record.next_node, label: Arc::from(label), vnodes })
+    let zone = topology.ring().smallest_zone();
+    Ok(Member { id: record.next_node, label: Arc::from(label), vnodes, zone })
 }
 
 /// Returns the change that removes `leavers` from `topology`: one node that is up, or if `forced`
@@ -306,8 +320,8 @@ impl ClusterView<'_> {
 
         let committed = election.committed();
         let change = match command {
-            AdminCommand::AddNode { label, weight, .. } => {
-                Change::Add(joiner(committed, label, *weight)?)
+            AdminCommand::AddNode { label, weight, zone, .. } => {
+                Change::Add(joiner(committed, label, *weight, zone.as_ref())?)
             }
             AdminCommand::RemoveNodes { labels, force } => {
                 self.removal(now, &local.replica, &self.members_named(labels)?, *force)?

@@ -23,7 +23,7 @@ pub(super) fn reclaim_ring(replica: &Replica, label: &Arc<str>) -> Result<(), St
         [only] if only.id == id && next.voters != [id] => (vec![only.clone()], next.next_node),
         // The WAL has lost every topology that includes this node.
         _ if id >= next.next_node && replica.store().is_ballot_lost() => {
-            (vec![Member { id, label: Arc::clone(label), vnodes: next.vnodes }], NodeId(id.0 + 1))
+            (vec![Member::new(id, Arc::clone(label), next.vnodes)], NodeId(id.0 + 1))
         }
         _ => return Ok(()),
     };

@@ -56,7 +56,7 @@ const MOMENT: Duration = Duration::from_millis(10);
 const BEGINNING: Time = Time(1_700_000_000_000_000);
 
 fn member(id: u32) -> Member {
-    Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: 16 }
+    Member::new(NodeId(id), format!("node{id}"), 16)
 }
 
 impl Net {

@@ -1,21 +1,22 @@
-//! A reference implementation of the ring: sort all tokens, walk from the key's hash, take the
-//! first distinct nodes. It is deliberately simple and shares no code with [`Ring`](super::Ring).
-//! Tests use it as an oracle, and ring changes use it to report the `minimum` that had to be
-//! copied.
+//! A reference implementation of the ring: sort all tokens, walk from the key's hash, and take each
+//! new node unless its zone has had its turn. It is deliberately simple and shares no code with
+//! [`Ring`](super::Ring). Tests use it as an oracle, and ring changes use it to report the
+//! `minimum` that had to be copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::Member;
+use super::{Member, Zone};
 use crate::types::{MAX_COPIES, NodeId, Replicas, Token};
 
 /// Sorted tokens of some members, walked afresh for every key.
 #[derive(Debug)]
 pub struct NaiveRing {
     circle: Vec<(u64, NodeId)>,
-    /// The replication factor, capped at the number of nodes.
-    copies: usize,
+    zones: BTreeMap<NodeId, Zone>,
+    /// For each rank, the number of a key's replicas that have it. That is the same for all keys.
+    replicas_by_rank: [usize; MAX_COPIES],
 }
 
 impl NaiveRing {
@@ -41,9 +42,23 @@ impl NaiveRing {
             }
         }
 
-        let circle: Vec<_> = held.into_iter().map(|(token, holder)| (token, holder.id)).collect();
-        let nodes: BTreeSet<NodeId> = circle.iter().map(|(_, node)| *node).collect();
-        NaiveRing { circle, copies: nodes.len().min(usize::from(copies).clamp(1, MAX_COPIES)) }
+        let mut zones = BTreeMap::new();
+        let mut nodes_by_zone: BTreeMap<&Zone, BTreeSet<NodeId>> = BTreeMap::new();
+        for holder in held.values() {
+            zones.insert(holder.id, holder.zone.clone());
+            nodes_by_zone.entry(&holder.zone).or_default().insert(holder.id);
+        }
+
+        // A zone of n nodes has the ranks 0 to n - 1, and the replicas have the lowest of all.
+        let mut ranks: Vec<_> = nodes_by_zone.values().flat_map(|nodes| 0..nodes.len()).collect();
+        ranks.sort_unstable();
+        let mut replicas_by_rank = [0; MAX_COPIES];
+        for rank in ranks.into_iter().take(usize::from(copies).clamp(1, MAX_COPIES)) {
+            replicas_by_rank[rank] += 1;
+        }
+
+        let circle = held.into_iter().map(|(token, holder)| (token, holder.id)).collect();
+        NaiveRing { circle, zones, replicas_by_rank }
     }
 
     /// Returns the number of tokens before `token`. Keys at the same position have the same owners.
@@ -56,15 +71,21 @@ impl NaiveRing {
         Token(self.circle.get(self.position(token)).map_or(u64::MAX, |(at, _)| *at))
     }
 
-    /// Returns the first distinct nodes at or after `token`. Takes O(tokens).
+    /// Returns the replicas of `token`, in clockwise order. Takes O(tokens).
     pub fn owners(&self, token: Token) -> Replicas {
         let start = self.position(token);
+        let mut missing = self.replicas_by_rank;
         let mut owners = Replicas::NONE;
         for (_, node) in self.circle[start..].iter().chain(&self.circle[..start]) {
-            if owners.len() == self.copies {
+            if missing == [0; MAX_COPIES] {
                 break;
             }
-            owners.push(*node);
+            // Counting only replicas suffices: once a zone is skipped, all its later nodes are too.
+            let zone = &self.zones[node];
+            let rank = owners.as_slice().iter().filter(|owner| self.zones[owner] == *zone).count();
+            if missing[rank] > 0 && owners.push(*node) {
+                missing[rank] -= 1;
+            }
         }
         owners
     }

@@ -10,13 +10,15 @@ use proptest::test_runner::FileFailurePersistence;
 use super::naive::NaiveRing;
 use super::*;
 
+mod zones;
+
 fn config(cases: u32) -> ProptestConfig {
     let regressions = Box::new(FileFailurePersistence::Direct("tests/regressions/ring.txt"));
     ProptestConfig { cases, failure_persistence: Some(regressions), ..ProptestConfig::default() }
 }
 
 fn member(id: u32, label: &str, vnodes: u16) -> Member {
-    Member { id: NodeId(id), label: label.into(), vnodes }
+    Member::new(NodeId(id), label, vnodes)
 }
 
 /// `nodes` members of `vnodes` tokens each, called `<name>0`, `<name>1` and so on.
@@ -567,7 +569,7 @@ fn a_name_counts_once() {
     assert_eq!(Vec::from_iter(ring.nodes()), ["a", "b"]);
     assert_eq!(
         format!("{ring:?}"),
-        r#"Ring { nodes: [("a", 1.0), ("b", 1.0)], replicas: 3, vnodes: 128 }"#
+        r#"Ring { nodes: [("a", 1.0, "a"), ("b", 1.0, "a")], replicas: 3, vnodes: 128 }"#
     );
 }
 

@@ -43,7 +43,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::ring::{Member, RangeMove, Ring};
+use crate::ring::{Member, RangeMove, Ring, Zone, has_zones};
 pub use voters::{MAX_VOTERS, founding_voters};
 
 use crate::types::{
@@ -159,7 +159,7 @@ pub struct TopologyRecord {
 /// use kvsim_core::types::{Epoch, Key, NodeId};
 /// use kvsim_core::Level;
 ///
-/// let member = |id, label: &str| Member { id: NodeId(id), label: label.into(), vnodes: 128 };
+/// let member = |id, label: &str| Member::new(NodeId(id), label, 128);
 /// let mut record = Topology::empty(3, 128).record().clone();
 /// record.epoch = Epoch(1);
 /// record.next_node = NodeId(3);
@@ -253,7 +253,8 @@ impl Topology {
         TopologyRecord { epoch: self.epoch().next(), ..self.record.clone() }
     }
 
-    /// Encodes the record for a WAL, with postcard.
+    /// Encodes the record for a WAL, with postcard. If a member is outside the default zone, the
+    /// zones of all members follow. Otherwise the bytes are those of a kvsim without zones.
     pub fn encode(&self) -> Vec<u8> {
         self.record.encode()
     }
@@ -491,7 +492,14 @@ impl TopologyRecord {
     /// Like [`Topology::decode`], without computing the rings. This suits a WAL in which only the
     /// last topology counts.
     pub fn decode(bytes: &[u8]) -> Option<TopologyRecord> {
-        let record: TopologyRecord = postcard::from_bytes(bytes).ok()?;
+        let (mut record, rest): (TopologyRecord, _) = postcard::take_from_bytes(bytes).ok()?;
+        if !rest.is_empty() {
+            let zones: Vec<Zone> = postcard::from_bytes(rest).ok()?;
+            let next = record.change.iter_mut().flat_map(|(_, members)| members);
+            for (member, zone) in record.members.iter_mut().chain(next).zip(zones) {
+                member.zone = zone;
+            }
+        }
         // Require the canonical encoding, which rejects trailing bytes and padded integers.
         (record.is_sound() && record.encode() == bytes).then_some(record)
     }
@@ -501,7 +509,13 @@ impl TopologyRecord {
         reason = "numbers, text and lists of known length always fit a growing vector"
     )]
     fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("a record of plain numbers, text and lists")
+        let bytes = if has_zones(&self.members) || has_zones(self.next_members()) {
+            let zones: Vec<&Zone> = self.everyone().map(|member| &member.zone).collect();
+            postcard::to_stdvec(&(self, zones))
+        } else {
+            postcard::to_stdvec(self)
+        };
+        bytes.expect("a record of plain numbers, text and lists")
     }
 
     /// Returns the members of the next ring; without a change in progress, those of the current
@@ -515,13 +529,14 @@ impl TopologyRecord {
         self.members.iter().chain(self.change.iter().flat_map(|(_, members)| members))
     }
 
-    /// Returns true if all limits hold, all lists are sorted, and ids and labels match one to one
-    /// across both rings.
+    /// Returns true if all limits hold, all lists are sorted, and each id has one label and one
+    /// zone across both rings.
     fn is_sound(&self) -> bool {
-        let names: BTreeSet<_> = self.everyone().map(|member| (member.id, &member.label)).collect();
-        let numbers: BTreeSet<_> = names.iter().map(|(number, _)| number).collect();
+        let names: BTreeSet<_> =
+            self.everyone().map(|member| (member.id, &member.label, &member.zone)).collect();
+        let numbers: BTreeSet<_> = names.iter().map(|(number, ..)| number).collect();
         let labels: BTreeSet<_> =
-            names.iter().map(|(_, label)| label.to_ascii_lowercase()).collect();
+            names.iter().map(|(_, label, _)| label.to_ascii_lowercase()).collect();
         let rings = [&self.members[..], self.next_members()];
 
         let has_valid_settings = (1..=MAX_COPIES).contains(&usize::from(self.copies))
@@ -530,10 +545,9 @@ impl TopologyRecord {
             .iter()
             .all(|ring| ring.len() <= MAX_NODES && ring.is_sorted_by(|a, b| a.id < b.id))
             && self.everyone().all(|member| (1..=MAX_VNODES).contains(&member.vnodes));
-        let has_valid_names = names
-            .iter()
-            .all(|(number, label)| *number < self.next_node && check_label(label).is_ok())
-            && numbers.len() == names.len()
+        let has_valid_names = names.iter().all(|(number, label, zone)| {
+            *number < self.next_node && check_label(label).is_ok() && zone.is_valid()
+        }) && numbers.len() == names.len()
             && labels.len() == names.len();
         let has_valid_voters = self.voters.len() <= MAX_VOTERS
             && self.voters.iter().all(|voter| *voter < self.next_node)

@@ -35,6 +35,11 @@
 //! may leave `none` although nodes exist; the next start corrects that with
 //! [`Directory::set_has_nodes`].
 //!
+//! # Zones
+//! A kvsim without zones cannot decode a topology that has them, and would mistake it for a
+//! missing one. So FORMAT gets a higher version before the first such topology is written, which
+//! makes that kvsim refuse the directory. Other directories keep the old version.
+//!
 //! # Untrusted directories
 //! Opening a directory never changes a file outside it. [`RealDisk`] follows no symbolic links and
 //! rejects paths that escape. A directory that contains a link or a special file is rejected before
@@ -77,7 +82,7 @@ named_enum! {
     }
 }
 
-/// The settings that a data directory was created with. They never change.
+/// The settings that a data directory was created with. Only `has_zones` can change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Manifest {
     /// The kind of clock.
@@ -88,6 +93,8 @@ pub struct Manifest {
     pub vnodes: u16,
     /// Distinguishes this cluster's nodes from those of another: see [`node_uid`].
     pub cluster_uid: u64,
+    /// True if a WAL may hold a topology with zones: see [`Directory::enable_zones`].
+    pub has_zones: bool,
 }
 
 named_enum! {
@@ -267,14 +274,29 @@ impl Directory {
         let mut recorded = lock(&self.has_nodes);
         // Leave `None` on failure, because either version of FORMAT may then be on disk.
         if recorded.take() != Some(has_nodes) {
-            self.update(FORMAT, |disk| {
-                write_temporary(disk, FORMAT, &self.format.to_text(has_nodes))?;
-                disk.sync_dir("")?;
-                rename_temporary(disk, FORMAT)
-            })?;
+            self.replace_format(self.format, has_nodes)?;
         }
         *recorded = Some(has_nodes);
         Ok(())
+    }
+
+    /// Records durably in FORMAT that there are zones. Call it before a WAL gets a topology that
+    /// has them, unless the directory was created with zones.
+    pub fn enable_zones(&mut self) -> Result<(), StorageError> {
+        if !self.format.has_zones {
+            let format = Manifest { has_zones: true, ..self.format };
+            self.replace_format(format, self.has_nodes())?;
+            self.format = format;
+        }
+        Ok(())
+    }
+
+    fn replace_format(&self, format: Manifest, has_nodes: bool) -> Result<(), StorageError> {
+        self.update(FORMAT, |disk| {
+            write_temporary(disk, FORMAT, &format.to_text(has_nodes))?;
+            disk.sync_dir("")?;
+            rename_temporary(disk, FORMAT)
+        })
     }
 
     /// Returns `true` if FORMAT says that there are nodes.
@@ -387,10 +409,11 @@ impl Manifest {
     /// Returns the text of FORMAT. It ends with a checksum against bit rot and editing.
     fn to_text(self, has_nodes: bool) -> String {
         let nodes = if has_nodes { "some" } else { "none" };
-        let Manifest { clock, copies, vnodes, cluster_uid: uid } = self;
+        let Manifest { clock, copies, vnodes, cluster_uid: uid, has_zones } = self;
+        let version = if has_zones { ZONES_VERSION } else { FORMAT_VERSION };
         let clock = clock.name();
         let text = format!(
-            "{TITLE}\nformat: {FORMAT_VERSION}\nclock: {clock}\ncopies: {copies}\n\
+            "{TITLE}\nformat: {version}\nclock: {clock}\ncopies: {copies}\n\
              vnodes: {vnodes}\ncluster: {uid:016x}\nnodes: {nodes}\n"
         );
         format!("{text}check: {:016x}\n", xxh3_64_with_seed(text.as_bytes(), 0))
@@ -405,6 +428,7 @@ impl Manifest {
             copies: field("copies")?.parse().ok()?,
             vnodes: field("vnodes")?.parse().ok()?,
             cluster_uid: u64::from_str_radix(field("cluster")?, 16).ok()?,
+            has_zones: field("format")?.parse() == Ok(ZONES_VERSION),
         };
         let has_nodes = field("nodes")? == "some";
         // Re-encoding verifies the checksum and every other byte at once.
@@ -568,9 +592,9 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageE
     // corrupt.
     match (title, version) {
         (Some(TITLE), Some(found))
-            if found > FORMAT_VERSION && !has_damaged_version(&text, found) =>
+            if found > ZONES_VERSION && !has_damaged_version(&text, found) =>
         {
-            Err(StorageError::Newer { file, found, known: FORMAT_VERSION })
+            Err(StorageError::Newer { file, found, known: ZONES_VERSION })
         }
         (Some(TITLE), Some(found))
             if found < FORMAT_VERSION && !has_damaged_version(&text, found) =>
@@ -583,12 +607,13 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageE
     }
 }
 
-/// Returns `true` if the checksum of FORMAT proves that it was written with the current version,
-/// and not with `found`.
+/// Returns `true` if the checksum of FORMAT proves that it was written with a known version, and
+/// not with `found`.
 fn has_damaged_version(text: &str, found: u32) -> bool {
-    let repaired =
-        text.replacen(&format!("format: {found}"), &format!("format: {FORMAT_VERSION}"), 1);
-    Manifest::from_text(&repaired).is_some()
+    [FORMAT_VERSION, ZONES_VERSION].into_iter().any(|known| {
+        let repaired = text.replacen(&format!("format: {found}"), &format!("format: {known}"), 1);
+        Manifest::from_text(&repaired).is_some()
+    })
 }
 
 fn checksum_line(text: &str) -> String {
@@ -628,6 +653,8 @@ const DEFERRED: &str = "_DEFERRED";
 const TITLE: &str = "kvsim data directory";
 /// The version of FORMAT, and of the directory's layout, that this code writes.
 const FORMAT_VERSION: u32 = 2;
+/// The version of a directory with zones.
+const ZONES_VERSION: u32 = 3;
 /// The suffix of a file that is being written.
 const TEMPORARY: &str = ".tmp";
 /// The read limit for a metadata file: enough for one line per node in the largest cluster.

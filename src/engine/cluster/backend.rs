@@ -86,7 +86,7 @@ impl Administration for EngineCluster {
         self.check_not_guest()?;
         let has_started = self.local.is_some();
         match command {
-            AdminCommand::AddNode { label, weight: 1.0, via: None } if has_started => {
+            AdminCommand::AddNode { label, weight: 1.0, zone: None, via: None } if has_started => {
                 self.add_node(&label)
             }
             AdminCommand::RemoveNodes { labels, force } if has_started && labels.len() == 1 => {

@@ -187,6 +187,7 @@ impl Inspection for LiveClient {
         let epoch = self.routing.epoch;
         let known_to = agreeing.into_iter().map(|view| view.node).collect();
         Ok(LeaderReport {
+            critical_zone: None,
             leader,
             is_ready: true,
             term,

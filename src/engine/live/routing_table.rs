@@ -44,11 +44,7 @@ impl RoutingTable {
         let mut members = Vec::new();
         let mut addresses = BTreeMap::new();
         for member in page.members.iter().take(MAX_NODES) {
-            members.push(Member {
-                id: member.number,
-                label: member.node.as_str().into(),
-                vnodes: member.vnodes,
-            });
+            members.push(Member::new(member.number, member.node.as_str(), member.vnodes));
             // A member without a valid address stays on the ring, but gets no requests.
             if let Some(address) = &member.address
                 && is_node_address(address)
@@ -72,9 +68,8 @@ impl RoutingTable {
     /// Returns the ring that shards keys over independent nodes.
     pub(crate) fn of_peers(peers: &[NodeAddr]) -> RoutingTable {
         let numbered = || (1..).map(NodeId).zip(peers);
-        let members: Vec<_> = numbered()
-            .map(|(id, peer)| Member { id, label: (*peer.label).into(), vnodes: SHARD_VNODES })
-            .collect();
+        let members: Vec<_> =
+            numbered().map(|(id, peer)| Member::new(id, &*peer.label, SHARD_VNODES)).collect();
         let addresses = numbered().map(|(id, peer)| (id, peer.address.clone())).collect();
         let ring = Ring::of_members(&members, 1);
         RoutingTable {
@@ -136,6 +131,7 @@ impl RoutingTable {
         let token =
             tokens().find(|token| *token >= hash).or_else(|| tokens().next()).unwrap_or(hash).0;
         Placement {
+            zones: Vec::new(),
             hash: hash.0,
             token,
             replicas: self.owners(key).map(|member| member.label.to_string()).collect(),

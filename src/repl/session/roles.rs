@@ -6,14 +6,24 @@
 use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode};
 
 use super::Session;
-use crate::command::Command;
 use crate::command::grammar::FaultCommand;
+use crate::command::{Command, zone};
 
-/// Replaces the roles in a command with names.
+/// Replaces the roles in a command with names, and refuses a zone where it cannot be used.
 pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Error> {
+    let accepts_zones = command.accepts_zones();
     for name in command.nodes_mut() {
         if name.starts_with('@') {
             *name = node(name, session)?;
+        }
+        if zone::named_by(name).is_some() {
+            if session.simulation().is_none() {
+                return Err(zone::unsupported());
+            }
+            if !accepts_zones {
+                let message = format!("'{name}' is a zone, but this command needs a node");
+                return Err(Error::Relayed(Diagnostic::new(ErrorCode::Usage, message).hint(ZONES)));
+            }
         } else if ["leader", "primary", "replica"].contains(&&**name)
             && !session.nodes().contains(name)
         {
@@ -109,3 +119,4 @@ fn replicas(backend: &mut impl Backend, key: &[u8]) -> Result<Vec<String>, Error
 }
 
 const ROLES: &str = "the roles are @leader, @primary:KEY, @replica:KEY and @last";
+const ZONES: &str = "only kill, restart and partition accept a zone; nodes lists its nodes";

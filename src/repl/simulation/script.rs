@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use kvsim_core::ring::{Member, has_zones};
 use kvsim_core::types::Levels;
 use kvsim_sim::api::Spoils;
 use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::zone_layout::ZoneLayout;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::Simulation;
@@ -15,8 +17,8 @@ use crate::command::numbers::duration_literal;
 use crate::repl::save::SavedScript;
 
 pub fn write(simulation: &Simulation) -> SavedScript {
-    let Simulation { start, journal, player, directory, .. } = simulation;
-    let mut text = header(start);
+    let Simulation { start, recovered, journal, player, directory, .. } = simulation;
+    let mut text = if has_zones(recovered) { joins(start, recovered) } else { header(start) };
     let mut caveats = flag_caveats(start);
     if directory.as_ref().is_some_and(|directory| !directory.is_new()) {
         let caveat = "the script is not a backup: it lacks what the data directory held at the \
@@ -99,6 +101,9 @@ fn header(config: &ClusterConfig) -> String {
     let usual = ClusterConfig::default();
     let mut text =
         format!("# with: --nodes {nodes} --replicas {replicas} --vnodes {vnodes} --seed {seed}");
+    if config.zones != usual.zones {
+        text += &format!(" --zones {}", config.zones);
+    }
     if config.latency != usual.latency {
         text += &format!(" --latency {}", config.latency);
     }
@@ -108,6 +113,21 @@ fn header(config: &ClusterConfig) -> String {
     text += &format!("{}\n", CapacityFlags::of(config));
     if config.levels != usual.levels {
         text += &format!("consistency --read {} --write {}\n", read.name(), write.name());
+    }
+    text
+}
+
+/// Returns the start of a script that adds `members` one by one, because `--zones` cannot describe
+/// all that a data directory may hold.
+fn joins(config: &ClusterConfig, members: &[Member]) -> String {
+    let empty = ClusterConfig { nodes: 0, zones: ZoneLayout::default(), ..config.clone() };
+    let mut text = header(&empty);
+    for Member { label, vnodes, zone, .. } in members {
+        text += &format!("addnode {label} --zone {zone}");
+        if *vnodes != config.vnodes {
+            text += &format!(" --weight {}", f64::from(*vnodes) / f64::from(config.vnodes));
+        }
+        text.push('\n');
     }
     text
 }

@@ -62,7 +62,8 @@ impl NodeDir {
         let vnodes = joined.map_or(settings.config.vnodes, |joined| joined.vnodes);
         let joined_uid = joined.map(|joined| joined.cluster.0);
         let cluster_uid = joined_uid.unwrap_or_else(boot_id::random);
-        let fresh = Manifest { clock: ClockKind::Wall, copies, vnodes, cluster_uid };
+        let fresh =
+            Manifest { clock: ClockKind::Wall, copies, vnodes, cluster_uid, has_zones: false };
         let (directory, labels) = match &settings.data_dir {
             Some(path) => Directory::open(path, &fresh)?,
             None => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
@@ -247,7 +248,7 @@ impl NodeDir {
         if !is_founder {
             return empty;
         }
-        let members = vec![Member { id, label: Arc::clone(&self.label), vnodes }];
+        let members = vec![Member::new(id, Arc::clone(&self.label), vnodes)];
         TopologyRecord {
             epoch: Epoch(1),
             next_node: NodeId(id.0 + 1),

@@ -13,8 +13,9 @@ use kvsim_core::types::{DEFAULT_COPIES, DEFAULT_VNODES, Key, MAX_VNODES, NodeId,
 use serde::Serialize;
 
 use super::Error;
+use super::fair_share::fair_shares_of_members;
 use super::movement::owners_by_modulo;
-use super::summary::{copies_by_node, fair_shares, shares, spread_and_maximum};
+use super::summary::{copies_by_node, shares, spread_and_maximum};
 
 /// The rings to compare. A field that is `None` comes from the cluster.
 #[derive(Clone, Debug)]
@@ -135,7 +136,7 @@ impl BalanceInput {
         let mut members: Vec<Member> =
             self.members.iter().map(|member| self.scaled(member, vnodes)).collect();
         // As in `stats`, a fair share follows from the virtual nodes that a member really gets.
-        let weights: Vec<f64> = members.iter().map(|member| f64::from(member.vnodes)).collect();
+        let fair = fair_shares_of_members(&members, self.counted_replicas().into());
         let held = self.held_by_node(&members, self.counted_replicas());
         check_interrupt()?;
 
@@ -143,7 +144,7 @@ impl BalanceInput {
         members.push(self.scaled(joiner, vnodes));
         let keys_moved = self.held_by_node(&members, 1).get(&joiner.id).copied().unwrap_or(0.0);
         check_interrupt()?;
-        Ok(self.row(Some(vnodes), &held, &weights, keys_moved))
+        Ok(self.row(Some(vnodes), &held, &fair, keys_moved))
     }
 
     /// Returns the fraction of the keys that each node holds on the ring of `members`.
@@ -185,8 +186,8 @@ impl BalanceInput {
             }
         }
         // `hash mod N` treats all nodes alike.
-        let weights = vec![1.0; self.members.len()];
-        self.row(None, &held, &weights, moved as f64 / tokens.len() as f64)
+        let fair = vec![1.0 / self.members.len() as f64; self.members.len()];
+        self.row(None, &held, &fair, moved as f64 / tokens.len() as f64)
     }
 
     /// Summarizes the amounts that the nodes hold, which may be in any unit.
@@ -194,15 +195,15 @@ impl BalanceInput {
         &self,
         vnodes: Option<u16>,
         held: &BTreeMap<NodeId, f64>,
-        weights: &[f64],
+        fair_shares: &[f64],
         keys_moved: f64,
     ) -> BalanceRow {
         let total: f64 = held.values().sum();
         let share_of = |member: &Member| held.get(&member.id).map_or(0.0, |amount| amount / total);
         let shares: Vec<f64> = self.members.iter().map(share_of).collect();
 
-        let fair = fair_shares(weights, self.counted_replicas().into());
-        let loads: Vec<f64> = shares.iter().zip(fair).map(|(share, fair)| share / fair).collect();
+        let loads: Vec<f64> =
+            shares.iter().zip(fair_shares).map(|(share, fair)| share / fair).collect();
         let (spread, fullest) = spread_and_maximum(&loads);
         BalanceRow { vnodes, spread, fullest, keys_moved, shares, loads }
     }
@@ -244,7 +245,7 @@ impl BalanceInput {
     }
 
     fn numbered_member(&self, number: u32) -> Member {
-        Member { id: NodeId(number), label: format!("node{number}").into(), vnodes: self.vnodes }
+        Member::new(NodeId(number), format!("node{number}"), self.vnodes)
     }
 }
 

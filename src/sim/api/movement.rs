@@ -15,12 +15,13 @@ use kvsim_core::protocol::message::Request;
 use kvsim_core::protocol::ring_change::{Change, TransferStats};
 use kvsim_core::ring::naive::NaiveRing;
 use kvsim_core::ring::topology::Topology;
-use kvsim_core::ring::{Member, Ring};
+use kvsim_core::ring::{Member, Ring, has_zones};
 use kvsim_core::types::{
     Duration, Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value, Version,
 };
 
-use super::summary::{balance, copies_by_node, fair_shares, primary_shares};
+use super::fair_share::fair_shares_of_members;
+use super::summary::{NodeLoad, balance, copies_by_node, primary_shares};
 use crate::api::{
     Error, NewPrimaries, PairReport, PlannedMember, PlannedStatus, PlannedTraffic, RepairReport,
     RingChangeReport, RingPlan, StoredKeys,
@@ -117,8 +118,7 @@ impl MoveTracker {
 
         let tokens =
             |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
-        let weights = Vec::from_iter(larger.iter().map(|member| f64::from(member.vnodes)));
-        let shares = larger.iter().zip(fair_shares(&weights, copies.into()));
+        let shares = larger.iter().zip(fair_shares_of_members(larger, copies.into()));
         let fair_share =
             shares.filter(|(member, _)| members.contains(member)).map(|(_, share)| share).sum();
 
@@ -126,7 +126,13 @@ impl MoveTracker {
         let all_hold_all = larger.len() <= usize::from(copies);
         let placement_matters = keys.len() >= MIN_KEYS && smaller.len() > 1 && !all_hold_all;
 
+        let zone = match &members[..] {
+            [joiner] if after.contains(joiner) && has_zones(after) => Some(joiner.zone.to_string()),
+            _ => None,
+        };
+
         let expected = RingChangeReport {
+            zone,
             nodes: members.iter().map(|member| member.label.to_string()).collect(),
             tokens: tokens(&members),
             moved_keys,
@@ -482,11 +488,12 @@ impl RingPlan {
             member.map_or_else(String::new, |member| member.label.to_string())
         };
         let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
-            let held = |member: &Member| {
+            let held = members.iter().map(|member| {
                 let is_counted = is_up(member.id) || !before.contains(member);
-                (member.vnodes, is_counted.then(|| copies.get(&member.id).copied().unwrap_or(0)))
-            };
-            balance(members.iter().map(held), topology.record().copies.into())
+                let copies = is_counted.then(|| copies.get(&member.id).copied().unwrap_or(0));
+                NodeLoad { tokens: member.vnodes, zone: Some(&member.zone), copies }
+            });
+            balance(held, topology.record().copies.into())
         };
         let mut report = tracker.with_transfers(PairReport::all(&moved, label), topology.epoch());
         // The range of an empty ring has no owners, and no keys.

@@ -31,6 +31,7 @@ use std::sync::Arc;
 use kvsim_core::protocol::operation::Effect;
 use kvsim_core::protocol::ring_change::RepairStats;
 use kvsim_core::protocol::transaction::Phase;
+use kvsim_core::ring::Zone;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::{
     Duration, Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name,
@@ -244,6 +245,8 @@ impl OpReport {
 pub struct RingChangeReport {
     /// The node that joined, or the nodes that left.
     pub nodes: Vec<String>,
+    /// The zone of the node that joined, if the cluster has zones.
+    pub zone: Option<String>,
     /// The number of their tokens.
     pub tokens: u32,
     /// The number of keys whose replica set changed.
@@ -258,8 +261,8 @@ pub struct RingChangeReport {
     pub minimum: u64,
     /// The number of keys, times their replicas before or after the change, whichever are more.
     pub copies: u64,
-    /// The share of all copies that `nodes` should hold by their weights, from 0 to 1: at most
-    /// `1 / replicas` each.
+    /// The share of all copies that `nodes` should hold by their weights and zones, from 0 to 1: at
+    /// most `1 / replicas` each.
     pub fair_share: f64,
     /// The number of `copies` that `hash mod N` placement would have moved.
     pub modulo_moved: u64,
@@ -539,6 +542,9 @@ serde_by_name!(CopyState);
 pub struct OwnerReport {
     /// The label of the node.
     pub id: String,
+    /// Its zone, if the cluster has zones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<Zone>,
     /// The number of its tokens.
     pub tokens: u16,
     /// The share of the hash space for which it is the primary. The shares add up to 1.
@@ -640,6 +646,9 @@ pub struct Placement {
     pub token: u64,
     /// The key's preference list.
     pub replicas: Vec<String>,
+    /// The zone of each replica; empty if the cluster has no zones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub zones: Vec<String>,
 }
 
 /// The state and load of a node.
@@ -647,6 +656,9 @@ pub struct Placement {
 pub struct NodeReport {
     /// The label of the node.
     pub id: String,
+    /// Its zone, if the cluster has zones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<Zone>,
     /// Its state.
     pub state: NodeState,
     /// The faults injected into this node.
@@ -691,9 +703,25 @@ pub struct StatsReport {
     pub max_over_mean: f64,
     /// The client operations so far.
     pub operations: OperationCounts,
+    /// The effect of failed nodes and partitions, if a simulated cluster has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub availability: Option<Availability>,
     /// Sentences about the nodes that are down, and about copies that are missing or in flight.
     #[serde(skip)]
     pub notes: Vec<String>,
+}
+
+/// The keys that failures have made unavailable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Availability {
+    /// All keys, including those whose replicas are all down.
+    pub keys: u64,
+    /// The keys for which no node can reach a majority of replicas that serve.
+    pub no_quorum: u64,
+    /// Those of them whose replicas are all down.
+    pub no_replica: u64,
+    /// The keys that have a quorum through some nodes, while a partition denies it to others.
+    pub partial_quorum: u64,
 }
 
 /// Client operations by outcome: `issued = ok + failed + indeterminate + in_flight`.

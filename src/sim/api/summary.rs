@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use kvsim_core::node::Replica;
 use kvsim_core::ring::topology::Topology;
-use kvsim_core::ring::{Member, Ring};
+use kvsim_core::ring::{Member, Ring, Zone, has_zones};
 use kvsim_core::types::{Entry, Epoch, Key, NodeId, Time};
 
 use super::Error;
+use super::fair_share::fair_shares;
 use super::report::{
     CopyState, NodeReport, NodeState, OperationCounts, OwnerReport, Placement, ReplicaCopy,
     RingReport, StatsReport, StatusReport, TokenReport,
@@ -50,8 +51,11 @@ impl StatsReport {
 
         // A node without tokens has no share, so it is left out.
         let members = nodes.iter().filter(|node| node.tokens > 0);
-        let held =
-            members.map(|node| (node.tokens, (node.state != NodeState::Down).then_some(node.keys)));
+        let held = members.map(|node| NodeLoad {
+            tokens: node.tokens,
+            zone: node.zone.as_ref(),
+            copies: (node.state != NodeState::Down).then_some(node.keys),
+        });
         let replicas = ring.ranges().next().map_or(1, |(_, owners)| owners.len());
         let (cv, max_over_mean) = balance(held, replicas);
 
@@ -76,7 +80,17 @@ impl StatsReport {
         }
 
         let copies = nodes.iter().map(|node| node.keys).sum();
-        StatsReport { keys: all, is_partial, copies, nodes, cv, max_over_mean, operations, notes }
+        StatsReport {
+            keys: all,
+            is_partial,
+            copies,
+            nodes,
+            cv,
+            max_over_mean,
+            operations,
+            availability: None,
+            notes,
+        }
     }
 }
 
@@ -131,10 +145,18 @@ impl RingReport {
     pub fn of(members: &[Member], ring: &Ring, epoch: Epoch) -> RingReport {
         let as_primary = primary_shares(ring);
         let as_replica = shares(ring, usize::MAX);
+        let has_zones = has_zones(members);
         let owners = members.iter().map(|member| {
             let primary = as_primary.get(&member.id).copied().unwrap_or_default();
             let effective = as_replica.get(&member.id).copied().unwrap_or_default();
-            OwnerReport { id: member.label.to_string(), tokens: member.vnodes, primary, effective }
+            let zone = has_zones.then(|| member.zone.clone());
+            OwnerReport {
+                id: member.label.to_string(),
+                zone,
+                tokens: member.vnodes,
+                primary,
+                effective,
+            }
         });
         let mut owners: Vec<OwnerReport> = owners.collect();
         owners.sort_by(|one, other| one.id.cmp(&other.id));
@@ -160,15 +182,22 @@ impl Placement {
             ring.tokens().find(|(token, _)| *token >= key.token()).or_else(|| ring.tokens().next());
         let (token, _) = owner.ok_or(Error::NoNodes)?;
 
-        let labels = topology
+        let nodes = topology.nodes();
+        let replicas: Vec<&Member> = topology
             .replicas(key.token())
             .as_slice()
             .iter()
-            .filter_map(|node| topology.label(*node));
+            .filter_map(|id| nodes.iter().find(|node| node.id == *id))
+            .collect();
+        let mut zones = Vec::new();
+        if has_zones(&nodes) {
+            zones.extend(replicas.iter().map(|replica| replica.zone.to_string()));
+        }
         Ok(Placement {
             hash: key.token().0,
             token: token.0,
-            replicas: labels.map(|label| label.to_string()).collect(),
+            replicas: replicas.iter().map(|replica| replica.label.to_string()).collect(),
+            zones,
         })
     }
 }
@@ -217,43 +246,23 @@ pub fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<Node
     counts
 }
 
-/// Returns each node's fair share of all copies, from 0 to 1, given the nodes' positive `weights`.
-///
-/// Shares are proportional to weights, but a node holds at most one copy of a key. So no share
-/// exceeds `1 / replicas`, and the lighter nodes divide the excess among themselves.
-pub(super) fn fair_shares(weights: &[f64], replicas: usize) -> Vec<f64> {
-    let replicas = replicas.min(weights.len());
-    let mut heaviest_first = weights.to_vec();
-    heaviest_first.sort_by(|one, other| other.total_cmp(one));
-
-    // Each node that holds every key leaves one replica fewer for the others.
-    let mut replicas_left = replicas as f64;
-    let mut weight_left: f64 = weights.iter().sum();
-    for weight in heaviest_first {
-        if replicas_left <= 1.0 || weight * replicas_left <= weight_left {
-            break;
-        }
-        replicas_left -= 1.0;
-        weight_left -= weight;
-    }
-
-    let limit = 1.0 / replicas as f64;
-    let share_left = replicas_left / replicas as f64;
-    weights.iter().map(|weight| (share_left * weight / weight_left).min(limit)).collect()
+/// A member's claim to a fair share, and the copies that it holds.
+pub(super) struct NodeLoad<'a> {
+    pub tokens: u16,
+    pub zone: Option<&'a Zone>,
+    /// `None` for a node that is down.
+    pub copies: Option<u64>,
 }
 
 /// Returns the spread and the maximum of the nodes' loads. A load is a node's copies divided by its
-/// fair share of them.
-///
-/// `members` yields each node's token and copy counts. Down nodes have no copy count and are
-/// skipped.
-pub(super) fn balance(
-    members: impl Iterator<Item = (u16, Option<u64>)>,
+/// fair share of them. Nodes that are down are skipped.
+pub(super) fn balance<'a>(
+    members: impl Iterator<Item = NodeLoad<'a>>,
     replicas: usize,
 ) -> (f64, f64) {
-    let (weights, copies): (Vec<f64>, Vec<_>) =
-        members.map(|(tokens, copies)| (f64::from(tokens), copies)).unzip();
-    let nodes = copies.into_iter().zip(fair_shares(&weights, replicas));
+    let (claims, copies): (Vec<_>, Vec<_>) =
+        members.map(|node| ((f64::from(node.tokens), node.zone), node.copies)).unzip();
+    let nodes = copies.into_iter().zip(fair_shares(&claims, replicas));
     let (copies, shares): (Vec<f64>, Vec<f64>) =
         nodes.filter_map(|(copies, share)| Some((copies? as f64, share))).unzip();
     let counted: f64 = copies.iter().sum();

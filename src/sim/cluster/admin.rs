@@ -93,7 +93,10 @@ impl Cluster {
     /// Like [`Cluster::add_node`], but returns as soon as the leader has begun the change.
     #[doc(hidden)]
     pub fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
-        AdminJob::launch(self, AdminCommand::AddNode { label: label.to_owned(), weight, via: None })
+        AdminJob::launch(
+            self,
+            AdminCommand::AddNode { label: label.to_owned(), weight, zone: None, via: None },
+        )
     }
 
     /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.

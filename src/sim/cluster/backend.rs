@@ -8,7 +8,7 @@ use kvsim_core::types::Levels;
 use super::admin::with_admin_remedy;
 use super::inspect::{notes_on_copies, stats_of};
 use super::replies::STOPPED;
-use super::{Cluster, ReplayPoint};
+use super::{AdminJob, Cluster, ReplayPoint, availability};
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, Error, FaultInjection, Inspection,
     KeyRequest, LeaderReport, MembersReport, MetricsView, OpReport, OpenTransactions, Placement,
@@ -93,16 +93,32 @@ impl Backend for Cluster {
     }
 }
 
-impl Administration for Cluster {
-    fn administer(
+impl Cluster {
+    /// Like [`Administration::administer`] with a restart of each node. All processes start before
+    /// any is awaited, because one may need another to elect a leader or to restore its data.
+    #[doc(hidden)]
+    pub fn restart_together(
         &mut self,
-        command: AdminCommand,
+        labels: &[String],
+        progress: &mut dyn FnMut(u8),
+    ) -> Vec<Result<AdminResult, Error>> {
+        let mut jobs = Vec::new();
+        for label in labels {
+            let command = AdminCommand::Restart { label: label.clone() };
+            jobs.push((self.start_admin(command.clone()), command));
+        }
+        jobs.into_iter().map(|(job, command)| self.finish_admin(&command, job, progress)).collect()
+    }
+
+    /// Runs events until a command that has `started` is done, and gives any error a working hint.
+    fn finish_admin(
+        &mut self,
+        command: &AdminCommand,
+        started: Result<AdminJob, Error>,
         progress: &mut dyn FnMut(u8),
     ) -> Result<AdminResult, Error> {
-        let is_clear = matches!(command, AdminCommand::ClearData);
-        let mut job = self
-            .start_admin(command.clone())
-            .map_err(|error| with_admin_remedy(&self.world, &self.changes, &command, error))?;
+        let mut job = started
+            .map_err(|error| with_admin_remedy(&self.world, &self.changes, command, error))?;
         let mut events = 0_u64;
         let result = loop {
             if let Poll::Ready(result) = job.poll(self) {
@@ -126,10 +142,22 @@ impl Administration for Cluster {
 
         // The nodes do not all drop their keys at the same moment, so the history begins after the
         // last has.
+        let is_clear = matches!(command, AdminCommand::ClearData);
         if is_clear && result.as_ref().err().is_none_or(Error::is_indeterminate) {
             self.observers.history.recorder.restart();
         }
-        result.map_err(|error| with_admin_remedy(&self.world, &self.changes, &command, error))
+        result.map_err(|error| with_admin_remedy(&self.world, &self.changes, command, error))
+    }
+}
+
+impl Administration for Cluster {
+    fn administer(
+        &mut self,
+        command: AdminCommand,
+        progress: &mut dyn FnMut(u8),
+    ) -> Result<AdminResult, Error> {
+        let job = self.start_admin(command.clone());
+        self.finish_admin(&command, job, progress)
     }
 
     fn default_levels(&mut self) -> Levels {
@@ -162,6 +190,8 @@ impl Inspection for Cluster {
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
         let stored = self.world.scan_keys()?;
         let mut report = stats_of(&self.world, &stored);
+        report.availability =
+            availability::count(&self.world, &self.observers.checkers.acks, &stored.keys);
         report.notes.extend(notes_on_copies(&self.world, &stored));
         Ok(report)
     }

@@ -4,6 +4,7 @@ use kvsim_core::storage::wal::SyncPolicy;
 
 use super::{Backing, Cluster, ClusterConfig};
 use crate::api::Error;
+use crate::api::zone_layout::ZoneLayout;
 
 /// Configures a new [`Cluster`]. The defaults match the command line's.
 #[derive(Clone, Debug)]
@@ -15,6 +16,12 @@ impl ClusterBuilder {
     /// default is 3.
     pub fn nodes(self, nodes: usize) -> ClusterBuilder {
         ClusterBuilder(ClusterConfig { nodes, ..self.0 })
+    }
+
+    /// Assigns the nodes in turn to this many zones, from 1 to 26. The replicas of each key are
+    /// spread over the zones, which [`Cluster::locate`] names `a`, `b` and so on. The default is 1.
+    pub fn zones(self, zones: usize) -> ClusterBuilder {
+        ClusterBuilder(ClusterConfig { zones: ZoneLayout::InTurn(zones), ..self.0 })
     }
 
     /// Sets the random seed. The same seed and the same calls give the same run. The default is 1.

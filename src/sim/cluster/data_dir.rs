@@ -187,12 +187,12 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
         });
     }
 
-    let member = |id| {
-        let vnodes = vnodes_of_weight(&cluster.world.topology, 1.0)
-            .map_err(|why| cluster.world.rejected(why))?;
-        Ok(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes })
-    };
-    let members = (1..).take(given).map(member).collect::<Result<Vec<_>, Error>>()?;
+    let vnodes = vnodes_of_weight(&cluster.world.topology, 1.0)
+        .map_err(|why| cluster.world.rejected(why))?;
+    let mut members = Vec::new();
+    for (id, zone) in (1..).zip(cluster.world.config.zones.zones()).take(given) {
+        members.push(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes, zone });
+    }
     create_founders(cluster, &members)?;
     hurry_election(cluster);
 

@@ -12,6 +12,7 @@ use kvsim_core::protocol::agent::Agent;
 use kvsim_core::protocol::membership::MemberView;
 use kvsim_core::protocol::ring_change::Change;
 use kvsim_core::ring::topology::Stage;
+use kvsim_core::ring::{Zone, has_zones};
 use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{ObsoleteRecords, Store};
 use kvsim_core::storage::wal::{WalFollower, WalProgress};
@@ -25,15 +26,16 @@ use super::record::recorder::Recorder;
 use super::record::recorder::logs::{describe, describe_loss};
 use super::replies::Replies;
 use super::world::World;
-use super::{EventKind, WorkloadState};
+use super::{EventKind, WorkloadState, availability};
 use crate::api::balance::{BalanceInput, BalanceOptions, BalanceReport};
 use crate::api::recording::Recording;
 use crate::api::summary::{copies_by_node, down_note, outage_note};
+use crate::api::zone_layout::zone_sizes;
 use crate::api::{
     CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault, InFlightReport,
     LeaderReport, LeaderView, LogReport, MemberViewReport, MembersReport, MetricsReport,
-    NodeReport, RingPlan, RingReport, StatsReport, StoredKeys, TracedMessage, VoterReport,
-    WriteReport,
+    NodeReport, NodeState, RingPlan, RingReport, StatsReport, StoredKeys, TracedMessage,
+    VoterReport, WriteReport,
 };
 use crate::history::RecordedHistory;
 
@@ -88,9 +90,37 @@ impl<'a> Inspector<'a> {
         self.stats().nodes
     }
 
+    /// Returns the label and the state of each node in a zone, in the order of joining.
+    ///
+    /// # Errors
+    /// E133 if the zone has no nodes, or the cluster no zones.
+    pub fn zone(&self, name: &str) -> Result<Vec<(String, NodeState)>, Error> {
+        let members = self.world.topology.nodes();
+        if !has_zones(&members) {
+            return Err(Error::NoZones);
+        }
+        let nodes: Vec<_> = members
+            .iter()
+            .filter(|member| member.zone.name() == name)
+            .map(|member| (member.label.to_string(), self.world.state(member.id)))
+            .collect();
+        if nodes.is_empty() {
+            let known = zone_sizes(&members).into_keys().map(Zone::to_string).collect();
+            return Err(Error::UnknownZone { zone: name.to_owned(), known });
+        }
+        Ok(nodes)
+    }
+
     /// Returns balance, cache and WAL statistics. O(keys).
     pub fn stats(&self) -> StatsReport {
         stats_of(self.world, &self.world.stored_keys())
+    }
+
+    /// Returns the number of keys that have no quorum. O(keys).
+    pub fn keys_without_quorum(&self) -> u64 {
+        let listed = self.world.stored_keys().keys;
+        let counts = availability::count(self.world, &self.observers.checkers.acks, &listed);
+        counts.map_or(0, |counts| counts.no_quorum)
     }
 
     /// Returns the leader, the voters, and the nodes that know the leader. If two nodes lead, the
@@ -120,6 +150,7 @@ impl<'a> Inspector<'a> {
             voters: voters
                 .map(|voter| VoterReport { id: world.label(*voter), state: world.state(*voter) })
                 .collect(),
+            critical_zone: critical_zone(world),
             lost_votes: world.labels_of(members.filter(|id| world.has_lost_vote(**id))),
             known_to: world.labels_of(informed.iter().map(|(id, _)| id)),
             others: others.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
@@ -222,8 +253,13 @@ impl<'a> Inspector<'a> {
 
     /// Does a dry run of `Cluster::add_node`, with the same errors. It reads the values that would
     /// move. O(keys).
-    pub fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
-        let member = joiner(self.world, self.changes, label, weight)?;
+    pub fn plan_add_node(
+        &self,
+        label: &str,
+        weight: f64,
+        zone: Option<&Zone>,
+    ) -> Result<RingPlan, Error> {
+        let member = joiner(self.world, self.changes, label, weight, zone)?;
         plan(self.world, &Change::Add(member))
     }
 
@@ -423,14 +459,28 @@ impl<'a> Inspector<'a> {
 
 pub(super) fn stats_of(world: &World, stored: &StoredKeys) -> StatsReport {
     let members = world.topology.nodes();
+    let has_zones = has_zones(&members);
     let nodes = world.nodes.iter().map(|(&id, host)| {
-        let tokens =
-            members.iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
+        let member = members.iter().find(|member| member.id == id);
+        let tokens = member.map_or(0, |member| member.vnodes);
+        let zone = if has_zones { member.map(|member| member.zone.clone()) } else { None };
         let replica = host.process.as_ref().map(|process| process.replica());
         let report = NodeReport::of(world.label(id), world.state(id), tokens, replica);
-        (id, NodeReport { faults: world.faults_of(id), ..report })
+        (id, NodeReport { zone, faults: world.faults_of(id), ..report })
     });
     StatsReport::of(nodes, stored, world.topology.ring(), world.clients.counts())
+}
+
+/// Returns the one of several zones that has at least half of the voters.
+fn critical_zone(world: &World) -> Option<Zone> {
+    let mut members = world.topology.nodes();
+    if zone_sizes(&members).len() < 2 {
+        return None;
+    }
+    let voters = &world.topology.record().voters;
+    members.retain(|member| voters.contains(&member.id));
+    let (zone, _) = zone_sizes(&members).into_iter().find(|(_, size)| 2 * size >= voters.len())?;
+    Some(zone.clone())
 }
 
 /// Says which running nodes do not have one copy of each of their keys, and why.

@@ -25,6 +25,9 @@ impl Cluster {
         contact: Option<NodeId>,
     ) -> Result<(), Error> {
         let id = member.id;
+        if !member.zone.is_default() {
+            self.world.dir.directory.enable_zones()?;
+        }
         self.world.dir.vacate(&member.label)?;
         self.world.insert_host(member, &mut self.observers);
 

@@ -66,7 +66,7 @@ impl SeedRun<'_> {
 
 fn is_result_of(op: &NemesisOp, result: &AdminResult) -> bool {
     match (op, result) {
-        (NemesisOp::Join(node, _), AdminResult::Added(report)) => report.nodes == [node.as_str()],
+        (NemesisOp::Join(node, ..), AdminResult::Added(report)) => report.nodes == [node.as_str()],
         (NemesisOp::Leave { nodes, force }, AdminResult::Removed(report)) => {
             let (removed, named) = (BTreeSet::from_iter(&report.nodes), BTreeSet::from_iter(nodes));
             // A forced removal may have ended a change that took some of its nodes out.

@@ -89,6 +89,7 @@ fn node(id: &str, state: NodeState, keys: u64, primaries: u64, share: f64) -> No
     NodeReport {
         tombstones: 0,
         id: id.to_owned(),
+        zone: None,
         state,
         tokens: 128,
         keys,
@@ -120,6 +121,7 @@ fn stats() -> StatsReport {
             indeterminate: 5,
             in_flight: 1,
         },
+        availability: None,
         notes: vec!["node2 is down: its copies are not counted".to_owned()],
     }
 }
@@ -133,6 +135,7 @@ fn ring_change() -> RingChangeReport {
     };
     RingChangeReport {
         nodes: vec!["D".to_owned()],
+        zone: None,
         tokens: 128,
         moved_keys: 2_154,
         named_keys: Vec::new(),
@@ -176,6 +179,7 @@ fn leader(leader: Option<&str>) -> LeaderReport {
     LeaderReport {
         leader: leader.map(str::to_owned),
         is_ready: leader.is_some(),
+        critical_zone: None,
         term: 7,
         epoch: Epoch(12),
         voters: vec![
@@ -356,6 +360,7 @@ fn answers() -> Vec<(&'static str, Response)> {
                     hash: 0xab,
                     token: u64::MAX,
                     replicas: labels("node2 node3 node1"),
+                    zones: Vec::new(),
                 },
                 verbose: true,
             },

@@ -130,7 +130,7 @@ fn damaged_founder_strands_only_early_join() {
     let stranded = (0..12).map(|moment| {
         let steps = vec![
             Advance(Duration::SECOND),
-            Nemesis(Join(node(2), 1.0)),
+            Nemesis(Join(node(2), 1.0, None)),
             Advance(Duration::from_millis(2 * moment)),
             damage(1, DiskCorruption::Wiped),
         ];
@@ -204,7 +204,7 @@ fn backup_may_hold_a_deleted_value() {
 #[test]
 fn destroyed_write_is_not_copied() {
     let mut steps = vec![request("all0", PlanOp::Put(1, None)), Advance(Duration::SECOND)];
-    steps.extend([Nemesis(Join(node(2), 1.0)), Advance(Duration::SECOND)]);
+    steps.extend([Nemesis(Join(node(2), 1.0, None)), Advance(Duration::SECOND)]);
     steps.extend([
         Nemesis(NemesisOp::Leave { nodes: vec![node(1)], force: false }),
         Advance(Duration::SECOND),
@@ -260,7 +260,7 @@ fn change_may_need_a_wiped_replica() {
             at: KillStage::Retiring,
             power_loss: false,
         })),
-        Nemesis(Join(node(3), 1.0)),
+        Nemesis(Join(node(3), 1.0, None)),
         Advance(Duration::from_millis(100)),
         damage(2, DiskCorruption::Wiped),
     ];

@@ -20,7 +20,7 @@ fn plan_predicts_change_without_side_effects() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 500);
     let (hash, now) = (cluster.inspect().event_hash(), cluster.now());
-    let joining = cluster.inspect().plan_add_node("node5", 2.0).unwrap();
+    let joining = cluster.inspect().plan_add_node("node5", 2.0, None).unwrap();
     assert_eq!((cluster.inspect().event_hash(), cluster.now()), (hash, now));
     let added = cluster.add_node("node5", 2.0).unwrap();
     let leaving = cluster.inspect().plan_remove_nodes(&["node2"]).unwrap();
@@ -65,7 +65,7 @@ fn planned_transfers_match_actual_join() {
             cluster.put(format!("key{key}").as_bytes(), value.as_bytes(), &at(Level::All)).unwrap();
         }
         let weight = if seed % 2 == 0 { 1.0 } else { 2.5 };
-        let plan = cluster.inspect().plan_add_node("joiner", weight).unwrap();
+        let plan = cluster.inspect().plan_add_node("joiner", weight, None).unwrap();
         let added = cluster.add_node("joiner", weight).unwrap();
         let told = |report: &kvsim::simulator::RingChangeReport| format!("{:?}", report.pairs);
         assert_eq!(told(&plan.change), told(&added), "seed {seed}");
@@ -113,7 +113,7 @@ fn ring_change_reports_progress() {
 fn plan_lists_shares_before_and_after() {
     let mut cluster = cluster_of(3, small(1));
     cluster.kill("node2").unwrap();
-    let plan = cluster.inspect().plan_add_node("node0", 1.0).unwrap();
+    let plan = cluster.inspect().plan_add_node("node0", 1.0, None).unwrap();
     let told: Vec<(&str, &str)> =
         plan.members.iter().map(|member| (&*member.id, member.status.name())).collect();
     assert_eq!(
@@ -133,12 +133,12 @@ fn plan_lists_shares_before_and_after() {
 fn plan_rejects_invalid_changes() {
     let mut cluster = cluster_of(1, small(1));
     cluster.put(b"apple", b"1", &PLAIN).unwrap();
-    assert_eq!(cluster.inspect().plan_add_node("NODE1", 1.0).unwrap_err().code(), "KV-E134");
-    assert_eq!(cluster.inspect().plan_add_node("../x", 1.0).unwrap_err().code(), "KV-E132");
+    assert_eq!(cluster.inspect().plan_add_node("NODE1", 1.0, None).unwrap_err().code(), "KV-E134");
+    assert_eq!(cluster.inspect().plan_add_node("../x", 1.0, None).unwrap_err().code(), "KV-E132");
     assert_eq!(cluster.inspect().plan_remove_nodes(&["node9"]).unwrap_err().code(), "KV-E133");
     assert_eq!(cluster.inspect().plan_remove_nodes(&["node1"]).unwrap_err().code(), "KV-E302");
     cluster.start_add_node("node2", 1.0).unwrap();
-    assert_eq!(cluster.inspect().plan_add_node("node3", 1.0).unwrap_err().code(), "KV-E301");
+    assert_eq!(cluster.inspect().plan_add_node("node3", 1.0, None).unwrap_err().code(), "KV-E301");
     assert_eq!(cluster.inspect().plan_remove_nodes(&["node1"]).unwrap_err().code(), "KV-E301");
 }
 

@@ -100,7 +100,7 @@ impl World {
 
     fn try_grow(&mut self) -> (NodeId, ChangeOutcome) {
         let id = self.topology.record().next_node;
-        let member = Member { id, label: format!("n{}", id.0).into(), vnodes: 16 };
+        let member = Member::new(id, format!("n{}", id.0), 16);
         self.open(id, Arc::clone(&self.topology));
         (id, self.change(Change::Add(member)))
     }
@@ -306,7 +306,7 @@ fn concurrent_writes_reach_new_owners() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..400, 1);
     let joiner = world.topology.record().next_node;
-    let member = Member { id: joiner, label: "n5".into(), vnodes: 16 };
+    let member = Member::new(joiner, "n5", 16);
     world.open(joiner, Arc::clone(&world.topology));
     let change = RingChange::new(Arc::clone(&world.topology), Change::Add(member), world.now);
     let mut age = 1;
@@ -323,7 +323,7 @@ fn old_owner_pushes_before_discarding() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..300, 1);
     let joiner = world.topology.record().next_node;
-    let member = Member { id: joiner, label: "n5".into(), vnodes: 16 };
+    let member = Member::new(joiner, "n5", 16);
     world.open(joiner, Arc::clone(&world.topology));
     let change = RingChange::new(Arc::clone(&world.topology), Change::Add(member), world.now);
     let mut written = false;
@@ -427,7 +427,7 @@ fn lagging_node_keeps_regained_range() {
         .unwrap();
     world.put(NodeId(1), &held, 1);
     let joiner = world.topology.record().next_node;
-    let member = Member { id: joiner, label: "n3".into(), vnodes: 4_000 };
+    let member = Member::new(joiner, "n3", 4_000);
     world.open(joiner, Arc::clone(&world.topology));
     let mut change = RingChange::new(Arc::clone(&world.topology), Change::Add(member), world.now);
     // The donor hears of Fencing and Copying, and of nothing later.
@@ -600,7 +600,7 @@ fn interrupted_change_resumes_to_completion() {
         let mut world = World::with_nodes(3, 3);
         world.write(0..200, 1);
         let joiner = world.topology.record().next_node;
-        let member = Member { id: joiner, label: "n4".into(), vnodes: 16 };
+        let member = Member::new(joiner, "n4", 16);
         world.open(joiner, Arc::clone(&world.topology));
         let mut change =
             RingChange::new(Arc::clone(&world.topology), Change::Add(member), world.now);
@@ -869,7 +869,7 @@ fn joiner_does_not_trust_recovering_donor() {
 #[test]
 fn abort_names_the_required_node() {
     let mut world = World::with_nodes(1, 2);
-    let joiner = Member { id: NodeId(3), label: "n3".into(), vnodes: 1 };
+    let joiner = Member::new(NodeId(3), "n3", 1);
     let change = RingChange::new(Arc::clone(&world.topology), Change::Add(joiner), world.now);
     let bystander = if change.topology().moves()[0].old.contains(NodeId(1)) { 2 } else { 1 };
     world.down = [bystander, 3].map(NodeId).into();

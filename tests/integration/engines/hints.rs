@@ -43,7 +43,7 @@ fn own_engine_refuses_only_the_form() {
     assert_refused_as(
         "kvsim",
         "show a; addnode n --weight 2",
-        &["show KEY", "addnode with --weight or --via"],
+        &["show KEY", "addnode with --weight, --zone or --via"],
     );
 }
 

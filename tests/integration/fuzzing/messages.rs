@@ -251,8 +251,7 @@ fn nodes(supply: &mut Supply<'_>) -> Vec<NodeId> {
 
 fn members(supply: &mut Supply<'_>) -> Vec<Member> {
     let each = nodes(supply).into_iter();
-    each.map(|id| Member { id, label: label(id.0), vnodes: supply.one_of(&[3, 1, 8, 200, 0]) })
-        .collect()
+    each.map(|id| Member::new(id, label(id.0), supply.one_of(&[3, 1, 8, 200, 0]))).collect()
 }
 
 /// A ballot is read as it was written; what damage makes of it is none, or exactly one.

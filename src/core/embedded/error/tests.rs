@@ -103,7 +103,13 @@ fn directories() -> Vec<Error> {
         error(KeyValueStore::builder().directory(directory.path()).vnodes(2).build()),
     ];
     let simulated = tempfile::tempdir().unwrap();
-    let format = Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 8, cluster_uid: 1 };
+    let format = Manifest {
+        clock: ClockKind::Virtual,
+        copies: 3,
+        vnodes: 8,
+        cluster_uid: 1,
+        has_zones: false,
+    };
     Directory::open(simulated.path(), &format).unwrap().0.finish_creation().unwrap();
     let found = [
         after(&|path| spoil(&segment(&path.join("ann")))),

@@ -58,7 +58,7 @@ impl Cluster {
         .unwrap();
         self.disks.push(disk);
         self.driver.insert(Arc::new(replica));
-        Member { id, label: label.into(), vnodes: 16 }
+        Member::new(id, label, 16)
     }
 
     fn change(&self, change: Change) -> Result<ChangeOutcome, NodeId> {

@@ -688,7 +688,8 @@ fn open_rejects_missing_or_damaged_log() {
 
 /// Like [`on_disk`], for a disk that needs no lock.
 fn open_directory(disk: Arc<dyn Disk>) -> Result<KeyValueStore, Error> {
-    let fresh = Manifest { clock: ClockKind::Wall, copies: 3, vnodes: 8, cluster_uid: 1 };
+    let fresh =
+        Manifest { clock: ClockKind::Wall, copies: 3, vnodes: 8, cluster_uid: 1, has_zones: false };
     let (directory, labels) = Directory::on_disk(disk, &fresh)?;
     if directory.is_new {
         directory.finish_creation()?;
@@ -810,7 +811,7 @@ fn joiner_needs_no_topology_in_its_log() {
     store.add_server("a").unwrap();
     store.set("apple", "red").unwrap();
     let mut record = store.inner().topology().next_record();
-    let joiner = Member { id: record.next_node, label: "b".into(), vnodes: 8 };
+    let joiner = Member::new(record.next_node, "b", 8);
     record.next_node = NodeId(joiner.id.0 + 1);
     record.change =
         Some((Stage::Fencing, record.members.iter().chain([&joiner]).cloned().collect()));
@@ -830,7 +831,7 @@ fn joiner_with_failed_log_is_removed() {
     let store = store_on(Arc::new(disk.clone()), SyncPolicy::Always);
     store.add_server("a").unwrap();
     let topology = store.inner().topology();
-    let joiner = Member { id: topology.record().next_node, label: "b".into(), vnodes: 8 };
+    let joiner = Member::new(topology.record().next_node, "b", 8);
     let replica = store.inner().open_joiner(&joiner).unwrap();
     replica.store().stop("b", &std::io::Error::other("broken"));
     assert!(store.inner().admit(&topology, joiner, replica).is_err());

@@ -27,7 +27,7 @@ fn open(disk: &MemoryDisk) -> (Replica, RecoveredState) {
 
 /// Returns a topology whose only member is `owner`. With a stage, the replica is taking its place.
 fn topology(epoch: u64, owner: u32, stage: Option<Stage>) -> Arc<Topology> {
-    let ring = |id| vec![Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: 8 }];
+    let ring = |id| vec![Member::new(NodeId(id), format!("node{id}"), 8)];
     let mut record = Topology::empty(3, 8).record().clone();
     (record.epoch, record.members, record.change) =
         (Epoch(epoch), ring(owner), stage.map(|stage| (stage, ring(1))));

@@ -165,8 +165,12 @@ fn only_the_leader_takes_commands() {
     let mut net = Net::of(3, 1);
     net.advance(Duration::SECOND);
     let (now, leader) = (net.now(), net.leader());
-    let add =
-        |label: &str, weight| AdminCommand::AddNode { label: label.to_owned(), weight, via: None };
+    let add = |label: &str, weight| AdminCommand::AddNode {
+        label: label.to_owned(),
+        weight,
+        zone: None,
+        via: None,
+    };
     let mut ask = |node, command| {
         net.node(node).administer(&now, &command)?.started().map(|(_, change)| change)
     };

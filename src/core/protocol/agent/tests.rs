@@ -167,8 +167,7 @@ impl World {
 
 fn founded(nodes: u32) -> Topology {
     let mut record = Topology::empty(3, 4).record().clone();
-    let member =
-        |id: u32| Member { id: NodeId(id), label: Arc::from(format!("node{id}")), vnodes: 4 };
+    let member = |id: u32| Member::new(NodeId(id), format!("node{id}"), 4);
     record.epoch = Epoch(1);
     record.next_node = NodeId(nodes + 1);
     record.members = (1..=nodes).map(member).collect();

@@ -138,9 +138,7 @@ fn empty_page_ends_stream() {
 /// Starts the removal of node 1 from a ring of two voters.
 fn removal() -> RingChange {
     let mut record = Topology::empty(2, 1).next_record();
-    record.members = (1..=2)
-        .map(|id| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: 1 })
-        .collect();
+    record.members = (1..=2).map(|id| Member::new(NodeId(id), format!("node{id}"), 1)).collect();
     record.voters = vec![NodeId(1), NodeId(2)];
     record.next_node = NodeId(3);
     RingChange::new(Arc::new(Topology::new(record)), Change::Remove(NodeId(1)), Time(0))

@@ -13,7 +13,7 @@ use crate::types::Time;
 const STAGES: [Stage; 4] = [Stage::Fencing, Stage::Copying, Stage::ReadBoth, Stage::Retiring];
 
 fn member(id: u32, label: &str, vnodes: u16) -> Member {
-    Member { id: NodeId(id), label: label.into(), vnodes }
+    Member::new(NodeId(id), label, vnodes)
 }
 
 /// Members 1 to `nodes`, called `a`, `b` and so on.
@@ -462,4 +462,33 @@ fn huge_length_prefix_is_refused() {
     let members_at = bytes.len() - 2;
     let absurd = [&bytes[..members_at], &[0xff; 8], &[0x0f]].concat();
     assert_eq!(TopologyRecord::decode(&absurd), None);
+}
+
+fn in_zone(zone: &str, member: Member) -> Member {
+    Member { zone: Zone::new(zone), ..member }
+}
+
+#[test]
+fn zones_follow_the_bytes_of_a_topology_without_them() {
+    let plain = topology(3, members(2), Some((Stage::Copying, members(3))));
+    let mut next = members(2);
+    next.push(in_zone("west", member(3, "c", 3)));
+    let zoned = topology(3, members(2), Some((Stage::Copying, next)));
+
+    assert_eq!(zoned.encode(), [&plain.encode()[..], b"\x05\x01a\x01a\x01a\x01a\x04west"].concat());
+    assert_eq!(TopologyRecord::decode(&zoned.encode()).as_ref(), Some(zoned.record()));
+}
+
+#[test]
+fn invalid_zones_are_rejected() {
+    let plain = record(3, members(2), None).encode();
+    let with = |zones: &[u8]| TopologyRecord::decode(&[&plain[..], zones].concat());
+    assert!(with(b"\x02\x01a\x01b").is_some());
+    for zones in [&b"\x02\x01a\x01a"[..], b"\x01\x01b", b"\x03\x01a\x01b\x01c", b"\x02\x01a\x01/"] {
+        assert_eq!(with(zones), None, "{zones:?}");
+    }
+
+    let moved = vec![in_zone("b", member(1, "a", 3))];
+    let changes_zone = record(3, members(2), Some((Stage::Copying, moved)));
+    assert_eq!(TopologyRecord::decode(&changes_zone.encode()), None);
 }

@@ -11,6 +11,7 @@ const FRESH: Manifest = Manifest {
     copies: 3,
     vnodes: 128,
     cluster_uid: 0x00ab_cdef_0123_4567,
+    has_zones: false,
 };
 
 /// Returns an error's text without the names specific to this run.
@@ -80,8 +81,29 @@ fn format_file_is_pinned() {
     for has_nodes in [false, true] {
         assert_eq!(Manifest::from_text(&FRESH.to_text(has_nodes)), Some((FRESH, has_nodes)));
     }
-    let wall = Manifest { clock: ClockKind::Wall, copies: 1, vnodes: 4_096, cluster_uid: u64::MAX };
+    let wall = Manifest {
+        clock: ClockKind::Wall,
+        copies: 1,
+        vnodes: 4_096,
+        cluster_uid: u64::MAX,
+        has_zones: false,
+    };
     assert_eq!(Manifest::from_text(&wall.to_text(true)), Some((wall, true)));
+}
+
+/// A kvsim without zones knows version 2, and refuses any later one.
+#[test]
+fn zones_raise_the_format_version() {
+    let root = tempfile::tempdir().unwrap();
+    let mut directory = founded(root.path());
+    directory.enable_zones().unwrap();
+    directory.set_has_nodes(true).unwrap();
+    drop(directory);
+
+    let text = fs::read_to_string(root.path().join(FORMAT)).unwrap();
+    assert!(text.contains("\nformat: 3\n"), "{text}");
+    let (directory, _) = Directory::open(root.path(), &FRESH).unwrap();
+    assert_eq!(directory.format, Manifest { has_zones: true, ..FRESH });
 }
 
 #[test]
@@ -220,7 +242,7 @@ fn damaged_format_file_is_refused() {
         (FRESH.to_text(false).replace("copies: 3", "copies: 2"), "KV-E101"),
         (FRESH.to_text(false).replace("vnodes: 128", "vnodes: many"), "KV-E101"),
         (FRESH.to_text(false) + "more\n", "KV-E101"),
-        (FRESH.to_text(false).replace("format: 2", "format: 3\nzones: 2"), "KV-E104"),
+        (FRESH.to_text(false).replace("format: 2", "format: 4\nregions: 2"), "KV-E104"),
         (FRESH.to_text(false).replace("format: 2", "format: x"), "KV-E101"),
         (FRESH.to_text(false).replace("kvsim", "other"), "KV-E101"),
         (String::new(), "KV-E101"),
@@ -344,7 +366,7 @@ fn interrupted_creation_needs_valid_temp_format() {
         (Some(text.clone()), true),
         (Some(text[..text.len() - 1].to_owned()), false),
         (Some(text.replace("copies: 3", "copies: 2")), false),
-        (Some(text.replace("format: 2", "format: 3\nzones: 2")), false),
+        (Some(text.replace("format: 2", "format: 4\nregions: 2")), false),
         (Some(String::new()), false),
         (None, false),
     ] {

@@ -9,8 +9,7 @@ use super::strip::Strip;
 use super::walk;
 
 fn members(nodes: impl IntoIterator<Item = (u32, u16)>) -> Vec<RingMember> {
-    let member =
-        |(id, vnodes)| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes };
+    let member = |(id, vnodes)| Member::new(NodeId(id), format!("node{id}"), vnodes);
     let members = Vec::from_iter(nodes.into_iter().map(member));
     RingMember::all(&members, &members)
 }

@@ -18,7 +18,7 @@ export type Recording = { events: Array<TimedEvent>, title: string, seed?: strin
 
 export type RecordingHeader = { title: string, seed?: string, event_hash?: string, virtual_us: number, only_counted: number };
 
-export type RingMember = [name: string, vnodes: number, hue: number | null];
+export type RingMember = [name: string, vnodes: number, hue: number | null, zone?: string];
 
 export type Sides = { sides: Array<Array<string>>, one_way: boolean };
 

@@ -97,7 +97,12 @@ impl NodeLoop {
             // including promises made under its old ID.
             RpcRequest::Join { label, .. } => {
                 return self.administer(
-                    AdminCommand::AddNode { label: label.clone(), weight: 1.0, via: None },
+                    AdminCommand::AddNode {
+                        label: label.clone(),
+                        weight: 1.0,
+                        zone: None,
+                        via: None,
+                    },
                     rpc,
                 );
             }

@@ -5,11 +5,7 @@ use kvsim_core::types::{Entry, Version};
 use super::*;
 
 fn members(labels: &[&str]) -> Vec<Member> {
-    let member = |label: &&str| Member {
-        id: NodeId(u32::from(label.as_bytes()[0])),
-        label: Arc::from(*label),
-        vnodes: 16,
-    };
+    let member = |label: &&str| Member::new(NodeId(u32::from(label.as_bytes()[0])), *label, 16);
     labels.iter().map(member).collect()
 }
 

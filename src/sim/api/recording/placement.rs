@@ -12,12 +12,13 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::api::RingChangeReport;
 use crate::api::movement::{MoveTracker, PrimaryMoves};
 
-/// A member with its colour. In JSON it is `[name, vnodes, hue]`.
+/// A member with its colour. In JSON it is `[name, vnodes, hue]`, followed by its zone unless that
+/// is the default one.
 #[derive(Clone, PartialEq, Debug)]
 #[cfg_attr(
     test,
     derive(ts_rs::TS),
-    ts(type = "[name: string, vnodes: number, hue: number | null]")
+    ts(type = "[name: string, vnodes: number, hue: number | null, zone?: string]")
 )]
 pub struct RingMember {
     pub member: Member,
@@ -48,7 +49,12 @@ impl RingMember {
 
 impl Serialize for RingMember {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (&self.member.label, self.member.vnodes, self.hue).serialize(serializer)
+        let Member { label, vnodes, zone, .. } = &self.member;
+        if zone.is_default() {
+            (label, vnodes, self.hue).serialize(serializer)
+        } else {
+            (label, vnodes, self.hue, zone).serialize(serializer)
+        }
     }
 }
 

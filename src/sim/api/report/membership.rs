@@ -1,6 +1,7 @@
 //! Reports on leader election and gossip membership.
 
 use kvsim_core::protocol::membership::MemberState;
+use kvsim_core::ring::Zone;
 use kvsim_core::types::Epoch;
 use serde::Serialize;
 
@@ -20,6 +21,9 @@ pub struct LeaderReport {
     pub is_ready: bool,
     /// The voters, sorted by node id.
     pub voters: Vec<VoterReport>,
+    /// The one of several zones without which the voters would have no majority.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub critical_zone: Option<Zone>,
     /// The nodes that know the leader, including itself.
     pub known_to: Vec<String>,
     /// The responsive nodes that believe in another leader, or in none.

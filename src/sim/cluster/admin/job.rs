@@ -83,9 +83,10 @@ impl AdminJob {
         };
 
         match command {
-            AdminCommand::AddNode { label, weight, via } => {
+            AdminCommand::AddNode { label, weight, zone, via } => {
                 job.contact = via.map(|via| cluster.world.find_coordinator(&via)).transpose()?;
-                let member = joiner(&cluster.world, &cluster.changes, &label, weight)?;
+                let member =
+                    joiner(&cluster.world, &cluster.changes, &label, weight, zone.as_ref())?;
                 if cluster.world.topology.nodes().is_empty() {
                     job.result = Some(Ok(AdminResult::Added(add_first_node(cluster, member)?)));
                     job.state = AdminState::Running;
@@ -212,8 +213,9 @@ impl AdminJob {
     fn submit(&mut self, cluster: &mut Cluster, leader: NodeId) -> Poll<Result<(), Error>> {
         let mut command = self.command.clone();
         match &mut command {
-            AdminCommand::AddNode { label, weight, .. } => {
-                let member = joiner(&cluster.world, &cluster.changes, label, *weight)?;
+            AdminCommand::AddNode { label, weight, zone, .. } => {
+                let member =
+                    joiner(&cluster.world, &cluster.changes, label, *weight, zone.as_ref())?;
                 let contact = choose_contact(&cluster.world, self.contact);
                 cluster.create_node(&member, cluster.world.empty_topology(), contact)?;
             }

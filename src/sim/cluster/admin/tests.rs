@@ -76,7 +76,7 @@ fn cluster(nodes: usize, seed: u64) -> Cluster {
 }
 
 fn add(label: &str) -> AdminCommand {
-    AdminCommand::AddNode { label: label.to_owned(), weight: 1.0, via: None }
+    AdminCommand::AddNode { label: label.to_owned(), weight: 1.0, zone: None, via: None }
 }
 
 fn remove(label: &str, force: bool) -> AdminCommand {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kvsim_core::node;
 use kvsim_core::protocol::ring_change::Change;
-use kvsim_core::ring::Member;
+use kvsim_core::ring::{Member, Zone};
 use kvsim_core::types::NodeId;
 
 use crate::api::{AdminCommand, Error};
@@ -17,8 +17,10 @@ pub(in crate::cluster) fn joiner(
     changes: &ChangeLog,
     label: &str,
     weight: f64,
+    zone: Option<&Zone>,
 ) -> Result<Member, Error> {
-    let member = node::joiner(&world.topology, label, weight).map_err(|why| world.rejected(why))?;
+    let member =
+        node::joiner(&world.topology, label, weight, zone).map_err(|why| world.rejected(why))?;
 
     // A node that is joining or has just left is no member, but its directory has that name.
     if let Some(twin) = world.nodes.values().find(|host| host.label.eq_ignore_ascii_case(label)) {

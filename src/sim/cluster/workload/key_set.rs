@@ -9,6 +9,7 @@ use kvsim_core::types::Key;
 use super::memory::check_memory;
 use crate::api::workload::{client_key, is_padded_to};
 use crate::api::{ClientsOptions, Error};
+use crate::cluster::availability::keys_without_replica;
 use crate::cluster::check::ack_history::AckHistory;
 use crate::cluster::world::World;
 
@@ -74,12 +75,7 @@ impl KeySet {
 /// or clients would not notice the outage.
 fn existing_keys(world: &World, acks: &AckHistory) -> Result<Vec<Vec<u8>>, Error> {
     let mut keys = world.keys(None)?;
-    for (key, _) in acks.live(world.now) {
-        let replicas = world.topology.replicas(key.token()).as_slice();
-        if !key.is_hidden() && replicas.iter().all(|node| world.is_down(*node)) {
-            keys.push(key.bytes().to_vec());
-        }
-    }
+    keys.extend(keys_without_replica(world, acks).map(|key| key.bytes().to_vec()));
     keys.sort();
     keys.dedup();
     Ok(keys)

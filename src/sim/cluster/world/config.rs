@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kvsim_core::protocol::agent::AgentOptions;
 use kvsim_core::protocol::hints::HintOptions;
+use kvsim_core::ring::Zone;
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::Disk;
 use kvsim_core::storage::wal::SyncPolicy;
@@ -11,6 +12,7 @@ use kvsim_core::types::{Duration, Levels, Limits, MAX_COPIES, MAX_VNODES};
 
 use super::capacity::Capacity;
 use crate::api::latency::Latency;
+use crate::api::zone_layout::ZoneLayout;
 use crate::api::{ClusterSettings, Error, Setting, SettingName};
 
 /// The settings of a simulated cluster. Most are command-line flags, with the same defaults.
@@ -23,6 +25,8 @@ pub struct ClusterConfig {
     /// The number of nodes of a new cluster, up to `MAX_NODES`. They are named `node1`, `node2` and
     /// so on. The default is 0; the command line's is 3.
     pub nodes: usize,
+    /// The zones of those nodes.
+    pub zones: ZoneLayout,
     /// The number of values in each node's cache.
     pub cache_entries: usize,
     /// The WAL fsync policy.
@@ -64,6 +68,7 @@ impl Default for ClusterConfig {
             hints: shared.hints,
             hedge: shared.hedge,
             nodes: 0,
+            zones: ZoneLayout::default(),
             seed: 1,
             latency: Latency::NETWORK,
             miss_cost: Duration::MILLISECOND,
@@ -79,6 +84,7 @@ impl ClusterConfig {
         let settings = [
             ("replicas", self.replicas.into(), MAX_COPIES),
             ("vnodes", self.vnodes.into(), MAX_VNODES.into()),
+            ("zones", self.zones.count(), Zone::LETTERS),
         ];
         for (setting, given, most) in settings {
             if !(1..=most).contains(&given) {

@@ -66,6 +66,7 @@ impl ClusterDir {
             copies: config.replicas,
             vnodes: config.vnodes,
             cluster_uid,
+            has_zones: config.zones.count() > 1,
         };
 
         let (directory, labels) = match backing {

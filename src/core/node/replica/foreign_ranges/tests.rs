@@ -1,13 +1,10 @@
-use std::sync::Arc;
-
 use super::*;
 use crate::ring::topology::Stage::{Copying, Fencing, ReadBoth, Retiring};
 use crate::types::Epoch;
 
 /// Returns a topology with the given members, and optionally a ring change in progress.
 fn topology(epoch: u64, members: &[u32], change: Option<(Stage, &[u32])>) -> Topology {
-    let member =
-        |id: &u32| Member { id: NodeId(*id), label: Arc::from(format!("node{id}")), vnodes: 8 };
+    let member = |id: &u32| Member::new(NodeId(*id), format!("node{id}"), 8);
     let ring = |ids: &[u32]| -> Vec<Member> { ids.iter().map(member).collect() };
     let mut record = Topology::empty(2, 8).record().clone();
     record.epoch = Epoch(epoch);

@@ -73,9 +73,8 @@ enum What {
 impl World {
     /// `nodes` nodes, numbered from 1, of which the founders vote.
     pub(super) fn new(seed: u64, nodes: u32, weather: Weather) -> World {
-        let members: Vec<_> = (1..=nodes)
-            .map(|id| Member { id: NodeId(id), label: format!("n{id}").into(), vnodes: 1 })
-            .collect();
+        let members: Vec<_> =
+            (1..=nodes).map(|id| Member::new(NodeId(id), format!("n{id}"), 1)).collect();
         let first = Arc::new(Topology::new(TopologyRecord {
             epoch: Epoch(1),
             next_node: NodeId(nodes + 1),

@@ -90,11 +90,7 @@ impl Scripted for Keeper {
             )),
             Command::Retry(id) => hints.retry(id),
             Command::Ring(nodes) => {
-                let member = |id: &u32| Member {
-                    id: NodeId(*id),
-                    label: format!("n{id}").into(),
-                    vnodes: 8,
-                };
+                let member = |id: &u32| Member::new(NodeId(*id), format!("n{id}"), 8);
                 let (members, empty) =
                     (nodes.iter().map(member).collect(), Topology::empty(nodes.len() as u8, 8));
                 hints.redirect(&Topology::new(TopologyRecord {

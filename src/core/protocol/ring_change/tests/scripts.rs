@@ -263,7 +263,7 @@ impl Driver {
 }
 
 fn member(node: u32) -> Member {
-    Member { id: NodeId(node), label: format!("n{node}").into(), vnodes: 1 }
+    Member::new(NodeId(node), format!("n{node}"), 1)
 }
 
 fn describe_topology(topology: &Topology) -> String {

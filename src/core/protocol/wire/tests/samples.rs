@@ -43,7 +43,7 @@ fn floors() -> Vec<RangeFloor> {
 
 /// Returns a topology with a ring change in progress.
 pub(super) fn topology() -> Arc<Topology> {
-    let member = |id, label: &str| Member { id: NodeId(id), label: label.into(), vnodes: 2 };
+    let member = |id, label: &str| Member::new(NodeId(id), label, 2);
     let mut record = Topology::empty(3, 2).record().clone();
     record.epoch = EPOCH;
     record.next_node = NodeId(4);

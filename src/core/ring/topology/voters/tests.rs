@@ -4,10 +4,7 @@ use super::super::{Stage, Topology};
 use super::*;
 
 fn members(nodes: impl IntoIterator<Item = u32>) -> Vec<Member> {
-    nodes
-        .into_iter()
-        .map(|id| Member { id: NodeId(id), label: format!("n{id}").into(), vnodes: 1 })
-        .collect()
+    nodes.into_iter().map(|id| Member::new(NodeId(id), format!("n{id}"), 1)).collect()
 }
 
 fn record(voters: &[u32], nodes: &[u32]) -> TopologyRecord {

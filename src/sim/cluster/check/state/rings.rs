@@ -243,11 +243,7 @@ mod tests {
     use super::*;
 
     fn members(labels: &[&str]) -> Vec<Member> {
-        let member = |(id, label): (usize, &&str)| Member {
-            id: NodeId(id as u32),
-            label: (*label).into(),
-            vnodes: 32,
-        };
+        let member = |(id, label): (usize, &&str)| Member::new(NodeId(id as u32), *label, 32);
         labels.iter().enumerate().map(member).collect()
     }
 

@@ -6,9 +6,7 @@ use kvsim_core::types::{Key, Time};
 use super::*;
 
 fn members(ids: &[u32]) -> Vec<Member> {
-    ids.iter()
-        .map(|id| Member { id: NodeId(*id), label: format!("n{id}").into(), vnodes: 8 })
-        .collect()
+    ids.iter().map(|id| Member::new(NodeId(*id), format!("n{id}"), 8)).collect()
 }
 
 /// Epoch `epoch` of a ring of `now`, which changes to the ring of the other ones.

@@ -1,0 +1,88 @@
+//! `zone:Z` stands for the nodes of a zone in `kill`, `restart` and `partition`.
+
+use std::mem;
+
+use kvsim_sim::Cluster;
+use kvsim_sim::api::{AdminResult, Backend, Error, NodeState};
+
+use super::Response;
+use super::grammar::USE_SIMULATOR;
+use super::response::{Milestone, NodeResult, ProgressFn};
+
+/// Returns the zone that `word` names, if it has the form `zone:Z`. No node's name has a colon.
+pub(crate) fn named_by(word: &str) -> Option<String> {
+    word.to_ascii_lowercase().strip_prefix("zone:").map(str::to_owned)
+}
+
+/// Returns the error for a zone on any backend but the simulator.
+pub(crate) fn unsupported() -> Error {
+    Error::Unsupported { what: "a zone", on: "real nodes", instead: USE_SIMULATOR }
+}
+
+/// Replaces each zone among `names` with its nodes.
+pub(super) fn expand(backend: &mut impl Backend, names: Vec<String>) -> Result<Vec<String>, Error> {
+    let mut nodes = Vec::new();
+    for name in names {
+        match named_by(&name) {
+            Some(zone) => nodes.extend(select(backend, &zone, |_| true)?),
+            None => nodes.push(name),
+        }
+    }
+    Ok(nodes)
+}
+
+/// Calls `kill_node` for each running node of a zone.
+pub(super) fn kill<B: Backend>(
+    backend: &mut B,
+    zone: String,
+    kill_node: impl Fn(&mut B, String) -> Result<Response, Error>,
+) -> Result<Response, Error> {
+    let nodes = select(backend, &zone, |state| state != NodeState::Down)?;
+    if nodes.is_empty() {
+        return Err(Error::ZoneDown { zone });
+    }
+
+    let results = nodes
+        .into_iter()
+        .map(|node| NodeResult { result: kill_node(backend, node.clone()), node })
+        .collect();
+    Ok(Response::Zone { zone, results, notes: Vec::new() })
+}
+
+/// Restarts the nodes of a zone that are down, or whose WAL has failed.
+pub(super) fn restart(
+    backend: &mut impl Backend,
+    zone: String,
+    progress: ProgressFn<'_>,
+) -> Result<Response, Error> {
+    let nodes = select(backend, &zone, |state| state == NodeState::Down || state.has_failed_log())?;
+    if nodes.is_empty() {
+        return Err(Error::ZoneUp { zone });
+    }
+
+    let restarted = simulator(backend)?
+        .restart_together(&nodes, &mut |percent| progress(Milestone::Percent(percent)));
+    let mut results = Vec::new();
+    let mut notes = Vec::new();
+    for (node, mut result) in nodes.into_iter().zip(restarted) {
+        if let Ok(AdminResult::Restarted(report)) = &mut result {
+            notes.extend(mem::take(&mut report.notes));
+        }
+        results.push(NodeResult { node, result: result.map(Response::Admin) });
+    }
+    Ok(Response::Zone { zone, results, notes })
+}
+
+/// Returns the nodes of a zone whose state `is_wanted`.
+fn select(
+    backend: &mut impl Backend,
+    zone: &str,
+    is_wanted: impl Fn(NodeState) -> bool,
+) -> Result<Vec<String>, Error> {
+    let nodes = simulator(backend)?.inspect().zone(zone)?;
+    Ok(nodes.into_iter().filter(|(_, state)| is_wanted(*state)).map(|(node, _)| node).collect())
+}
+
+fn simulator(backend: &mut impl Backend) -> Result<&mut Cluster, Error> {
+    Cluster::downcast(backend).ok_or_else(unsupported)
+}

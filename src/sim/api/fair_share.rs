@@ -1,0 +1,94 @@
+//! A node's fair share is the part of all copies that it should hold by its weight and zone.
+//!
+//! The replicas of a key are first divided among the zones, as the ring does it. The nodes of a
+//! zone then divide its copies by their weights.
+
+use std::collections::BTreeMap;
+
+use kvsim_core::ring::Member;
+
+/// Like [`fair_shares`], for the members of a ring.
+pub(super) fn fair_shares_of_members(members: &[Member], replicas: usize) -> Vec<f64> {
+    let nodes: Vec<_> =
+        members.iter().map(|member| (f64::from(member.vnodes), &member.zone)).collect();
+    fair_shares(&nodes, replicas)
+}
+
+/// Returns each node's fair share, from 0 to 1, given its positive weight and its zone.
+pub(super) fn fair_shares<Z: Ord>(nodes: &[(f64, Z)], replicas: usize) -> Vec<f64> {
+    let replicas = replicas.min(nodes.len());
+    let mut indices_by_zone: BTreeMap<&Z, Vec<usize>> = BTreeMap::new();
+    for (index, (_, zone)) in nodes.iter().enumerate() {
+        indices_by_zone.entry(zone).or_default().push(index);
+    }
+    let zones: Vec<Vec<f64>> = indices_by_zone
+        .values()
+        .map(|indices| indices.iter().map(|index| nodes[*index].0).collect())
+        .collect();
+
+    let mut shares = vec![0.0; nodes.len()];
+    let zone_replicas = replicas_by_zone(&zones, replicas);
+    for (zone, indices) in indices_by_zone.values().enumerate() {
+        let zone_share = zone_replicas[zone] / replicas as f64;
+        for (index, share) in indices.iter().zip(divide(&zones[zone], zone_replicas[zone])) {
+            shares[*index] = zone_share * share;
+        }
+    }
+    shares
+}
+
+/// Returns the mean number of a key's replicas in each zone, given the weights of its nodes.
+fn replicas_by_zone(zones: &[Vec<f64>], replicas: usize) -> Vec<f64> {
+    let mut counts = vec![0.0; zones.len()];
+    let mut left = replicas;
+    for rank in 0..replicas {
+        // In each round, every zone that has a further node provides one replica.
+        let open: Vec<usize> = (0..zones.len()).filter(|zone| zones[*zone].len() > rank).collect();
+        if open.len() <= left {
+            left -= open.len();
+            open.into_iter().for_each(|zone| counts[zone] += 1.0);
+            continue;
+        }
+
+        // In the last round, the zones compete with the nodes that are not replicas yet.
+        let unused = |zone: &usize| {
+            let weights = &zones[*zone];
+            weights.iter().sum::<f64>() * (1.0 - rank as f64 / weights.len() as f64)
+        };
+        if left > 0 {
+            let weights: Vec<f64> = open.iter().map(unused).collect();
+            for (zone, share) in open.iter().zip(divide(&weights, left as f64)) {
+                counts[*zone] += share * left as f64;
+            }
+        }
+        break;
+    }
+    counts
+}
+
+/// Divides the copies of keys that have `replicas` each, and returns shares from 0 to 1.
+///
+/// Shares are proportional to `weights`, but nobody holds two copies of a key. So no share exceeds
+/// `1 / replicas`, and the lighter ones divide the excess among themselves.
+fn divide(weights: &[f64], replicas: f64) -> Vec<f64> {
+    let mut heaviest_first = weights.to_vec();
+    heaviest_first.sort_by(|one, other| other.total_cmp(one));
+
+    // Each one that holds every key leaves one replica fewer for the others.
+    let mut replicas_left = replicas;
+    let mut weight_left: f64 = weights.iter().sum();
+    for weight in heaviest_first {
+        if replicas_left <= 1.0 || weight * replicas_left <= weight_left {
+            break;
+        }
+        replicas_left -= 1.0;
+        weight_left -= weight;
+    }
+
+    let limit = 1.0 / replicas;
+    let share_left = replicas_left / replicas;
+    weights.iter().map(|weight| (share_left * weight / weight_left).min(limit)).collect()
+}
+
+#[cfg(test)]
+mod tests;
