@@ -2,6 +2,7 @@
 
 use kvsim_core::types::Key;
 use kvsim_sim::api::recording::{KeySample, MarkKind, RecordedEvent, Recording, RingMember};
+use kvsim_sim::api::zone_layout::zone_sizes;
 use kvsim_sim::api::{NodeReport, NodeState};
 use kvsim_sim::cluster::Cluster;
 
@@ -27,7 +28,11 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
         counted(members.len() as u64, "node"),
         counted(dial.tokens.len() as u64, "virtual node")
     );
-    let rule = "A key belongs to the next different nodes clockwise.";
+    let rule = if zone_sizes(world.ring_members()).len() > 1 {
+        "Clockwise from a key, the zones take turns to provide its replicas."
+    } else {
+        "A key belongs to the next different nodes clockwise."
+    };
     let (title, subtitle) = match &key {
         Some(key) => {
             let names = listed(&Vec::from_iter(replicas.iter().map(|(name, _)| name.as_str())));
@@ -49,13 +54,17 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     for RingMember { member, hue } in &members {
         let rank = replicas.iter().position(|(name, _)| *name == *member.label);
         let Some(node) = nodes.iter().find(|node| node.id == *member.label) else { continue };
+        let is_skipped = walk.as_ref().is_some_and(|walk| walk.skipped.contains(&node.id));
         if members.len() > MAX_CARDS && rank.is_none() {
             hidden += 1;
             continue;
         }
         let value = key.as_ref().and_then(|key| cluster.peek(&node.id, key.bytes()).flatten());
-        let card =
+        let mut card =
             card(node, rank.map(|rank| replicas[rank].1).or(*hue), rank, value.as_deref(), most);
+        if is_skipped {
+            card.text((165.0, 18.0), "minor dim", "skipped: same zone");
+        }
         place(&mut drawing, (500.0, y), 1.0, &card.0);
         y += 62.0;
     }
@@ -97,8 +106,14 @@ fn card(
         card.text((302.0 - width / 2.0, 18.0), "bold centred sheet", &text);
     }
 
+    let mut longest_bar = 170.0;
+    if let Some(zone) = &node.zone {
+        let name = short(zone.name().as_bytes(), 10);
+        card.text((302.0, 41.0), "minor right ink", &format!("zone {name}"));
+        longest_bar = 100.0;
+    }
     if node.state == NodeState::Up {
-        let length = 170.0 * node.keys as f64 / most as f64;
+        let length = longest_bar * node.keys as f64 / most as f64;
         card.rectangle((10.0, 37.0), (length, 7.0), 3.5, &format!("fill {}", hue_class(hue)));
         card.text((18.0 + length, 41.0), "minor dim", &counted(node.keys, "copy"));
     } else {

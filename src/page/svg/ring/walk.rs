@@ -20,6 +20,8 @@ pub struct Walk {
     /// The replicas in preference order, each with its hue. In a large cluster, only replicas are
     /// coloured.
     pub replicas: Vec<(String, u8)>,
+    /// The nodes that the walk passes because their zone has enough replicas.
+    pub skipped: Vec<String>,
 }
 
 /// A token that the walk passes.
@@ -29,7 +31,7 @@ struct Stop {
     node: NodeId,
     /// Its distance from the key, in turns.
     distance: f64,
-    /// Its zero-based replica rank; `None` if its node was already visited.
+    /// Its zero-based replica rank; `None` if its node was already visited, or is no replica.
     rank: Option<usize>,
 }
 
@@ -48,6 +50,14 @@ pub fn draw(dial: &Dial, key: &Key) -> Walk {
     let replicas = dial.ring.owners(key.token()).as_slice();
     let mut stops = stops(dial, key.token(), replicas);
     let length = stops.last().map_or(0.0, |last| last.distance);
+    let mut skipped: Vec<String> = Vec::new();
+    for stop in &stops {
+        let name = dial.name(stop.node).to_owned();
+        if !replicas.contains(&stop.node) && !skipped.contains(&name) {
+            skipped.push(name);
+        }
+    }
+
     let is_magnified = length < 10.0 / 360.0 && (1..=MAX_MAGNIFIED_TOKENS).contains(&stops.len());
     if stops.len() > if is_magnified { MAX_MAGNIFIED_BEADS } else { MAX_WALK_BEADS } {
         stops.retain(|stop| stop.rank.is_some());
@@ -63,7 +73,7 @@ pub fn draw(dial: &Dial, key: &Key) -> Walk {
 
     let replica = |node: &NodeId| (dial.name(*node).to_owned(), walker.hue(*node).unwrap_or(0));
     let replicas = replicas.iter().map(replica).collect();
-    Walk { svg: walker.drawing.0, hash: format!("{:016x}", key.token().0), replicas }
+    Walk { svg: walker.drawing.0, hash: format!("{:016x}", key.token().0), replicas, skipped }
 }
 
 /// Returns the tokens from `start` until all replicas are found.

@@ -34,4 +34,4 @@ export type RingSettings = { vnodes: number, replicas: number, read: number, wri
 
 export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'end', allowed?: Array<Array<string>>, settings?: RingSettings, keeps_data: boolean, notice?: string, can_undo: boolean, can_go_back: boolean };
 
-export type Walk = { svg: string, hash: string, replicas: Array<[string, number]> };
+export type Walk = { svg: string, hash: string, replicas: Array<[string, number]>, skipped: Array<string> };

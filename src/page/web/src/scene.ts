@@ -62,7 +62,15 @@ export const focus = loaded((): (Layers["walk"] & { key: string }) | undefined |
   if (walk === LOADING) return walk;
   if (walk) return { ...walk, key };
   const start = operation.value?.start;
-  return start && { key, svg: "", hash: start.token, replicas: start.replicas.map((name, rank) => [name, rank + 1]) };
+  return (
+    start && {
+      key,
+      svg: "",
+      hash: start.token,
+      replicas: start.replicas.map((name, rank) => [name, rank + 1]),
+      skipped: [],
+    }
+  );
 });
 
 const hues = stable(() => cluster.value.nodes.map(({ name, hue }) => [name, hue] as const));

@@ -360,3 +360,22 @@ pageTest("on a phone, a question and an error stay in sight while one types", as
     assert.equal((await page.innerText("body")).split(text).length, 2, "the text is shown once");
   }
 });
+
+pageTest("cards show zones, and the nodes that a walk skips", async (page) => {
+  const session = ["--nodes", "6", "--zones", "3", "-c", "where key2"];
+  const { replicas } = json(...session).at(-1);
+  await openAtEnd(page, save(...session));
+  const zones = await page.locator(".node .zone").allTextContents();
+  assert.deepEqual(
+    zones,
+    ["a", "b", "c", "a", "b", "c"].map((zone) => `zone ${zone}`),
+  );
+
+  const skipped = await page.locator(".node", { hasText: "skipped" }).locator(".name").allTextContents();
+  assert.ok(skipped.length > 0 && skipped.every((name) => !replicas.includes(name)), String(skipped));
+  assert.ok(await page.locator(".walk text", { hasText: "skip" }).count());
+  await assertAccessible(page);
+
+  await openAtEnd(page, save("-c", "where key2"));
+  assert.equal(await page.locator(".node .zone").count(), 0);
+});

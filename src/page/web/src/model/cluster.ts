@@ -7,6 +7,8 @@ export interface Node {
   name: string;
   vnodes: number;
   hue?: number;
+  /** Absent if the cluster has no zones. */
+  zone?: string;
   state: string;
   faults: string[];
   leader?: boolean;
@@ -126,9 +128,12 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
       }
     }
   }
-  for (const [name, vnodes, hue] of [...(cluster.ring?.members ?? []), ...(cluster.ring?.next ?? [])]) {
+  const members = [...(cluster.ring?.members ?? []), ...(cluster.ring?.next ?? [])];
+  // The recording leaves out the default zone.
+  const defaultZone = members.some(([, , , zone]) => zone) ? "a" : undefined;
+  for (const [name, vnodes, hue, zone] of members) {
     if (!node(name).vnodes) cluster.nodes.push(node(name));
-    Object.assign(node(name), { vnodes, hue: hue ?? undefined });
+    Object.assign(node(name), { vnodes, hue: hue ?? undefined, zone: zone ?? defaultZone });
   }
   cluster.nodes.sort((a, b) => byName(a.name, b.name));
   // A map, because a node may be called "constructor".

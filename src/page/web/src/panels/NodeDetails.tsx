@@ -69,6 +69,7 @@ function Figures({ node }: { node: Node }) {
     <Facts
       facts={{
         State: condition(node),
+        Zone: node.zone,
         Ring: counted(node.vnodes, "virtual node") + (share ? `, primary for ${share}` : ""),
         Queue: node.queue !== undefined && counted(node.queue, "request"),
         "Counted at": node.isUncounted && figures && seconds(figures.virtual_us),

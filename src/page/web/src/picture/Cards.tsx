@@ -76,14 +76,16 @@ function hintsOf(node: Node) {
 }
 
 function appearance(node: Node) {
-  const { name, state, faults } = node;
+  const { name, zone, state, faults } = node;
   const rank = (showsKey.value ? focus.value?.replicas.findIndex(([replica]) => replica === name) : undefined) ?? -1;
   return {
     name,
+    zone: zone && `zone ${zone}`,
     hue: hueOf(name),
     down: isDown(node),
     leader: node.leader,
     rank: RANKS[rank] as string | undefined,
+    skipped: showsKey.value && focus.value?.skipped.includes(name),
     quorums: quorums(rank),
     coordinator: operation.value?.start.node === name,
     condition: [state, ...faults].filter((word) => word !== "up").join(", "),
@@ -143,8 +145,11 @@ const fill = ({ load, lane }: Appearance) => ({
   "--peak": lane?.peak,
 });
 
-function attributes({ name, down, faulty, condition, leader, rank, value, load, queue }: Appearance, size: string) {
-  const facts = [condition || "up", leader && "leader", rank && `${rank} replica`, queue, load?.text];
+function attributes(
+  { name, zone, down, faulty, condition, leader, rank, value, load, queue }: Appearance,
+  size: string,
+) {
+  const facts = [zone, condition || "up", leader && "leader", rank && `${rank} replica`, queue, load?.text];
   return {
     class: `node ${size} ${classes({ down, faulty, leader, replica: rank, selected: isSelected(name) })}`,
     title: [name, ...facts, value && `holds ${value.text}`].filter(Boolean).join(", "),
@@ -158,10 +163,12 @@ function attributes({ name, down, faulty, condition, leader, rank, value, load, 
 /** A word that has no room in its line is left out, so the important ones come first. */
 function Face({
   name,
+  zone,
   hue,
   down,
   leader,
   rank,
+  skipped,
   quorums,
   coordinator,
   condition,
@@ -180,15 +187,17 @@ function Face({
           <Badge name={name} hue={hue} />
           <b class="name">{name}</b>
           {rank && <span class="rank">{rank}</span>}
+          {skipped && <span class="rank">skipped</span>}
           {roles.map((role) => (
             <span class="role">{role}</span>
           ))}
         </span>
         <span class="line">
           {condition && <b class="condition">{condition}</b>}
+          {zone && <span class="zone">{zone}</span>}
           {lane && !down && <span class={`lane h${hue ?? 0}`} />}
           {!down && (lane || queue) && <b class="queue">{lane?.text ?? queue}</b>}
-          {!down && !lane && load && !condition && !hints && <span class={`bar h${hue ?? 0}`} />}
+          {!down && !lane && load && !condition && !hints && !(zone && value) && <span class={`bar h${hue ?? 0}`} />}
           {!down && !lane && load && <span class="count">{load.text}</span>}
           {hints && !lane && <b>{hints}</b>}
         </span>

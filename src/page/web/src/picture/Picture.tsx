@@ -80,11 +80,14 @@ function Rule() {
   const nodes = replicas === 1 ? "node clockwise holds" : `${replicas} different nodes clockwise hold`;
   const hasHues = cluster.value.nodes.some(({ hue }) => hue);
   const arc = hasHues ? "The arc there has the hue of its primary." : "So many nodes have no hues: the ring is grey.";
+  const zones = new Set(cluster.value.nodes.map(({ zone }) => zone));
+  const rule =
+    zones.size > 1 && replicas !== 1
+      ? "Going clockwise, it skips a node whose zone has enough replicas."
+      : `The next ${nodes} it.`;
   return (
     <figcaption>
-      {replicas
-        ? `◆ A key's hash is its place on the ring. The next ${nodes} it.`
-        : `A key's hash is its place on the ring. ${arc}`}
+      {replicas ? `◆ A key's hash is its place on the ring. ${rule}` : `A key's hash is its place on the ring. ${arc}`}
     </figcaption>
   );
 }
