@@ -393,6 +393,7 @@ impl PlanGenerator {
                 NemesisOp::Join(
                     add(members, format!("node{}", self.last_node)),
                     pick(rng, &[1.0, 1.0, 0.25, 2.0]),
+                    None,
                 )
             }
             NemesisKind::Leave | NemesisKind::ForcedRemoval if members.len() > self.min_members => {

@@ -28,6 +28,7 @@ pub mod seed_run;
 pub mod shrink;
 pub mod story;
 pub mod watcher;
+mod zones;
 
 mod clients;
 mod draw;

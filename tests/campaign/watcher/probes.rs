@@ -50,6 +50,8 @@ named_enum! {
         CrashAtRetiring = "crash while retiring",
         /// A node died while it was recovering data lost in a power loss.
         CrashInRecovery = "crash during recovery",
+        /// The last running node died in a zone of several nodes, while other zones exist.
+        ZoneDown = "whole zone down",
         /// A node died while it waited for a sync of its log.
         CrashBeforeSync = "crash before a sync",
         /// A recovering node refused a read.
@@ -159,6 +161,7 @@ impl Watcher {
     pub fn probe_crash(&mut self, world: &WorldView, node: NodeId) {
         let Some(process) = world.process(node) else { return };
         self.hit(Probe::CrashInRecovery, u64::from(process.replica().is_recovering()));
+        self.hit(Probe::ZoneDown, u64::from(is_last_of_zone(world, node)));
         if let Some(error) = world.wal_error(node) {
             let lies = matches!(world.disk_failure(node), Some(DiskFailure::OneSync { .. }));
             self.hit(Probe::LyingSync, u64::from(lies && error.code() == ErrorCode::WriteFailed));
@@ -234,4 +237,13 @@ impl Watcher {
             _ => {}
         }
     }
+}
+
+/// Returns true if there are other zones, and the other nodes of the zone of `node` are all down.
+fn is_last_of_zone(world: &WorldView, node: NodeId) -> bool {
+    let members = world.ring_members();
+    let Some(own) = members.iter().find(|member| member.id == node) else { return false };
+    let zone: Vec<_> = members.iter().filter(|member| member.zone == own.zone).collect();
+    (2..members.len()).contains(&zone.len())
+        && zone.iter().all(|member| member.id == node || world.process(member.id).is_none())
 }

@@ -119,6 +119,8 @@ impl CoverageGate {
             rare(Probe::SilentAtRetiring, seeds / SEEDS_PER_SILENCE),
             // These reads have to write back to both rings.
             rare(Probe::UnequalWhileMoving, seeds),
+            // These crashes leave many keys with exactly a quorum, or with none.
+            rare(Probe::ZoneDown, seeds / SEEDS_PER_LOST_ZONE),
             probes.map(|probes| format!("{probes}; never hit: {}", totals.unmet().join(", "))),
         ];
         lacks.into_iter().flatten().collect()
@@ -130,6 +132,8 @@ const OPS_PER_SEED: u64 = 1_000;
 const COMMITS_PER_SEED: u64 = 2;
 /// A node must fall silent in one of so many seeds, in each stage that transfers data.
 const SEEDS_PER_SILENCE: u64 = 25;
+/// A whole zone must die once in so many seeds.
+const SEEDS_PER_LOST_ZONE: u64 = 10;
 /// The share of the seeds that may have an unchecked history.
 pub(super) const MAX_UNDECIDED_PERCENT: u64 = 3;
 

@@ -306,14 +306,14 @@ fn seed_hashes_are_pinned() {
 
 const PINNED: [&str; 10] = [
     "432c536a0499bfa6",
-    "d6f937bc4739a570",
+    "3150c0d67ebb3c41",
     "123680181d747cbd",
     "709d471de524c3f1",
-    "cd53c8e05d88a7dc",
+    "89302b2798eac7f6",
     "b8451f48bd3c715e",
     "eb8573b19e444631",
-    "0e54247a03d8acb7",
-    "1c00c743796b6e33",
+    "010d0bb9e2674371",
+    "8eac0e02a6a5e37c",
     "562fc5d04e4fefcf",
 ];
 

@@ -47,11 +47,12 @@ fn gate_names_each_missed_floor() {
 }
 
 #[test]
-fn gate_needs_faults_during_transfers() {
+fn gate_needs_rare_faults() {
     for (probe, floor) in [
         (Probe::SilentAtCopying, 80),
         (Probe::SilentAtRetiring, 80),
         (Probe::UnequalWhileMoving, 2_000),
+        (Probe::ZoneDown, 200),
     ] {
         let mut totals = totals(2_000_000, 300_000, &Probe::ALL);
         totals.probes.insert(probe, 2);
