@@ -130,6 +130,9 @@ impl ExerciseGoal {
             ["nodes_down"] => {
                 gauge("nodes that are down", |cluster| cluster.world_view().down_nodes().len())
             }
+            ["no_quorum"] => gauge("keys without a quorum", |cluster| {
+                cluster.inspect().keys_without_quorum() as usize
+            }),
             ["faults"] => gauge("active faults", |cluster| cluster.inspect().faults().len()),
             ["orphaned_commits"] => {
                 gauge("commits that have an intent and a dead coordinator", orphaned_commits)

@@ -11,7 +11,7 @@ use kvsim::repl::lessons::{ChapterStep, lessons};
 use crate::cli::{kvsim, run, text};
 
 /// For each lesson a right solution that is not its own, and a wrong one that comes close.
-pub(crate) const SOLUTIONS: [(&str, &str); 19] = [
+pub(crate) const SOLUTIONS: [(&str, &str); 20] = [
     ("removenode node5; removenode node1", "removenode node2; removenode node5; removenode node1"),
     ("config vnodes 32", "config vnodes 4"),
     ("addnode small --weight 0.1", "addnode node4"),
@@ -58,10 +58,11 @@ pub(crate) const SOLUTIONS: [(&str, &str); 19] = [
         "addnode a; addnode b; clients 60 --mix 0/100 --for 2s --keys 1; advance 3s",
     ),
     ("kill node1; advance 2s; restart node1; advance 5s", "heal; advance 20s"),
+    ("addnode x --zone west; kill zone:b", "addnode x --zone b; kill zone:a"),
 ];
 
 /// Attempts that avoid the idea of a lesson, each with the number of that lesson.
-const LAZY_SOLUTIONS: [(usize, &str); 22] = [
+const LAZY_SOLUTIONS: [(usize, &str); 23] = [
     (1, "kill node1; kill node5"),
     (2, "addnode c; addnode d; addnode e; addnode f; addnode g"),
     (3, "config vnodes 1; addnode node4"),
@@ -88,6 +89,7 @@ const LAZY_SOLUTIONS: [(usize, &str); 22] = [
     (18, "clients 60; advance 3s"),
     (19, "advance 6m"),
     (19, "clients stop; clients 1 --mix 100/0; advance 20s"),
+    (20, "addnode node7 --zone c; kill node1; kill node2; kill node7"),
 ];
 
 const OWN: &str = "# chapter: One\nput a 1\n# question: Why?\n# wrong: no\n# right: yes\n\
