@@ -25,6 +25,36 @@ fn quorum_survives_a_dead_node() {
 
 #[test]
 #[ignore = "slow"]
+fn three_zones_survive_the_loss_of_one() {
+    for seed in SEEDS {
+        // Zone a has the leader.
+        for zone in ["a", "b"] {
+            let commands = format!(
+                "fill 200; clients --rate 500 --for 5s; advance 500ms; kill zone:{zone}; \
+                 advance 6s; show"
+            );
+            let session = Session::run(seed, "--nodes 9 --zones 3", &commands);
+            assert_eq!(session.last("show")["availability"]["no_quorum"], 0);
+
+            // Only requests that a dead node was coordinating may fail.
+            let failures = session.total("failures");
+            if failures > 0.0 {
+                let error = &session.report()["frequent_error"];
+                assert!(error.to_string().contains("died while coordinating"), "{error}");
+                assert_eq!(failures, number(&error["count"]));
+            }
+        }
+
+        // Of the 84 sets of three nodes, 19 have at least two dead ones.
+        let commands = "fill 1000; kill node1; kill node4; kill node7; show";
+        let session = Session::run(seed, "--nodes 9", commands);
+        let no_quorum = number(&session.last("show")["availability"]["no_quorum"]);
+        assert_near(no_quorum, 1_000.0 * 19.0 / 84.0, 25.0);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn lost_messages_only_lengthen_the_tail() {
     for seed in SEEDS {
         for flags in ["", "--nodes 6", "--nodes 5 --replicas 5"] {
