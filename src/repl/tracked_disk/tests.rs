@@ -76,6 +76,14 @@ fn next_sync_of_any_handle_reports_a_failed_round() {
     assert_eq!(below.synced("log").unwrap(), 6);
 }
 
+#[test]
+fn failed_sync_of_a_directory_is_reported() {
+    let (disk, below) = tracked();
+    disk.sync_dir("").unwrap();
+    below.fail_syncs(SyncFault::OnceThenLie);
+    assert!(disk.sync_dir("").is_err());
+}
+
 const WAL: &str = "node1/00000000000000000001.wal";
 
 /// Returns a disk that began with one WAL, and the disk below it.
