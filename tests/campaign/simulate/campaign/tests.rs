@@ -545,6 +545,6 @@ mod long {
             (ending, &summary["ok"], &summary["seeds"]),
             (CampaignStatus::BelowFloor, &false.into(), &2_000.into())
         );
-        assert_eq!(summary["below_floor"].as_array().unwrap().len(), 7, "{summary}");
+        assert_eq!(summary["below_floor"].as_array().unwrap().len(), 8, "{summary}");
     }
 }
