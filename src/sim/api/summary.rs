@@ -68,7 +68,7 @@ impl StatsReport {
         let is_partial = ring.ranges().any(|(_, owners)| owners.as_slice().iter().all(is_down));
 
         let uncounted = if is_partial {
-            "copies and the keys without a live replica are not counted"
+            "copies and the keys without a live replica are not in the table"
         } else {
             "copies are not counted"
         };
