@@ -617,7 +617,7 @@ pub static SPECS: &[Spec] = &[
         .aliases(&["undo"])
         .summary(
             "Undoes the last command that changed something, or the last N, by replaying the \
-             session up to that point. redo brings them back.",
+             session up to that point. redo brings them back. A dumped or saved file stays.",
         )
         .example("removenode node3; back")
         .build(|args| {
