@@ -78,7 +78,7 @@ pub fn run(
     let mut problems: Vec<String> = rows.iter().filter_map(failure).collect();
     if rows.len() < settings.workloads.len() {
         problems.push(format!(
-            "stopped after {} of {}",
+            "Stopped after {} of {}.",
             rows.len(),
             counted(settings.workloads.len() as u64, "workload")
         ));
@@ -134,7 +134,7 @@ fn failure(row: &Row<'_>) -> Option<String> {
     let first = first.as_ref()?;
     let operations = counted(*count, "operation");
     Some(format!(
-        "{} {}: {operations} failed; first error: {first}",
+        "warning: {operations} failed in the {} `{}` workload (first error: {first})",
         row.target.name(),
         row.workload.name()
     ))
@@ -220,12 +220,12 @@ fn scratch_directory(temporary: &Path) -> Result<TempDir, CommandError> {
     let name = format!("kvsim-benchmark-{}-", std::process::id());
     let created = tempfile::Builder::new().prefix(&name).tempdir_in(temporary);
     created.map_err(|error| {
-        let problem = format!("cannot create a temporary directory: {error}");
+        let problem = format!("cannot create a temporary directory ({error})");
         CommandError::file(
             &escape::path(temporary),
             &problem,
             "nothing was measured",
-            "set TMPDIR to another directory",
+            "set `TMPDIR` to another directory",
         )
     })
 }

@@ -112,17 +112,17 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     if matches.get_flag("interactive")
         && (matches.get_flag("demo") || has_commands || subcommand.is_some())
     {
-        Err("--interactive cannot be used with a subcommand, -c or --demo".to_owned())
+        Err("`--interactive` cannot be used with a subcommand, `-c` or `--demo`".to_owned())
     } else if matches.get_flag("demo") && (has_commands || subcommand.is_some()) {
-        Err("--demo cannot be used with a subcommand or -c".to_owned())
+        Err("`--demo` cannot be used with a subcommand or `-c`".to_owned())
     } else if has_commands && subcommand.is_some() {
-        Err("-c cannot be used with a subcommand".to_owned())
+        Err("`-c` cannot be used with a subcommand".to_owned())
     } else if matches.contains_id("remove_prefix") && (has_commands || subcommand.is_some()) {
-        Err("--remove-prefix cannot be used with a subcommand or -c".to_owned())
+        Err("`--remove-prefix` cannot be used with a subcommand or `-c`".to_owned())
     } else if let Some(problem) = support::ignored_flag(subcommand, innermost(matches)) {
         Err(problem)
     } else if format_of(matches) == benchmark::Format::Csv && subcommand != Some("benchmark") {
-        Err("only benchmark supports --format csv".to_owned())
+        Err("only `benchmark` supports `--format csv`".to_owned())
     } else {
         Ok(())
     }
@@ -144,14 +144,15 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
         if is_valid_line(&line) {
             // A pipe opens the same cluster as the prompt. `-c` would start an empty one in memory.
             let program = joined(&[&["kvsim".into()], before, after].concat());
-            format!("type it at the prompt, or: echo '{}' | {program}", line.replace('\'', r"'\''"))
+            let line = line.replace('\'', r"'\''");
+            format!("start `kvsim` and type it there, or run `echo '{line}' | {program}`")
         } else {
-            format!("it is a prompt command with other arguments: kvsim -c 'help {unknown}'")
+            format!("it is a prompt command with other arguments (see `kvsim -c 'help {unknown}'`)")
         }
     } else if typed.iter().any(|word| word == "--demo") && unknown.parse::<usize>().is_ok() {
-        format!("to show one chapter: kvsim demo {unknown}")
+        format!("to show one chapter, run `kvsim demo {unknown}`")
     } else if Path::new(&unknown).is_file() {
-        format!("to run a script: kvsim run {}", joined(words))
+        format!("to run a script, use `kvsim run {}`", joined(words))
     } else {
         return error;
     };
@@ -193,7 +194,7 @@ struct Cli {
     #[command(subcommand)]
     action: Option<CliCommand>,
 
-    /// Run these commands and exit. In memory, unless --data-dir is given
+    /// Run these commands and exit (in memory, unless you give `--data-dir`)
     #[arg(short = 'c', value_name = "COMMANDS", allow_hyphen_values = true)]
     commands: Option<String>,
 
@@ -201,15 +202,15 @@ struct Cli {
     #[arg(long)]
     interactive: bool,
 
-    /// Show a tour of kvsim, chapter by chapter
+    /// Show a tour of kvsim in 8 chapters
     #[arg(long)]
     demo: bool,
 
-    /// With --demo: do not wait for Enter between chapters
+    /// With `--demo`, do not wait for Enter between chapters
     #[arg(long, requires = "demo")]
     no_pause: bool,
 
-    /// With --connect: remove the keys that an earlier session left behind, and exit
+    /// With `--connect`, remove the keys that an earlier session left behind, and exit
     #[arg(long, value_name = "PREFIX", value_parser = parse_prefix, requires = "connect")]
     remove_prefix: Option<String>,
 
@@ -219,20 +220,20 @@ struct Cli {
 
 #[derive(Subcommand, Clone, Debug)]
 enum CliCommand {
-    /// Run a script. In memory, unless --data-dir is given
+    /// Run a script (in memory, unless you give `--data-dir`)
     Run {
-        /// The script; - reads standard input
+        /// The script, or `-` for standard input
         file: PathBuf,
         /// Present the script in chapters, like `kvsim demo`
         #[arg(long)]
         demo: bool,
-        /// With --demo: do not wait for Enter between chapters
+        /// With `--demo`, do not wait for Enter between chapters
         #[arg(long, requires = "demo")]
         no_pause: bool,
         #[command(flatten)]
         shared: SharedFlags,
     },
-    /// Show a tour of kvsim, chapter by chapter
+    /// Show a tour of kvsim in 8 chapters
     Demo {
         /// Show only the chapter with this number
         chapter: Option<usize>,
@@ -249,7 +250,7 @@ enum CliCommand {
         /// A lesson number, or a lesson file of your own
         #[arg(value_name = "N|FILE")]
         name: Option<String>,
-        /// Grade this script: exit with 0 if it solves every exercise, otherwise with 1
+        /// Grade this script, and exit with 0 if it solves every exercise, otherwise with 1
         #[arg(long, value_name = "SCRIPT", requires = "name")]
         answer: Option<PathBuf>,
         #[command(flatten)]
@@ -259,11 +260,11 @@ enum CliCommand {
         #[command(flatten)]
         save: SaveFlag,
     },
-    /// Show a simulated cluster in the browser, with a prompt. In memory, unless --data-dir is
-    /// given
+    /// Show a simulated cluster in the browser, with a prompt (in memory, unless you give
+    /// `--data-dir`)
     Ui {
-        /// A script or a lesson to run first [default: fill 10, with --vnodes 4; none with
-        /// --data-dir]
+        /// A script or a lesson to run first [default: `fill 10` with `--vnodes 4`, or none with
+        /// `--data-dir`]
         script: Option<PathBuf>,
         /// The port on 127.0.0.1 [default: any free port]
         #[arg(long)]
@@ -334,9 +335,8 @@ enum CliCommand {
         trust: TrustFlag,
     },
     /// Show how evenly keys spread over the nodes, for several numbers of virtual nodes
-    #[command(
-        after_help = "Example: kvsim balance --nodes 5 --vnodes 1,16,256\nMore: kvsim guide ring"
-    )]
+    #[command(after_help = "Example: kvsim balance --nodes 5 --vnodes 1,16,256\n\
+                      For more, run `kvsim guide ring`.")]
     Balance {
         /// Number of nodes [default: 10]
         #[arg(
@@ -361,7 +361,7 @@ enum CliCommand {
     },
     /// Show a page of the guide, or list the pages
     Guide {
-        /// The page: ring, replication and so on; or a topic of `help`, such as quorum
+        /// A page such as `ring`, or a term such as `quorum`
         #[arg(value_parser = guide_page)]
         page: Option<&'static str>,
     },
@@ -371,9 +371,9 @@ enum CliCommand {
         #[arg(value_parser = subcommand_name)]
         command: Option<String>,
     },
-    /// Explain a command or a term; `all` lists every command and option
+    /// Explain a command or a term (`kvsim help all` lists every command and option)
     Help {
-        /// A subcommand, a prompt command, or a term such as quorum
+        /// A subcommand, a prompt command, or a term such as `quorum`
         #[arg(value_name = "WORD")]
         words: Vec<String>,
     },
@@ -428,14 +428,14 @@ fn reworded_for_benchmark(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "nodes" => flag.help("Number of nodes [default: 5]"),
         "zones" => flag.hide(true),
-        "save" => flag.help("With --curve: save it as a page (.html) or a picture (.svg)"),
+        "save" => flag.help("With `--curve`, save it as a page (.html) or a picture (.svg)"),
         "capacity" => flag.help(
-            "Requests that each simulated node serves per second of virtual time [default: \
-             unlimited; 1000 with --curve]",
+            "Requests that each simulated node serves per second [default: unlimited, or 1000 with \
+             `--curve`]",
         ),
         "engine" => flag.help(
-            "Instead, measure a new cluster of this store, with fixed workloads on 1,000 keys. \
-             This and --connect take --ops, but no other option that shapes the load",
+            "Measure a new cluster of this store instead, with fixed workloads on 1,000 keys. With \
+             this or `--connect`, only `--ops` shapes the load",
         ),
         _ => flag,
     }
@@ -459,41 +459,44 @@ impl Cli {
         let has_real_nodes = url.is_some() || engine.iter().any(|choice| choice.0.is_some());
         let problem = match &self.action {
             // Validated here because clap's error would echo the password in the URL.
-            _ if let Some(Err(problem)) = url => &format!("--connect: {problem}"),
+            _ if let Some(Err(problem)) = url => &format!("`--connect`: {problem}"),
             _ if is_own && (save.is_some() || room.is_some() || self.remove_prefix.is_some()) => {
-                "--connect kvsim:// takes neither --save, --room nor --remove-prefix"
+                "`--connect kvsim://` does not take `--save`, `--room` or `--remove-prefix`"
             }
-            _ if room.is_some() && connect.is_none() => "--room requires --connect",
+            _ if room.is_some() && connect.is_none() => "`--room` requires `--connect`",
             _ if !set.is_empty() && !matches!(engine[..], [EngineChoice(Some(_))]) => {
-                "--set requires --engine with one real engine"
+                "`--set` requires `--engine` with one real engine"
             }
             Some(CliCommand::Benchmark { .. }) if cluster.zones.is_some() => {
-                "benchmark does not take --zones"
+                "`benchmark` does not take `--zones`"
             }
             _ if cluster.zones.is_some() && has_real_nodes => {
-                "the script has --zones, which only a simulated cluster takes"
+                "the script has `--zones`, which only a simulated cluster takes"
             }
             Some(CliCommand::Benchmark { .. }) if is_own => {
-                "benchmark does not take kvsim://: use --engine kvsim"
+                "`benchmark` cannot connect to kvsim://\n  tip: use `--engine kvsim`"
             }
             Some(CliCommand::Benchmark { .. }) if self.shared.is_real() => match engine[..] {
                 _ if *format == benchmark::Format::Csv => {
-                    "a benchmark of a real engine does not support --format csv: use json"
+                    "a benchmark of a real engine supports `--format json`, but not `--format csv`"
                 }
                 [] | [EngineChoice(Some(_))] => return Ok(()),
                 _ => {
-                    "benchmark takes one real engine: run it once for each, and without \
-                     --engine for sim"
+                    "`benchmark` takes one real engine, so run it once for each (and without \
+                     `--engine` for the simulator)"
                 }
             },
             _ if engine.len() > 1 && self.commands.is_none() && !is_file => {
-                "several engines require a script that can be read again: kvsim run FILE, or -c"
+                "several engines require a script that can be read again, so use `kvsim run FILE` \
+                 or `-c`"
             }
-            _ if engine.len() > 1 && save.is_some() => "--save cannot be used with several engines",
+            _ if engine.len() > 1 && save.is_some() => {
+                "`--save` cannot be used with several engines"
+            }
             Some(CliCommand::Benchmark { flags, .. })
                 if flags.curve.is_none() && save.is_some() =>
             {
-                "benchmark takes --save only with --curve"
+                "`benchmark` takes `--save` only with `--curve`"
             }
             Some(CliCommand::Benchmark { flags, .. })
                 if flags.curve.is_some()
@@ -502,14 +505,14 @@ impl Cli {
                         .is_some_and(|rate| rate < benchmark::Curve::MIN_CAPACITY) =>
             {
                 &format!(
-                    "--curve requires a --capacity from {} to 1M",
+                    "`--curve` requires a `--capacity` from {} to 1M",
                     benchmark::Curve::MIN_CAPACITY
                 )
             }
             Some(CliCommand::Benchmark { flags, .. })
                 if flags.curve.is_some() && *format == benchmark::Format::Csv =>
             {
-                "--curve cannot be used with --format csv: use json"
+                "`--curve` supports `--format json`, but not `--format csv`"
             }
             Some(CliCommand::Benchmark { flags, .. })
                 if let Err(error) = self.shared.benchmark(flags).validate() =>
@@ -521,21 +524,21 @@ impl Cli {
             Some(CliCommand::Lesson { name, answer, .. })
                 if save.is_some() && (name.is_none() || answer.is_some()) =>
             {
-                "--save requires a lesson, and cannot be used with --answer"
+                "`--save` requires a lesson, and cannot be used with `--answer`"
             }
             Some(CliCommand::Node { flags, .. })
                 if flags.join.is_some() && (replicas.value.is_some() || vnodes.value.is_some()) =>
             {
-                "--replicas and --vnodes cannot be used with --join: the cluster sets them"
+                "`--join` does not take `--replicas` or `--vnodes`, because the cluster sets them"
             }
             // A node has a data directory by default.
             Some(CliCommand::Node { .. }) => return Ok(()),
             Some(CliCommand::Client { flags, .. }) if let Some(peer) = flags.duplicate_peer() => {
-                &format!("--peers lists {peer} twice")
+                &format!("`--peers` lists {peer} twice")
             }
             // The prompt has a data directory by default too.
             _ if storage.recover.is_some() && storage.data_dir.is_none() && is_script => {
-                "--recover requires --data-dir"
+                "`--recover` requires `--data-dir`"
             }
             _ => return Ok(()),
         };
@@ -553,7 +556,7 @@ fn vnode_counts(text: &str) -> Result<Vec<u16>, String> {
 fn guide_page(name: &str) -> Result<&'static str, String> {
     let of_topic = || topics::find(name).and_then(|topic| guide::page(topic.page));
     guide::page(name).or_else(of_topic).ok_or_else(|| {
-        let names: Vec<_> = guide::PAGES.iter().map(|(name, ..)| *name).collect();
+        let names: Vec<_> = guide::pages().map(|page| page.name).collect();
         format!("expected one of {}, or a help topic", names.join(", "))
     })
 }
@@ -572,10 +575,10 @@ fn subcommand_name(name: &str) -> Result<String, String> {
 /// The end of `--help` and of the man page.
 const AFTER_HELP: &str = "\
 Environment:
-  KVSIM_DATA_DIR  The prompt's data directory, if --data-dir is not given
-  KVSIM_PASSWORD  The password for --connect; KVSIM_USER is its user
+  KVSIM_DATA_DIR  The default data directory, for the prompt only (not scripts)
+  KVSIM_PASSWORD  The password for `--connect` (KVSIM_USER is the user)
   NO_COLOR        Disables colour, if set and not empty
-  RUST_LOG        What kvsim node logs: off, warn, info (the default) or debug
+  RUST_LOG        What `kvsim node` logs: off, warn, info (default) or debug
 
 Exit codes: 0 success, 1 a command or a check failed, 2 invalid arguments,
-3 a check could not decide. At the prompt, help lists the commands.";
+3 a check could not decide. Inside kvsim, `help` lists the commands.";

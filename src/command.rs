@@ -6,7 +6,7 @@
 //! 3. [`execute()`] runs it on a [`Backend`](kvsim_sim::api::Backend), and returns a [`Response`],
 //!    which is data. A backend that lacks what the command needs refuses it, and [`availability`]
 //!    says what to do instead.
-//! 4. [`render`] turns the response into text or JSON.
+//! 4. [`render`] turns the response into text or JSON. After an error, [`hints`] says what to do.
 //!
 //! No step imports from a later one. All of them build on [`error`], [`units`] (parses numbers),
 //! [`numbers`] (formats them) and [`wrap`] (breaks lines).
@@ -29,6 +29,7 @@ pub(crate) mod files;
 pub(crate) mod findings;
 pub mod grammar;
 pub mod help;
+pub(crate) mod hints;
 pub mod latency;
 pub mod numbers;
 pub mod parse;
@@ -49,10 +50,11 @@ pub(crate) mod zone;
 pub(crate) use availability::RealCluster;
 pub use error::{CommandError, UsageError};
 pub use execute::execute;
-pub(crate) use execute::{admin_name, execute_with, repeat_dump, take_ended};
+pub(crate) use execute::{admin_name, clients_ended, execute_with, repeat_dump, take_ended};
 pub(crate) use files::FileAccess;
 pub use grammar::Command;
 pub(crate) use grammar::Effect;
+pub(crate) use hints::Hints;
 pub use parse::{ParsedCommand, parse};
 pub(crate) use response::ProgressFn;
 pub use response::{Milestone, Response};

@@ -96,7 +96,6 @@ pub(crate) fn parse_prefix(text: &str) -> Result<String, &'static str> {
     }) {
         Ok(text.to_owned())
     } else {
-        Err("expected the prefix that a session has shown in its first line, such as \
-             kvsim:0123abcd:")
+        Err("expected the prefix from the first line of a session, such as `kvsim:0123abcd:`")
     }
 }

@@ -1,53 +1,100 @@
-//! The guide: one page a subject. `kvsim guide` lists them, `kvsim guide ring` prints one.
+//! The guide, with one page per subject. `kvsim guide` lists them, `kvsim guide ring` prints one.
 //!
 //! Tests: `tests/integration/cli/readme.rs` replays the transcripts, and checks the lists and the
 //! names of files.
 
-/// Lists the pages in reading order. Each is a Markdown file in this directory.
-macro_rules! pages {
-    ($($name:ident: $about:literal,)*) => {
-        $(
+/// A group of pages under one heading.
+#[derive(Debug)]
+pub struct Section {
+    /// The heading, such as "Tutorial".
+    pub title: &'static str,
+    /// The pages, in reading order.
+    pub pages: &'static [Page],
+}
+
+/// A page of the guide.
+#[derive(Debug)]
+pub struct Page {
+    /// The name that `kvsim guide` takes.
+    pub name: &'static str,
+    /// A summary for the list of pages.
+    pub about: &'static str,
+    /// The text, in Markdown.
+    pub text: &'static str,
+}
+
+/// Defines the sections and their pages. Each page is a Markdown file in `guide/`.
+macro_rules! sections {
+    ($($title:literal { $($name:ident: $about:literal,)* })*) => {
+        $($(
             #[doc = include_str!(concat!("guide/", stringify!($name), ".md"))]
             pub mod $name {}
-        )*
+        )*)*
 
-        /// Every page: its name, what it is about, its text in Markdown.
-        pub const PAGES: &[(&str, &str, &str)] = &[$((
-            stringify!($name),
-            $about,
-            include_str!(concat!("guide/", stringify!($name), ".md")),
-        ),)*];
+        /// Every section, in reading order.
+        pub const SECTIONS: &[Section] = &[$(Section {
+            title: $title,
+            pages: &[$(Page {
+                name: stringify!($name),
+                about: $about,
+                text: include_str!(concat!("guide/", stringify!($name), ".md")),
+            },)*],
+        },)*];
     };
 }
 
-pages! {
-    start: "ways to start kvsim, scripts, JSON",
-    commands: "typing at the prompt; the files of load and dump",
-    glossary: "terms, each with a command to try",
-    ring: "consistent hashing, virtual nodes, joining and leaving",
-    replication: "quorums, stale reads, hints, repair, conflicts, deletes",
-    updates: "conditional writes and counters that lose no update",
-    transactions: "reads and writes of several keys, all or nothing",
-    membership: "gossip, failure detection, the leader, events",
-    demo: "the tour, and how to write your own chapters",
-    lessons: "lessons with exercises; writing and grading your own",
-    page: "the cluster in the browser; saving a session as a page",
-    faults: "breaking things, healing them, going back in time",
-    experiments: "predictions to test, and what the model leaves out",
-    load: "nodes that get busy: queues, retry storms, YCSB",
-    nodes: "real processes, HTTP, the prompt on live nodes",
-    testing: "campaigns, invariants, planted bugs, guarantees",
-    histories: "checking what the clients of a session saw",
-    engines: "the same prompt on etcd, Valkey and Redis",
-    storage: "logs, what survives a crash, the data directory",
-    errors: "every error, and what to do",
-    library: "the ring, the simulated cluster and the store in your program",
-    speed: "benchmarks, and a comparison with peers",
-    architecture: "a map of the code, its design, and what to read first",
-    contributing: "how to change and test the code",
+sections! {
+    "Tutorial" {
+        start: "ways to start kvsim, scripts, JSON",
+        lessons: "lessons with exercises; writing and grading your own",
+        ring: "consistent hashing, virtual nodes, joining and leaving",
+        replication: "quorums, stale reads, hints, repair, conflicts, deletes",
+        experiments: "predictions to test, and what the model leaves out",
+    }
+    "How-to" {
+        faults: "breaking things, healing them, going back in time",
+        updates: "conditional writes and counters",
+        transactions: "reads and writes of several keys, all or nothing",
+        load: "nodes that get busy: queues, retry storms, YCSB",
+        histories: "checking what the clients of a session saw",
+        page: "the cluster in the browser; saving a session as a page",
+        demo: "writing your own demo",
+        nodes: "real processes, HTTP, the prompt on live nodes",
+        engines: "the same prompt on etcd, Valkey and Redis",
+        library: "the ring, the simulated cluster and the store in your program",
+    }
+    "Reference" {
+        commands: "syntax, and the file formats of load and dump",
+        errors: "what each error code means",
+        glossary: "terms, each with a command to try",
+        speed: "benchmarks, and a comparison with peers",
+    }
+    "Internals" {
+        architecture: "a map of the code, its design, and what to read first",
+        storage: "logs, what survives a crash, the data directory",
+        membership: "gossip, failure detection, the leader, events",
+        testing: "campaigns, invariants, planted bugs, guarantees",
+        contributing: "how to change and test the code",
+    }
+}
+
+/// Returns every page, in reading order.
+pub fn pages() -> impl Iterator<Item = &'static Page> {
+    SECTIONS.iter().flat_map(|section| section.pages)
 }
 
 /// Returns the text of a page.
 pub fn page(name: &str) -> Option<&'static str> {
-    PAGES.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name)).map(|(.., text)| *text)
+    pages().find(|page| page.name.eq_ignore_ascii_case(name)).map(|page| page.text)
+}
+
+/// Returns the list that `kvsim guide` prints: the pages under their headings.
+pub fn contents() -> String {
+    let mut lines = Vec::new();
+    for section in SECTIONS {
+        lines.push(format!("{}:", section.title));
+        lines.extend(section.pages.iter().map(|page| format!("  {:<14}{}", page.name, page.about)));
+        lines.push(String::new());
+    }
+    lines.join("\n")
 }

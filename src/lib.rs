@@ -82,10 +82,10 @@ pub mod simulator {
     #[doc(inline)]
     pub use kvsim_sim::{
         Absence, AnomalyCounts, CheckReport, ClusterBuilder, Diagnostic, DiskFault, Epoch, Error,
-        ErrorCode, Found, HealScope, Invariant, LimitError, MissedWrite, NewPrimaries, NodeId,
-        NodeOutage, OpReport, OperationId, OverruledWrite, PairReport, Placement, ReadReport,
-        RepairReport, RepairStats, RequestOptions, RestartReport, RestoreWait, RingChangeReport,
-        StorageError, TransactionReport, ValueSource, Version, Violation, WriteReport,
-        WriteSummary,
+        ErrorCode, Found, HealScope, Invariant, LimitError, LostMajority, MissedWrite,
+        NewPrimaries, NoLeaderReason, NodeId, NodeOutage, OpReport, OperationId, OverruledWrite,
+        PairReport, Placement, ReadReport, RepairReport, RepairStats, RequestOptions,
+        RestartReport, RestoreWait, RingChangeReport, StorageError, TransactionReport, ValueSource,
+        Version, Violation, WriteReport, WriteSummary,
     };
 }

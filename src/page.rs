@@ -100,7 +100,7 @@ impl FindingsPage {
         // Lost writes go in the headline; the other counts follow the pictures.
         if verdict.anomalies.lost_writes > 0 {
             headline =
-                format!("{}; {headline}", counted(verdict.anomalies.lost_writes, "lost write"));
+                format!("{}. {headline}", counted(verdict.anomalies.lost_writes, "lost write"));
         }
         FindingsPage {
             command: command.to_owned(),

@@ -339,16 +339,16 @@ impl Repl {
             matches!(self.current(), Session::Simulated(simulation) if simulation.may_travel());
         let may_abort = !self.lesson.as_ref().is_some_and(|lesson| lesson.refuses("abort"));
         let remedy = match (may_abort, may_undo) {
-            (true, true) => "abort it, or undo that step with back",
-            (true, false) => "abort it",
-            (false, true) => "undo that step with back",
-            (false, false) => "type again to start over",
+            (true, true) => "`abort` it, or undo that step with `back`",
+            (true, false) => "`abort` it",
+            (false, true) => "undo that step with `back`",
+            (false, false) => "type `again` to start over",
         };
         let spoiled = self.current().transactions().filter(|open| open.failed_step().is_some());
         if let Some(name) = spoiled.and_then(|open| open.current()).map(str::to_owned) {
             self.console
                 .output
-                .note(&format!("a step has failed, so {name} cannot commit: {remedy}"));
+                .note(&format!("a step has failed, so {name} cannot commit; {remedy}"));
         }
     }
 

@@ -86,11 +86,6 @@ impl Experiment<'_> {
         let headline =
             points.last().map(|(nodes, run)| throughput_of(*nodes, run)).unwrap_or_default();
         let mut findings = self.findings(headline, rows.collect(), plot);
-        findings.remarks.insert(
-            0,
-            "A put needs all its replicas, so nodes add little until they outnumber those."
-                .to_owned(),
-        );
         findings.remarks.extend(idle_nodes_remark(points.iter().map(|(_, run)| run)));
         Ok(findings)
     }
@@ -134,18 +129,13 @@ impl Experiment<'_> {
         };
         let curves = vec![curve("p50", |run| run.p50), curve("p99", |run| run.p99)];
         let plot = plot(
-            ["latency of successes, in ms", "offered requests per second"],
+            ["latency of successful requests (ms)", "offered requests per second"],
             Scale::Log,
             curves,
         );
 
         let headline = throughput_of(nodes, &saturated);
         let mut findings = self.findings(headline, rows.collect(), plot);
-        let each = counted(REQUESTS_PER_LOAD, "request");
-        findings.remarks.insert(
-            0,
-            format!("Each row has up to {each}. Beyond the limit, a longer run has longer queues."),
-        );
         findings.remarks.extend(idle_nodes_remark([&saturated].into_iter()));
         Ok(findings)
     }
@@ -197,23 +187,16 @@ impl Experiment<'_> {
         } else {
             format!("{} for reads and {} for writes", levels.read.name(), levels.write.name())
         };
-        let assumptions = format!(
-            "Virtual time, with{}. {}, consistency {}; half puts and half gets on {} with values \
-             of {}. kvsim guide experiments says what the model leaves out.",
-            CapacityFlags::of(&self.settings.cluster),
+        let setup = format!(
+            "Simulated with `{}`, {}, consistency {} and {} of {}.",
+            CapacityFlags::of(&self.settings.cluster).to_string().trim_start(),
             plural(replicas.into(), "replica"),
             consistency,
             counted(keys.into(), "key"),
             counted(value_bytes as u64, "byte"),
         );
         let table = Some(FigureTable { field: "rows", rows });
-        Findings {
-            headline,
-            table,
-            plot: Some(plot),
-            remarks: vec![assumptions],
-            ..Findings::default()
-        }
+        Findings { headline, table, plot: Some(plot), remarks: vec![setup], ..Findings::default() }
     }
 }
 
@@ -227,8 +210,8 @@ fn throughput_of(nodes: usize, run: &LoadInterval) -> String {
     let rate = grouped(run.goodput().round() as u64);
     if run.is_at_client_limit() {
         format!(
-            "{subject} at least {rate} requests per second. The curve ends there, at the limit of \
-             the simulated clients; a lower --capacity shows the limit of the nodes."
+            "{subject} at least {rate} requests per second. That is the limit of the simulated \
+             clients, so lower `--capacity` to find the limit of the nodes."
         )
     } else if utilisation(run) < BUSY {
         format!(
@@ -241,7 +224,7 @@ fn throughput_of(nodes: usize, run: &LoadInterval) -> String {
 }
 
 fn goodput(run: &LoadInterval) -> Figure {
-    Figure::number("goodput", "goodput\nper second", run.goodput())
+    Figure::number("goodput", "successes\nper second", run.goodput())
 }
 
 fn failures(run: &LoadInterval) -> Figure {
@@ -260,8 +243,8 @@ fn utilisation(run: &LoadInterval) -> f64 {
 fn idle_nodes_remark<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Option<String> {
     let rate = grouped(MAX_RATE as u64);
     let remark = format!(
-        "Where no node is near 100 % busy, the limit is elsewhere: dropped requests, or the \
-         clients, which send at most {rate} per second."
+        "Where no node is nearly 100% busy, requests were dropped or the clients reached their \
+         limit of {rate} per second."
     );
     runs.any(|run| utilisation(run) < BUSY).then_some(remark)
 }
@@ -276,7 +259,7 @@ fn plot(labels: [&str; 2], y_scale: Scale, curves: Vec<(String, Vec<(f64, f64)>)
 const BUSY: f64 = 0.9;
 /// The offered loads, as fractions of peak throughput.
 const LOADS: [f64; 8] = [0.1, 0.3, 0.5, 0.7, 0.8, 0.9, 0.95, 1.05];
-/// Leaves a hundred samples above the 99th percentile.
+/// Leaves a hundred samples above the 99th percentile. Keep in sync with `--help`.
 const REQUESTS_PER_LOAD: u64 = 10_000;
 /// The requests that the busiest node serves while its throughput is measured.
 const REQUESTS_PER_NODE: u64 = 2_000;

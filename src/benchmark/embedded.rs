@@ -64,7 +64,7 @@ pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     let store = open(run)?;
     run.load(LOADED_AT_ONCE, |puts| write_batch(&store, &run.data, puts))?;
 
-    run.begin("writing logs");
+    run.begin("writing WALs");
     let length = match run.settings.length {
         // `--ops` counts log records here, and a put writes one on each replica.
         RunLength::Ops(records) => RunLength::Ops(records.div_ceil(run.settings.replicas() as u64)),
@@ -225,7 +225,7 @@ impl Worker for StoreWorker<'_> {
             BenchWorkload::Read => match self.read()? {
                 // Read-only workloads see only the preloaded round 0.
                 0 => Ok(()),
-                round => Err(format!("read a value of round {round}, which was never written")),
+                round => Err(format!("a read returned write {round}, which never happened")),
             },
             // Other threads write too, so any round will do.
             BenchWorkload::Mixed if self.rng.next_u64() >> 63 == 1 => self.read().map(drop),

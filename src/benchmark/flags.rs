@@ -7,11 +7,12 @@ use kvsim_core::types::{DEFAULT_MAX_VALUE, MAX_NODES, named_enum};
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::workers::RunLength;
-use crate::command::numbers::{bytes, counted, grouped};
+use crate::command::numbers::{bytes, grouped};
 use crate::command::{UsageError, units};
 
 /// The flags of `kvsim benchmark` itself.
 #[derive(clap::Args, Clone, Debug)]
+#[command(after_long_help = NOTES)]
 pub struct Flags {
     /// Workloads to run [default: write read mixed]
     #[arg(value_enum, value_name = "WORKLOAD")]
@@ -21,7 +22,7 @@ pub struct Flags {
     #[arg(long, conflicts_with = "workloads")]
     pub all: bool,
 
-    /// Instead, plot a curve for simulated nodes with limited capacity, in virtual time
+    /// Plot how simulated nodes with limited capacity scale, instead of running workloads
     #[arg(long, value_enum, conflicts_with_all = ["workloads", "all", "ops", "threads"])]
     pub curve: Option<Curve>,
 
@@ -29,7 +30,7 @@ pub struct Flags {
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=MAX_OPS))]
     pub ops: Option<u64>,
 
-    /// Number of keys. Keys x value size x replicas may be at most 100 MB
+    /// Number of keys (at most 100 MB in total, counting every replica)
     #[arg(
         long,
         value_name = "N",
@@ -38,7 +39,7 @@ pub struct Flags {
     )]
     pub keys: u32,
 
-    /// The size of a value, in bytes or with a unit such as KiB
+    /// Size of a value, in bytes or with a unit such as `KiB`
     #[arg(
         long,
         value_name = "SIZE",
@@ -47,7 +48,7 @@ pub struct Flags {
     )]
     pub value_size: usize,
 
-    /// Client threads of the library
+    /// Number of threads that call the library
     #[arg(
         long,
         value_name = "N",
@@ -84,7 +85,7 @@ named_enum! {
         Mixed = "mixed",
         /// One more node joins (simulated cluster only)
         Addnode = "addnode",
-        /// Log records read at startup (library only)
+        /// WAL records read at startup (library only)
         Recovery = "recovery",
     }
 }
@@ -104,7 +105,7 @@ named_enum! {
     /// The curve that `--curve` measures on the simulated cluster.
     #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Curve {
-        /// Throughput against the number of nodes, up to --nodes (48)
+        /// Throughput against the number of nodes, up to `--nodes` (default: 48)
         Nodes = "nodes",
         /// Latency against the offered load
         Load = "load",
@@ -207,8 +208,8 @@ impl Settings {
 
         if self.cluster.nodes == 0 {
             return refuse(
-                "the cluster has no nodes",
-                "use --nodes 1 or more, or addnode at the prompt",
+                "a benchmark needs at least one node",
+                "start kvsim with `--nodes 1` or more, or add a node with `addnode node1`",
             );
         }
 
@@ -216,8 +217,8 @@ impl Settings {
             && self.workloads.contains(&(Target::Simulated, BenchWorkload::Addnode))
         {
             let problem =
-                format!("addnode would exceed the limit of {}", counted(MAX_NODES as u64, "node"));
-            return refuse(&problem, "lower --nodes, or name other workloads");
+                format!("`addnode` would exceed the limit of {} nodes", grouped(MAX_NODES as u64));
+            return refuse(&problem, "lower `--nodes`, or name other workloads");
         }
 
         let replicas = self.replicas();
@@ -236,10 +237,10 @@ impl Settings {
         if data_bytes > MAX_DATA_BYTES {
             let limit = bytes(MAX_DATA_BYTES);
             let problem = format!(
-                "keys x value size x replicas is {} bytes; the limit is {limit}",
+                "the values and their replicas take {} bytes, but the limit is {limit}",
                 grouped(data_bytes)
             );
-            return refuse(&problem, "lower --keys or --value-size");
+            return refuse(&problem, "lower `--keys` or `--value-size`");
         }
         Ok(())
     }
@@ -269,8 +270,20 @@ impl Settings {
 fn value_size(text: &str) -> Result<usize, String> {
     let size = units::size(text).filter(|size| *size <= DEFAULT_MAX_VALUE as u64);
     size.map(|size| size as usize)
-        .ok_or_else(|| format!("expected {}, at most 1MiB", units::SIZE_FORM))
+        .ok_or_else(|| format!("expected {} (at most 1 MiB)", units::SIZE_FORM))
 }
+
+/// Explains the results, at the end of `--help`.
+const NOTES: &str = "\
+Each workload runs on a temporary cluster, so your data is not touched. The simulated cluster is \
+the one that the prompt uses, and the library is `KeyValueStore` with real files. Times are \
+wall-clock times. Half of the operations take at most p50, and 99% take at most p99.
+
+`--curve` uses simulated time and sends half puts, half gets. A put goes to all its replicas, so \
+more nodes help little until they outnumber the replicas. Each row of `--curve load` sends up to \
+10,000 requests, and an overloaded cluster would get slower still in a longer run.
+
+See `kvsim guide speed` for the method, and `kvsim guide experiments` for the limits of the model.";
 
 const DEFAULT_WORKLOADS: [BenchWorkload; 3] =
     [BenchWorkload::Write, BenchWorkload::Read, BenchWorkload::Mixed];

@@ -27,8 +27,8 @@ impl Row<'_> {
             if has_latency { significant(self.microseconds(quantile)) } else { "-".to_owned() }
         };
         let throughput = grouped(self.ops_per_second().round() as u64);
-        // Rounded down, so that 100 % means no miss.
-        let hits = self.measured.hit_rate.map(|rate| format!("{} %", (rate * 100.0).floor()));
+        // Rounded down, so that 100% means no miss.
+        let hits = self.measured.hit_rate.map(|rate| format!("{}%", (rate * 100.0).floor()));
         [self.label(), throughput, latency(0.50), latency(0.99), hits.unwrap_or_default()]
     }
 
@@ -39,22 +39,18 @@ impl Row<'_> {
             BenchWorkload::Addnode if let Some(share) = self.measured.moved_share => {
                 format!("{name} ({} of copies)", percent(share))
             }
-            BenchWorkload::Recovery => format!("{name} (log records)"),
+            BenchWorkload::Recovery => format!("{name} (WAL records)"),
             _ => name.to_owned(),
         }
     }
 
     /// Describes the target.
     fn heading(&self) -> String {
-        let sync = self.settings.cluster.sync.name();
         match self.target {
-            Target::Simulated => format!("simulated cluster: 1 thread, sync {sync}, in memory"),
+            Target::Simulated => "Simulated cluster (1 thread, in memory)".to_owned(),
             Target::Library => {
-                let threads = counted(self.settings.threads as u64, "client thread");
-                format!(
-                    "library: {threads}, sync {sync}, files in {}",
-                    escape::path(&self.settings.temporary)
-                )
+                let threads = counted(self.settings.threads as u64, "thread");
+                format!("Library ({threads}, files in {})", escape::path(&self.settings.temporary))
             }
         }
     }
@@ -110,29 +106,25 @@ pub fn opening(settings: &Settings, style: TextStyle) -> Vec<u8> {
     };
     let keys = counted(settings.keys.into(), "key");
     let size = counted(settings.value_bytes as u64, "byte");
+    let sync = settings.cluster.sync.name();
 
     let mut out = TextWriter::new(style);
     if cfg!(debug_assertions) {
-        out.line("this is a debug build; cargo run --release is faster");
+        out.line("note: this is a debug build, so `cargo run --release` is faster");
     }
-    out.line(&format!("{nodes}, {replicas}, {quorum}, cache {cache}; {keys} of {size}"));
+    out.line(&format!("Measuring a temporary cluster of {nodes} in wall-clock time."));
+    out.dim(&format!("{keys} of {size}, {replicas}, {quorum}, cache {cache}, sync {sync}"));
     out.into_bytes()
 }
 
-/// Returns one table per target, and a closing note. Without rows the text is empty.
+/// Returns one table per target. Without rows the text is empty.
 pub fn text(rows: &[Row<'_>], style: TextStyle) -> Vec<u8> {
-    if rows.is_empty() {
-        return Vec::new();
-    }
-
     let mut out = TextWriter::new(style);
     for group in rows.chunk_by(|one, next| one.target == next.target) {
         out.row("");
         out.lead(&group[0].heading());
         out.table_keeping(MIN_COLUMNS, HEADER, 1, group.iter().map(Row::cells));
     }
-    out.row("");
-    out.dim("wall-clock times on a separate cluster; your data is unchanged");
     out.into_bytes()
 }
 
@@ -171,7 +163,7 @@ fn csv_cell(value: &Value) -> String {
     }
 }
 
-const HEADER: [&str; 5] = ["workload", "ops/s", "p50 us", "p99 us", "cache hits"];
+const HEADER: [&str; 5] = ["workload", "ops/s", "p50 µs", "p99 µs", "cache hits"];
 /// The narrowest terminal still shows the workload and its throughput.
 const MIN_COLUMNS: usize = 2;
 

@@ -123,7 +123,7 @@ impl Client<'_> {
         if round == written {
             Ok(())
         } else {
-            Err(format!("key {key}: read round {round}, expected {written}"))
+            Err(format!("key {key} has the value of write {round} instead of write {written}"))
         }
     }
 }

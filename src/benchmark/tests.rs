@@ -161,7 +161,7 @@ fn stopped_run_removes_its_directory() {
     });
     assert!(!ok);
     assert_eq!(object, serde_json::json!({"command": "benchmark", "ok": false, "results": []}));
-    assert!(notes.contains("stopped after 0 of 2 workloads"), "{notes}");
+    assert!(notes.contains("Stopped after 0 of 2 workloads"), "{notes}");
     assert_eq!(entries(folder.path()), 0);
 }
 

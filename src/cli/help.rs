@@ -55,10 +55,10 @@ A distributed key-value store for learning: use it, break it, rewind it.
   kvsim benchmark    measure performance on this machine
   kvsim lesson       learn with questions and exercises
   kvsim ui           watch a cluster in the browser
-  kvsim run FILE     run a script; kvsim -c 'put a 1; get a' runs one line
-  kvsim node PORT    run a node as a real process; kvsim client talks to it
+  kvsim run FILE     run a script (`kvsim -c 'put a 1; get a'` runs one line)
+  kvsim node PORT    run a node as a real process (`kvsim client` talks to it)
   kvsim balance      show how evenly keys spread over the nodes
 
 Options: --nodes N, --replicas N, --data-dir DIR, --ephemeral (keep no files)
-kvsim help all lists all commands and options; kvsim help quorum explains a term
+`kvsim help all` lists every option, and `kvsim help quorum` explains a term.
 ";

@@ -10,7 +10,8 @@ use kvsim_sim::api::{Diagnostic, ErrorCode};
 
 use super::{Cli, CliCommand, command, help};
 use crate::benchmark;
-use crate::command::render::json;
+use crate::command::render::{headline, json};
+use crate::command::wrap::widest;
 use crate::command::{CommandError, escape};
 use crate::engine::EngineUrl;
 use crate::guide;
@@ -88,15 +89,11 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             // A Markdown viewer hides comments, but a pager would show them.
             let paragraphs =
                 page.split_inclusive("\n\n").filter(|paragraph| !paragraph.starts_with("<!--"));
-            show_in_pager(paragraphs.collect::<String>().as_bytes(), "less", &[]).map(done)?
+            let markdown: String = paragraphs.collect();
+            let text = if io::stdout().is_terminal() { indent_code(&markdown) } else { markdown };
+            show_in_pager(text.as_bytes(), "less", &[]).map(done)?
         }
-        CliCommand::Guide { page: None } => {
-            let list: String = guide::PAGES
-                .iter()
-                .map(|(name, about, _)| format!("{name:<13}{about}\n"))
-                .collect();
-            print(list.as_bytes()).map(done)?
-        }
+        CliCommand::Guide { page: None } => print(guide::contents().as_bytes()).map(done)?,
         CliCommand::Help { words } => print(help::text(&words.join(" "))?.as_bytes()).map(done)?,
         CliCommand::Man { command: name } => {
             let mut program = command();
@@ -139,7 +136,7 @@ pub fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus
     if format == OutputFormat::Json && error.is::<ReplError>() {
         let _ = io::stderr().write_all(&json::failure(None, &diagnostic, None));
     } else {
-        eprint_line(&diagnostic.summary());
+        eprint_line(&headline(&diagnostic));
         if let Some(hint) = &diagnostic.hint {
             eprint_line(&format!("hint: {hint}"));
         }
@@ -172,12 +169,13 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
 
     // clap's text is reworded to look like every other error: a code, the problem, and a hint.
     let text = without_passwords(&error.render().to_string());
-    let text = text.strip_prefix("error: ").map_or(text.clone(), |text| format!("KV-E401 {text}"));
+    let text =
+        text.strip_prefix("error: ").map_or(text.clone(), |text| format!("error[KV-E401]: {text}"));
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with("Usage: ")) {
         if !line.starts_with("For more information, ") {
             eprint_line(&line.replacen("  tip: ", "hint: ", 1));
         } else if !text.contains("  tip: ") {
-            eprint_line("hint: --help lists the arguments");
+            eprint_line("hint: `--help` lists the arguments");
         }
     }
     SessionStatus::WrongArguments
@@ -190,6 +188,29 @@ fn without_passwords(text: &str) -> String {
         None => word.to_owned(),
     };
     text.split_inclusive(char::is_whitespace).map(hide).collect()
+}
+
+/// Drops the fences of Markdown code blocks, and indents the code instead, as far as 80 columns
+/// allow.
+fn indent_code(markdown: &str) -> String {
+    let mut text = String::new();
+    let mut block: Option<Vec<&str>> = None;
+    for line in markdown.split_inclusive('\n') {
+        match (&mut block, line.starts_with("```")) {
+            (None, false) => text += line,
+            (None, true) => block = Some(Vec::new()),
+            (Some(code), false) => code.push(line),
+            (Some(code), true) => {
+                let room = 80_usize.saturating_sub(widest(code.iter().map(|line| line.trim_end())));
+                let indent = " ".repeat(room.min(4));
+                for line in code {
+                    text.extend([if line.trim().is_empty() { "" } else { &indent }, line]);
+                }
+                block = None;
+            }
+        }
+    }
+    text
 }
 
 /// Shows a page in `pager`. Prints it if there is no terminal, or if the pager fails.
@@ -223,4 +244,22 @@ fn print(bytes: &[u8]) -> io::Result<()> {
 /// Prints a line on standard error. It is escaped, since it may repeat what the user typed.
 fn eprint_line(line: &str) {
     let _ = writeln!(io::stderr(), "{}", escape::escaped(line.as_bytes()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::indent_code;
+
+    #[test]
+    fn code_is_indented_without_fences() {
+        let markdown = "Try `get`:\n\n```console\nkvsim> get a\n\n  (nil)\n```\n\nDone.\n";
+        let text = "Try `get`:\n\n    kvsim> get a\n\n      (nil)\n\nDone.\n";
+        assert_eq!(indent_code(markdown), text);
+    }
+
+    #[test]
+    fn wide_code_is_indented_less() {
+        let wide = "█".repeat(79);
+        assert_eq!(indent_code(&format!("```\na\n{wide}\n```\n")), format!(" a\n {wide}\n"));
+    }
 }

@@ -67,8 +67,8 @@ pub(super) struct StorageFlags {
     #[command(flatten)]
     pub(super) ephemeral: EphemeralFlag,
 
-    /// With `prefix`: rebuild a corrupt or missing log from its intact part and the other replicas.
-    /// With `alone`: the same for a `kvsim node` whose cluster has no other node
+    /// `prefix` rebuilds a corrupt or missing log from its intact part and the other replicas.
+    /// `alone` does the same for a `kvsim node` whose cluster has no other node
     #[arg(
         long,
         value_name = "HOW",
@@ -92,8 +92,8 @@ pub(super) struct StorageFlags {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct RequestFlags {
-    /// How many replicas must answer a read or a write. Also accepts a number, strong (quorum) or
-    /// eventual (one) [default: quorum; on a real engine, its own]
+    /// How many replicas must respond to a read or a write. Also accepts a number, `strong`
+    /// (quorum) or `eventual` (one) [default: quorum, or a real engine's own]
     #[arg(long, value_name = "LEVEL", value_parser = level(), ignore_case = true)]
     consistency: Option<Level>,
 
@@ -119,7 +119,7 @@ pub(super) struct EngineFlags {
     #[arg(long, value_name = "NAME,..", value_delimiter = ',', value_parser = engine())]
     pub(super) engine: Vec<EngineChoice>,
 
-    /// With --engine: pass a setting to the store's server; may be repeated
+    /// With `--engine`, pass a setting to the store's server (may be repeated)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     pub(super) set: Vec<(String, String)>,
 }
@@ -133,7 +133,8 @@ pub(super) struct ConnectFlags {
     #[arg(long, value_name = "URL")]
     pub(super) connect: Option<String>,
 
-    /// With --connect: the space that kvsim may use in the store [default: a tenth of what is free]
+    /// With `--connect`, the space that kvsim may use in the store [default: a tenth of what is
+    /// free]
     #[arg(long, value_name = "SIZE", value_parser = room)]
     pub(super) room: Option<u64>,
 }
@@ -160,7 +161,7 @@ pub(super) struct CacheEntriesFlag {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct SyncFlag {
-    /// When to sync logs to disk; interval means every 100 ms [default: interval]
+    /// When to sync logs to disk (`interval` means every 100 ms) [default: interval]
     #[arg(
         id = "sync",
         long,
@@ -174,7 +175,7 @@ pub(super) struct SyncFlag {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct FormatFlag {
-    /// Output format; json prints one object per line, csv is for benchmark only
+    /// Output format (`json` prints one object per line, and `csv` is only for `benchmark`)
     #[arg(
         id = "format",
         long,
@@ -330,7 +331,7 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
 
 /// Returns a path parser that expands `~`, which shells do not do in `--save=~/a.html`.
 fn path() -> impl TypedValueParser<Value = PathBuf> {
-    let refusal = "expected a name: standard output cannot be used here";
+    let refusal = "expected a name, because standard output cannot be used here";
     PathBufValueParser::new().try_map(move |path| {
         if paths::is_stream(&path) { Err(refusal) } else { Ok(expanded(path)) }
     })

@@ -44,7 +44,7 @@ pub(super) fn undeclared_flag(subcommand: &str, error: &clap::Error) -> Option<S
         .filter(|_| error.kind() == ErrorKind::UnknownArgument)?
         .to_string();
     find(&flags_of(&[SharedFlags::augment_args]), &flag)?;
-    Some(format!("{subcommand} does not take {flag}"))
+    Some(format!("`{subcommand}` does not take `{flag}`"))
 }
 
 /// Returns an error message if a flag was given that `--demo`, `--engine` or `--connect` would
@@ -76,8 +76,8 @@ pub(super) fn ignored_flag(subcommand: Option<&str>, given: &ArgMatches) -> Opti
     let all = flags_of(&[benchmark::Flags::augment_args, SharedFlags::augment_args]);
     let ignored =
         all.get_arguments().find(|flag| is_given(flag.get_id().as_str()) && !is_taken(flag))?;
-    let name = ignored.get_long().map_or("a WORKLOAD".to_owned(), |name| format!("--{name}"));
-    Some(format!("{mode} does not take {name}"))
+    let name = ignored.get_long().map_or("a WORKLOAD".to_owned(), |name| format!("`--{name}`"));
+    Some(format!("`{mode}` does not take {name}"))
 }
 
 /// Adds the flags of one group to a command.

@@ -3,9 +3,10 @@
 //! A backend only reports a missing capability. The message and the hint come from the command
 //! table.
 
-use kvsim_sim::api::Error;
+use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 
-use super::grammar::{InspectCommand, Need, OperatorCommand, Spec, USE_SIMULATOR};
+use super::grammar::{InspectCommand, Need, OperatorCommand, Spec};
+use super::hints::USE_SIMULATOR;
 use super::{Command, CommandError, ParsedCommand};
 
 /// A kind of real cluster. The simulated one offers every command.
@@ -21,23 +22,24 @@ impl RealCluster {
     /// Rewords a backend's generic refusal, so that it names the command and what to do instead.
     ///
     /// Other errors are unchanged. A backend that knows a more specific reason reports it as
-    /// [`Error::Relayed`].
+    /// [`Error::External`].
     pub(crate) fn refusal(self, parsed: &ParsedCommand, error: CommandError) -> CommandError {
         let alternative = self.alternative(parsed.spec);
         let (what, on, instead) = match self {
             // Nodes refuse a transaction only if they do not form a cluster.
             RealCluster::Nodes if matches!(parsed.spec.need, Need::Transactions) => {
-                let instead = "form a cluster with --join: see kvsim guide nodes";
-                ("a transaction", "independent nodes", Some(instead))
+                let instead = "form a cluster with `--join` (see `kvsim guide nodes`)";
+                ("a transaction".to_owned(), "independent nodes", Some(instead))
             }
-            RealCluster::Nodes => (parsed.spec.name, "live nodes", alternative),
+            RealCluster::Nodes => (format!("`{}`", parsed.spec.name), "live nodes", alternative),
             RealCluster::Engine(name) => (refused_form(parsed), name, alternative),
         };
-        match (error, instead) {
-            (CommandError::Cluster(Error::Unsupported { .. }), Some(instead)) => {
-                Error::Unsupported { what, on, instead }.into()
+        match (error.cluster_error(), instead) {
+            (Some(Error::Unsupported { .. }), Some(instead)) => {
+                let message = format!("{what} is not available on {on}");
+                Diagnostic::new(ErrorCode::Unsupported, message).hint(instead).into()
             }
-            (error, _) => error,
+            _ => error,
         }
     }
 
@@ -46,9 +48,9 @@ impl RealCluster {
         match self {
             RealCluster::Nodes => spec.on_nodes.or(match spec.need {
                 Need::Faults => {
-                    Some("run kvsim in your shell to inject faults into a simulated network")
+                    Some("run `kvsim` in your shell to try faults on a simulated cluster")
                 }
-                Need::Time => Some("these nodes run in real time: just wait"),
+                Need::Time => Some("just wait, because these nodes run in real time"),
                 Need::Data
                 | Need::Transactions
                 | Need::Inspection
@@ -57,7 +59,7 @@ impl RealCluster {
             }),
             RealCluster::Engine(_) => Some(spec.on_engines.unwrap_or(match spec.need {
                 Need::Transactions => WITHOUT_TRANSACTIONS,
-                Need::Inspection => "use nodes, stats or where KEY",
+                Need::Inspection => "use `nodes`, `stats` or `where KEY`",
                 Need::Data | Need::Administration | Need::Faults | Need::Time | Need::Session => {
                     USE_SIMULATOR
                 }
@@ -67,20 +69,21 @@ impl RealCluster {
 }
 
 /// Names the specific form that an engine rejected, since other forms of the command may work.
-fn refused_form(parsed: &ParsedCommand) -> &'static str {
-    match parsed.command {
-        Command::Inspect(InspectCommand::ShowNamed { .. }) => "show with a node or a key",
-        Command::Inspect(InspectCommand::KeysOn { .. }) => "keys NODE",
+fn refused_form(parsed: &ParsedCommand) -> String {
+    let form = match parsed.command {
+        Command::Inspect(InspectCommand::ShowNamed { .. }) => "`show` with a node or a key",
+        Command::Inspect(InspectCommand::KeysOn { .. }) => "`keys NODE`",
         Command::Operator(OperatorCommand::AddNode { .. }) => {
-            "addnode with --weight, --zone or --via"
+            "`addnode` with `--weight`, `--zone` or `--via`"
         }
-        Command::Operator(OperatorCommand::RemoveNode { .. }) => "removenode with several nodes",
+        Command::Operator(OperatorCommand::RemoveNode { .. }) => "`removenode` with several nodes",
         // `abort` works after a refused `begin`.
         Command::Transaction(_) => "a transaction",
-        _ => parsed.spec.name,
-    }
+        _ => return format!("`{}`", parsed.spec.name),
+    };
+    form.to_owned()
 }
 
 /// The hint for a transaction on an engine that has none.
 pub(super) const WITHOUT_TRANSACTIONS: &str =
-    "use put --if for one key, or run kvsim for a simulated cluster";
+    "use `put KEY VALUE --if OLD` for one key, or run `kvsim` for a simulated cluster";

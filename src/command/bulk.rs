@@ -9,6 +9,7 @@ mod window;
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::Path;
 
+use kvsim_core::types::prose::list;
 use kvsim_core::types::{CacheMode, Duration, Level, Value};
 use kvsim_sim::api::summary::down_note;
 use kvsim_sim::api::{
@@ -17,7 +18,7 @@ use kvsim_sim::api::{
 
 use self::input::{FileProblem, Input, Pair, Records};
 use self::window::{FailedPut, MAX_BYTES, PutWindow};
-use super::error::{CommandError, lines_are};
+use super::error::{CommandError, keys_loaded};
 use super::files::OpenFn;
 use super::grammar::{FileFormat, FileLayout};
 use super::numbers::counted;
@@ -51,11 +52,8 @@ pub(super) fn fill(
     }
 
     let keys = keys as u64;
-    let refused = |FailedPut { number, last_sent, error }| CommandError::Fill {
-        number,
-        last_sent,
-        source: error,
-    };
+    let refused =
+        |FailedPut { number, last_sent, cause }| CommandError::Fill { number, last_sent, cause };
     let mut puts = PutWindow::new();
     for number in 1..=keys {
         if backend.must_stop() {
@@ -78,7 +76,7 @@ pub(super) fn fill(
     Ok(Response::Filled { keys, took: puts.took, prefix: String::new() })
 }
 
-/// Puts the records of a file. Stops at the first that cannot be put, so that "n lines" always
+/// Puts the records of a file. Stops at the first that cannot be put, so that "n keys" always
 /// means the first n.
 pub(super) fn load(
     backend: &mut impl Backend,
@@ -89,20 +87,16 @@ pub(super) fn load(
     progress: ProgressFn<'_>,
 ) -> Result<LoadReport, CommandError> {
     let name = shown_name(path);
-    let failure = |(problem, remedy): FileProblem, lines: u64| match lines {
-        0 => CommandError::file(&name, &problem, "nothing was changed", remedy),
-        _ => CommandError::file(
-            &name,
-            &problem,
-            &format!("{} acknowledged", lines_are(lines)),
-            remedy,
-        ),
+    let failure = |(problem, remedy): FileProblem, keys: u64| match keys {
+        0 => CommandError::file(&name, &problem, "nothing was loaded", remedy),
+        _ => CommandError::file(&name, &problem, &format!("only {}", keys_loaded(keys)), remedy),
     };
-    let refused = |FailedPut { number, last_sent, error }| CommandError::Load {
+    let refused = |FailedPut { number, last_sent, cause }, keys: u64| CommandError::Load {
         path: name.clone(),
         line: number,
+        keys,
         last_sent,
-        source: error,
+        cause,
     };
 
     let mut file = open(path, open_input, layout, backend.max_value())
@@ -123,7 +117,7 @@ pub(super) fn load(
                     &value,
                     &RequestOptions { ttl: ttl.map(Into::into), ..options.clone() },
                 )
-                .map_err(refused)?;
+                .map_err(|failed| refused(failed, puts.written_keys()))?;
                 lines = file.input().number;
             }
             Ok(None) => break Ok(true),
@@ -139,15 +133,17 @@ pub(super) fn load(
         }
     };
 
-    puts.finish(backend).map_err(refused)?;
-    if !is_done.map_err(|problem| failure(problem, lines))? {
-        return Err(CommandError::Stopped {
-            command: "load",
-            holds: format!(": {} acknowledged", lines_are(lines)),
-        });
+    puts.finish(backend).map_err(|failed| refused(failed, puts.written_keys()))?;
+    let keys = puts.written_keys();
+    if !is_done.map_err(|problem| failure(problem, keys))? {
+        let holds = match keys {
+            0 => " before it loaded a key".to_owned(),
+            _ => format!(" after line {lines} ({})", keys_loaded(keys)),
+        };
+        return Err(CommandError::Stopped { command: "load", holds });
     }
     let mut report = LoadReport {
-        keys: puts.written_keys(),
+        keys,
         lines: puts.count,
         ttls: puts.ttls,
         bytes: file.input().bytes_read,
@@ -157,9 +153,9 @@ pub(super) fn load(
     file.describe(&mut report);
     if report.lines > report.keys {
         let choice = match layout.format.or(FileFormat::of(path)) {
-            None => "column with --as tsv --key COLUMN",
-            Some(FileFormat::Csv | FileFormat::Tsv) => "column with --key",
-            Some(FileFormat::JsonLines) => "field with --key",
+            None => "column with `--as tsv --key COLUMN`",
+            Some(FileFormat::Csv | FileFormat::Tsv) => "column with `--key`",
+            Some(FileFormat::JsonLines) => "field with `--key`",
         };
         report.notes.push(format!("to keep every row, choose a unique {choice}"));
     }
@@ -214,7 +210,8 @@ pub(super) fn dump(
     let failure =
         |problem: &str, remedy| CommandError::file(&name, problem, "no file was written", remedy);
     let unwritable = |error: io::Error| match error.kind() {
-        ErrorKind::AlreadyExists => failure("the file exists", "choose another name"),
+        ErrorKind::AlreadyExists => failure("the file already exists", "choose another name"),
+        ErrorKind::NotFound => failure("its directory does not exist", "check the path"),
         _ => failure(&error.to_string(), "check the name, the permissions and the free space"),
     };
 
@@ -232,13 +229,12 @@ pub(super) fn dump(
 
     let Scanned { found, skipped } = backend.scan()?;
     if lacks_a_range(backend, &skipped, options) {
-        let problem =
-            format!("too few replicas of some keys are up (down: {})", skipped.join(", "));
+        let problem = format!("some keys have too few replicas without {}", list(&skipped));
         let weakest = RequestOptions { level: Some(Level::One), ..options.clone() };
         let remedy = if lacks_a_range(backend, &skipped, &weakest) {
-            "restart those nodes, because some keys have no other replica"
+            "restart the nodes that are down, because some keys have no other replica"
         } else {
-            "restart those nodes, or risk missing keys with --consistency one"
+            "restart the nodes that are down, or add `--consistency one` and risk missing keys"
         };
         return Err(failure(&problem, remedy));
     }
@@ -251,7 +247,7 @@ pub(super) fn dump(
             if lines.len() + line.len() > MAX_PRINTED_BYTES {
                 return Err(failure(
                     "a dump to standard output is limited to 1 GiB",
-                    "name a file",
+                    "dump to a file instead",
                 ));
             }
             lines.extend_from_slice(line);
@@ -316,7 +312,7 @@ fn write_lines(
                 name,
                 &problem,
                 "no file was written",
-                "dump to a .tsv file, without --as",
+                "dump to a .tsv file, without `--as`",
             )
         })?;
         write(&line)?;
@@ -354,7 +350,7 @@ fn read_keys(
         if backend.must_stop() {
             return Err(CommandError::Stopped {
                 command: "dump",
-                holds: ": no file was written".to_owned(),
+                holds: ", so no file was written".to_owned(),
             });
         }
 

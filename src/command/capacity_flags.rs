@@ -13,32 +13,27 @@ use super::units;
 #[derive(clap::Args, Clone, Copy, PartialEq, Debug, Default)]
 #[command(next_help_heading = HEADING)]
 pub struct CapacityFlags {
-    /// Requests that each simulated node serves per second; the others wait in its queue [default:
-    /// no limit]
+    /// Requests per second that each simulated node can serve [default: no limit]
     #[arg(long, value_name = "N", value_parser = rate)]
     pub capacity: Option<u64>,
 
-    /// With --capacity: every request takes the same time (fixed), or a random one (exp) [default:
-    /// fixed]
+    /// Whether requests take a fixed or a random time (needs `--capacity`) [default: fixed]
     #[arg(long, value_name = "fixed|exp", value_parser = service)]
     service: Option<ServiceTime>,
 
-    /// With --capacity: bytes that a node receives and sends per second, such as 100MB/s [default:
-    /// no limit]
+    /// Bandwidth of each node, such as `100MB/s` (needs `--capacity`) [default: no limit]
     #[arg(long, value_name = "RATE", value_parser = bandwidth)]
     bandwidth: Option<u64>,
 
-    /// With --capacity: requests that can wait at a node; further ones are dropped [default: 10000]
+    /// Requests that a node queues before it drops new ones (needs `--capacity`) [default: 10000]
     #[arg(long, value_name = "N", value_parser = queue)]
     queue: Option<usize>,
 
-    /// With --capacity: drop queued requests whose operation began longer ago than this [default:
-    /// off]
+    /// Drop queued requests that are older than this (needs `--capacity`) [default: off]
     #[arg(long, value_name = "D|off", value_parser = delay)]
     shed: Option<DelayOrOff>,
 
-    /// The time of the disk read after a cache miss; the node serves other requests meanwhile
-    /// [default: 1ms]
+    /// Time that a cache miss adds to a read [default: 1ms]
     #[arg(long, value_name = "D", value_parser = miss_cost)]
     pub miss_cost: Option<Duration>,
 
@@ -50,7 +45,7 @@ pub struct CapacityFlags {
 #[derive(clap::Args, Clone, Copy, PartialEq, Debug, Default)]
 #[command(next_help_heading = HEADING)]
 pub struct HedgeFlag {
-    /// A read asks further replicas after this time [default: 10ms]
+    /// Ask more replicas if a read takes longer than this [default: 10ms]
     #[arg(id = "hedge", long, value_name = "D|off", value_parser = delay)]
     value: Option<DelayOrOff>,
 }
@@ -98,7 +93,7 @@ impl CapacityFlags {
         let of_queue = CapacityFlags { miss_cost: None, hedge: HedgeFlag::default(), ..*self };
         match of_queue.given().next() {
             Some((name, _)) if self.capacity.is_none() => {
-                Err(format!("--{name} requires --capacity, such as --capacity 1000"))
+                Err(format!("`--{name}` needs a capacity, such as `--capacity 1000`"))
             }
             _ => Ok(()),
         }
@@ -155,13 +150,13 @@ impl fmt::Display for CapacityFlags {
 }
 
 pub(super) fn rate(text: &str) -> Result<u64, &'static str> {
-    up_to_a_million(text).ok_or("expected requests per second, from 1 to 1M")
+    up_to_a_million(text).ok_or("expected requests per second from 1 to 1M")
 }
 
 pub(super) fn queue(text: &str) -> Result<usize, &'static str> {
     up_to_a_million(text)
         .map(|places| places as usize)
-        .ok_or("expected a number of requests, from 1 to 1M")
+        .ok_or("expected a number of requests from 1 to 1M")
 }
 
 /// Parses 1 to 1M. Virtual time has microsecond resolution, and a full queue must fit in memory.
@@ -175,19 +170,19 @@ fn service(text: &str) -> Result<ServiceTime, &'static str> {
     ServiceTime::ALL
         .into_iter()
         .find(|service| service.name() == text)
-        .ok_or("expected fixed or exp")
+        .ok_or("expected `fixed` or `exp`")
 }
 
 fn bandwidth(text: &str) -> Result<u64, &'static str> {
     units::bandwidth(text)
         .filter(|rate| *rate >= 1_000)
-        .ok_or("expected a rate of at least 1KB/s (100MB/s, 1Gbit/s)")
+        .ok_or("expected a rate of at least `1KB/s`, such as `100MB/s` or `1Gbit/s`")
 }
 
 fn miss_cost(text: &str) -> Result<Duration, &'static str> {
     units::duration(text)
         .filter(|cost| *cost <= Duration::SECOND)
-        .ok_or("expected a duration from 0ms to 1s (100us, 5ms)")
+        .ok_or("expected a duration from `0ms` to `1s`")
 }
 
 pub(super) fn delay(text: &str) -> Result<DelayOrOff, &'static str> {
@@ -198,9 +193,9 @@ pub(super) fn delay(text: &str) -> Result<DelayOrOff, &'static str> {
         .filter(|delay| (Duration::from_micros(1)..=MAX_DELAY).contains(delay));
     delay
         .map(|delay| DelayOrOff(Some(delay)))
-        .ok_or("expected a duration from 1us to 1h (10ms, 1s), or off")
+        .ok_or("expected a duration from `1us` to `1h`, or `off`")
 }
 
-const HEADING: &str = "Busy nodes (kvsim guide load)";
+const HEADING: &str = "Busy nodes (see `kvsim guide load`)";
 /// The longest timeout of an operation.
 const MAX_DELAY: Duration = Duration::from_secs(3_600);

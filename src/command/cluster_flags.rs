@@ -19,8 +19,8 @@ pub(crate) struct ClusterFlags {
     #[command(flatten)]
     pub nodes: NodesFlag,
 
-    /// Put the nodes of a new cluster into N zones in turn, or into zones of these sizes, such as
-    /// 1,4,4. A key's replicas are spread over the zones
+    /// Spread the nodes of a new cluster over N zones, or over zones of these sizes, such as
+    /// `1,4,4`
     #[arg(long, value_name = "N|SIZES")]
     pub zones: Option<ZoneLayout>,
 
@@ -33,8 +33,8 @@ pub(crate) struct ClusterFlags {
     #[command(flatten)]
     pub seed: SeedFlag,
 
-    /// Message latency, in ms or with a unit: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA,
-    /// mix:P%PART+.. or file:PATH
+    /// Message latency, in ms or with a unit: `const:MS`, `uniform:FROM,TO`, `exp:RATE`,
+    /// `pareto:XM,ALPHA`, `mix:P%PART+..` or `file:PATH`
     #[arg(long, value_name = "SPEC", value_parser = parse_latency)]
     pub latency: Option<Latency>,
 
@@ -46,7 +46,7 @@ pub(crate) struct ClusterFlags {
 #[derive(Args, Clone, PartialEq, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(crate) struct NodesFlag {
-    /// Number of nodes in a new cluster; 0 for none [default: 3; 5 for benchmark]
+    /// Number of nodes in a new cluster [default: 3]
     #[arg(
         id = "nodes",
         long,
@@ -74,7 +74,7 @@ pub(crate) struct ReplicasFlag {
 #[derive(Args, Clone, PartialEq, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(crate) struct VnodesFlag {
-    /// Virtual nodes (tokens) per node [default: 128]
+    /// Virtual nodes per node [default: 128]
     #[arg(id = "vnodes", long, value_name = "N", value_parser = settings::vnodes)]
     pub value: Option<u16>,
 }
@@ -108,12 +108,12 @@ impl ClusterFlags {
             let given = self.nodes.value.map(usize::from);
             let needed = zones.closest_size(given.unwrap_or(DEFAULT_NODES));
             if needed > MAX_NODES {
-                return Err(format!("--zones {zones} needs more than {MAX_NODES} nodes"));
+                return Err(format!("`--zones {zones}` needs more than {MAX_NODES} nodes"));
             }
             if let Some(given) = given
                 && given != needed
             {
-                return Err(format!("--zones {zones} contradicts --nodes {given}: try {needed}"));
+                return Err(format!("`--zones {zones}` needs {needed} nodes, not {given}"));
             }
         }
         self.capacity.validate()
@@ -141,7 +141,7 @@ impl ClusterFlags {
 pub(super) fn parse_latency(text: &str) -> Result<Latency, String> {
     latency::read(text).map_err(|error| match error {
         CommandError::Usage(UsageError::BadLatency { at, expected, .. }) => {
-            format!("at character {at}: expected {expected}")
+            format!("expected {expected} at character {at}")
         }
         // clap adds the code and the value. Its tip is printed as the hint.
         CommandError::File { problem, remedy, .. } => format!("{problem}\n  tip: {remedy}"),

@@ -2,12 +2,12 @@
 
 use std::io;
 
-use kvsim_core::error::first_names;
+use kvsim_core::types::prose::{first_names, is_or_are};
 use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 use kvsim_sim::api::Error;
 
+use super::Hints;
 use super::numbers::counted;
-use super::suggest;
 
 /// E401: a line is not a valid command. Nothing was changed.
 ///
@@ -129,121 +129,122 @@ impl UsageError {
         let error = |message: String| Diagnostic::new(ErrorCode::Usage, message);
         match self {
             Self::NotHere { command, place, instead } => {
-                error(format!("{command} is not allowed in {place}")).hint(instead.to_owned())
+                error(format!("`{command}` is not allowed in {place}")).hint(instead.to_owned())
             }
             Self::UnknownCommand { typed, meant } => error(format!("unknown command '{typed}'"))
-                .hint(did_you_mean(meant.as_deref(), "help lists the commands")),
+                .hint(did_you_mean(meant.as_deref(), "type `help` to list the commands")),
             Self::ShellCommand { typed, line } => {
-                error(format!("'{typed}' is not a command of this prompt"))
-                    .hint(format!("run it in your shell: {line}"))
+                error(format!("'{typed}' is a command for your shell, not for this prompt"))
+                    .hint(format!("run `{line}` in your shell"))
             }
             Self::UnknownTopic { typed, nearest } => {
                 error(format!("there is no help for '{typed}'"))
                     .hint(did_you_mean(*nearest, other_help(typed)))
             }
             Self::MissingArgument { command, usage, name, commented } => {
-                error(format!("{command} needs {name}"))
+                error(format!("`{command}` needs {name}"))
                     .hint(format!("usage: {usage}{}", comment_hint(*commented)))
             }
             Self::ExtraArgument { command, usage, typed } => {
-                error(format!("{command} does not take '{typed}'"))
+                error(format!("`{command}` does not take '{typed}'"))
                     .hint(format!("usage: {usage} (quote arguments that contain spaces)"))
             }
-            Self::BadArgument { command, usage, typed, expected } => {
-                error(format!("{command}: '{typed}' is not {expected}"))
-                    .hint(format!("usage: {usage}"))
+            Self::BadArgument { usage, typed, expected, .. } => {
+                error(format!("'{typed}' is not {expected}")).hint(format!("usage: {usage}"))
             }
-            Self::BadLatency { typed, at, expected } => error(format!(
-                "latency: '{typed}' is invalid at character {at}: expected {expected}"
-            ))
-            .hint("for example latency uniform:1,3"),
+            Self::BadLatency { typed, at, expected } => {
+                error(format!("'{typed}' is not a latency: expected {expected} at character {at}"))
+                    .hint("try `latency uniform:1,3`, or see `help latency`")
+            }
             Self::NoClients => {
-                error("no clients are running".to_owned()).hint("clients 10 starts some")
+                error("no clients are running".to_owned()).hint("start some with `clients 10`")
             }
-            Self::BadSetting { command, problem, hint } => {
-                error(format!("{command}: {problem}")).hint(hint)
-            }
+            Self::BadSetting { problem, hint, .. } => error(problem.clone()).hint(hint),
             Self::UnknownFlag { command, usage, typed, nearest } => {
-                error(format!("{command} has no flag '{typed}'")).hint(format!(
-                    "{} (a value that begins with -- goes in quotes, or after --)",
-                    did_you_mean(*nearest, &format!("usage: {usage}"))
-                ))
+                let otherwise = format!("usage: {usage} (quote a value that begins with `--`)");
+                error(format!("`{command}` has no flag '{typed}'"))
+                    .hint(did_you_mean(*nearest, &otherwise))
             }
-            Self::BadFlag { command, usage, flag, problem } => {
-                error(format!("{command}: {flag} {problem}")).hint(format!("usage: {usage}"))
+            Self::BadFlag { usage, flag, problem, .. } => {
+                error(format!("`{flag}` {problem}")).hint(format!("usage: {usage}"))
             }
             Self::UnclosedQuote { quote } => {
-                error(format!("a {} is not closed: the line was not run", quote_name(*quote)))
+                error(format!("a {} is not closed, so the line was not run", quote_name(*quote)))
                     .hint(format!("close it, or put the word in {}", other_quotes(*quote)))
             }
             Self::TextAfterQuote { quote } => error(format!(
-                "a closing {} is followed by text: the line was not run",
+                "text follows a closing {}, so the line was not run",
                 quote_name(*quote)
             ))
             .hint("add a space after the quote, or quote the whole word"),
             Self::UnknownEscape { typed } => {
-                error(format!("unknown escape {typed} in double quotes: the line was not run"))
-                    .hint("write a backslash as \\\\, or use single quotes")
+                error(format!("'{typed}' is not a known escape, so the line was not run"))
+                    .hint("write a backslash as `\\\\`, or use single quotes")
             }
-            Self::EscapeInPath { typed } => error(format!(
-                "the file name {typed} contains a control character"
-            ))
-            .hint("put the path in single quotes: in double quotes, a backslash begins an escape"),
+            Self::EscapeInPath { typed } => {
+                error(format!("the file name '{typed}' contains a control character"))
+                    .hint("put the path in single quotes, which keep backslashes as they are")
+            }
             // Suggesting `begin` could make the user apply the transaction twice.
             Self::NoTransaction { indeterminate: Some(name), .. } => {
                 error(format!("{name} has ended, and may or may not have committed"))
-                    .hint(format!("do not begin again: repeat it with commit {name}"))
+                    .hint(format!("retry with `commit {name}`, because `begin` could run it twice"))
             }
             Self::NoTransaction { name, open, .. } => no_transaction(name.as_deref(), open),
             Self::TransactionExists { name } => {
                 error(format!("the transaction '{name}' is already open"))
-                    .hint(format!("choose another name, or continue it: switch {name}"))
+                    .hint(format!("choose another name, or continue it with `switch {name}`"))
             }
             Self::CommitInFlight { name } => {
                 error(format!("the commit of '{name}' is still in flight"))
-                    .hint("wait for its result: advance 3s")
+                    .hint("run `advance 3s` to wait for its result")
             }
-            Self::NoOtherSide => error("partition: no node is left for the other side".to_owned())
+            Self::NoOtherSide => error("the partition has no node on its other side".to_owned())
                 .hint("name fewer nodes"),
-            Self::LineTooLong { max } => {
-                error(format!("a line is limited to {max} bytes: the line was not run"))
-                    .hint("use load to read large data from a file")
+            Self::LineTooLong { max } => error(format!(
+                "the line is longer than {}, so it was not run",
+                counted(*max as u64, "byte")
+            ))
+            .hint("use `load FILE` to read large values from a file"),
+            Self::TooManyWords { max } => error(format!(
+                "a command has more than {}, so the line was not run",
+                counted(*max as u64, "word")
+            ))
+            .hint("use `load FILE` to read many keys from a file"),
+            Self::NotConfirmed { command } => {
+                error(format!("`{command}` deletes every key, so it needs confirmation"))
+                    .unchanged()
+                    .hint(format!("confirm with `{command} --yes`"))
             }
-            Self::TooManyWords { max } => {
-                error(format!("a command is limited to {max} words: the line was not run"))
-                    .hint("use load to read many keys from a file")
-            }
-            Self::NotConfirmed { command } => error(format!("{command} deletes every key"))
-                .unchanged()
-                .hint(format!("in a script, use {command} --yes")),
             Self::NodeOrKey { name, is_guest } => {
                 let node = if *is_guest {
                     String::new()
                 } else {
-                    format!("removenode {name} removes the node, ")
+                    format!("`removenode {name}` to remove the node, or ")
                 };
-                error(format!("{name} is a node"))
+                error(format!("{name} is a node, but `remove` deletes keys"))
                     .unchanged()
-                    .hint(format!("{node}del {name} deletes the key"))
+                    .hint(format!("use {node}`del {name}` to delete the key"))
             }
             Self::NothingToUndo { there: 0, .. } => error("there is nothing to undo".to_owned())
-                .hint("back undoes commands of this session, such as put and kill"),
+                .hint("`back` undoes commands of this session, such as `put` and `kill`"),
             Self::NothingToUndo { asked, there } => error(format!(
-                "back {asked}: this session has made only {}",
-                counted(*there as u64, "change")
+                "cannot undo {asked} changes, because this session has made only {there}"
             ))
-            .hint(format!("use back {there}")),
+            .hint(format!("`back {there}` returns to the start of the session")),
             Self::NothingToRedo { there: 0, .. } => error("there is nothing to redo".to_owned())
-                .hint("redo brings back what back or goto undid, until the next change or exit"),
-            Self::NothingToRedo { asked, there } => error(format!(
-                "redo {asked}: only {} can be redone",
-                counted(*there as u64, "change")
-            ))
-            .hint("use redo"),
+                .hint("`redo` works after `back` or `goto`, until you make a new change"),
+            Self::NothingToRedo { asked, there } => {
+                error(format!("cannot redo {asked} changes, because you have undone only {there}"))
+                    .hint(format!("run `redo {there}`"))
+            }
             Self::BadWeight { weight, tokens, vnodes } => error(format!(
-                "weight {weight} times {vnodes} is {tokens} virtual nodes"
+                "weight {weight} gives {tokens} virtual nodes, because weight 1 gives {vnodes}"
             ))
-            .hint(format!("choose a weight that gives 1 to {}", kvsim_core::types::MAX_VNODES)),
+            .hint(format!(
+                "choose a weight that gives 1 to {}",
+                counted(kvsim_core::types::MAX_VNODES.into(), "virtual node")
+            )),
         }
     }
 }
@@ -254,16 +255,18 @@ pub enum CommandError {
     /// E401: the command was not understood.
     Usage(UsageError),
     /// The cluster refused the command, or failed to execute it.
-    Cluster(Error),
-    /// E402: a file could not be read or written. `path` is escaped; `changed` says what was done
-    /// before.
+    Cluster { error: Box<Error>, hint: Option<String> },
+    /// The session refused the command, or a transaction has failed.
+    Session(Diagnostic),
+    /// E402: a file could not be read or written. `path` is escaped. `changed` is the consequence,
+    /// and follows the word "so".
     File { path: String, problem: String, changed: String, remedy: &'static str },
-    /// The put for `line` (1-based) of a `load` failed. Earlier lines are stored, and later ones up
-    /// to `last_sent` may have been written.
-    Load { path: String, line: u64, last_sent: u64, source: Box<Error> },
+    /// The put for `line` (1-based) of a `load` failed. Earlier lines have stored `keys` keys, and
+    /// later ones up to `last_sent` may have been written.
+    Load { path: String, line: u64, keys: u64, last_sent: u64, cause: Box<Diagnostic> },
     /// The cluster refused the key with this `number` in a `fill`. The other fields are as for a
     /// `load`.
-    Fill { number: u64, last_sent: u64, source: Box<Error> },
+    Fill { number: u64, last_sent: u64, cause: Box<Diagnostic> },
     /// E142: the replay that `action` needs is not possible. The session is unchanged.
     CannotReplay { action: &'static str, why: String, remedy: String },
     /// E142: the disk failed while an undo was replacing the files. The session accepts no more
@@ -278,9 +281,26 @@ pub enum CommandError {
     Output(io::Error),
 }
 
-error_with_diagnostic!(CommandError, Usage(UsageError), Cluster(Error), Output(io::Error));
+error_with_diagnostic!(CommandError, Usage(UsageError), Session(Diagnostic), Output(io::Error));
+
+/// Gives the error a hint that does not depend on the state of the cluster.
+impl From<Error> for CommandError {
+    fn from(error: Error) -> CommandError {
+        CommandError::with_hints(error, &Hints::PROMPT)
+    }
+}
 
 impl CommandError {
+    /// Returns an error of the cluster with the hint that suits its circumstances.
+    pub(crate) fn with_hints(error: Error, hints: &Hints) -> CommandError {
+        CommandError::Cluster { hint: hints.hint(&error), error: Box::new(error) }
+    }
+
+    /// Returns the error of the cluster, if that is what failed.
+    pub fn cluster_error(&self) -> Option<&Error> {
+        if let CommandError::Cluster { error, .. } = self { Some(error) } else { None }
+    }
+
     /// Returns E402 for the file `path`, which must be escaped.
     pub(crate) fn file(
         path: &str,
@@ -298,17 +318,16 @@ impl CommandError {
 
     /// Returns the error for a command that was interrupted before it had any effect.
     pub(crate) fn stopped_unchanged(command: &'static str) -> CommandError {
-        CommandError::Stopped { command, holds: ": nothing was changed".to_owned() }
+        CommandError::Stopped { command, holds: "; nothing was changed".to_owned() }
     }
 
     /// Returns the code that users search for. An interruption and a broken output have none.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             CommandError::Usage(_) => Some(ErrorCode::Usage),
-            CommandError::Cluster(error) => Some(error.code()),
-            CommandError::Load { source, .. } | CommandError::Fill { source, .. } => {
-                Some(source.code())
-            }
+            CommandError::Cluster { error, .. } => Some(error.code()),
+            CommandError::Session(diagnostic) => diagnostic.code,
+            CommandError::Load { cause, .. } | CommandError::Fill { cause, .. } => cause.code,
             CommandError::File { .. } => Some(ErrorCode::File),
             CommandError::CannotReplay { .. } | CommandError::UndoFailed { .. } => {
                 Some(ErrorCode::CannotUndo)
@@ -322,31 +341,34 @@ impl CommandError {
     pub fn diagnostic(&self) -> Diagnostic {
         match self {
             Self::Usage(inner) => inner.diagnostic(),
-            Self::Cluster(error) => with_nearest(error),
+            Self::Cluster { error, hint } => {
+                Diagnostic { hint: hint.clone(), ..error.diagnostic() }
+            }
+            Self::Session(diagnostic) => diagnostic.clone(),
             Self::File { path, problem, changed, remedy } => {
-                Diagnostic::new(ErrorCode::File, format!("{path}: {problem}: {changed}"))
+                Diagnostic::new(ErrorCode::File, format!("{path}: {problem}, so {changed}"))
                     .hint(remedy.to_owned())
             }
-            Self::Load { path, line, last_sent, source } => {
-                let cause = source.diagnostic();
-                let stored = lines_are(line.saturating_sub(1));
-                let later = format!("; later ones up to line {last_sent} may be written too");
-                let later = if last_sent > line { &later } else { "" };
-                let message = format!("{} ({stored} acknowledged{later})", cause.sentence());
-                Diagnostic { message, says_unchanged: false, ..cause }
-                    .context(format_args!("line {line} of {path}"))
+            // The earlier keys were written, so these must not say that nothing was changed.
+            Self::Load { path, line, keys, last_sent, cause } => {
+                let mut written = Vec::new();
+                if *keys > 0 {
+                    written.push(keys_loaded(*keys));
+                }
+                if last_sent > line {
+                    written.push(format!("lines up to {last_sent} may have been loaded"));
+                }
+                let written = in_parentheses(&written);
+                let place = format!("`load` stopped at line {line} of {path}{written}");
+                cause.clone().unchanged_if(false).context(place)
             }
-            // The earlier keys were written, so the text must not say that nothing was changed.
-            Self::Fill { number, last_sent, source } => {
-                let later = if last_sent > number {
-                    format!(" (those up to key{last_sent} may be written)")
-                } else {
-                    String::new()
-                };
-                source
-                    .diagnostic()
-                    .unchanged_if(false)
-                    .context(format_args!("fill stopped at key{number}{later}"))
+            Self::Fill { number, last_sent, cause } => {
+                let mut written = Vec::new();
+                if last_sent > number {
+                    written.push(format!("keys up to key{last_sent} may have been written"));
+                }
+                let place = format!("`fill` stopped at key{number}{}", in_parentheses(&written));
+                cause.clone().unchanged_if(false).context(place)
             }
             Self::CannotReplay { action, why, remedy } => {
                 Diagnostic::new(ErrorCode::CannotUndo, format!("cannot {action}: {why}"))
@@ -357,17 +379,18 @@ impl CommandError {
                 ErrorCode::CannotUndo,
                 format!("the disk failed while the files were being replaced: {why}"),
             )
-            .hint("restart kvsim: it will recover either the old or the new state"),
+            .hint("restart kvsim to recover either the old or the new state"),
             Self::OpensFile { command, instead } => Diagnostic::new(
                 ErrorCode::Unsupported,
-                format!(
-                    "{command} opens a file on the server, which a client may not do over \
-                     the network"
-                ),
+                format!("`{command}` is not allowed over the network, because it opens a file"),
             )
             .hint(instead.to_owned()),
-            Self::Stopped { command, holds } => {
+            // A phrase such as "the replay" cannot be typed, so it gets no backticks.
+            Self::Stopped { command, holds } if command.starts_with("the ") => {
                 Diagnostic::new(None, format!("{command} stopped{holds}"))
+            }
+            Self::Stopped { command, holds } => {
+                Diagnostic::new(None, format!("`{command}` stopped{holds}"))
             }
             Self::Output(error) => {
                 Diagnostic::new(None, format!("cannot write the output: {error}"))
@@ -376,35 +399,34 @@ impl CommandError {
     }
 }
 
-/// Describes the error. For an unknown node, the hint becomes the most similar name.
-fn with_nearest(error: &Error) -> Diagnostic {
-    if let Error::UnknownNode { label, known } = error
-        && let Some(nearest) = suggest::nearest(label, known.iter().map(String::as_str))
-    {
-        return error.diagnostic().hint(format!("did you mean {nearest}?"));
-    }
-    error.diagnostic()
+fn in_parentheses(remarks: &[String]) -> String {
+    if remarks.is_empty() { String::new() } else { format!(" ({})", remarks.join(", and ")) }
 }
 
-/// Returns a phrase such as `the first 3 lines are`.
+/// Returns a phrase such as `3 keys were loaded`.
+pub(super) fn keys_loaded(keys: u64) -> String {
+    format!("{} {} loaded", counted(keys, "key"), if keys == 1 { "was" } else { "were" })
+}
+
+/// Returns a phrase such as `only the first 3 lines are`.
 pub(crate) fn lines_are(count: u64) -> String {
     match count {
         0 => "no lines are".to_owned(),
-        1 => "the first line is".to_owned(),
-        count => format!("the first {count} lines are"),
+        1 => "only the first line is".to_owned(),
+        count => format!("only the first {count} lines are"),
     }
 }
 
 fn other_help(typed: &str) -> &'static str {
     if typed.to_ascii_uppercase().starts_with("KV-E") {
-        "run kvsim guide errors in your shell"
+        "run `kvsim guide errors` in your shell"
     } else {
-        "help all lists the commands and terms"
+        "type `help all` to list the commands and terms"
     }
 }
 
 fn did_you_mean(nearest: Option<&str>, otherwise: &str) -> String {
-    nearest.map_or_else(|| otherwise.to_owned(), |name| format!("did you mean {name}?"))
+    nearest.map_or_else(|| otherwise.to_owned(), |name| format!("did you mean `{name}`?"))
 }
 
 fn no_transaction(name: Option<&str>, open: &[String]) -> Diagnostic {
@@ -413,14 +435,14 @@ fn no_transaction(name: Option<&str>, open: &[String]) -> Diagnostic {
         None => "you are not in a transaction".to_owned(),
     };
     let hint = match open {
-        [] => "start one with begin".to_owned(),
-        open => format!("name an open one: {}", first_names(open, 8)),
+        [] => "start one with `begin`".to_owned(),
+        open => format!("{} {} open", first_names(open, 8), is_or_are(open.len())),
     };
     Diagnostic::new(ErrorCode::Usage, message).hint(hint)
 }
 
 fn comment_hint(commented: bool) -> &'static str {
-    if commented { " (a # begins a comment: quote it to keep it)" } else { "" }
+    if commented { " (`#` begins a comment unless you quote it)" } else { "" }
 }
 
 fn other_quotes(quote: char) -> &'static str {

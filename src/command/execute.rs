@@ -1,15 +1,14 @@
 //! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
-use kvsim_core::error::reword_for_plan;
 use kvsim_core::types::{
     DEFAULT_VNODES, Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value,
 };
 use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
-    AdminCommand, Backend, ClientsOptions, Error, Explanation, Fault, Inspection, KeyAction,
-    KeyRequest, KillStage, MetricsView, OpReport, RequestOptions, RequestSender, Scanned, Servers,
-    Setting, SettingName, StoppedRequest,
+    AdminCommand, Backend, ClientsOptions, ClientsReport, Error, Explanation, Fault, Inspection,
+    KeyAction, KeyRequest, KillStage, MetricsView, OpReport, RequestOptions, RequestSender,
+    Scanned, Servers, Setting, SettingName, StoppedRequest,
 };
 
 use super::bulk::{get, put};
@@ -19,7 +18,7 @@ use super::grammar::{
 };
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, Preload, ProgressFn, PutResponse, StoreResponse};
-use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction, zone};
+use super::{Command, CommandError, Hints, Response, UsageError, bulk, latency, transaction, zone};
 
 /// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show
 /// no bar.
@@ -58,6 +57,12 @@ pub(crate) fn execute_with(
         _ => None,
     };
     let current = transaction::current(backend);
+    // In a transaction, a conditional write or an increment only reads.
+    let change = match (&command, &current) {
+        (Command::Data(DataCommand::Change { change, .. }), None) => Some(change.clone()),
+        (Command::Time(TimeCommand::Explain { action, .. }), None) => action.change().cloned(),
+        _ => None,
+    };
     let refused_step = transaction::refused_name(&command).filter(|_| current.is_some());
     let result = match command {
         _ if let Some(name) = refused_step => transaction::refuse_step(backend, name),
@@ -82,8 +87,11 @@ pub(crate) fn execute_with(
     };
     name_sender(backend, sender);
     result.map_err(|error| match error {
-        CommandError::Cluster(error) if error.is_interrupt() => {
+        CommandError::Cluster { error, .. } if error.is_interrupt() => {
             CommandError::stopped_unchanged("the command")
+        }
+        CommandError::Cluster { error, .. } => {
+            CommandError::with_hints(*error, &Hints::new(backend).for_change(change.as_ref()))
         }
         other => other,
     })
@@ -117,7 +125,10 @@ pub(crate) fn take_ended(
     }
 
     let is_exists = matches!(sender, Some(RequestSender::Exists));
-    let response = reply.map_err(|error| action.with_own_hint(error).into()).map(|report| {
+    let reply = reply.map_err(|error| {
+        CommandError::with_hints(error, &Hints::new(cluster).for_change(action.change()))
+    });
+    let response = reply.map(|report| {
         let response = match report {
             OpReport::Read(read) if is_exists => Response::Exists(read),
             OpReport::Read(read) => {
@@ -216,18 +227,11 @@ fn operate(
         OperatorCommand::PlanAddNode { id, weight, zone } => {
             check_weight(backend, weight)?;
             let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
-            Ok(Response::Planned(
-                cluster
-                    .inspect()
-                    .plan_add_node(&id, weight, zone.as_ref())
-                    .map_err(reword_for_plan)?,
-            ))
+            Ok(Response::Planned(cluster.inspect().plan_add_node(&id, weight, zone.as_ref())?))
         }
         OperatorCommand::PlanRemoveNode { ids } => {
             let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
-            Ok(Response::Planned(
-                cluster.inspect().plan_remove_nodes(&ids).map_err(reword_for_plan)?,
-            ))
+            Ok(Response::Planned(cluster.inspect().plan_remove_nodes(&ids)?))
         }
         OperatorCommand::Consistency { read, write } => Ok(set_consistency(backend, read, write)?),
     }
@@ -302,7 +306,11 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
         InspectCommand::Members { seen_by } => {
             Response::Members(backend.inspection()?.members_report(seen_by.as_deref())?)
         }
-        InspectCommand::Leader => Response::Leader(backend.inspection()?.leader_report()?),
+        InspectCommand::Leader => {
+            let report = backend.inspection()?.leader_report()?;
+            let hint = report.absence.as_ref().map(|why| Hints::new(backend).elect(&why.lost));
+            Response::Leader { report, hint }
+        }
         InspectCommand::Metrics => match backend.inspection()?.metrics_report()? {
             MetricsView::Cluster(report) => Response::Metrics(*report),
             MetricsView::Nodes(counters) => Response::NodeCounters(counters),
@@ -332,7 +340,7 @@ fn pass_real_time(
             preload: None,
         },
         TimeCommand::StopClients => {
-            Response::ClientsEnded(Box::new(store.stop_clients().ok_or(UsageError::NoClients)?))
+            clients_ended(store.stop_clients().ok_or(UsageError::NoClients)?, &Hints::PROMPT)
         }
         // For real stores, the session handles `check` itself.
         TimeCommand::Check { .. }
@@ -389,7 +397,9 @@ fn simulate(
         TimeCommand::Check { lists } => check_invariants(cluster, lists, progress)?,
         TimeCommand::Explain { operation, key, action, options, verbose } => {
             let explanation = Box::new(explain(cluster, &key, &action, &options)?);
+            let hints = Hints::new(cluster).for_change(action.change());
             Response::Explained {
+                failure: explanation.answer.as_ref().err().map(|error| hints.diagnose(error)),
                 operation,
                 key,
                 put: action.value().map(|value| value.to_vec()),
@@ -410,7 +420,7 @@ fn start_clients(cluster: &mut Cluster, options: ClientsOptions) -> Result<Respo
             Ok(Response::ClientsStarted { options, until, preload })
         }
         Err(error) if error.is_interrupt() => {
-            let holds = " while preloading keys: no client has started".to_owned();
+            let holds = " while preloading keys, so no client has started".to_owned();
             Err(CommandError::Stopped { command: "clients", holds })
         }
         Err(error) => Err(error.into()),
@@ -421,21 +431,31 @@ fn stop_clients(cluster: &mut Cluster) -> Result<Response, CommandError> {
     if !cluster.stop_clients() {
         return Err(UsageError::NoClients.into());
     }
-    let holds = ": their last requests end as virtual time advances".to_owned();
+    let holds = ", and their last requests will end as time passes".to_owned();
     let report = cluster
         .clients()
         .take_report()
         .ok_or(CommandError::Stopped { command: "clients", holds })?;
-    Ok(Response::ClientsEnded(Box::new(report)))
+    Ok(clients_ended(report, &Hints::new(cluster)))
+}
+
+/// Returns the final report of `clients`, with a hint for their most frequent error.
+pub(crate) fn clients_ended(mut report: ClientsReport, hints: &Hints) -> Response {
+    if let Some(frequent) = &mut report.frequent_error {
+        frequent.error.hint = hints.hint(&frequent.cause);
+    }
+    Response::ClientsEnded(Box::new(report))
 }
 
 /// Changes a setting. Queue settings require a capacity.
 fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, CommandError> {
     let has_queues = cluster.config().setting(SettingName::Capacity) != Setting::Capacity(None);
     if matches!(setting, Setting::Queue(_) | Setting::Shed(Some(_))) && !has_queues {
-        let problem =
-            format!("{} requires a capacity: without one, no request waits", setting.name().name());
-        let hint = "set one first, such as config capacity 1000".to_owned();
+        let problem = format!(
+            "`{}` needs a capacity, because without one no request waits",
+            setting.name().name()
+        );
+        let hint = "set one first, such as `config capacity 1000`".to_owned();
         return Err(UsageError::BadSetting { command: "config", problem, hint }.into());
     }
     Ok(Response::Configured(cluster.session().configure(setting)?))
@@ -555,7 +575,10 @@ fn unreachable_level(backend: &mut impl Backend, Levels { read, write }: Levels)
         [false, true] => "writes",
         [false, false] => return None,
     };
-    Some(format!("{requests} will fail: a key has only {}", counted(replicas as u64, "replica")))
+    Some(format!(
+        "{requests} will fail, because a key has only {}",
+        counted(replicas as u64, "replica")
+    ))
 }
 
 /// Lists the keys of the node called `name`, or else the copies of the key.
@@ -592,7 +615,7 @@ fn change_key(
     options: &RequestOptions,
 ) -> Result<Response, Error> {
     let request = KeyRequest::new(key, KeyAction::Change(change.clone()), options)?;
-    let report = backend.call(request).map_err(|error| error.with_hint_for(change))?.into_written();
+    let report = backend.call(request)?.into_written();
     Ok(match report.value.clone() {
         Some(value) => Response::Put(PutResponse {
             value,
@@ -612,9 +635,14 @@ fn get_many(
     for key in &keys {
         Key::new(key)?;
     }
-    let results =
-        keys.into_iter().map(|key| KeyResult { result: get(backend, &key, options), key });
-    Ok(Response::GetMany(results.collect()))
+
+    let mut results = Vec::new();
+    for key in keys {
+        let result = get(backend, &key, options);
+        let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
+        results.push(KeyResult { key, result });
+    }
+    Ok(Response::GetMany(results))
 }
 
 /// Writes pairs one after the other. A pair outside the limits is refused before any is sent.
@@ -634,6 +662,7 @@ fn put_many(
     let mut results = Vec::new();
     for (key, value) in pairs {
         let result = put_one(backend, &key, value.into(), options);
+        let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
         results.push(KeyResult { key, result });
     }
     Ok(Response::PutMany(results))
@@ -648,10 +677,9 @@ fn explain(
     options: &RequestOptions,
 ) -> Result<Explanation, Error> {
     let started = cluster.now();
-    let with_hint = |error: Error| action.with_own_hint(error);
-    let id = cluster.start(KeyRequest::new(key, action.clone(), options)?).map_err(with_hint)?;
+    let id = cluster.start(KeyRequest::new(key, action.clone(), options)?)?;
     cluster.records().trace_storage(id, Key::new(key)?);
-    let reply = cluster.wait_for(id).map_err(with_hint);
+    let reply = cluster.wait_for(id);
     cluster.records().explain_request(id, key, started, reply)
 }
 
@@ -662,6 +690,7 @@ fn advance(
 ) -> Result<Response, CommandError> {
     let start = cluster.now();
     let mut events = 0_u64;
+    cluster.session().watch_activity();
     cluster.advance_with_progress(duration, |now| {
         events += 1;
         if events.is_multiple_of(EVENTS_PER_REPORT) {
@@ -669,13 +698,19 @@ fn advance(
         }
     });
 
+    let activity = cluster.session().take_activity();
     let now = cluster.now();
     if now < start.plus(duration) {
-        let holds = format!(" at virtual time {}: all earlier events have run", clock(now));
+        let holds = format!(" at {}", clock(now));
         return Err(CommandError::Stopped { command: "advance", holds });
     }
     let in_flight = cluster.inspect().requests_in_flight();
-    Ok(Response::Advanced { now, in_flight, change: cluster.inspect().change_under_way() })
+    Ok(Response::Advanced {
+        activity,
+        now,
+        in_flight,
+        change: cluster.inspect().change_under_way(),
+    })
 }
 
 fn check_invariants(
@@ -689,7 +724,7 @@ fn check_invariants(
     {
         Some(report) => Ok(Response::Checked { report, lists }),
         None => {
-            Err(CommandError::Stopped { command: "check", holds: ": it has no result".to_owned() })
+            Err(CommandError::Stopped { command: "check", holds: " without a result".to_owned() })
         }
     }
 }
@@ -699,8 +734,7 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
     match error {
         Error::ChangeUnfinished { percent } if backend.must_stop() => {
             let holds = format!(
-                " at {percent} %: the ring change continues as virtual time advances (at the \
-                 prompt: advance 5s)"
+                " at {percent}%, but the ring change continues as time passes (try `advance 5s`)"
             );
             CommandError::Stopped { command, holds }
         }

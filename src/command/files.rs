@@ -101,7 +101,7 @@ impl FileAccess {
             Some(target) if target.exists() => Err(ONLY_NEW_FILES),
             // A new file there could act as a WAL removal marker.
             Some(target) if target.ancestors().any(is_data_dir) => {
-                Err("this is inside a data directory")
+                Err("a script may not write into a data directory")
             }
             Some(_) => Ok(()),
         }
@@ -133,15 +133,18 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     // Unix would open a directory and fail at the first read. Windows would say that access is
     // denied.
     if path.is_dir() {
-        return Err(io::Error::new(ErrorKind::IsADirectory, "is a directory"));
+        return Err(io::Error::new(ErrorKind::IsADirectory, "it is a directory"));
     }
-    File::open(path)
+    File::open(path).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => io::Error::new(ErrorKind::NotFound, "the file does not exist"),
+        _ => error,
+    })
 }
 
 /// Strips a UTF-8 byte order mark from `start`. Fails on UTF-16, which Windows PowerShell writes.
 pub(crate) fn strip_byte_order_mark(start: &mut Vec<u8>) -> io::Result<()> {
     if UTF_16_MARKS.iter().any(|mark| start.starts_with(mark)) {
-        return Err(io::Error::new(ErrorKind::InvalidData, "is UTF-16"));
+        return Err(io::Error::new(ErrorKind::InvalidData, "the file is UTF-16"));
     }
     if start.starts_with(BYTE_ORDER_MARK) {
         start.drain(..BYTE_ORDER_MARK.len());
@@ -151,10 +154,10 @@ pub(crate) fn strip_byte_order_mark(start: &mut Vec<u8>) -> io::Result<()> {
 
 /// Returns the hint for a file that cannot be read.
 pub(crate) fn read_hint(error: &io::Error) -> &'static str {
-    if error.kind() == ErrorKind::InvalidData {
-        "save it as UTF-8"
-    } else {
-        "check the name and the permissions"
+    match error.kind() {
+        ErrorKind::InvalidData => "save it as UTF-8",
+        ErrorKind::NotFound | ErrorKind::IsADirectory => "check the path",
+        _ => "check the file and its permissions",
     }
 }
 
@@ -170,10 +173,11 @@ pub(super) fn read_text_from(reader: impl Read) -> io::Result<String> {
     // Read one extra byte to detect an oversized file.
     reader.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
-        return Err(io::Error::other(format!("is larger than {MAX_TEXT_MIB} MiB")));
+        return Err(io::Error::other(format!("the file is larger than {MAX_TEXT_MIB} MiB")));
     }
     strip_byte_order_mark(&mut bytes)?;
-    String::from_utf8(bytes).map_err(|_| io::Error::new(ErrorKind::InvalidData, "is not UTF-8"))
+    String::from_utf8(bytes)
+        .map_err(|_| io::Error::new(ErrorKind::InvalidData, "the file is not UTF-8"))
 }
 
 /// Creates a hidden temporary file next to `path`, which is deleted on drop. The caller fsyncs and
@@ -274,13 +278,13 @@ fn has_hidden_flag(_: &Path) -> bool {
 
 pub(super) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 pub(super) const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
-const ONLY_NEW_FILES: &str = "the file exists, and a script may only create new files";
+const ONLY_NEW_FILES: &str = "a script may not overwrite a file";
 /// Trust alone would not help: `dump` never overwrites.
 const EXISTING_FILE_HINT: &str = "remove the file, or choose another name";
 const EXISTING_SAVE_HINT: &str =
-    "remove the file, or choose another name; save --yes overwrites it only with --trust";
+    "choose another name, or start kvsim with `--trust` and use `save FILE --yes`";
 /// The hint for a file that a script may not use.
-pub(crate) const TRUST_HINT: &str = "if you trust the script, start kvsim with --trust";
+pub(crate) const TRUST_HINT: &str = "if you trust the script, start kvsim with `--trust`";
 /// The limit of a file that is read whole. It holds a few million latencies, or the longest lesson.
 const MAX_TEXT_MIB: u64 = 16;
 /// The longest path that Linux takes. It bounds the work of [`resolve`].

@@ -138,13 +138,13 @@ named_enum! {
         /// A whole number.
         Count = "a whole number below 2^64 (1, 20, 500)",
         /// A number of clients, or the word `stop`.
-        Clients = "a number of clients (1, 20, 500), or stop",
+        Clients = "a number of clients (1, 20, 500), or `stop`",
         /// The name of a setting.
         Setting = "one of cache-entries, sync, capacity, queue, shed, hedge, timeout, vnodes",
         /// A whole number, which may be negative.
         Integer = "a 64-bit integer (1, 20, -5)",
         /// The version of a write.
-        Version = "a version, as a failed condition or --format json shows it (1004210.1.0)",
+        Version = "a version, as a failed condition or `--format json` shows it (1004210.1.0)",
         /// A number above zero.
         Weight = "a weight: a number above 0 and at most 4096 (1, 0.5, 2)",
         /// A consistency level.
@@ -175,9 +175,9 @@ named_enum! {
         /// `on` or `off`.
         Switch = "on or off",
         /// The word `failover`.
-        Failover = "the word failover; advance 5s lets time pass",
+        Failover = "the word `failover` (to let time pass, use `advance 5s`)",
         /// Sides of a partition: `node1,node2 | node3`, in any number of words.
-        Sides = "a partition (node1; node1,node2 | node3; one way: node1 -> node2)",
+        Sides = "a partition (`node1`, `node1,node2 | node3`, or `node1 -> node2` for one way)",
         /// The faults that `heal` ends.
         Scope = "one of network, disk, clock, all",
         /// A percentage: `5%`.
@@ -195,7 +195,7 @@ named_enum! {
         /// Numbers of virtual nodes: `1,16,256`.
         VnodeCounts = units::VNODE_COUNTS_FORM,
         /// A kind of event.
-        EventKind = "a kind of event (elect, suspect, answer; help events names them)",
+        EventKind = "a kind of event (`help events` lists them)",
     }
 }
 
@@ -466,9 +466,6 @@ pub(crate) fn level_aliases(level: Level) -> Vec<&'static str> {
         Level::All => vec![],
     }
 }
-
-/// The fallback hint for an unsupported command.
-pub(super) const USE_SIMULATOR: &str = "run kvsim in your shell to use it on a simulated cluster";
 
 #[cfg(test)]
 mod tests;

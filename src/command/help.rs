@@ -38,12 +38,12 @@ const MORE_HELP: [(&str, &str); 3] = [
 ];
 /// The basic help for real engines, where some commands behave differently.
 const ON_ENGINES: [(&str, &str); 16] = [
-    ("put KEY VALUE", "write a key; get reads it, and del deletes it"),
+    ("put KEY VALUE", "write a key (`get` reads it, and `del` deletes it)"),
     ("where KEY", "name the replicas of a key"),
     ("nodes", "show the nodes, with their roles and addresses"),
-    ("addnode ID", "add a node; removenode removes one"),
-    ("kill ID", "crash a node; restart starts it again"),
-    ("pause ID", "freeze a node; resume unfreezes it"),
+    ("addnode ID", "add a node (`removenode` removes one)"),
+    ("kill ID", "crash a node (`restart` starts it again)"),
+    ("pause ID", "freeze a node (`resume` unfreezes it)"),
     ("partition ID", "cut a node off from the others"),
     ("latency D", "delay the messages between the nodes"),
     ("heal", "end partitions and delays"),
@@ -52,15 +52,16 @@ const ON_ENGINES: [(&str, &str); 16] = [
     ("advance D", "wait for some time"),
     ("check", "look for lost writes and stale reads"),
     ("save FILE", "save the history (.edn, .jsonl) or its verdict (.html)"),
-    ("exit", "leave"),
+    ("exit", "leave kvsim"),
     ("help COMMAND", "explain a command"),
 ];
-const ABOUT_ENGINES: &str = "An ID can be a role: @leader, @primary:KEY, @replica:KEY or @last. \
-                             kvsim breaks and resizes only a cluster that it has started. More, in \
-                             your shell: kvsim guide engines";
+const ABOUT_ENGINES: &str = "An ID can be a role: `@leader`, `@primary:KEY`, `@replica:KEY` or \
+                             `@last`. kvsim breaks and resizes only a cluster that it started. For \
+                             more, run `kvsim guide engines` in your shell.";
 const EXAMPLE: &str = "Example: ";
-const SYNTAX: &str = "A semicolon separates commands, and # begins a comment. help WORD explains a \
-                      command or a term.";
+const SYNTAX: &str = "A semicolon separates commands, and # begins a comment. Quote a value that \
+                      has spaces. An apostrophe inside a word is an ordinary character. `help \
+                      WORD` explains a command or a term.";
 
 /// Returns the lines of help for a window of `width` columns.
 pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
@@ -75,8 +76,9 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
         HelpSubject::Everything => everything(width),
         HelpSubject::Command(spec) => explain(spec, width),
         HelpSubject::Topic(topic) => {
-            let more = format!("More, in your shell: kvsim guide {}", topic.page);
-            [fold(&topic.text, width, 0), example(topic.example, width), vec![more]].concat()
+            let more = format!("For more, run `kvsim guide {}` in your shell.", topic.page);
+            [fold(&topic.text, width, 0), example(topic.example, width), fold(&more, width, 0)]
+                .concat()
         }
     }
 }
@@ -84,18 +86,19 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
 /// Returns the lines that `help` adds on live nodes: they say which commands need a simulated
 /// cluster.
 pub(crate) fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
-    let prefix = "Simulated only: ";
     let width = width.min(WIDTH);
     let among = |specs: Vec<&Spec>| {
         let lacking =
             specs.into_iter().filter(|spec| RealCluster::Nodes.alternative(spec).is_some());
-        flow(prefix, lacking.map(|spec| spec.name), ", ", width)
+        flow("Simulated only: ", lacking.map(|spec| spec.name), ", ", width)
     };
     match subject {
         HelpSubject::Basics => among(BASICS.into_iter().filter_map(grammar::find).collect()),
         HelpSubject::Everything => among(SPECS.iter().collect()),
         HelpSubject::Command(spec) => match RealCluster::Nodes.alternative(spec) {
-            Some(instead) => fold(&format!("{prefix}{instead}"), width, 0),
+            Some(instead) => {
+                fold(&format!("This command needs a simulated cluster.\nhint: {instead}"), width, 0)
+            }
             None => Vec::new(),
         },
         HelpSubject::Engine | HelpSubject::Topic(_) => Vec::new(),
@@ -160,7 +163,7 @@ fn explain(spec: &Spec, width: usize) -> Vec<String> {
     let mut lines = flow("", spec.usage().split_inclusive("] ").map(str::trim_end), " ", width);
     lines.extend(fold(spec.summary, width, 0));
     if !spec.aliases.is_empty() {
-        lines.push(format!("Also: {}", spec.aliases.join(", ")));
+        lines.push(format!("You can also type `{}`.", spec.aliases.join("` or `")));
     }
 
     if !spec.flags.is_empty() {

@@ -35,7 +35,7 @@ pub(super) fn read_with(
     let text =
         read_text(&path).map_err(|error| failure(error.to_string(), files::read_hint(&error)))?;
     Latency::measured(&name, &text).map_err(|error| {
-        let problem = format!("line {} is invalid: expected {}", error.at, error.expected);
-        failure(problem, "write one number per line, in milliseconds, and start other lines with #")
+        let problem = format!("line {} is invalid (expected {})", error.at, error.expected);
+        failure(problem, "write one latency in milliseconds per line, and start comments with `#`")
     })
 }

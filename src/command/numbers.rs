@@ -28,9 +28,9 @@ pub(crate) fn plural(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// Formats a ratio as `23.9 %`. A ratio that is not finite gives `0.0 %`.
+/// Formats a ratio as `23.9%`. A ratio that is not finite gives `0.0%`.
 pub(crate) fn percent(ratio: f64) -> String {
-    format!("{:.1} %", if ratio.is_finite() { ratio * 100.0 } else { 0.0 })
+    format!("{:.1}%", if ratio.is_finite() { ratio * 100.0 } else { 0.0 })
 }
 
 /// Formats a number with three significant digits: `0.657`, `45.5`, `1,364`, `7.35e-12`.
@@ -48,7 +48,7 @@ pub(crate) fn significant(number: f64) -> String {
     }
 }
 
-/// Formats `part` as a percentage of `whole`; `0.0 %` if `whole` is zero.
+/// Formats `part` as a percentage of `whole`; `0.0%` if `whole` is zero.
 pub(super) fn share(part: u64, whole: u64) -> String {
     percent(part as f64 / whole as f64)
 }
@@ -66,10 +66,10 @@ pub(crate) fn bytes(number: u64) -> String {
     }
 }
 
-/// Formats a duration: `500 us`, `1.3 ms`, `2.500 s`.
+/// Formats a duration: `500 µs`, `1.3 ms`, `2.500 s`.
 pub fn timespan(time: Duration) -> String {
     match time.as_micros() {
-        0..1_000 => format!("{} us", time.as_micros()),
+        0..1_000 => format!("{} µs", time.as_micros()),
         1_000..999_950 => tenths(time.as_micros(), 1_000, "ms"),
         _ => seconds(time),
     }

@@ -1,5 +1,6 @@
 //! Renders responses as text or JSON. Nothing here writes to a stream.
 
+mod activity;
 mod axis;
 mod balance;
 mod clients;
@@ -31,11 +32,8 @@ pub(crate) use explain::{is_same_loss, participants};
 pub(crate) use findings::Column;
 pub(crate) use tips::tip;
 pub(crate) use verdict::{ProofDiagram, operation_label};
+pub(crate) use writer::headline;
 pub use writer::{TextStyle, TextWriter};
-
-use kvsim_core::types::Duration;
-
-use super::numbers::timespan;
 
 /// The clock that measured the durations in a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,14 +45,6 @@ enum TimeBase {
 }
 
 impl TimeBase {
-    /// Formats a duration for people.
-    fn timespan(self, time: Duration) -> String {
-        match self {
-            TimeBase::Virtual => [&timespan(time), " virtual"].concat(),
-            TimeBase::Wall => timespan(time),
-        }
-    }
-
     /// Returns the name of a duration in JSON.
     fn field(self) -> &'static str {
         match self {

@@ -3,8 +3,8 @@
 use kvsim_core::types::{Duration, Key, Levels, Time, Value, named_enum};
 use kvsim_sim::api::balance::BalanceReport;
 use kvsim_sim::api::{
-    AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error,
-    EventReport, Explanation, FailoverReport, FaultReport, HealReport, InFlightReport,
+    Activity, AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport,
+    Diagnostic, EventReport, Explanation, FailoverReport, FaultReport, HealReport, InFlightReport,
     LeaderReport, LogReport, MembersReport, MetricsReport, NodeCounters, OperationKind, Placement,
     PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, Setting,
     SettingChange, StatsReport, StatusReport, WriteReport, fields,
@@ -41,6 +41,8 @@ pub enum Response {
         key: Vec<u8>,
         put: Option<Vec<u8>>,
         explanation: Box<Explanation>,
+        /// The error of the request with its hint, if it has failed.
+        failure: Option<Diagnostic>,
         verbose: bool,
     },
     /// `begin`, `switch`, `commit`, `abort`, or a command on keys in a transaction
@@ -126,8 +128,13 @@ pub enum Response {
     Cache(CacheReport),
     /// `members`
     Members(MembersReport),
-    /// `leader`
-    Leader(LeaderReport),
+    /// `leader`, with a `hint` if there is none
+    Leader {
+        #[serde(flatten)]
+        report: LeaderReport,
+        #[serde(skip)]
+        hint: Option<String>,
+    },
     /// `ring`, drawn around `key`. With `tokens` every token is listed instead.
     Ring {
         #[serde(flatten)]
@@ -163,8 +170,10 @@ pub enum Response {
     Faulted(FaultReport),
     /// `heal`
     Healed(HealReport),
-    /// `advance`
+    /// `advance`, with what the nodes did meanwhile
     Advanced {
+        #[serde(skip)]
+        activity: Vec<Activity>,
         #[serde(rename = "virtual_us")]
         now: Time,
         #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -389,14 +398,14 @@ pub struct Preload {
 #[derive(Debug)]
 pub struct KeyResult<T> {
     pub key: Vec<u8>,
-    pub result: Result<T, Error>,
+    pub result: Result<T, Diagnostic>,
 }
 
 /// The result for one node of a zone. Each node succeeds or fails by itself.
 #[derive(Debug)]
 pub struct NodeResult {
     pub node: String,
-    pub result: Result<Response, Error>,
+    pub result: Result<Response, Diagnostic>,
 }
 
 /// The size of a dump.
@@ -471,7 +480,7 @@ impl Response {
         }
     }
 
-    /// Returns the notes that go with the response, as complete sentences.
+    /// Returns the notes that go with the response.
     pub(crate) fn notes(&self) -> &[String] {
         match self {
             Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report)) => {

@@ -10,6 +10,7 @@ use std::path::Path;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, Command, FromArgMatches};
 use kvsim_core::storage::wal::SyncPolicy;
+use kvsim_core::types::prose::list;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::cluster_flags::{ClusterFlags, parse_latency};
@@ -86,7 +87,7 @@ pub fn read(flags: &str, access: &FileAccess) -> Result<ScriptHeader, String> {
         .try_get_matches_from_mut(flags.split_whitespace())
         .and_then(|matches| ScriptHeader::from_arg_matches(&matches))
         .map_err(|error| describe(&error, &parser))?;
-    header.cluster.validate().map_err(|problem| format!("`# with:` {problem}"))?;
+    header.cluster.validate().map_err(|problem| format!("in the `# with:` line, {problem}"))?;
     Ok(header)
 }
 
@@ -98,15 +99,17 @@ fn describe(error: &clap::Error, parser: &Command) -> String {
     let flag = escape::abbreviated(argument.split(' ').next().unwrap_or_default().as_bytes());
     if error.kind() == ErrorKind::UnknownArgument {
         let taken = Vec::from_iter(
-            parser.get_arguments().filter_map(|flag| Some(format!("--{}", flag.get_long()?))),
+            parser.get_arguments().filter_map(|flag| Some(format!("`--{}`", flag.get_long()?))),
         );
-        return format!("`# with:` does not take {flag}: only {}", taken.join(", "));
+        return format!("`# with:` does not take '{flag}', only {}", list(&taken));
     }
 
-    let Some(reason) = error.source() else { return format!("`# with:` needs a value for {flag}") };
+    let Some(reason) = error.source() else {
+        return format!("`# with:` needs a value for `{flag}`");
+    };
     let reason = reason.to_string().replace("\n  tip: ", "; ");
     let value = escape::abbreviated(context(ContextKind::InvalidValue).as_bytes());
-    format!("`# with:` has an invalid value: {flag} {value} ({reason})")
+    format!("`# with:` has the invalid value '{value}' for `{flag}` ({reason})")
 }
 
 /// The header must lie within this many bytes of the start of a script.

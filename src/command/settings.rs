@@ -1,6 +1,7 @@
 //! Parses and formats the settings shared by `config` and the command-line flags.
 
 use kvsim_core::storage::wal::SyncPolicy;
+use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, MAX_VNODES};
 use kvsim_sim::api::{Setting, SettingName};
 
@@ -17,7 +18,7 @@ pub(crate) fn parse(name: SettingName, text: &str) -> Result<Setting, String> {
         // Equivalent to omitting `--capacity`.
         SettingName::Capacity if text == OFF => Setting::Capacity(None),
         SettingName::Capacity => Setting::Capacity(Some(
-            capacity_flags::rate(text).map_err(|expected| format!("{expected}, or {OFF}"))?,
+            capacity_flags::rate(text).map_err(|expected| format!("{expected}, or `{OFF}`"))?,
         )),
         SettingName::Queue => Setting::Queue(capacity_flags::queue(text)?),
         SettingName::Shed => Setting::Shed(delay()?),
@@ -45,7 +46,8 @@ pub(crate) fn literal(setting: Setting) -> String {
 pub(crate) fn sync(text: &str) -> Result<SyncPolicy, String> {
     let policy = SyncPolicy::ALL.into_iter().find(|policy| policy.name() == text);
     policy.ok_or_else(|| {
-        format!("expected one of {}", SyncPolicy::ALL.map(SyncPolicy::name).join(", "))
+        let names = SyncPolicy::ALL.map(|policy| format!("`{}`", policy.name()));
+        format!("expected one of {}", list(&names))
     })
 }
 
@@ -54,20 +56,20 @@ pub(crate) fn cache_entries(text: &str) -> Result<usize, &'static str> {
     let entries = units::count(text)
         .or(units::whole_number(text))
         .filter(|entries| *entries <= MAX_CACHE_ENTRIES);
-    entries.map(|entries| entries as usize).ok_or("expected a number of values, from 0 to 10M")
+    entries.map(|entries| entries as usize).ok_or("expected a number of values from 0 to 10M")
 }
 
 /// Parses the timeout of a request.
 pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
     let timeout = units::duration(text)
         .filter(|time| (Duration::from_micros(1)..=MAX_TIMEOUT).contains(time));
-    timeout.ok_or_else(|| "expected a duration from 1us to 1h (10ms, 1s)".to_owned())
+    timeout.ok_or_else(|| "expected a duration from `1us` to `1h`".to_owned())
 }
 
 /// Parses a number of virtual nodes.
 pub(crate) fn vnodes(text: &str) -> Result<u16, String> {
     let vnodes = text.parse().ok().filter(|vnodes| (1..=MAX_VNODES).contains(vnodes));
-    vnodes.ok_or_else(|| format!("expected a number of virtual nodes, from 1 to {MAX_VNODES}"))
+    vnodes.ok_or_else(|| format!("expected a number of virtual nodes from 1 to {MAX_VNODES}"))
 }
 
 const OFF: &str = "off";

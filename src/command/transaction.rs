@@ -21,13 +21,13 @@ use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpReport,
     OpenTransaction, OpenTransactions, OperationKind, RequestOptions, RequestSender, Spoils,
-    StorageError, TransactionReport,
+    TransactionReport,
 };
 
 use super::availability::WITHOUT_TRANSACTIONS;
 use super::grammar::{BulkCommand, DataCommand, OperatorCommand, TimeCommand, TransactionCommand};
 use super::response::{KeyAccess, TransactionResponse};
-use super::{Command, CommandError, Response, UsageError, escape};
+use super::{Command, CommandError, Hints, Response, UsageError, escape};
 
 /// Executes `begin`, `switch`, `commit` or `abort`.
 pub(super) fn control(
@@ -118,25 +118,23 @@ fn end_for_commit(
         Some(step) => {
             let aborted = Diagnostic::new(
                 ErrorCode::StepFailed,
-                format!("{name} is aborted: {}", failure_of(&step)),
+                format!("{name} is aborted because {}", failure_of(&step)),
             );
-            Err(Error::Relayed(
-                aborted.unchanged().hint(advice(backend, "begin again, and repeat all its steps")),
-            )
-            .into())
+            let hint = advice(backend, "run `begin`, and repeat all its steps");
+            Err(aborted.unchanged().hint(hint).into())
         }
     }
 }
 
 /// Fails with E141 if the current transaction is spoiled.
-fn check_not_spoiled(backend: &mut impl Backend) -> Result<(), Error> {
+fn check_not_spoiled(backend: &mut impl Backend) -> Result<(), CommandError> {
     let open = backend.open_transactions()?;
     let Some((name, step)) = open.current().zip(open.failed_step()) else { return Ok(()) };
     let refused = Diagnostic::new(
         ErrorCode::StepFailed,
-        format!("{name} takes no more steps: {}", failure_of(step)),
+        format!("{name} takes no more steps because {}", failure_of(step)),
     );
-    Err(Error::Relayed(refused.hint(format!("abort, then {}", advice(backend, "begin again")))))
+    Err(refused.hint(format!("run `abort`, then {}", advice(backend, "`begin` again"))).into())
 }
 
 /// Returns the `usual` advice to begin again, unless the backend lacks transactions.
@@ -146,8 +144,8 @@ fn advice(backend: &mut impl Backend, usual: &'static str) -> &'static str {
 
 fn failure_of(FailedStep { text, code }: &FailedStep) -> String {
     match code {
-        Some(code) => format!("its step '{text}' failed ({code})"),
-        None => format!("Ctrl-C stopped '{text}'"),
+        Some(code) => format!("its step `{text}` failed ({code})"),
+        None => format!("Ctrl-C stopped `{text}`"),
     }
 }
 
@@ -213,7 +211,8 @@ fn explain(
     let key = request.key.bytes().to_vec();
     let started = cluster.now();
     let id = cluster.start(request).map_err(|error| sent.on_error(cluster, &error))?;
-    let reply = cluster.wait_for(id).map_err(|error| sent.on_error(cluster, &error));
+    let reply = cluster.wait_for(id);
+    let failure = reply.as_ref().err().map(|error| sent.on_error(cluster, error).diagnostic());
     let explanation = Box::new(cluster.records().explain_request(id, &key, started, reply)?);
     let operation = OperationKind::Transaction;
     Ok(Response::Explained {
@@ -221,13 +220,14 @@ fn explain(
         key: sent.name.into_bytes(),
         put: None,
         explanation,
+        failure,
         verbose,
     })
 }
 
 impl Commit {
     /// Rewords this attempt's error, keeping the transaction if a retry could resolve its outcome.
-    fn on_error(&self, backend: &mut impl Backend, error: &Error) -> Error {
+    fn on_error(&self, backend: &mut impl Backend, error: &Error) -> CommandError {
         let name = &self.name;
         if error.is_interrupt()
             && let Some(cluster) = Cluster::downcast(backend)
@@ -236,10 +236,10 @@ impl Commit {
             if let Ok(open) = backend.open_transactions() {
                 open.keep_in_flight(name.clone(), self.is_repeat);
             }
-            return StorageError::Interrupted.into();
+            return error.clone().into();
         }
 
-        let cause = error.diagnostic();
+        let cause = Hints::new(backend).diagnose(error);
         // An earlier attempt may have committed, so a failed retry is still indeterminate.
         let unknown = |message: String| Diagnostic {
             is_indeterminate: true,
@@ -250,25 +250,23 @@ impl Commit {
         } else {
             "which may write the same values a second time, also over later writes"
         };
-        let repeat = format!("repeat it with commit {}, {effect}", escape::word(name.as_bytes()));
+        let repeat = format!("repeat it with `commit {}`, {effect}", escape::word(name.as_bytes()));
 
         let diagnostic = if error.is_indeterminate() {
-            cause
-                .context(name)
-                .hint(format!("it can still commit, so do not begin again: {repeat}"))
+            cause.context(name).hint(format!("do not `begin` again, but {repeat}"))
         } else if !self.is_repeat {
-            return of_commit(name, error);
+            return aborted(name, error, cause).into();
         } else if error.code() == ErrorCode::ConditionFailed {
             let message = format!(
-                "{name} may have committed already, and is not repeated: {}",
+                "{name} may have committed already, and was not repeated: {}",
                 cause.message
             );
-            let hint = "its earlier commit or another client has changed that key: read its keys \
-                        in a new transaction, and redo it only if they lack its writes and no \
-                        other client writes them (kvsim guide transactions)";
-            return Error::Relayed(unknown(message).hint(hint));
+            let hint = "its earlier commit or another client has changed that key, so read its \
+                        keys in a new transaction, and redo it only if they lack its writes and no \
+                        other client writes them (see `kvsim guide transactions`)";
+            return unknown(message).hint(hint).into();
         } else {
-            let first = cause.hint.map_or(String::new(), |hint| format!("{hint}; then "));
+            let first = cause.hint.map_or(String::new(), |hint| format!("{hint}, then "));
             let message = format!(
                 "{name} may have committed already, and its repeat has failed: {}",
                 cause.message
@@ -278,13 +276,13 @@ impl Commit {
         if let Ok(open) = backend.open_transactions() {
             open.keep_indeterminate(name.clone(), self.transaction.clone());
         }
-        Error::Relayed(diagnostic)
+        diagnostic.into()
     }
 }
 
 /// Rewords the error of a commit that had no effect. Failed conditions are reported as read
 /// conflicts.
-fn of_commit(name: &str, error: &Error) -> Error {
+fn aborted(name: &str, error: &Error, cause: Diagnostic) -> Diagnostic {
     let diagnostic = match error {
         Error::ConditionFailed { key, found } => {
             let state = match found {
@@ -299,16 +297,16 @@ fn of_commit(name: &str, error: &Error) -> Error {
             let message = format!("{name} is aborted by a conflict: '{key}' {state}");
             Diagnostic::new(error.code(), message).unchanged()
         }
-        error => error.diagnostic().context(format_args!("{name} is aborted")),
+        _ => cause.context(format_args!("{name} is aborted")),
     };
     // The transaction has ended, so the remedy alone would not be enough.
     let hint = match &diagnostic.hint {
         Some(remedy) if error.code() != ErrorCode::ConditionFailed => {
-            format!("{remedy}; then begin again")
+            format!("{remedy}, then `begin` again")
         }
-        _ => "begin again, and repeat its reads and writes".to_owned(),
+        _ => "run `begin`, and repeat its reads and writes".to_owned(),
     };
-    Error::Relayed(diagnostic.hint(hint))
+    diagnostic.hint(hint)
 }
 
 /// Returns the name of the current transaction.
@@ -382,7 +380,7 @@ pub(super) fn refuse_step(
     backend: &mut impl Backend,
     command: &'static str,
 ) -> Result<Response, CommandError> {
-    let instead = "abort, and run it outside a transaction".to_owned();
+    let instead = "run `abort`, then try again outside a transaction".to_owned();
     run_step(backend, command.to_owned(), |_| {
         Err(UsageError::NotHere { command, place: "a transaction", instead }.into())
     })
@@ -484,8 +482,8 @@ impl<B: Backend> InTransaction<'_, B> {
     ) -> Result<Vec<KeyAccess>, CommandError> {
         if options.level.is_some() || options.via.is_some() {
             let instead =
-                "abort, begin again, and give it to commit, which makes the writes".to_owned();
-            let command = "--consistency or --via";
+                "run `abort; begin`, and pass it to `commit`, which makes the writes".to_owned();
+            let command = if options.level.is_some() { "--consistency" } else { "--via" };
             return Err(UsageError::NotHere {
                 command,
                 place: "a write of a transaction",

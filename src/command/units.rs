@@ -15,13 +15,14 @@ pub const MAX_OFFSET: Duration = Duration::from_secs(1_000 * 86_400);
 
 /// Describes the input of [`duration`] in error messages.
 pub(crate) const DURATION_FORM: &str =
-    "a duration with a unit, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)";
+    "a duration such as `10ms`, `5s` or `1.5h` (at most 100 years)";
 
 /// Describes the input of [`size`] in error messages.
-pub(crate) const SIZE_FORM: &str = "a size (100, 64KiB, 1MiB)";
+pub(crate) const SIZE_FORM: &str = "a size such as `100`, `64KiB` or `1MiB`";
 
 /// Describes the input of [`vnode_counts`] in error messages.
-pub(crate) const VNODE_COUNTS_FORM: &str = "a list of up to 8 numbers from 1 to 4096 (1,16,256)";
+pub(crate) const VNODE_COUNTS_FORM: &str =
+    "a list such as `1,16,256` (up to 8 numbers from 1 to 4096)";
 
 /// Parses `10ms` or `1.5s`. The units are us, ms, s, m, h and d. The result must be whole
 /// microseconds, up to [`MAX_DURATION`].

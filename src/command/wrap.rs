@@ -9,16 +9,28 @@ use super::escape;
 /// first.
 ///
 /// Keeps runs of spaces within a line. Never splits a word, even at a hyphen, so that flags and
-/// paths can be copied.
+/// paths can be copied. A command in backticks is not split either, if it fits on a line.
 pub fn fold(text: &str, width: usize, indent: usize) -> Vec<String> {
     let indent = " ".repeat(indent);
     let options = Options::new(width)
         .subsequent_indent(&indent)
         .break_words(false)
         .word_splitter(WordSplitter::NoHyphenation);
-    // A temporary no-break space keeps `39.9 %` on one line.
-    let text = text.replace(" %", "\u{a0}%");
-    textwrap::wrap(&text, options).iter().map(|line| line.replace("\u{a0}%", " %")).collect()
+    let text = join_commands(text, width.saturating_sub(indent.len()));
+    textwrap::wrap(&text, options).iter().map(|line| line.replace(JOINER, " ")).collect()
+}
+
+/// Makes one word of each command in backticks that fits into `width` with its punctuation.
+fn join_commands(text: &str, width: usize) -> String {
+    let mut parts: Vec<String> = text.split('`').map(str::to_owned).collect();
+    // Every second part is a command, unless its closing backtick is missing.
+    let closed = parts.len() - 1;
+    for command in parts[..closed].iter_mut().skip(1).step_by(2) {
+        if measure_text_width(command) + "(``),".len() <= width {
+            *command = command.replace(' ', JOINER);
+        }
+    }
+    parts.join("`")
 }
 
 /// Joins `items` with `separator` after `prefix`, on lines of at most `width` bytes where the items
@@ -65,6 +77,9 @@ pub(crate) fn clipped(label: &str, width: usize) -> String {
 pub(crate) fn widest<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> usize {
     texts.into_iter().map(|text| measure_text_width(text.as_ref())).max().unwrap_or(0)
 }
+
+/// Stands for a space that must not break: a private-use character, one column wide.
+const JOINER: &str = "\u{e000}";
 
 #[cfg(test)]
 mod tests;

@@ -5,9 +5,8 @@ use std::mem;
 use kvsim_sim::Cluster;
 use kvsim_sim::api::{AdminResult, Backend, Error, NodeState};
 
-use super::Response;
-use super::grammar::USE_SIMULATOR;
 use super::response::{Milestone, NodeResult, ProgressFn};
+use super::{Hints, Response};
 
 /// Returns the zone that `word` names, if it has the form `zone:Z`. No node's name has a colon.
 pub(crate) fn named_by(word: &str) -> Option<String> {
@@ -16,7 +15,7 @@ pub(crate) fn named_by(word: &str) -> Option<String> {
 
 /// Returns the error for a zone on any backend but the simulator.
 pub(crate) fn unsupported() -> Error {
-    Error::Unsupported { what: "a zone", on: "real nodes", instead: USE_SIMULATOR }
+    Error::Unsupported { what: "a zone", on: "real nodes", instead: None }
 }
 
 /// Replaces each zone among `names` with its nodes.
@@ -42,10 +41,12 @@ pub(super) fn kill<B: Backend>(
         return Err(Error::ZoneDown { zone });
     }
 
-    let results = nodes
-        .into_iter()
-        .map(|node| NodeResult { result: kill_node(backend, node.clone()), node })
-        .collect();
+    let mut results = Vec::new();
+    for node in nodes {
+        let result = kill_node(backend, node.clone());
+        let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
+        results.push(NodeResult { node, result });
+    }
     Ok(Response::Zone { zone, results, notes: Vec::new() })
 }
 
@@ -68,6 +69,7 @@ pub(super) fn restart(
         if let Ok(AdminResult::Restarted(report)) = &mut result {
             notes.extend(mem::take(&mut report.notes));
         }
+        let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
         results.push(NodeResult { node, result: result.map(Response::Admin) });
     }
     Ok(Response::Zone { zone, results, notes })

@@ -16,6 +16,7 @@ mod intent;
 mod key;
 mod limits;
 mod named_enum;
+pub mod prose;
 pub mod rng;
 pub mod sync;
 #[cfg(test)]

@@ -426,17 +426,13 @@ pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Creates a definite error: the request had no effect.
 pub fn error(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Error {
-    Error::Relayed(Diagnostic::new(code, message).hint(hint))
+    Error::External(Diagnostic::new(code, message).hint(hint))
 }
 
 /// Returns E145: the request was not sent.
 pub fn unreachable(node: &Endpoint, why: impl Display) -> Error {
     let message = format!("cannot connect to {}: {why}", node.name);
-    error(
-        ErrorCode::NoAnswer,
-        message,
-        "check that the node is running, or wait for a failover (wait failover)",
-    )
+    error(ErrorCode::NoAnswer, message, "check that the node is running, or run `wait failover`")
 }
 
 /// Returns E136: the server at an advertised address could not be verified, so no key was sent to
@@ -449,26 +445,26 @@ pub fn unproven(node: &Endpoint) -> Error {
     error(
         ErrorCode::NodeState,
         message,
-        "give --connect an address that leads to that node from here",
+        "pass `--connect` an address that reaches that node from this machine",
     )
 }
 
 /// Returns E203: the node rejected the request.
 pub fn refused(node: &Endpoint, why: impl Display) -> Error {
-    let message = format!("{} refuses: {why}", node.name);
+    let message = format!("{} refused the request: {why}", node.name);
     error(
         ErrorCode::Unavailable,
         message,
-        "if nodes are down or cut off: bring them back or wait failover",
+        "if nodes are down or unreachable, bring them back or run `wait failover`",
     )
 }
 
 /// Returns E124: the node rejects writes because it is out of space.
 pub fn full(node: &Endpoint, why: impl Display, is_indeterminate: bool) -> Error {
-    let effect = if is_indeterminate { ": the write may or may not take effect" } else { "" };
+    let effect = if is_indeterminate { MAY_TAKE_EFFECT } else { "" };
     let diagnostic =
-        Diagnostic::new(ErrorCode::NoRoom, format!("{} is full: {why}{effect}", node.name));
-    Error::Relayed(Diagnostic {
+        Diagnostic::new(ErrorCode::NoRoom, format!("{} is full ({why}){effect}", node.name));
+    Error::External(Diagnostic {
         is_indeterminate,
         ..diagnostic.hint("free some space in the store, or raise its limit")
     })
@@ -476,24 +472,25 @@ pub fn full(node: &Endpoint, why: impl Display, is_indeterminate: bool) -> Error
 
 /// Returns E122: the node does not accept this user.
 pub fn denied(node: &Endpoint, why: impl Display) -> Error {
-    let hint = "set KVSIM_PASSWORD, and KVSIM_USER if it needs one, to a user with the required \
-                permissions";
-    error(ErrorCode::AccessDenied, format!("{} denies access: {why}", node.name), hint)
+    let hint = "set `KVSIM_PASSWORD` (and `KVSIM_USER`, if needed) to log in with the required \
+         permissions";
+    error(ErrorCode::AccessDenied, format!("{} denied access: {why}", node.name), hint)
 }
 
 /// Returns E202: the request was sent, and its outcome is unknown.
 pub fn unconfirmed(node: &Endpoint, why: impl Display, is_write: bool) -> Error {
     let (effect, hint) = match is_write {
         true => (
-            ": the write may or may not take effect",
-            "it can take effect even after a read: bring nodes back or wait failover; \
-             then repeat it, unless it is an incr, which could count twice",
+            MAY_TAKE_EFFECT,
+            "bring the nodes back or run `wait failover`, then write it again; do not repeat an \
+             `incr`, because it could count twice",
         ),
-        false => ("", "bring nodes back or wait failover; then try again"),
+        false => ("", "bring the nodes back or run `wait failover`, then try again"),
     };
-    let diagnostic =
-        Diagnostic::new(ErrorCode::Timeout, format!("{}: {why}{effect}", node.name)).hint(hint);
-    Error::Relayed(Diagnostic { is_indeterminate: is_write, ..diagnostic })
+    let request = if is_write { "write" } else { "request" };
+    let message = format!("{} did not confirm the {request} ({why}){effect}", node.name);
+    let diagnostic = Diagnostic::new(ErrorCode::Timeout, message).hint(hint);
+    Error::External(Diagnostic { is_indeterminate: is_write, ..diagnostic })
 }
 
 /// Returns E147: the store cannot do this.
@@ -564,10 +561,10 @@ impl PreferredNode {
             {
                 return error;
             }
-            Error::Relayed(
+            Error::External(
                 error
                     .diagnostic()
-                    .hint("start it, or list more members: --connect etcd://HOST:PORT,HOST:PORT"),
+                    .hint("start it, or list more members with `--connect etcd://HOST:PORT,...`"),
             )
         })
     }
@@ -577,7 +574,7 @@ impl PreferredNode {
 pub fn no_transactions() -> Error {
     unsupported(
         "kvsim does not support transactions on this store",
-        "run kvsim --engine kvsim, or kvsim for a simulated cluster",
+        "run `kvsim --engine kvsim`, or `kvsim` for a simulated cluster",
     )
 }
 
@@ -595,7 +592,8 @@ pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// 20 s.
 pub const MAX_WAIT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
-const TOO_LATE: &str = "no answer in time";
+const TOO_LATE: &str = "timed out";
+const MAY_TAKE_EFFECT: &str = "; the write may still take effect, even after a later read";
 
 #[cfg(test)]
 mod tests {

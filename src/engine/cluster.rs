@@ -184,10 +184,10 @@ impl EngineCluster {
         self.delete_all(prefix).map_err(|failure| {
             let url = self.url.as_ref().map_or_else(String::new, EngineUrl::to_string);
             let hint = format!(
-                "once the cluster is available, with the same login: kvsim --connect {url} \
-                 --remove-prefix {prefix}"
+                "once the cluster is available, run `kvsim --connect {url} --remove-prefix \
+                 {prefix}` with the same login"
             );
-            Error::Relayed(
+            Error::External(
                 failure.diagnostic().hint(hint).context("kvsim's own keys were not removed"),
             )
         })
@@ -248,7 +248,7 @@ impl EngineCluster {
                 "kvsim does not break, heal, resize or clear a cluster that it has not started";
             unsupported(
                 message,
-                &format!("try it on a new cluster: kvsim --engine {}", self.kind.name()),
+                &format!("try it on a new cluster, with `kvsim --engine {}`", self.kind.name()),
             )
         })
     }
@@ -315,7 +315,7 @@ impl EngineCluster {
             .filter_map(|(node, view)| Some((node.state != NodeState::Up, view?)));
         let best = views.min_by_key(|(is_cut_off, view)| (*is_cut_off, !view.is_ready));
         best.map(|(_, view)| view)
-            .ok_or_else(|| error(ErrorCode::NoAnswer, "no node answers", "bring the nodes back"))
+            .ok_or_else(|| error(ErrorCode::NoAnswer, "no node responds", "bring the nodes back"))
     }
 
     /// Asks all nodes for their state.
@@ -356,8 +356,13 @@ impl EngineCluster {
 
     fn settled_heads(&mut self) -> Result<Vec<String>, Error> {
         let unsettled = |why: String| {
-            let hint = "a failover needs a majority, and a replica that is up: bring nodes back";
-            Err(error(ErrorCode::NoLeader, format!("the cluster has not settled: {why}"), hint))
+            let hint =
+                "bring the nodes back, because a failover needs a majority and a running replica";
+            Err(error(
+                ErrorCode::NoLeader,
+                format!("the cluster has not settled because {why}"),
+                hint,
+            ))
         };
         let all = self.views();
         let mut up = Vec::new();
@@ -365,7 +370,7 @@ impl EngineCluster {
             match view {
                 Some(view) if node.state == NodeState::Up => up.push((&node.name, view)),
                 None if node.state == NodeState::NoAnswer && self.local.is_some() => {
-                    return unsettled(format!("{} does not answer", node.name));
+                    return unsettled(format!("{} does not respond", node.name));
                 }
                 _ => {}
             }
@@ -395,7 +400,7 @@ impl EngineCluster {
         if let Some((name, _)) =
             up.iter().find(|(name, _)| up.iter().any(|(_, view)| view.suspected.contains(name)))
         {
-            return unsettled(format!("{name} is still believed to be down"));
+            return unsettled(format!("{name} is still suspected to be down"));
         }
         if let Some(version) = &first.version {
             self.version.clone_from(version);
@@ -453,7 +458,7 @@ impl EngineCluster {
         }
         let joined = self.join(&site, &followers, &members);
         joined.map_err(|failure| {
-            unfinished(&failure, format!("removenode {name} removes the node again"))
+            unfinished(&failure, format!("to remove the node again, run `removenode {name}`"))
         })?;
         if self.kind == EngineKind::Kvsim {
             return self.report_own_join(name, baseline, clock.elapsed());
@@ -488,11 +493,11 @@ impl EngineCluster {
         }
         if others.is_empty() {
             let hint = if self.kind == EngineKind::Redis {
-                "exit ends the cluster"
+                "to shut the cluster down, run `exit`"
             } else {
                 "add another node first"
             };
-            return Err(error(ErrorCode::LastNode, format!("'{name}' is the last node"), hint));
+            return Err(error(ErrorCode::LastNode, format!("{name} is the last node"), hint));
         }
         // kvsim's nodes can remove several dead nodes at once, and may have no leader until they
         // do.
@@ -516,7 +521,7 @@ impl EngineCluster {
         self.engine.remove(&site, is_down, &others, &self.retry).map_err(
             |failure| match failure.code() {
                 ErrorCode::Unsupported | ErrorCode::NodeState => failure,
-                _ => unfinished(&failure, format!("repeat removenode {name}")),
+                _ => unfinished(&failure, format!("run `removenode {name}` again")),
             },
         )?;
         self.local()?.discard(name);
@@ -543,8 +548,8 @@ impl EngineCluster {
         {
             return Err(error(
                 ErrorCode::NodeState,
-                format!("a fault is active: {fault}"),
-                "heal it first",
+                format!("the fault `{fault}` is active"),
+                "run `heal` first",
             ));
         }
         if let Some(site) = needed.iter().find(|site| local.state(&site.name) == NodeState::Down) {
@@ -616,11 +621,11 @@ impl EngineCluster {
             return Err(Error::Setting { setting: "clients", given, least: 1, most: MAX_CLIENTS });
         }
         if let Some(others) = &self.clients {
-            let message = format!("busy: {} clients are running", others.count());
+            let message = format!("{} clients are still running", others.count());
             return Err(error(
                 ErrorCode::Unavailable,
                 message,
-                "check waits until they have finished; clients stop ends them",
+                "run `check` to wait for them, or `clients stop` to stop them",
             ));
         }
         let level_if = |is_used: bool| options.level.filter(|_| is_used);
@@ -689,8 +694,9 @@ impl EngineCluster {
             self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
             reports.extend(self.finish_clients());
             let stopped = reports.last().and_then(|report| report.stopped_by.clone());
-            stopped
-                .map_or(Ok(()), |why| Err(Error::Relayed(why.context("the benchmark was stopped"))))
+            stopped.map_or(Ok(()), |why| {
+                Err(Error::External(why.context("the benchmark was stopped")))
+            })
         });
         if reports.is_empty() {
             return ran.map(|()| reports);
@@ -711,7 +717,7 @@ impl EngineCluster {
             if self.retry.is_interrupted() {
                 return Err(error(
                     ErrorCode::Unavailable,
-                    "stopped: some keys are deleted",
+                    "the command was stopped after deleting some keys",
                     "repeat the command",
                 ));
             }
@@ -823,7 +829,7 @@ fn check_size(nodes: usize) -> Result<(), Error> {
 
 /// Marks an error as leaving a membership change incomplete.
 fn unfinished(failure: &Error, hint: String) -> Error {
-    Error::Relayed(failure.diagnostic().hint(hint).context("the change is incomplete"))
+    Error::External(failure.diagnostic().hint(hint).context("the change is incomplete"))
 }
 
 /// The maximum number of local nodes. Each pair holds several proxied connections.

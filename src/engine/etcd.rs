@@ -42,8 +42,8 @@ impl Engine for Etcd {
 
     fn check(&self, request: &Request) -> Result<(), Error> {
         if ![Level::One, Level::Quorum].contains(&request.level) {
-            let message = format!("etcd has no consistency level {}", request.level.name());
-            return Err(unsupported(message, "use quorum, or one for a serializable read"));
+            let message = format!("etcd has no consistency level `{}`", request.level.name());
+            return Err(unsupported(message, "use `quorum`, or `one` for a serializable read"));
         }
         Ok(())
     }
@@ -63,7 +63,7 @@ impl Engine for Etcd {
             return Err(error(
                 ErrorCode::Usage,
                 "etcd stores every key on every node",
-                "omit --replicas",
+                "omit `--replicas`",
             ));
         }
         Ok((nodes, nodes))
@@ -95,7 +95,7 @@ impl Engine for Etcd {
     }
 
     fn how_to_install(&self) -> &'static str {
-        "install it: sudo apt install etcd-server, or brew install etcd"
+        "install it with `sudo apt install etcd-server` or `brew install etcd`"
     }
 
     /// Health probes lack this header and so cross partitions. Raft does not use them.

@@ -61,7 +61,7 @@ impl Engine for Kvsim {
     }
 
     fn how_to_install(&self) -> &'static str {
-        "reinstall kvsim: its executable is missing"
+        "reinstall kvsim, because its executable is missing"
     }
 
     fn marks(&self, node: &Site) -> Vec<String> {

@@ -56,7 +56,7 @@ pub(crate) use self::identity::{Identity, is_node_address};
 use self::messages::StatusPage;
 pub(crate) use self::movement::Baseline;
 pub(crate) use self::routing_table::RoutingTable;
-use kvsim_core::error::first_names;
+use kvsim_core::types::prose::first_names;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 
@@ -73,7 +73,7 @@ pub(crate) struct NodeAddr {
 
 impl fmt::Display for NodeAddr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "node {} ({})", self.label, self.address)
+        write!(f, "node {} at {}", self.label, self.address)
     }
 }
 
@@ -192,7 +192,7 @@ impl LiveClient {
     /// Returns commands for a new user to try.
     pub(crate) fn suggestions(&self) -> String {
         let overview = if self.routing.is_sharded() { "nodes" } else { "members" };
-        format!("Try put apple red, get apple or {overview}. help lists the commands.")
+        format!("Try `put apple red`, `get apple` or `{overview}`. Type `help` for the commands.")
     }
 
     /// Takes the user-facing notes collected since the last call.
@@ -200,7 +200,7 @@ impl LiveClient {
         std::mem::take(&mut self.notes)
     }
 
-    /// Returns a line such as `2 of 3 nodes (a, b), 3 replicas, wall clock; leader a`.
+    /// Returns a line such as `Connected to 2 of 3 nodes: a and b (3 replicas, leader a).`
     pub(crate) fn opening(&mut self) -> Result<String, Error> {
         let pages = self.pages::<StatusPage>(&self.routing.nodes(), "/status")?;
         let all = self.routing.members.len();
@@ -225,7 +225,7 @@ impl LiveClient {
             "no leader".to_owned()
         };
         Ok(format!(
-            "{some_of}{nodes} ({}), {copies}, wall clock; {ring}",
+            "Connected to {some_of}{nodes}: {} ({copies}, {ring}).",
             first_names(&reached, MAX_LISTED)
         ))
     }
@@ -304,14 +304,14 @@ impl LiveClient {
             return Ok(pages);
         }
         Err(unanswered(
-            format!("no node answers ({})", addresses(&nodes)),
+            format!("no node responds (tried {})", addresses(&nodes)),
             &self.start_again("them"),
         ))
     }
 
     /// Returns the advice to start `nodes` again.
     fn start_again(&self, nodes: &str) -> String {
-        format!("start {nodes} again ({})", self.config.restart_command)
+        format!("start {nodes} again with `{}`", self.config.restart_command)
     }
 
     /// Rejects `what` on independent nodes, which share no leader and no gossip.
@@ -319,7 +319,7 @@ impl LiveClient {
         if self.routing.is_sharded() {
             let instead = format!("to form a cluster, {}", self.join_advice());
             let message = format!("{what} is not available on independent nodes");
-            return Err(Error::Relayed(
+            return Err(Error::External(
                 Diagnostic::new(ErrorCode::Unsupported, message).hint(instead),
             ));
         }
@@ -373,12 +373,12 @@ impl LiveClient {
 
 /// Returns E145.
 fn unanswered(asked: String, remedy: &str) -> Error {
-    Error::NoNodeAnswered { asked, is_write: false, remedy: remedy.to_owned() }
+    Error::NoNodeAnswered { asked, is_write: false, advice: remedy.to_owned() }
 }
 
 /// Returns E145 for a request that would have changed something.
 fn undelivered(asked: String, remedy: &str) -> Error {
-    Error::NoNodeAnswered { asked, is_write: true, remedy: remedy.to_owned() }
+    Error::NoNodeAnswered { asked, is_write: true, advice: remedy.to_owned() }
 }
 
 fn addresses(nodes: &[NodeAddr]) -> String {

@@ -132,7 +132,7 @@ impl LocalCluster {
             match failure.kind() {
                 ErrorKind::NotFound => {
                     let message = format!(
-                        "the program {} is not in the PATH",
+                        "the program `{}` is not in the PATH",
                         command.get_program().display()
                     );
                     error(ErrorCode::EngineFailed, message, self.engine.how_to_install())
@@ -192,11 +192,11 @@ impl LocalCluster {
         if self.processes.is_running(&site.name) {
             return Ok(());
         }
-        let message = format!("{} has ended: {}", site.name, last_words(&site.directory));
+        let message = format!("{} has exited: {}", site.name, last_words(&site.directory));
         let hint = if self.settings.is_empty() {
-            "remove the cause, then try again"
+            "fix the cause, then try again"
         } else {
-            "correct or omit --set"
+            "correct or omit `--set`"
         };
         Err(error(ErrorCode::EngineFailed, message, hint))
     }
@@ -260,8 +260,8 @@ impl FaultInjection for LocalCluster {
 
     fn cut_power(&mut self, _node: &str) -> Result<PowerLossReport, Error> {
         let message =
-            "cannot simulate a power loss on a real node: the OS keeps its unsynced writes";
-        Err(unsupported(message, "omit --power-loss, or use the simulated cluster"))
+            "a real node cannot lose power, because the operating system keeps its unsynced writes";
+        Err(unsupported(message, "omit `--power-loss`, or use the simulated cluster"))
     }
 
     fn inject(&mut self, mut fault: Fault) -> Result<FaultReport, Error> {
@@ -288,17 +288,20 @@ impl FaultInjection for LocalCluster {
                     "real nodes talk over TCP, which neither loses nor repeats single messages";
                 return Err(unsupported(
                     message,
-                    "use partition or latency, or the simulated cluster",
+                    "use `partition` or `latency`, or the simulated cluster",
                 ));
             }
             Fault::Slow { .. } | Fault::Skew { .. } | Fault::Disk { .. } => {
                 let message = "real nodes on one machine share its clock and its disk";
-                return Err(unsupported(message, "use pause or latency, or the simulated cluster"));
+                return Err(unsupported(
+                    message,
+                    "use `pause` or `latency`, or the simulated cluster",
+                ));
             }
             Fault::ScheduledKill { .. } => {
                 return Err(unsupported(
                     "kvsim cannot see the stages inside a real node",
-                    "omit --at",
+                    "omit `--at`",
                 ));
             }
         }
@@ -329,8 +332,9 @@ impl FaultInjection for LocalCluster {
 
         let names = self.nodes.iter().map(|node| &node.site.name);
         let down = names.filter(|name| scope == HealScope::All && !self.processes.is_running(name));
-        let notes =
-            down.map(|name| format!("{name} is down: restart {name} brings it back")).collect();
+        let notes = down
+            .map(|name| format!("{name} is down, and `restart {name}` brings it back"))
+            .collect();
         HealReport { ended, conflicts: Vec::new(), notes }
     }
 }
@@ -373,7 +377,7 @@ fn cannot_start(failure: io::Error) -> Error {
     error(
         ErrorCode::EngineFailed,
         format!("cannot start a node: {failure}"),
-        "remove the cause, then try again",
+        "fix the cause, then try again",
     )
 }
 

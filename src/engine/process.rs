@@ -132,7 +132,7 @@ pub fn last_words(directory: &Path) -> String {
     let log = String::from_utf8_lossy(&log);
     let lines: Vec<&str> = log.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     // A program names the cause first, and may then print pages of help or a stack trace.
-    let causes = ["flag provided but not defined", "invalid value", "KV-E", "panic: "];
+    let causes = ["flag provided but not defined", "invalid value", "error[KV-E", "panic: "];
     match lines.iter().rfind(|line| causes.iter().any(|start| line.starts_with(start))) {
         Some(line) => (*line).to_owned(),
         None => lines[lines.len().saturating_sub(2)..].join(" "),

@@ -226,12 +226,12 @@ impl Account {
                         "kvsim cannot determine the store's free space ({})",
                         why.diagnostic().message
                     );
-                    return Err(Error::Relayed(self.refusal(message, needed).unchanged()));
+                    return Err(Error::External(self.refusal(message, needed).unchanged()));
                 }
             }
         }
         if let Some((name, _)) = self.spaces.iter().find(|(_, space)| space.has_alarm) {
-            let message = format!("{name} is full: {HAS_ALARM}");
+            let message = format!("{name} is full ({HAS_ALARM})");
             return Err(error(
                 ErrorCode::NoRoom,
                 message,
@@ -242,11 +242,11 @@ impl Account {
         self.left = self.share().saturating_sub(self.taken).min(self.headroom(self.ceiling()));
         if needed > self.left {
             let message = format!(
-                "not enough space: this needs about {}, and kvsim may take {}",
+                "this needs about {} of space, but kvsim may use only {}",
                 size(needed),
                 size(self.left)
             );
-            return Err(Error::Relayed(self.refusal(message, needed).unchanged()));
+            return Err(Error::External(self.refusal(message, needed).unchanged()));
         }
         self.buffers += new_buffers;
         self.taken += new_buffers;
@@ -259,7 +259,7 @@ impl Account {
     fn charge(&mut self, key: &[u8], written: Option<usize>) -> Result<(), Error> {
         self.requests += 1;
         if let Some(alarm) = &self.alarm {
-            return Err(Error::Relayed(alarm.clone()));
+            return Err(Error::External(alarm.clone()));
         }
         let Some(written) = written else { return Ok(()) };
 
@@ -271,7 +271,7 @@ impl Account {
                 "kvsim has used up its share of {}, by a conservative estimate",
                 size(self.taken + self.left)
             );
-            return Err(Error::Relayed(self.refusal(message, growth)));
+            return Err(Error::External(self.refusal(message, growth)));
         }
         if growth > 0 && !self.footprint.keeps_revisions {
             self.charges.insert(hash, cost);
@@ -288,7 +288,7 @@ impl Account {
         } else if before.is_some_and(|before| space.evictions > before.evictions) {
             full(node, "it has evicted keys", false).diagnostic()
         } else if self.headroom(self.ceiling()) == 0 {
-            self.refusal(format!("the store is more than {} % full", self.ceiling()), 1)
+            self.refusal(format!("the store is more than {}% full", self.ceiling()), 1)
         } else {
             return;
         };
@@ -327,18 +327,15 @@ impl Account {
             self.granted.is_some_and(|granted| granted.saturating_sub(self.taken) >= needed);
         let hint = if is_at_ceiling || needed > self.headroom(GRANTED_CEILING) {
             format!(
-                "write less, free some space or raise the store's limit: even --room stops at \
-                 {GRANTED_CEILING} % of it"
+                "write less, free some space or raise the store's limit, because even `--room` \
+                 stops at {GRANTED_CEILING}% of it"
             )
         } else {
             let wanted = self.taken.saturating_add(needed).saturating_mul(2).max(10_000_000);
             let megabytes = wanted
                 .min(self.taken.saturating_add(self.headroom(GRANTED_CEILING)))
                 .div_ceil(1_000_000);
-            format!(
-                "if the store can spare it, allow kvsim more: start it with --room SIZE, such as \
-                 --room {megabytes}MB"
-            )
+            format!("if the store can spare the space, start kvsim with `--room {megabytes}MB`")
         };
         Diagnostic::new(ErrorCode::NoRoom, message).hint(hint)
     }

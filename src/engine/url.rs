@@ -36,15 +36,15 @@ impl EngineUrl {
         let uses_tls = ["etcds", "https", "valkeys", "rediss"].contains(&scheme);
         if uses_tls && !cfg!(feature = "tls") {
             return Err(
-                "this build has no TLS: use a release, or cargo install --locked --path . \
-                 --features tls",
+                "this build has no TLS, so use a release, or run `cargo install --locked --path . \
+                 --features tls`",
             );
         }
 
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
         // Otherwise part of a query could be mistaken for the host.
         if login.contains('?') {
-            return Err("write ? as %3F in a password, and @ as %40 in a query");
+            return Err("write `?` as `%3F` in a password, and `@` as `%40` in a query");
         }
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -65,7 +65,7 @@ impl EngineUrl {
             _ if kind == EngineKind::Etcd => return Err("etcd has no databases"),
             number => number
                 .parse()
-                .map_err(|_| "expected a database number, as in redis://HOST:PORT/0")?,
+                .map_err(|_| "expected a database number, as in `redis://HOST:PORT/0`")?,
         };
         Ok(EngineUrl {
             kind,
@@ -93,7 +93,7 @@ impl EngineUrl {
     fn parse_peers(list: &str) -> Result<EngineUrl, &'static str> {
         let peers: Result<Vec<NodeAddr>, _> = list.split(',').map(parse_peer).collect();
         Ok(EngineUrl::of_peers(
-            &peers.map_err(|_| "expected kvsim://HOST:PORT, or kvsim://HOST:PORT,HOST:PORT")?,
+            &peers.map_err(|_| "expected `kvsim://HOST:PORT` or `kvsim://HOST:PORT,HOST:PORT`")?,
         ))
     }
 
@@ -147,7 +147,8 @@ fn database_in(query: &str) -> Result<Option<String>, &'static str> {
             name if name.to_ascii_lowercase().contains("timeout") || TUNING.contains(&name) => {}
             _ => {
                 return Err(
-                    "unknown option after the ?: omit it; for TLS, use rediss:// and so on",
+                    "the option after `?` is unknown, so omit it (for TLS, use `rediss://` and so \
+                     on)",
                 );
             }
         }
@@ -163,8 +164,8 @@ fn decoded(text: &str) -> Result<Option<String>, &'static str> {
     Ok(Some(text.into_owned()).filter(|text| !text.is_empty()))
 }
 
-const FORM: &str = "expected etcd://HOST:PORT, valkey://HOST:PORT, redis://HOST:PORT or \
-                    kvsim://HOST:PORT; with TLS, etcds:// and so on";
+const FORM: &str = "expected `etcd://HOST:PORT`, `valkey://HOST:PORT`, `redis://HOST:PORT` or \
+     `kvsim://HOST:PORT` (for TLS, `etcds://` and so on)";
 /// Options of redis-py, go-redis and ioredis that change neither the server nor the data.
 const TUNING: [&str; 10] = [
     "client_name",

@@ -37,12 +37,12 @@ pub struct Valkey {
 
 pub const VALKEY: Valkey = Valkey {
     program: "valkey-server",
-    how_to_install: "install it: conda install -c conda-forge valkey-server, or brew \
-                     install valkey",
+    how_to_install: "install it with `conda install -c conda-forge valkey-server` or \
+                     `brew install valkey`",
 };
 pub const REDIS: Valkey = Valkey {
     program: "redis-server",
-    how_to_install: "install it: sudo apt install redis-server, or brew install redis",
+    how_to_install: "install it with `sudo apt install redis-server` or `brew install redis`",
 };
 
 impl Engine for Valkey {
@@ -54,8 +54,8 @@ impl Engine for Valkey {
         if request.is_write() || request.level == Level::One {
             return Ok(());
         }
-        let hint = "raise the level of writes only: consistency --read one --write quorum";
-        Err(unsupported("Valkey and Redis read from one node: they have no quorum read", hint))
+        let hint = "raise it for writes only, with `consistency --read one --write quorum`";
+        Err(unsupported("Valkey and Redis read from one node, so they have no quorum read", hint))
     }
 
     /// Ctrl-C waits for a batch, whose keys may have to be sent one by one.
@@ -73,13 +73,13 @@ impl Engine for Valkey {
         let nodes = nodes.unwrap_or(3 * replicas);
         if !nodes.is_multiple_of(replicas) {
             let message = format!(
-                "{nodes} nodes cannot form shards of {replicas}: a node holds the keys of \
-                 one primary"
+                "{nodes} nodes cannot form shards of {replicas}, because each node belongs to \
+                 exactly one shard"
             );
             return Err(error(
                 ErrorCode::Usage,
                 message,
-                "omit --nodes, or make it a multiple of --replicas",
+                "omit `--nodes`, or make it a multiple of `--replicas`",
             ));
         }
         Ok((nodes, replicas))
@@ -209,12 +209,12 @@ impl Engine for Valkey {
                 Err(error(ErrorCode::NodeState, message, hint))
             };
             if is_down {
-                return stuck("wait failover first, or restart it");
+                return stuck("run `wait failover` first, or restart it");
             }
             // Check this first: the `addnode` hint below is useless without slot migration.
             check_can_move_slots(node)?;
             if heirs.is_empty() {
-                return stuck("add another primary first: addnode NAME");
+                return stuck("add another primary first, with `addnode NAME`");
             }
             for (heir, share) in heirs.iter().zip(slots.chunks(slots.len().div_ceil(heirs.len()))) {
                 move_slots(node, heir, share, retry)?;
@@ -271,9 +271,8 @@ fn check_can_move_slots(node: &Site) -> Result<(), Error> {
     if major >= Some(9) {
         return Ok(());
     }
-    let message =
-        "kvsim moves slots only with CLUSTER MIGRATESLOTS, and this server lacks that command";
-    Err(unsupported(message, "run kvsim --engine valkey, with Valkey 9 or later"))
+    let message = "this server lacks `CLUSTER MIGRATESLOTS`, which kvsim needs to move slots";
+    Err(unsupported(message, "run `kvsim --engine valkey` with Valkey 9 or later"))
 }
 
 /// Moves ascending `slots` with their keys, and waits until the donor has given them up.

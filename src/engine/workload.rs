@@ -140,12 +140,13 @@ fn check_same(client: &mut dyn Client, put: &Request, value: &Value) -> Result<(
         .filter(|found| found.value.as_ref() == Some(value));
     let conflict = match same.map(|found| found.ttl.is_some()) {
         Some(has_ttl) if has_ttl == put.ttl.is_some() => return Ok(()),
-        Some(true) => "this value already, but with a TTL",
-        Some(false) => "this value already, but without a TTL",
-        None => "a value already",
+        Some(true) => "this value, but with a TTL",
+        Some(false) => "this value, but without a TTL",
+        None => "a value",
     };
-    let message = format!("the key '{}' has {conflict}", escape::abbreviated(put.key.bytes()));
-    Err(error(ErrorCode::KeyExists, message, "add --overwrite to replace such values"))
+    let message =
+        format!("the key '{}' already has {conflict}", escape::abbreviated(put.key.bytes()));
+    Err(error(ErrorCode::KeyExists, message, "add `--overwrite` to replace such values"))
 }
 
 /// The settings of one run of clients.

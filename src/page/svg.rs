@@ -106,7 +106,7 @@ fn outcome(trace: &Explanation) -> String {
         Err(error) => return format!("{} after {took}: {}", error.code(), failure(error)),
     };
     format!(
-        "{result} after {took}: {} of {} replicas answered, {needed} needed",
+        "{result} after {took}: {} of {} replicas responded, {needed} needed",
         acks.len(),
         replicas.len()
     )
@@ -120,7 +120,7 @@ fn failure(error: &Error) -> &'static str {
         }
         _ if error.is_indeterminate() => "it may or may not have taken effect",
         ErrorCode::Unavailable => "other requests came first",
-        _ => "too few replicas answered",
+        _ => "too few replicas responded",
     }
 }
 

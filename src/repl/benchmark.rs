@@ -48,7 +48,7 @@ pub fn run(
     }
 
     for line in String::from_utf8_lossy(&notes).lines() {
-        output.note(line);
+        output.notice(line);
     }
     ran.map(|succeeded| Response::Benchmarked { ops, succeeded })
 }

@@ -92,7 +92,7 @@ impl Console {
             self.output.flush()?;
         }
         if !confirm(session, &mut input, driver) {
-            self.output.notice("nothing was changed");
+            self.output.notice("Nothing was changed.");
             return Ok(Ran { flow: Flow::Continue, error: None });
         }
 
@@ -107,7 +107,7 @@ impl Console {
 
         self.report(session.take_reports(), driver)?;
         if let Some(stopwatch) = stopwatch {
-            self.output.notice(&format!("{} wall clock", timespan(stopwatch.elapsed())));
+            self.output.notice(&format!("Took {} (wall clock).", timespan(stopwatch.elapsed())));
         }
         Ok(Ran { flow: Flow::after(&result), error: result.err() })
     }
@@ -139,7 +139,7 @@ impl Console {
     /// Reports that Ctrl-C stopped a script or a line between two commands.
     pub fn stop_at(&mut self, line: Option<u64>) -> Flow {
         let place = line.map_or("the rest of the line".to_owned(), |line| format!("line {line}"));
-        self.output.notice(&format!("stopped before {place}: all earlier commands have run"));
+        self.output.notice(&format!("Stopped before {place}. All earlier commands have run."));
         Flow::Interrupted
     }
 
@@ -198,7 +198,7 @@ impl Console {
         driver: &mut dyn Driver,
     ) -> CommandResult {
         save::add_prefix(&mut path, &self.save_prefix);
-        let remedy = "choose another name, or add --yes to overwrite it";
+        let remedy = "choose another name, or add `--yes` to overwrite it";
         let target = SaveTarget::new(&path, remedy, |question| confirmed || ask(driver, question))?;
         self.output.start_spinner("save");
         session.save(&target, &mut PrintedProgress { output: &mut self.output, driver })
@@ -214,10 +214,10 @@ impl Console {
             Command::Bulk(BulkCommand::Load { path, .. })
                 if paths::is_stream(path) && !self.has_data_input =>
             {
-                ("load -", "this session", "name a file, or pipe the data into: kvsim -c 'load -'")
+                ("load -", "this session", "name a file, or pipe the data into `kvsim -c 'load -'`")
             }
             Command::Bulk(BulkCommand::Dump { .. }) if self.output.format == OutputFormat::Json => {
-                ("dump -", "the JSON format", "name a file, or omit --format json")
+                ("dump -", "the JSON format", "name a file, or omit `--format json`")
             }
             _ => return Ok(()),
         };

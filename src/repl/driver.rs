@@ -65,7 +65,7 @@ pub trait Driver {
 }
 
 /// The remedy for a command that only the prompt and scripts allow.
-pub const USE_TERMINAL: &str = "type it at the prompt in a terminal: kvsim";
+pub const USE_TERMINAL: &str = "run `kvsim` in a terminal, and type the command there";
 
 /// Returns the error for a command that is not allowed in `place`.
 pub fn not_here(command: &'static str, place: &'static str) -> CommandError {

@@ -93,7 +93,7 @@ impl LineEditor {
             && !mem::replace(&mut self.has_warned, true)
         {
             return Ok(Some(format!(
-                "the history is not saved in {}: {error}",
+                "the command history cannot be saved in {}: {error}",
                 escape::path(path)
             )));
         }

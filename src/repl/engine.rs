@@ -9,13 +9,12 @@ mod reports;
 use std::collections::BTreeSet;
 
 pub(super) use self::reports::{comparison, opening, removed_keys};
-use kvsim_core::error::unchanged;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, Servers};
 
 use super::progress::{Progress, Report};
 use super::{check_range, verdict};
-use crate::command::error::lines_are;
+use crate::command::Hints;
 use crate::command::grammar::{BulkCommand, OperatorCommand, SessionCommand, Spec, TimeCommand};
 use crate::command::numbers::counted;
 use crate::command::{self, Command, CommandError, Effect, Milestone, Response};
@@ -51,10 +50,12 @@ pub(super) fn run(
         // Leave verdicts unwrapped, because the script driver matches on them.
         Ok(response @ Response::Judged { .. }) => Ok(response),
         Ok(response) => Ok(Response::Live(Box::new(response))),
-        Err(error @ CommandError::Cluster(Error::Unsupported { .. })) => Err(error),
+        Err(error) if matches!(error.cluster_error(), Some(Error::Unsupported { .. })) => {
+            Err(error)
+        }
         Err(error) if cluster.is_operator() && cluster.must_stop() => Err(stopped(spec, error)),
         // Keep timeout errors, which are more informative than "stopped".
-        Err(CommandError::Cluster(error))
+        Err(CommandError::Cluster { error, .. })
             if cluster.must_stop() && error.code() != ErrorCode::Timeout =>
         {
             Err(CommandError::Stopped {
@@ -70,15 +71,18 @@ pub(super) fn run(
 fn stopped(spec: &Spec, error: CommandError) -> CommandError {
     let holds = match error {
         CommandError::Load { line, .. } => {
-            format!(": {} acknowledged", lines_are(line.saturating_sub(1)))
+            format!(" at line {line}")
         }
         CommandError::Fill { number, .. } => format!(" after {}", counted(number - 1, "key")),
-        CommandError::Cluster(error) if error.is_indeterminate() => {
+        CommandError::Cluster { error, hint } if error.is_indeterminate() => {
             // The outcome is indeterminate, as after a timeout, so keep the retry advice.
-            let advice = error.diagnostic().hint.map_or(String::new(), |hint| format!("; {hint}"));
-            format!(": the command may or may not take effect{advice}")
+            let advice = hint.map_or(String::new(), |hint| format!("; {hint}"));
+            format!(", but may still take effect{advice}")
         }
-        CommandError::Cluster(_) => unchanged(spec.effect == Effect::Writes).to_owned(),
+        CommandError::Cluster { .. } if spec.effect == Effect::Writes => {
+            "; nothing was changed".to_owned()
+        }
+        CommandError::Cluster { .. } => String::new(),
         error => return error,
     };
     CommandError::Stopped { command: spec.name, holds }
@@ -97,8 +101,8 @@ fn run_plain(
     match &command {
         Command::Time(TimeCommand::Clients(_)) => report_clients(cluster.take_clients(), progress)?,
         Command::Bulk(BulkCommand::Dump { .. }) if cluster.is_guest() => {
-            let note =
-                "dump is not a backup: it writes only plain values with keys of 1 to 1,024 bytes";
+            let note = "`dump` is not a backup, because it writes only plain values with keys of \
+                        1 to 1,024 bytes";
             progress.report(Report::Note(note.to_owned()))?;
         }
         Command::Bulk(BulkCommand::Fill { .. }) => cluster.put_mode = PutMode::Scratch,
@@ -116,8 +120,8 @@ fn run_plain(
             Ok(Response::Filled { keys, took, prefix: cluster.prefix.clone() })
         }
         Response::Loaded(load) if load.ttls > 0 && cluster.kind == EngineKind::Etcd => {
-            let note = "etcd keeps a TTL as a lease: it is rounded up to whole seconds, and an \
-                        election extends it";
+            let note = "etcd keeps a TTL as a lease, so it is rounded up to whole seconds, and an \
+                 election extends it";
             progress.report(Report::Note(note.to_owned()))?;
             Ok(Response::Loaded(load))
         }
@@ -128,7 +132,7 @@ fn run_plain(
 pub(super) fn clients_ended(report: ClientsReport) -> Report {
     Report::Ended(
         "clients",
-        Box::new(Ok(Response::Live(Box::new(Response::ClientsEnded(Box::new(report)))))),
+        Box::new(Ok(Response::Live(Box::new(command::clients_ended(report, &Hints::PROMPT))))),
     )
 }
 
@@ -157,7 +161,7 @@ fn check(
     if cluster.must_stop() {
         return Err(CommandError::Stopped {
             command: "check",
-            holds: ": nothing was judged".to_owned(),
+            holds: " without a result".to_owned(),
         });
     }
     Ok(verdict::judge(&cluster.history(), unread))
@@ -184,7 +188,7 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, 
     if reports.iter().all(ClientsReport::has_only_failures)
         && let Some((_, frequent)) = reports::most_frequent_error(&reports)
     {
-        return Err(Error::Relayed(frequent.error.clone().context("no request succeeded")).into());
+        return Err(Hints::PROMPT.diagnose(&frequent.cause).context("no request succeeded").into());
     }
     Ok(reports::benchmark(cluster, BENCHMARK_CLIENTS, &WORKLOADS.map(|(name, _)| name), &reports))
 }
@@ -204,10 +208,7 @@ mod tests {
     fn stopped_write_may_take_effect() {
         let error = Error::WriteUnanswered { asked: "node a does not answer".to_owned() };
         let text = stopped(find("put").unwrap(), error.into()).to_string();
-        assert!(
-            text.starts_with("put stopped: the command may or may not take effect; "),
-            "{text}"
-        );
+        assert!(text.starts_with("`put` stopped, but may still take effect; "), "{text}");
         assert!(text.ends_with("write it again"), "{text}");
     }
 
@@ -216,8 +217,8 @@ mod tests {
         let source = Error::WriteUnanswered { asked: "node a does not answer".to_owned() };
         let error = stopped(
             find("fill").unwrap(),
-            CommandError::Fill { number: 8, last_sent: 8, source: source.into() },
+            CommandError::Fill { number: 8, last_sent: 8, cause: source.diagnostic().into() },
         );
-        assert_eq!(error.to_string(), "fill stopped after 7 keys");
+        assert_eq!(error.to_string(), "`fill` stopped after 7 keys");
     }
 }

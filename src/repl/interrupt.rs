@@ -65,7 +65,7 @@ impl CtrlC {
 
 /// Returns the error for Ctrl-C during a command that runs on clusters of its own.
 pub(crate) fn stopped(command: &'static str) -> CommandError {
-    CommandError::Stopped { command, holds: ": your cluster is unchanged".to_owned() }
+    CommandError::Stopped { command, holds: "; your cluster is unchanged".to_owned() }
 }
 
 /// The number of repeated Ctrl-C presses that forces an exit.

@@ -46,7 +46,7 @@ pub(crate) fn find_lesson(
 pub(crate) fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter>, CommandError> {
     let name = file_name(path);
     let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;
-    let remedy = "kvsim guide demo and kvsim guide lessons describe the format";
+    let remedy = "`kvsim guide demo` and `kvsim guide lessons` describe the format";
     let access = FileAccess::of_script(Some(path), is_trusted);
     read(&text, &name, &access)
         .map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))
@@ -55,7 +55,7 @@ pub(crate) fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter
 /// Returns the list of the built-in lessons.
 pub(crate) fn list_lessons() -> Response {
     let mut lines: Vec<String> = titles(&lessons()).collect();
-    lines.push("type lesson 1 to start the first".to_owned());
+    lines.push("Type `lesson 1` to start the first.".to_owned());
     Response::Demonstrated(lines)
 }
 

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use kvsim_core::error::first_names;
 use kvsim_core::storage::directory::LockedDir;
+use kvsim_core::types::prose::first_names;
 use kvsim_core::types::{Level, Levels};
 use kvsim_sim::api::zone_layout::zone_sizes;
 use kvsim_sim::api::{Error, OpenReport};
@@ -11,7 +11,7 @@ use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
 use super::save::SaveTarget;
 use super::session::Session;
-use super::simulation::{DataDir, Simulation, stored_settings};
+use super::simulation::{DataDir, START_FRESH, Simulation, stored_settings};
 use super::spinner::Spinner;
 use super::{Printer, Repl, ReplError, SessionOptions};
 use crate::command::escape;
@@ -49,14 +49,14 @@ pub fn simulated(
     {
         simulation.close()?;
         let path = escape::path(path);
-        return Err(ReplError::Members(format!("{flag} contradicts {path}, which has {actual}")));
+        return Err(ReplError::Members(format!("`{flag}` contradicts {path}, which has {actual}")));
     }
 
-    let place = place(cluster, &opened, directory);
     if options.is_interactive() {
-        output.greet(&banner(cluster, &ids, &place), &opened.notes, Some(suggestions(&ids)));
+        let banner = banner(cluster, &ids, &opened, directory);
+        output.greet(&banner, &opened.notes, Some(suggestions(&ids)));
     } else {
-        output.greet(&[opening(cluster, &place)], &opened.notes, None);
+        output.greet(&[opening(cluster, &opened, directory)], &opened.notes, None);
     }
 
     Ok(Repl::new(Session::Simulated(Box::new(simulation)), output, target, options))
@@ -96,28 +96,36 @@ fn size(cluster: &Cluster) -> String {
 }
 
 /// Returns the first line of a script:
-/// `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory`.
-fn opening(cluster: &Cluster, place: &str) -> String {
+/// `Simulating 3 nodes in memory (3 replicas, quorum 2, seed 1).`
+fn opening(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> String {
     let ClusterConfig { replicas: copies, seed, levels: Levels { read, write }, .. } =
         *cluster.config();
     let need = |level: Level| level.need(replicas(cluster));
-    let needs = match (read, write) {
+
+    let mut details = vec![plural(copies.into(), "replica")];
+    details.push(match (read, write) {
         (Level::Quorum, Level::Quorum) => format!("quorum {}", need(read)),
-        _ => format!("reads need {}, writes {}", need(read), need(write)),
+        _ => format!("reads need {}, writes need {}", need(read), need(write)),
+    });
+    details.extend(cluster.config().capacity.map(|capacity| format!("capacity {}", capacity.rate)));
+    details.extend(stored_settings::unusual(cluster.config()));
+    details.push(format!("seed {seed}"));
+
+    let place = match directory.map(escape::path) {
+        None => " in memory".to_owned(),
+        Some(path) if opened.is_new => format!(" in {path}"),
+        Some(path) => format!(", restored with {} from {path}", keys(cluster)),
     };
-    let nodes = size(cluster);
-    let copies = plural(copies.into(), "replica");
-    let capacity = cluster
-        .config()
-        .capacity
-        .map_or(String::new(), |capacity| format!(", capacity {}", capacity.rate));
-    let settings: String =
-        stored_settings::unusual(cluster.config()).iter().map(|it| format!(", {it}")).collect();
-    format!("{nodes}, {copies}, {needs}{capacity}{settings}, virtual time, seed {seed}, {place}")
+    format!("Simulating {}{place} ({}).", size(cluster), details.join(", "))
 }
 
 /// Returns the first lines of the prompt.
-fn banner(cluster: &Cluster, nodes: &[String], place: &str) -> Vec<String> {
+fn banner(
+    cluster: &Cluster,
+    nodes: &[String],
+    opened: &OpenReport,
+    directory: Option<&Path>,
+) -> Vec<String> {
     let ClusterConfig { seed, levels: Levels { read, write }, .. } = cluster.config();
     let replicas = replicas(cluster);
     let names = if nodes.is_empty() {
@@ -135,11 +143,20 @@ fn banner(cluster: &Cluster, nodes: &[String], place: &str) -> Vec<String> {
     };
 
     let mut lines = vec![
-        format!("A simulated key-value cluster of {}{names}", size(cluster)),
+        format!("A simulated key-value cluster of {}{names}.", size(cluster)),
         format!("Each key is stored on {}. {waits}.", plural(replicas, "node")),
-        format!("Time is virtual: it passes only while a command runs. The random seed is {seed}."),
-        format!("Data: {place}"),
+        format!(
+            "Time is simulated, and passes only while a command runs. The random seed is {seed}."
+        ),
     ];
+    match directory.map(escape::path) {
+        None => lines.push("Data is kept in memory, and is gone when you exit.".to_owned()),
+        Some(path) if opened.is_new => lines.push(format!("Data is kept in {path}.")),
+        Some(path) => lines.extend([
+            format!("This cluster and its {} were restored from {path}.", keys(cluster)),
+            format!("To start fresh, {START_FRESH}."),
+        ]),
+    }
     let settings = stored_settings::unusual(cluster.config());
     if !settings.is_empty() {
         lines.push(format!("Settings: {}", settings.join(", ")));
@@ -154,21 +171,16 @@ fn replicas(cluster: &Cluster) -> usize {
     if nodes == 0 { copies } else { copies.min(nodes) }
 }
 
-/// Says where the data is.
-fn place(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> String {
-    match directory.map(escape::path) {
-        None => "in memory".to_owned(),
-        Some(path) if opened.is_new => format!("{path} (new)"),
-        Some(path) => format!("{path} (recovered: {})", counted(cluster.inspect().count(), "key")),
-    }
+fn keys(cluster: &Cluster) -> String {
+    counted(cluster.inspect().count(), "key")
 }
 
 /// Returns the first steps for a new user, on a cluster with these nodes.
 fn suggestions(nodes: &[String]) -> String {
     let first = if nodes.is_empty() { "addnode node1" } else { "put apple red" };
     format!(
-        "Try {first}. Type help for the commands, demo for a tour, or lesson.\n\
-         To watch a cluster in your browser, run kvsim ui in your shell."
+        "Try `{first}`. Type `help` for the commands, `demo` for a tour, or `lesson`.\n\
+         To watch a cluster in your browser, run `kvsim ui` in your shell."
     )
 }
 

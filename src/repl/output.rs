@@ -235,7 +235,7 @@ impl Printer {
             Milestone::Advanced(played, all) => {
                 (played.as_micros(), all.as_micros(), of(seconds(played), seconds(all)))
             }
-            Milestone::Percent(percent) => (percent.into(), 100, format!("{percent} %")),
+            Milestone::Percent(percent) => (percent.into(), 100, format!("{percent}%")),
         };
         self.spinner = None;
 

@@ -127,7 +127,7 @@ fn start(
 ) -> Result<Repl, ReplError> {
     let Some(kind) = engine else { return open::simulated(options, output, false) };
     session(options, output, || {
-        options.printer().notice(&format!("starting {} ..", kind.name()));
+        options.printer().notice(&format!("Starting {}...", kind.name()));
         Ok(EngineCluster::start(kind, settings)?)
     })
 }
@@ -166,7 +166,7 @@ fn suggestions(cluster: &EngineCluster) -> String {
         }
         None => "nodes; clients 4 --for 2s; check",
     };
-    format!("Try: {commands}. More: kvsim guide engines")
+    format!("Try `{commands}`.\nFor more, run `kvsim guide engines` in your shell.")
 }
 
 /// Covers the maximum clients and nodes, at three descriptors per proxied connection.

@@ -74,7 +74,7 @@ pub(crate) fn lesson(
     let mut lesson = Lesson::open(select(chapters, index), 0, false, &mut console)?;
     if !lessons::skip_to_exercise(&mut lesson, &mut console)? {
         let problem = "it has no exercise with an unmet goal";
-        let remedy = "kvsim guide lessons describes the format";
+        let remedy = "`kvsim guide lessons` describes the format";
         return Err(CommandError::file(
             &file_name(Path::new(name)),
             problem,
@@ -101,7 +101,7 @@ pub(crate) fn lesson(
 pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Result<(), ReplError> {
     let target = SaveTarget::of_flag(path, None)?;
     let cluster = record().ok_or_else(|| {
-        not_written(path, "the seed's cluster does not start", "run it without --save")
+        not_written(path, "the seed's cluster does not start", "run it without `--save`")
     })?;
     let recordings =
         vec![cluster.inspect().recording(&format!("Seed {} of a campaign", cluster.config().seed))];

@@ -97,7 +97,7 @@ impl SaveTarget {
         SavedScript { text, caveats }: SavedScript,
     ) -> Result<Response, CommandError> {
         let name = escape::word(self.path.as_os_str().as_encoded_bytes());
-        self.write_text(&text, &format!("kvsim run {name} replays it"), caveats)
+        self.write_text(&text, &format!("Run `kvsim run {name}` to replay it."), caveats)
     }
 
     /// Saves the history recorded on `store`, or its verdict if the target is HTML.
@@ -115,7 +115,7 @@ impl SaveTarget {
             return Err(not_written(
                 &self.path,
                 &problem,
-                "put and get some new keys, or run clients",
+                "`put` and `get` some new keys, or run `clients`",
             ));
         }
         let format = match &*extension(&self.path) {
@@ -130,7 +130,7 @@ impl SaveTarget {
             "edn" => HistoryFormat::Edn,
             _ => HistoryFormat::JsonLines,
         };
-        let hint = "it has the history of what the clients saw, in Jepsen's format";
+        let hint = "It has the history of what the clients saw, in Jepsen's format.";
         self.write_text(&history::write(recorded, format), hint, notes)
     }
 
@@ -154,7 +154,8 @@ impl SaveTarget {
             }
             "svg" => self.write_text(
                 &svg,
-                "it shows the last addnode, removenode, where, ring, explain or clients plot",
+                "It shows the last `addnode`, `removenode`, `where`, `ring`, `explain` or \
+                 `clients` plot.",
                 vec![],
             ),
             "kvsim" => self.write_script(
@@ -193,7 +194,7 @@ impl SaveTarget {
         let (text, hint) = match &*extension(&self.path) {
             "svg" => (
                 svg::plots(&findings.headline, findings.plot.as_slice()),
-                "it shows the plot; a .html file also has the table",
+                "It shows the plot. A .html file also has the table.",
             ),
             _ => (page::html(&PageData::Findings(&FindingsPage::new(command, findings))), OPEN_IT),
         };
@@ -277,4 +278,4 @@ pub fn not_written(path: &Path, problem: &str, remedy: &'static str) -> CommandE
 }
 
 const REMOVE_IT: &str = "choose another name, or remove it";
-const OPEN_IT: &str = "open it in a browser; it needs no other file";
+const OPEN_IT: &str = "Open it in a browser. It needs no other file.";

@@ -47,7 +47,7 @@ impl Batch {
             Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                 if repl.session.keeps_data() {
                     repl.console.output.notice(
-                        "stopped because standard output was closed: no further command has run",
+                        "Stopped because standard output was closed. No further command has run.",
                     );
                 }
             }
@@ -101,14 +101,14 @@ pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Fl
             name,
             &problem,
             "it was not run",
-            "remove this source command",
+            "remove this `source` command",
         ));
     }
     if script_header::from_file(&path, &script.access)
         .is_ok_and(|header| header != ScriptHeader::default())
     {
         repl.console.output.note(&format!(
-            "source runs on this cluster; kvsim run {name} applies the `# with:` line"
+            "`source` runs on this cluster; use `kvsim run {name}` to apply the `# with:` line"
         ));
     }
 
@@ -164,8 +164,8 @@ fn run_lines(
             chapters += 1;
             if chapters == 2 {
                 repl.console.output.note(
-                    "a script runs all chapters on one cluster; \
-                     kvsim run --demo gives each its own",
+                    "a script runs all chapters on one cluster; `kvsim run --demo` gives each its \
+                     own",
                 );
             }
         }

@@ -13,6 +13,7 @@ use super::simulation::Simulation;
 use crate::command::grammar::{
     DataCommand, HelpSubject, OperatorCommand, SessionCommand, TimeCommand,
 };
+use crate::command::numbers::counted;
 use crate::command::{
     Command, CommandError, CommandResult, RealCluster, Response, UsageError, escape,
 };
@@ -33,7 +34,7 @@ impl Session {
     pub fn run(&mut self, mut input: Input, progress: &mut dyn Progress) -> CommandResult {
         input.check(|parsed, text| {
             self.check_not_ambiguous(&parsed.command, text)?;
-            Ok(roles::resolve(&mut parsed.command, self)?)
+            roles::resolve(&mut parsed.command, self)
         });
         let Input { typed, parsed } = input;
         let parsed = match parsed {
@@ -116,14 +117,16 @@ impl Session {
                         cluster.key_count()?.found
                     }
                 };
-                Some(format!("Delete every key ({keys}) on every node?"))
+                Some(format!("Delete all data ({}) from every node?", counted(keys, "key")))
             }
             (
                 Command::Session(SessionCommand::Reset { confirmed: false }),
                 Session::Simulated(simulation),
             ) => {
                 let place = simulation.data_dir().map_or("memory".to_owned(), escape::path);
-                Some(format!("Delete the cluster in {place}? This cannot be undone."))
+                Some(format!(
+                    "Delete all data in {place} and start a new cluster? This cannot be undone."
+                ))
             }
             (Command::Time(TimeCommand::GoTo { time }), Session::Simulated(simulation)) => {
                 simulation.question_before_goto(*time)
@@ -200,9 +203,10 @@ impl Session {
             .map(|name| format!("{name} was not committed, so its writes are dropped"));
         let unknown = open.indeterminate_names().into_iter().filter(|_| keeps_data).map(|name| {
             format!(
-                "{name} may or may not have committed, and another session cannot repeat it: \
-                 advance past its timeout there, read its keys in a transaction, and redo it only \
-                 if they lack its writes and no other client writes them"
+                "{name} may or may not have committed, and another session cannot retry it; in \
+                 the next session, `advance` past its timeout and read its keys in a transaction, \
+                 then run it again only if its writes are missing and no other client writes \
+                 those keys"
             )
         });
         dropped.chain(unknown).collect()

@@ -158,6 +158,7 @@ impl Simulation {
             Command::Time(TimeCommand::GoTo { time }) if time == now => {
                 let in_flight = self.cluster().inspect().requests_in_flight();
                 Ok(Response::Advanced {
+                    activity: Vec::new(),
                     now,
                     in_flight,
                     change: self.cluster().inspect().change_under_way(),
@@ -235,7 +236,30 @@ impl Simulation {
         }
         self.push(entry);
         self.store_setting(&result);
+        self.explain_restored_nodes(&result);
         result
+    }
+
+    /// Adds a note if a command fails because an earlier session has added or removed its node.
+    fn explain_restored_nodes(&mut self, result: &CommandResult) {
+        let Some(directory) = self.directory.as_ref().filter(|directory| !directory.is_new())
+        else {
+            return;
+        };
+        let was_restored = |name: &str| {
+            self.recovered.iter().any(|member| member.label.eq_ignore_ascii_case(name))
+        };
+        let is_surprising = match result.as_ref().err().and_then(CommandError::cluster_error) {
+            Some(Error::NodeExists { label }) => was_restored(label),
+            Some(Error::UnknownNode { label, .. }) => !was_restored(label),
+            _ => false,
+        };
+        if is_surprising {
+            let path = directory.name();
+            self.note(format!(
+                "this cluster was restored from {path}; to start fresh, {START_FRESH}"
+            ));
+        }
     }
 
     /// Journals a statement that was handled or rejected without reaching the cluster.
@@ -327,7 +351,7 @@ impl Simulation {
                 let error = match error {
                     ReplayError::Impossible { why, .. } => ReplayError::impossible(
                         why,
-                        "start kvsim with --save FILE, which records as the session runs",
+                        "start kvsim with `--save FILE`, which records the session as it runs",
                     ),
                     other => other,
                 };
@@ -372,11 +396,11 @@ impl Simulation {
 
         if let Some(change) = self.cluster().inspect().change_under_way() {
             let rest = if change.stage.is_some() {
-                "; the next start continues or rolls it back"
+                "; the next start continues it or rolls it back"
             } else {
                 ""
             };
-            self.note(format!("unfinished at {} %: {}{rest}", change.percent, change.what));
+            self.note(format!("a change is only {}% done ({}){rest}", change.percent, change.what));
         }
         Ok(result?)
     }
@@ -388,11 +412,11 @@ impl Simulation {
         let nodes = self.player.cluster.members().len();
         let logs = self.player.cluster.close()?;
         let rest = if logs < nodes {
-            format!(" ({} down or stopped)", plural(nodes - logs, "node"))
+            format!(", but {} could not be synced (down or stopped)", plural(nodes - logs, "log"))
         } else {
             String::new()
         };
-        Ok(Some(format!("{} synced in {}{rest}", plural(logs, "log"), directory.name())))
+        Ok(Some(format!("The data is saved in {}{rest}.", directory.name())))
     }
 
     /// Starts again with a new cluster and an empty journal.
@@ -523,7 +547,8 @@ impl Simulation {
         self.journal.push(entry);
         if self.journal.is_full() && !was_full {
             self.note(
-                "the journal is full: this session can no longer go back, or be replayed by save"
+                "the journal is full, so `back` no longer works and `save` cannot write a script \
+                 of the whole session"
                     .to_owned(),
             );
         }
@@ -531,7 +556,7 @@ impl Simulation {
 
     fn discard_undone(&mut self) {
         if let Some(undone) = self.journal.describe_undone() {
-            self.note(format!("this change discards {undone}: redo is no longer possible"));
+            self.note(format!("this change discards {undone}, so `redo` is no longer possible"));
         }
         self.journal.discard_undone();
     }
@@ -540,6 +565,9 @@ impl Simulation {
         self.player.reports.push(Report::Note(text));
     }
 }
+
+/// The two ways to leave a restored cluster behind.
+pub const START_FRESH: &str = "use `kvsim --ephemeral`, or `reset`, which deletes all data";
 
 #[cfg(test)]
 mod tests;

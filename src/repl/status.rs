@@ -5,7 +5,7 @@ use std::io;
 use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 use kvsim_sim::api::Error;
 
-use crate::command::{CommandError, CommandResult, Response};
+use crate::command::{CommandError, CommandResult, Hints, Response};
 
 /// The control flow after a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -88,18 +88,18 @@ impl ReplError {
     /// Describes the error for a user.
     pub(crate) fn diagnostic(&self) -> Diagnostic {
         match self {
-            Self::Cluster(inner) => inner.diagnostic(),
+            Self::Cluster(error) => Hints::PROMPT.diagnose(error),
             Self::Members(conflict) => {
                 Diagnostic::new(ErrorCode::SettingConflict, conflict.to_string()).hint(
-                    "omit the flag and use addnode or removenode, or start a new cluster with \
-                     --ephemeral or another --data-dir",
+                    "omit the flag and use `addnode` or `removenode`, or start a new cluster with \
+                     `--ephemeral` or another `--data-dir`",
                 )
             }
             Self::Port(port, why) => Diagnostic::new(
                 ErrorCode::CannotListen,
                 format!("cannot listen on port {port}: {why}"),
             )
-            .hint("choose another --port, or omit the flag"),
+            .hint("choose another `--port`, or omit the flag"),
             Self::Script(inner) => inner.diagnostic(),
             Self::Output(why) => {
                 Diagnostic::new(None, format!("cannot write to standard output: {why}"))

@@ -92,11 +92,11 @@ fn serve(
     writeln!(terminal.answers, "{}", server.url())?;
     let is_open = opens_browser && open::that_detached(server.url()).is_ok();
     let hint = if is_open {
-        "this address opens in your browser"
+        "This address is opening in your browser"
     } else {
-        "open this address in a browser"
+        "Open this address in a browser"
     };
-    terminal.notice(&format!("{hint}; Ctrl-C ends"));
+    terminal.notice(&format!("{hint}. Press Ctrl-C to stop."));
 
     let clock = MonotonicClock::start();
     let mut next_tick = Time(0);
@@ -146,7 +146,7 @@ impl Driver for Panel {
         match parsed.command {
             Command::Session(SessionCommand::Save { .. }) => Err(CommandError::OpensFile {
                 command,
-                instead: "press Save, or start with kvsim ui --save FILE",
+                instead: "press Save, or start with `kvsim ui --save FILE`",
             }),
             _ if parsed.opens_file() => {
                 Err(CommandError::OpensFile { command, instead: USE_TERMINAL })
@@ -217,12 +217,12 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
         }
         PageInput::Replay(OtherRing { vnodes, replicas, .. }) if can_replay => {
             let start = format!(
-                "Replayed on a new cluster: kvsim ui --vnodes {vnodes} --replicas {replicas}"
+                "Replayed on a new cluster (`kvsim ui --vnodes {vnodes} --replicas {replicas}`)"
             );
             (
                 simulation
                     .restart_with(vnodes, replicas)
-                    .map(|notes| Some([vec![start], notes].concat().join("; "))),
+                    .map(|notes| Some([vec![start], notes].concat().join("; ") + ".")),
                 None,
             )
         }
@@ -291,9 +291,9 @@ fn run_time(
 const OPENING: &str = "fill 10";
 /// Few enough for the page to draw every token with up to six nodes.
 const OPENING_VNODES: u16 = 4;
-const KEEPS_DATA: &str = "The command was not run: in the past it would drop later writes from the \
-                          data directory. Press Continue from here, or go to the end of the \
-                          time line.";
+const KEEPS_DATA: &str = "The command was not run, because running it in the past would drop \
+                          later writes from the data directory. Press Continue from here, or go \
+                          to the end of the timeline.";
 const RESTORED: &str = "The dropped commands are back.";
 /// The real time between two updates while time runs.
 const TICK: Duration = Duration::from_millis(100);

@@ -1,6 +1,6 @@
 //! The verdict on a session's own history, on any cluster.
 
-use kvsim_core::error::first_names;
+use kvsim_core::types::prose::first_names;
 use kvsim_sim::history::{Omissions, RecordedHistory};
 
 use crate::command::numbers::counted;
@@ -14,12 +14,12 @@ pub fn judge(history: &RecordedHistory, unread: usize) -> Response {
     if unread > 0 {
         let keys = counted(unread as u64, "key");
         notes.push(format!(
-            "{keys} could not be read at the end; that may hide lost writes, and counts as an \
-             outage of reads: end all faults, then check again"
+            "{keys} could not be read at the end, which may hide lost writes and counts as a read \
+             outage; end all faults, then run `check` again"
         ));
     }
     if !verdict.violations.is_empty() {
-        notes.push("line numbers refer to the file that save FILE.edn writes".to_owned());
+        notes.push("line numbers refer to the file that `save FILE.edn` writes".to_owned());
     }
     Response::Judged { verdict: Box::new(verdict), notes }
 }
@@ -28,24 +28,27 @@ pub fn judge(history: &RecordedHistory, unread: usize) -> Response {
 pub fn caveats(history: &RecordedHistory) -> Vec<String> {
     let mut notes = Vec::new();
     if history.begins_late {
-        notes.push("the history begins at the last clear --data".to_owned());
+        notes.push("the history begins at the last `clear --data`".to_owned());
     }
     let Omissions { inexpressible_keys, shared_keys, is_full } = &history.omissions;
     for (keys, why) in [
-        (inexpressible_keys, "a TTL, a transaction, or an --if-version that no answer had named"),
+        (
+            inexpressible_keys,
+            "a TTL, a transaction, or an `--if-version` that no response had named",
+        ),
         (shared_keys, "a change that may come from another program or an earlier session"),
     ] {
         if !keys.is_empty() {
             let names: Vec<String> = keys.iter().map(|key| escape::abbreviated(key)).collect();
             notes.push(format!(
-                "left out, because they had {why}: {}",
+                "the history leaves out keys that had {why}: {}",
                 first_names(&names, MAX_NAMED_KEYS)
             ));
         }
     }
     if *is_full {
         let operations = counted(history.operations.len() as u64, "operation");
-        notes.push(format!("the history is full: it ends after the first {operations}"));
+        notes.push(format!("the history is full, so it ends after the first {operations}"));
     }
     notes
 }

@@ -71,7 +71,7 @@ fn advertised(text: &str) -> Result<String, &'static str> {
     if is_node_address(text) {
         Ok(text.to_owned())
     } else {
-        Err("expected 127.0.0.1:PORT: nodes use no other address")
+        Err("expected 127.0.0.1:PORT, because nodes use no other address")
     }
 }
 
@@ -83,7 +83,7 @@ fn label(text: &str) -> Result<String, String> {
 fn address(text: &str) -> Result<String, &'static str> {
     match text.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>())) {
         Some(("127.0.0.1" | "localhost" | "[::1]", Ok(1..))) => Ok(text.to_owned()),
-        Some((_, Ok(_))) => Err("nodes listen on localhost only: use 127.0.0.1:PORT"),
+        Some((_, Ok(_))) => Err("nodes listen on localhost only, so use 127.0.0.1:PORT"),
         _ => Err("expected HOST:PORT, such as 127.0.0.1:8081"),
     }
 }
@@ -152,7 +152,7 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     let mut exit = serve(settings, &runtime, &state, false)?;
     while exit == NodeExit::JoinAborted {
         state.is_serving.store(false, Ordering::SeqCst);
-        warn!("the join was aborted: a node did not answer in time; retrying");
+        warn!("retrying the join, because a node did not respond in time");
         exit = serve(settings, &runtime, &state, true)?;
     }
 
@@ -162,8 +162,12 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
             info!("{left}; remove {} to use it for a new node", path.display());
         }
         (NodeExit::Left, None) => info!("{left}"),
-        (_, Some(path)) => info!("the node has stopped; the log is synced in {}", path.display()),
-        (_, None) => info!("the node has stopped; its data was in memory, and is gone"),
+        (_, Some(path)) => {
+            info!("the node has stopped, and its log is synced in {}", path.display())
+        }
+        (_, None) => {
+            info!("the node has stopped, and its data is gone because it was only in memory")
+        }
     }
     Ok(())
 }

@@ -96,7 +96,7 @@ impl ClientConnection {
             ErrorCode::Unavailable,
             "the client has closed its side of the connection",
         );
-        Err(Error::Relayed(error.unchanged().hint("keep it open until the response has arrived")))
+        Err(Error::External(error.unchanged().hint("keep it open until the response has arrived")))
     }
 }
 

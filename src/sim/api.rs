@@ -22,7 +22,7 @@ pub mod summary;
 pub mod workload;
 pub mod zone_layout;
 
-pub use kvsim_core::error::{Absence, Error};
+pub use kvsim_core::error::{Absence, Error, LostMajority, NoLeaderReason};
 pub use kvsim_core::protocol::hints::{HintCounts, HintOptions, HintOutcome};
 pub use kvsim_core::protocol::membership::MemberState;
 pub use kvsim_core::storage::StorageError;

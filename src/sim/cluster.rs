@@ -386,8 +386,8 @@ impl Cluster {
     }
 
     pub fn clients(&mut self) -> Clients<'_> {
-        let Cluster { world, observers, changes, replies, workload, .. } = self;
-        Clients { world, observers, changes, replies, workload }
+        let Cluster { world, observers, replies, workload, .. } = self;
+        Clients { world, observers, replies, workload }
     }
 
     pub fn records(&mut self) -> Records<'_> {

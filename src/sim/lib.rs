@@ -49,9 +49,10 @@ pub mod history;
 
 #[doc(inline)]
 pub use api::{
-    Absence, AnomalyCounts, CheckReport, DiskFault, Error, HealScope, MissedWrite, NewPrimaries,
-    OpReport, OverruledWrite, PairReport, Placement, ReadReport, RepairReport, RequestOptions,
-    RestartReport, RingChangeReport, TransactionReport, ValueSource, WriteReport, WriteSummary,
+    Absence, AnomalyCounts, CheckReport, DiskFault, Error, HealScope, LostMajority, MissedWrite,
+    NewPrimaries, NoLeaderReason, OpReport, OverruledWrite, PairReport, Placement, ReadReport,
+    RepairReport, RequestOptions, RestartReport, RingChangeReport, TransactionReport, ValueSource,
+    WriteReport, WriteSummary,
 };
 #[doc(inline)]
 pub use cluster::{Cluster, ClusterBuilder};

@@ -2,6 +2,7 @@
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
+mod advance;
 mod anomalies;
 mod balance;
 pub(crate) mod bank;
@@ -28,6 +29,7 @@ mod readme;
 mod render;
 mod save;
 mod scripts;
+mod second_day;
 mod settings;
 mod simulate;
 mod skew;

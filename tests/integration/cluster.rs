@@ -40,12 +40,13 @@ mod updates;
 mod views;
 mod workload;
 
+use kvsim::command::{Response, execute, parse, split};
 use kvsim::simulator::{Error, RequestOptions};
 use kvsim::{Cluster, Level};
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::protocol::ring_change::SILENCE_TIMEOUT;
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{AdminCommand, Fault, KillStage, MessageKind, OpenReport};
+use kvsim_sim::api::{AdminCommand, Diagnostic, Fault, KillStage, MessageKind, OpenReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 
 /// A cluster in memory with node1 to nodeN. Every event is judged.
@@ -136,5 +137,21 @@ fn assert_filled(cluster: &mut Cluster, keys: u64) {
     for key in 0..keys {
         let read = cluster.get(format!("key{key}").as_bytes(), &RequestOptions::default()).unwrap();
         assert_eq!(read.value, Some(format!("value{key}").into_bytes().into()));
+    }
+}
+
+/// Runs one command as the prompt does.
+fn run_line(cluster: &mut Cluster, line: &str) -> Result<Response, Diagnostic> {
+    let statement = split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
+    execute(cluster, parse(statement).unwrap().command, &mut |_| {})
+        .map_err(|error| error.diagnostic())
+}
+
+/// Runs a command that fails, or `leader` without a leader, and returns the prompt's hint.
+fn hint_of(cluster: &mut Cluster, line: &str) -> String {
+    match run_line(cluster, line) {
+        Ok(Response::Leader { hint, .. }) => hint.unwrap(),
+        Ok(response) => panic!("{line} has succeeded: {response:?}"),
+        Err(error) => error.hint.unwrap(),
     }
 }

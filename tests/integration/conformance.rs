@@ -92,14 +92,14 @@ fn assert_serves_keys(backend: &mut impl Backend) {
         ("del \"\\xff\\x00\"", "DEL \"\\xff\\x00\"\n"),
         ("mput b 2 a 1", "PUT b = 2\n"),
         ("mget a nothing b", "a = 1\nnothing (nil)\nb = 2\n"),
-        ("fill 2", "wrote 2 keys"),
+        ("fill 2", "Wrote 2 keys"),
         ("keys", "a\napple\nb\nkey1\nkey2\n"),
-        (&dump, "dumped 5 keys"),
+        (&dump, "Dumped 5 keys"),
         ("del apple", "DEL apple\n"),
         ("del apple", "DEL apple (it was not there)\n"),
         ("exists apple", "false\n"),
         ("count", "4 keys\n"),
-        (&load, "loaded 5 keys"),
+        (&load, "Loaded 5 keys"),
         ("get apple", "green\n"),
     ];
     for (line, expected) in script {

@@ -281,7 +281,8 @@ fn steps_of_a_refused_transaction_do_not_run() {
     let hint =
         |error: usize| run.errors[error]["message"].as_str().unwrap().rsplit_once("; ").unwrap().1;
     assert!(
-        hint(3).starts_with("abort, then use put --if") && hint(4).starts_with("use put --if"),
+        hint(3).starts_with("run `abort`, then use `put KEY VALUE --if")
+            && hint(4).starts_with("use `put KEY VALUE --if"),
         "{:?}",
         run.errors
     );
@@ -321,7 +322,7 @@ fn table_rules_out_no_loss_on_unread_keys() {
         kvsim(folder.path()).args(["run", "down.kvsim", "--engine", "sim,kvsim"]).output().unwrap();
     let printed = text(&output.stdout);
     assert!(printed.contains("On sim, 1 key could not be read"), "{printed}");
-    assert!(!printed.contains("none found: lost"), "{printed}");
+    assert!(!printed.contains("Found no lost"), "{printed}");
 }
 
 #[test]
@@ -348,7 +349,7 @@ fn comparison_goes_on_without_a_missing_engine() {
         let printed = text(&output.stdout);
         let (_, table) = printed.split_once(headline).unwrap_or_else(|| panic!("{output:?}"));
         assert!(
-            table.contains("etcd is left out: the program etcd is not in the PATH"),
+            table.contains("etcd is left out: the program `etcd` is not in the PATH"),
             "{printed}"
         );
         assert!(
@@ -362,7 +363,7 @@ fn comparison_goes_on_without_a_missing_engine() {
 fn e149_corrected_setting_is_passed_on() {
     let wrong = Run::with(&["--engine", "kvsim", "--set", "max-value=many"], "nodes");
     assert_eq!(wrong.codes(), ["KV-E149"]);
-    wrong.assert_advises("correct or omit --set");
+    wrong.assert_advises("correct or omit `--set`");
     let right = Run::with(
         &["--engine", "kvsim", "--set", "max-value=2", "--timeout", PATIENT],
         "put a 12; put a 123",

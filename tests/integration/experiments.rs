@@ -104,5 +104,5 @@ fn find<'a>(objects: &'a Value, field: &str, name: &str) -> &'a Value {
 #[track_caller]
 fn assert_near(found: f64, expected: f64, percent: f64) {
     let is_near = (found - expected).abs() <= expected * percent / 100.0;
-    assert!(is_near, "{found} is not within {percent} % of {expected}");
+    assert!(is_near, "{found} is not within {percent}% of {expected}");
 }

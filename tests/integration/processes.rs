@@ -166,7 +166,7 @@ fn ephemeral_node_says_its_data_is_gone() {
     world.start(node, &["--ephemeral"]);
     world.await_ready(node);
     world.terminate(node);
-    world.says(node, "its data was in memory, and is gone");
+    world.says(node, "its data is gone because it was only in memory");
     world.await_exit(node);
 }
 
@@ -193,7 +193,7 @@ fn foreign_node_at_member_address_is_detected() {
     world.restart(nodes[2]);
     world.says(nodes[2], "starting a new cluster");
     let note = format!(
-        "node {} ({}) does not answer: a different node is listening at that address",
+        "cannot reach node {} at {}: a different node is listening at that address",
         nodes[2].port,
         nodes[2].address()
     );
@@ -413,7 +413,7 @@ fn recover_alone_serves_intact_log_prefix() {
     assert!(refused.contains("KV-E101"), "{refused}");
     world.start(node, &["--recover", "prefix"]);
     // Its log cannot prove that no other node has joined since.
-    assert!(world.says(node, "--recover alone").contains("moved the damaged file"));
+    assert!(world.says(node, "--recover alone").contains("so the file was moved to"));
     assert!(!world::is_ready(node));
     assert_ne!(put(node, "key17", "alone"), 200);
     world.kill(node);

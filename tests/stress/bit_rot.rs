@@ -81,7 +81,7 @@ fn rots_down(context: &str, disk: &MemoryDisk, name: &str, bytes: &[u8], tally: 
     let code = match open(&image, false) {
         Ok((cluster, opened)) => {
             assert!(
-                opened.notes.iter().any(|note| note.contains("node2: dropped an incomplete")),
+                opened.notes.iter().any(|note| note.contains("node2 dropped an incomplete")),
                 "{context}"
             );
             tally.cut += 1;
@@ -97,7 +97,7 @@ fn rots_down(context: &str, disk: &MemoryDisk, name: &str, bytes: &[u8], tally: 
                 is_told("node2 may have lost data, so it was restored from the other replicas"),
                 "{context}: {opened:?}"
             );
-            assert!(is_told("node2: moved the damaged file"), "{context}: {opened:?}");
+            assert!(is_told("the log of node2 was corrupt"), "{context}: {opened:?}");
             let rotten = &before[name];
             assert!(
                 image

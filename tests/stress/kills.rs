@@ -151,5 +151,5 @@ fn recover(folder: &Path, possible: &mut BTreeMap<u64, Vec<Option<String>>>, tal
     }
     assert_eq!(answers.next().unwrap()["violations"], Value::Array(Vec::new()));
     tally.torn += u64::from(said.contains("dropped an incomplete"));
-    tally.anew += u64::from(said.contains("(new)"));
+    tally.anew += u64::from(!said.contains("restored with"));
 }

@@ -3,7 +3,7 @@ use std::time::Duration;
 use super::*;
 use crate::benchmark::tests::settings;
 
-/// Returns the text for all workloads. Of 100 calls, 98 took 1.5 us and two took 250 us.
+/// Returns the text for all workloads. Of 100 calls, 98 took 1.5 µs and two took 250 µs.
 fn page(style: TextStyle) -> String {
     let settings = Settings { temporary: "/tmp".into(), ..settings() };
     let row = |&(target, workload)| {
@@ -23,27 +23,26 @@ fn page(style: TextStyle) -> String {
 #[test]
 fn table_shows_units_and_engines() {
     let expected = "\
-5 nodes, 3 replicas, quorum 2, cache 1,000; 100 keys of 100 bytes
+Measuring a temporary cluster of 5 nodes in wall-clock time.
+100 keys of 100 bytes, 3 replicas, quorum 2, cache 1,000, sync interval
 
-simulated cluster: 1 thread, sync interval, in memory
-workload                        ops/s  p50 us  p99 us  cache hits
-write                       1,545,595    1.50     250
-read                        1,545,595    1.50     250
-mixed                       1,545,595    1.50     250        99 %
-addnode (16.7 % of copies)  1,545,595       -       -
+Simulated cluster (1 thread, in memory)
+workload                       ops/s  p50 µs  p99 µs  cache hits
+write                      1,545,595    1.50     250
+read                       1,545,595    1.50     250
+mixed                      1,545,595    1.50     250         99%
+addnode (16.7% of copies)  1,545,595       -       -
 
-library: 2 client threads, sync interval, files in /tmp
-workload                    ops/s  p50 us  p99 us  cache hits
+Library (2 threads, files in /tmp)
+workload                    ops/s  p50 µs  p99 µs  cache hits
 write                   1,545,595    1.50     250
 read                    1,545,595    1.50     250
-mixed                   1,545,595    1.50     250        99 %
-recovery (log records)  1,545,595       -       -
-
-wall-clock times on a separate cluster; your data is unchanged
+mixed                   1,545,595    1.50     250         99%
+recovery (WAL records)  1,545,595       -       -
 ";
     let page = page(TextStyle::default());
     let note = if cfg!(debug_assertions) {
-        "this is a debug build; cargo run --release is faster\n"
+        "note: this is a debug build, so `cargo run --release` is faster\n"
     } else {
         ""
     };
@@ -54,6 +53,6 @@ wall-clock times on a separate cluster; your data is unchanged
 #[test]
 fn narrow_terminal_keeps_throughput() {
     let page = page(TextStyle { terminal: true, color: false, width: 40 });
-    assert!(page.lines().all(|line| line.len() <= 40), "{page}");
+    assert!(page.lines().all(|line| line.chars().count() <= 40), "{page}");
     assert_eq!(page.matches("1,545,595").count(), 8, "{page}");
 }

@@ -64,10 +64,11 @@ impl Input {
         self.number += 1;
 
         if self.number == 1 && self.line.starts_with(ZIP_MARK) {
-            return Err(("is a ZIP archive, such as .xlsx".to_owned(), "save it as CSV"));
+            let problem = "the file is a ZIP archive (such as .xlsx)";
+            return Err((problem.to_owned(), "save it as CSV and load it again"));
         }
         if self.number == 1 && is_utf_16(&self.line) {
-            return Err(("is UTF-16".to_owned(), SAVE_AS_UTF_8));
+            return Err(("the file is UTF-16".to_owned(), SAVE_AS_UTF_8));
         }
         if self.line.len() > self.max_line {
             return Err(bad_line(self.number, TOO_LONG));
@@ -77,7 +78,7 @@ impl Input {
 }
 
 pub fn bad_line(number: u64, what: &str) -> FileProblem {
-    (format!("line {number} {what}"), "fix the line and load again")
+    (format!("line {number} {what}"), "fix the line and load the file again")
 }
 
 fn unreadable(error: &io::Error) -> FileProblem {
@@ -94,5 +95,5 @@ pub fn is_utf_16(line: &[u8]) -> bool {
 }
 
 pub const ZIP_MARK: &[u8] = b"PK\x03\x04";
-pub const TOO_LONG: &str = "is longer than the largest key and value";
-pub const SAVE_AS_UTF_8: &str = "save it as UTF-8 and load again";
+pub const TOO_LONG: &str = "is too long for a key and a value";
+pub const SAVE_AS_UTF_8: &str = "save it as UTF-8 and load it again";

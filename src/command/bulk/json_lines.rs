@@ -28,7 +28,7 @@ impl JsonReader {
         let invalid = |_| {
             (
                 format!("line {number} is not a valid JSON object"),
-                "fix the line; if it is a key, a tab and a value, rename the file to end in .tsv",
+                "fix the line, or rename the file to .tsv if tabs separate its keys and values",
             )
         };
         let object: BTreeMap<String, &RawValue> = serde_json::from_slice(line).map_err(invalid)?;
@@ -41,7 +41,7 @@ impl JsonReader {
             Some(json) => Ok(json.into()),
             None => Err((
                 format!("line {number} has no {}", field(name)),
-                "name top-level fields with --key and --value",
+                "choose top-level fields with `--key` and `--value`",
             )),
         };
         let key = text_of(&self.key)?;
@@ -71,7 +71,7 @@ impl Records for JsonReader {
 
     fn describe(&self, report: &mut LoadReport) {
         let value = self.value.as_deref().map_or("the whole line".to_owned(), field);
-        report.notes.push(format!("the key is {}, and the value is {value}", field(&self.key)));
+        report.notes.push(format!("took keys from {} and values from {value}", field(&self.key)));
     }
 }
 

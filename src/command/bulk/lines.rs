@@ -29,9 +29,8 @@ pub const EXACT: &[u8] = b"# kvsim: every byte counts\n";
 const TTL_FIELD: &str = "\tttl=";
 /// The length of the longest TTL that `dump` writes: 100 years in microseconds, with the unit.
 const MAX_TTL_LEN: usize = 18;
-pub const LONE_RETURN_REMEDY: &str = "save the file with LF line ends; or, if the CR is part of a \
-                                      value, begin the file with the line '# kvsim: every \
-                                      byte counts'";
+pub const LONE_RETURN_REMEDY: &str = "save the file with LF line endings, or keep the CR as data \
+                                      by making `# kvsim: every byte counts` the first line";
 
 pub struct LineReader {
     input: Input,
@@ -97,16 +96,16 @@ impl Records for LineReader {
         match parse_line(text, self.max_value).map_err(|what| bad_line(number, what)) {
             Ok(pair) => Ok(Some((number, pair))),
             Err((problem, _)) if number == 1 && text.starts_with(b"{") => {
-                Err((problem, "for JSON Lines, add --as jsonl"))
+                Err((problem, "if the file is JSON Lines, add `--as jsonl`"))
             }
             Err((problem, _)) if number == 1 && text.starts_with(b"[") => {
-                Err((problem, "convert a JSON array to JSON Lines first: jq -c '.[]'"))
+                Err((problem, "convert a JSON array to JSON Lines with `jq -c '.[]'`"))
             }
             Err((problem, _)) if number == 1 && text.iter().any(|byte| b",;".contains(byte)) => {
-                Err((problem, "for CSV, add --as csv"))
+                Err((problem, "if the file is CSV, add `--as csv`"))
             }
             Err((problem, _)) if found.quoted_cells > 0 => {
-                Err((problem, "if a spreadsheet wrote it, add --as tsv"))
+                Err((problem, "if a spreadsheet wrote the file, add `--as tsv`"))
             }
             Err(problem) => Err(problem),
         }
@@ -120,14 +119,14 @@ impl Records for LineReader {
         report.is_cleaned = self.found.is_cleaned;
         report.kept_returns = self.found.kept_returns;
         if self.found.has_header {
-            report.notes.push(
-                "line 1 was stored as a key; if it is a header, load with --as tsv".to_owned(),
-            );
+            report
+                .notes
+                .push("line 1 was stored as a key (if it is a header, add `--as tsv`)".to_owned());
         }
         if self.found.quoted_cells > 0 {
             let lines = counted(self.found.quoted_cells, "line");
             report.notes.push(format!(
-                "kept the quotes in {lines}; if a spreadsheet added them, load with --as tsv"
+                "kept the quotes in {lines} (if a spreadsheet wrote them, add `--as tsv`)"
             ));
         }
     }
@@ -178,7 +177,7 @@ fn parse_ttl(rest: &[u8]) -> Result<Option<Duration>, &'static str> {
     }
     let text = str::from_utf8(rest).ok().and_then(|rest| rest.strip_prefix(TTL_FIELD));
     let ttl = text.and_then(units::duration).filter(|ttl| *ttl > Duration::ZERO);
-    ttl.map(Some).ok_or("has text after its value that is not a TTL above zero, such as ttl=90s")
+    ttl.map(Some).ok_or("ends in text that is not a TTL above zero (such as `ttl=90s`)")
 }
 
 /// Returns the line for a key and its value. It is quoted only if `load` could misread the plain

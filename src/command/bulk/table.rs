@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Read};
 
 use csv::{ByteRecord, StringRecord};
-use kvsim_core::error::first_names;
+use kvsim_core::types::prose::first_names;
 
 use super::input::{FileProblem, Input, Pair, Records, SAVE_AS_UTF_8, bad_line};
 use crate::command::escape;
@@ -92,7 +92,7 @@ impl Records for TableReader {
         if row.len() != names.len() {
             return Err(bad_line(
                 line,
-                &format!("has {}, not {}", plural(row.len(), "column"), names.len()),
+                &format!("has {} instead of {}", plural(row.len(), "column"), names.len()),
             ));
         }
 
@@ -112,14 +112,15 @@ impl Records for TableReader {
         if self.delimiter == b';' {
             report.notes.push("the columns are separated by semicolons".to_owned());
         }
-        let column = |at: usize| format!("column {}", escape::abbreviated(names[at].as_bytes()));
-        let value = value.map_or("the row as a JSON object".to_owned(), column);
-        report.notes.push(format!("the key is {}, and the value is {value}", column(*key)));
+        let column = |at: usize| match header_line {
+            Some(_) => format!("column '{}'", escape::abbreviated(names[at].as_bytes())),
+            None => format!("column {}", at + 1),
+        };
+        let value = value.map_or("the whole row, as JSON".to_owned(), column);
+        report.notes.push(format!("took keys from {} and values from {value}", column(*key)));
         if let Some(line) = header_line {
-            report.notes.push(format!(
-                "line {line} is the header ({}); --no-header loads it",
-                listed(names)
-            ));
+            let note = format!("skipped the header on line {line} (`--no-header` loads it too)");
+            report.notes.push(note);
         }
     }
 }
@@ -133,12 +134,12 @@ impl Columns {
         // This may be a native dump with a .csv extension.
         if layout.format.is_none() && first.as_slice().contains('\t') {
             let remedy =
-                "add --as tsv or --as csv; if kvsim wrote the file, rename it to end in .tsv";
+                "add `--as tsv` or `--as csv`, or rename the file to .tsv if kvsim wrote it";
             return Err((format!("line {line} has tabs"), remedy));
         }
         if first.len() < 2 && layout.value.is_none() {
             let remedy =
-                "CSV needs commas or semicolons, and TSV tabs; for a list of keys, add --value 1";
+                "check the separator, or add `--value 1` if the file is only a list of keys";
             return Err((format!("line {line} has only one column"), remedy));
         }
 
@@ -151,11 +152,11 @@ impl Columns {
                 || wanted.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < names.len());
             names.iter().position(|name| name == wanted).or_else(by_number).ok_or_else(|| {
                 let problem = format!(
-                    "has no column '{}', only {}",
+                    "there is no column '{}' (the file has {})",
                     escape::abbreviated(wanted.as_bytes()),
                     listed(&names)
                 );
-                (problem, "give the name of a column, or its number from 1")
+                (problem, "give the name or the number of a column (the first is 1)")
             })
         };
         let key = layout.key.as_ref().map_or(Ok(0), find)?;
@@ -166,9 +167,9 @@ impl Columns {
             .transpose()?
             .or_else(|| (names.len() == 2).then(|| 1 - key));
         if value.is_none() && BTreeSet::from_iter(&names).len() < names.len() {
-            let remedy = "rename one, choose a --value, or add --no-header";
+            let remedy = "rename one of them, or add `--value COLUMN` or `--no-header`";
             return Err((
-                format!("the header on line {line} has two columns of the same name"),
+                format!("the header on line {line} has two columns with the same name"),
                 remedy,
             ));
         }
@@ -273,7 +274,7 @@ fn check_quotes(row: &StringRecord, written: &str, line: u64) -> Result<(), File
         };
         let after = rest
             .strip_prefix(cell)
-            .ok_or_else(|| bad_line(line, "has a quote that does not end with its cell"))?;
+            .ok_or_else(|| bad_line(line, "has text after a closing quote"))?;
         // A delimiter or the line end follows.
         rest = after.get(1..).unwrap_or_default();
     }
@@ -282,7 +283,7 @@ fn check_quotes(row: &StringRecord, written: &str, line: u64) -> Result<(), File
     }
     Err((
         format!("line {line} ends in a carriage return (CR) without a line feed"),
-        "save it with LF or CRLF",
+        "save the file with LF or CRLF line endings",
     ))
 }
 

@@ -214,7 +214,7 @@ fn lone_carriage_returns_are_refused() {
 
 #[test]
 fn exact_file_keeps_carriage_returns() {
-    let header = LONE_RETURN_REMEDY.split('\'').nth(1).unwrap();
+    let header = LONE_RETURN_REMEDY.split('`').nth(1).unwrap();
     let (mut cluster, result) = loaded(format!("{header}\na\t1\rb\t2\r\n").as_bytes());
     assert_eq!(read(&mut cluster, b"a").value.as_deref(), Some(&b"1\rb\t2\r"[..]));
     assert_eq!(result.unwrap().kept_returns, 0);
@@ -245,14 +245,11 @@ fn other_formats_of_a_spreadsheet_are_named() {
 }
 
 #[test]
-fn errors_count_the_header_as_a_line() {
+fn header_counts_as_a_line_but_not_a_key() {
     for bad in ["no tab\n", "\tno key\n"] {
         let (_, result) = loaded(&[EXACT, b"a\t1\n", bad.as_bytes()].concat());
         let error = result.unwrap_err().to_string();
-        assert!(
-            error.contains("line 3 ") && error.contains("the first 2 lines are acknowledged"),
-            "{error}"
-        );
+        assert!(error.contains("line 3 ") && error.contains("1 key was loaded"), "{error}");
     }
 }
 
@@ -268,9 +265,9 @@ fn utf_16_is_refused() {
 #[test]
 fn bad_row_is_reported_with_its_line() {
     let rows: [(&[u8], _); 6] = [
-        (b"b,\"2\r\nc,\"x y\"\r\n", "line 5 has a quote that does not end with its cell"),
+        (b"b,\"2\r\nc,\"x y\"\r\n", "line 5 has text after a closing quote"),
         (b"b,2\rc,3\r", "line 5 ends in a carriage return"),
-        (b"b,2,3", "line 5 has 3 columns, not 2"),
+        (b"b,2,3", "line 5 has 3 columns instead of 2"),
         (b"b,\"2\r\nc,3\r\n", "line 5 has a quote that is not closed"),
         (b"b,caf\xe9\r\n", "line 5 is not UTF-8"),
         (b",2\r\n", "line 5 of "),
@@ -279,7 +276,7 @@ fn bad_row_is_reported_with_its_line() {
         let (cluster, result) =
             loaded_as(Some(FileFormat::Csv), &[b"k,v\r\n\r\na,\"one\r\ntwo\"\r\n", row].concat());
         let error = result.unwrap_err().to_string();
-        assert!(error.contains(problem) && error.contains("first 4 lines are"), "{error}");
+        assert!(error.contains(problem) && error.contains("1 key was loaded"), "{error}");
         assert_eq!(cluster.inspect().count(), 1, "{error}");
     }
 }
@@ -417,14 +414,14 @@ fn dumped_with_ttl(milliseconds: u64) -> (u64, DumpSize, String) {
 fn dump_outruns_short_ttls() {
     let (_, size, printed) = dumped_with_ttl(100);
     assert_eq!((size.keys, size.missing), (500, 0));
-    assert!(!printed.contains("left out"), "{printed}");
+    assert!(!printed.contains("Left out"), "{printed}");
 }
 
 #[test]
 fn dump_counts_expired_keys() {
     let (listed, size, printed) = dumped_with_ttl(10);
     assert_eq!(size.keys + size.missing, listed);
-    assert!(printed.contains(&format!("left out {} keys", size.missing)), "{printed}");
+    assert!(printed.contains(&format!("Left out {} keys", size.missing)), "{printed}");
 }
 
 #[test]

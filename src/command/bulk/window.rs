@@ -9,8 +9,10 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use kvsim_core::types::{ByToken, Duration, Key, Time};
 use kvsim_sim::Cluster;
-use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
+use kvsim_sim::api::{Backend, Diagnostic, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
 use xxhash_rust::xxh3::xxh3_128;
+
+use crate::command::Hints;
 
 /// The puts in flight. They count as acknowledged in the order in which they were started.
 pub(super) struct PutWindow<B: Backend> {
@@ -43,7 +45,7 @@ struct PendingPut<B: Backend> {
 pub(super) struct FailedPut {
     pub number: u64,
     pub last_sent: u64,
-    pub error: Box<Error>,
+    pub cause: Box<Diagnostic>,
 }
 
 impl<B: Backend> PutWindow<B> {
@@ -102,7 +104,11 @@ impl<B: Backend> PutWindow<B> {
             }
             Err(error) => {
                 self.finish(backend)?;
-                return Err(FailedPut { number, last_sent: number, error: error.into() });
+                return Err(FailedPut {
+                    number,
+                    last_sent: number,
+                    cause: Hints::new(backend).diagnose(&error).into(),
+                });
             }
         }
 
@@ -161,7 +167,7 @@ impl<B: Backend> PutWindow<B> {
             let report = reply.map_err(|error| FailedPut {
                 number,
                 last_sent: last_sent.max(number),
-                error: error.into(),
+                cause: Hints::new(backend).diagnose(&error).into(),
             })?;
             self.acknowledge(key, *has_ttl, report.into_written().took.into());
         }
@@ -195,7 +201,11 @@ impl<B: Backend> PutWindow<B> {
                     // The backend retains each reply until it is collected.
                     drop(backend.wait_for(put.pending));
                 }
-                Err(FailedPut { number, last_sent, error: error.into() })
+                Err(FailedPut {
+                    number,
+                    last_sent,
+                    cause: Hints::new(backend).diagnose(&error).into(),
+                })
             }
         }
     }

@@ -116,7 +116,7 @@ impl Args {
             }
         };
         if self.has(flag.name) {
-            return Err(self.bad_flag(flag.name, "is given twice"));
+            return Err(self.bad_flag(flag.name, "was given twice"));
         }
         self.flags.push((flag.name, value));
         Ok(())
@@ -133,7 +133,7 @@ impl Args {
         let named = kind.files(&text);
         // Only keys and values can be piped.
         if named.iter().any(|path| paths::is_stream(path)) && self.spec.need != Need::Data {
-            let expected = "a file name: only load and dump take - for standard input or output";
+            let expected = "a file name (only `load` and `dump` take `-`)";
             let (command, usage) = (self.spec.name, self.spec.usage());
             return Err(UsageError::BadArgument {
                 command,

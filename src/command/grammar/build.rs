@@ -44,7 +44,7 @@ pub(super) fn plan(args: &mut Args) -> Result<Command, UsageError> {
             typed: extra.clone(),
         }),
         _ if let Some(flag) = [WEIGHT, ZONE].iter().find(|flag| args.has(flag.name)) => {
-            Err(args.bad_flag(flag.name, "applies only to addnode"))
+            Err(args.bad_flag(flag.name, "applies only to `addnode`"))
         }
         _ => Ok(Command::Operator(OperatorCommand::PlanRemoveNode { ids })),
     }
@@ -59,7 +59,7 @@ pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
     if operation != "put"
         && let Some(flag) = [TTL, IF, IF_ABSENT, IF_VERSION].iter().find(|flag| args.has(flag.name))
     {
-        return Err(args.bad_flag(flag.name, "applies only to put"));
+        return Err(args.bad_flag(flag.name, "applies only to `put`"));
     }
 
     let (key, action) = match (operation, args.optional_bytes(), args.optional_bytes()) {
@@ -101,7 +101,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     let first = args.optional_text();
     if first.as_deref() == Some("stop") {
         return match args.spec.flags.iter().find(|flag| args.has(flag.name)) {
-            Some(flag) => Err(args.bad_flag(flag.name, "cannot be used with stop")),
+            Some(flag) => Err(args.bad_flag(flag.name, "cannot be used with `clients stop`")),
             None => Ok(Command::Time(TimeCommand::StopClients)),
         };
     }
@@ -109,7 +109,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     let load = match (first.as_deref().and_then(count), args.flag("--rate", count)) {
         (Some(clients), None) => Load::Clients(clients),
         (None, Some(rate)) => Load::Rate(rate),
-        (None, None) => return Err(args.missing("N or --rate")),
+        (None, None) => return Err(args.missing("N or `--rate`")),
         (Some(_), Some(_)) => {
             return Err(args.bad_flag("--rate", "cannot be used with a number of clients"));
         }
@@ -120,15 +120,15 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     if ycsb.is_some()
         && let Some(flag) = given(["--mix", "--zipf"])
     {
-        return Err(args.bad_flag(flag, "cannot be used with --workload"));
+        return Err(args.bad_flag(flag, "cannot be used with `--workload`"));
     }
     if !args.has("--retries")
         && let Some(flag) = given(["--backoff", "--retry-budget"])
     {
-        return Err(args.bad_flag(flag, "requires --retries"));
+        return Err(args.bad_flag(flag, "needs `--retries`"));
     }
     if ycsb == Some(Ycsb::Load) && args.has("--every") && !args.has("--for") {
-        return Err(args.bad_flag("--every", "requires --for with this workload"));
+        return Err(args.bad_flag("--every", "needs `--for` with this workload"));
     }
 
     let usual = ycsb.map_or(ClientsOptions::new(load), |ycsb| ClientsOptions::of_ycsb(load, ycsb));
@@ -162,11 +162,11 @@ pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
         Err(expected) => Err(UsageError::BadSetting {
             command: args.spec.name,
             problem: format!(
-                "'{}' is not a valid value for {}: {expected}",
+                "'{}' is not a valid value for `{}` ({expected})",
                 escape::abbreviated(&value),
                 name.name()
             ),
-            hint: "config lists the current values".to_owned(),
+            hint: "type `config` to see the current values".to_owned(),
         }),
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
         Some(FileFormat::Csv | FileFormat::Tsv) => &[],
     };
     if let Some(flag) = ignored.iter().find(|flag| args.has(flag)) {
-        return Err(args.bad_flag(flag, "needs a format with columns, such as --as tsv"));
+        return Err(args.bad_flag(flag, "needs a format with columns, such as `--as tsv`"));
     }
     Ok(Command::Bulk(BulkCommand::Load {
         path,

@@ -24,7 +24,8 @@ const COLUMN: Argument = required("COLUMN", ArgKind::Value);
 pub(super) const FILE_FORMAT: Flag = option(
     "--as",
     required("FORMAT", ArgKind::FileFormat),
-    "csv, tsv or jsonl (by the extension; .tsv and unknown ones mean kvsim's native format)",
+    "`csv`, `tsv` or `jsonl` (by default the extension decides, and .tsv or an unknown one means \
+     kvsim's native format)",
 );
 pub(super) const FILE: Argument = required("FILE", ArgKind::Path);
 pub(super) const LEVEL: Argument = required("L", ArgKind::Level);
@@ -46,33 +47,36 @@ pub(super) const HEAL_SCOPE: Argument = optional("network|disk|clock|all", ArgKi
 pub(super) const WEIGHT: Flag = option(
     "--weight",
     required("W", ArgKind::Weight),
-    "its share of the ring: 2 is twice that of an ordinary node",
+    "the node's share of the ring, where 2 is twice the usual share",
 );
 pub(super) const ZONE: Flag = option(
     "--zone",
     required("Z", ArgKind::Zone),
-    "its zone, which may be new (the smallest one): see help zone",
+    "its zone, which may be new (by default the smallest one, see `help zone`)",
 );
 pub(super) const TTL: Flag = option(
     "--ttl",
     required("D", ArgKind::Lifetime),
-    "time to live, after which the key expires: 10ms, 5s, 2m",
+    "the key expires after this time, such as `10ms`, `5s` or `2m`",
 );
-pub(super) const IF: Flag =
-    option("--if", required("OLD", ArgKind::Value), "only if the key has this value: see help cas");
+pub(super) const IF: Flag = option(
+    "--if",
+    required("OLD", ArgKind::Value),
+    "only if the key has this value (see `help cas`)",
+);
 pub(super) const IF_ABSENT: Flag = switch("--if-absent", "only if the key has no value");
 pub(super) const TRANSACTION: Argument = optional("NAME", ArgKind::Transaction);
 pub(super) const IF_VERSION: Flag =
-    option("--if-version", required("V", ArgKind::Version), "only if its value has this version");
+    option("--if-version", required("V", ArgKind::Version), "only if the key has this version");
 pub(super) const CONSISTENCY: Flag =
-    option("--consistency", LEVEL, "how many replicas must answer: a number, quorum or all");
+    option("--consistency", LEVEL, "how many replicas must respond: a number, `quorum` or `all`");
 pub(super) const VERBOSE: Flag = switch("--verbose", "also prints hashes, versions and epochs");
 pub(super) const AS: Flag =
     option("--as", NAMED_NODE, "shows the view of this node, which must be up");
 pub(super) const VIA: Flag = option(
     "--via",
     NAMED_NODE,
-    "the node that coordinates the request, instead of the first replica that is up",
+    "the node that coordinates the request (default: the first replica that is up)",
 );
 
 /// Lists the kinds by subject: control plane, ring changes, processes and faults, operations,
@@ -91,15 +95,16 @@ pub(super) const LOAD_FLAGS: &[Flag] = &[
     option(
         "--key",
         COLUMN,
-        "the column or JSON field of the key (the first column, or the field key)",
+        "the column or JSON field with the key (default: the first column, or the field 'key')",
     ),
     option(
         "--value",
         COLUMN,
-        "the column or field of the value (the other column, the row as JSON, or the field value)",
+        "the column or JSON field with the value (default: the other column, the whole row as \
+         JSON, or the field 'value')",
     ),
-    switch("--no-header", "the first row is data too; the columns are 1, 2 and so on"),
-    switch("--overwrite", "with kvsim --connect: also replaces the values of keys that exist"),
+    switch("--no-header", "the first row is data too, and the columns are 1, 2 and so on"),
+    switch("--overwrite", "with `kvsim --connect`, also replaces the values of existing keys"),
     CONSISTENCY,
     VIA,
 ];
@@ -113,56 +118,52 @@ pub(super) const BALANCE_FLAGS: &[Flag] = &[
     option(
         "--vnodes",
         required("LIST", ArgKind::VnodeCounts),
-        "virtual nodes to compare (1,8,32,128, and the session's)",
+        "numbers of virtual nodes to compare (default: `1,8,32,128` and the current one)",
     ),
-    option("--replicas", required("N", ArgKind::Count), "replicas of each key (the session's)"),
+    option("--replicas", required("N", ArgKind::Count), "replicas per key (default: as now)"),
 ];
 
 pub(super) const CLIENTS_FLAGS: &[Flag] = &[
     option(
         "--rate",
         required("R", ArgKind::Count),
-        "instead of N: R requests arrive per second, without waiting for responses",
+        "sends R requests per second without waiting for responses, instead of N clients",
     ),
-    option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
-    option(
-        "--for",
-        required("D", ArgKind::Lifetime),
-        "how long; in virtual time on a simulated cluster (1s)",
-    ),
+    option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (default: 50/50)"),
+    option("--for", required("D", ArgKind::Lifetime), "how long the clients run (default: 1s)"),
     CONSISTENCY,
     option(
         "--keys",
         required("N", ArgKind::Count),
-        "the number of keys (1000), all under the reserved prefix kvsim:client:. Simulated clients \
-         that read first write the missing ones. Without --keys or --workload, they read all keys \
-         that exist, and add 10 of their own for each percent of writes. Only their own keys \
-         change, so use a small --keys to see stale reads",
+        "the number of keys that the clients use, all under the prefix 'kvsim:client:' (default: \
+         up to 1000). Try a small number to see stale reads. Without `--keys` or `--workload`, \
+         simulated clients also read your keys, but never change them",
     ),
     option(
         "--zipf",
         required("S", ArgKind::Exponent),
-        "key number i gets a share of 1/i^S of the requests (try 0.99)",
+        "makes a few keys hot: key number i gets a share of 1/i^S (try 0.99)",
     ),
     option(
         "--value-size",
         required("SIZE", ArgKind::Size),
-        "the size of a value (about 12 bytes; 1000 with --workload)",
+        "the size of a value (default: about 12 bytes, or 1000 with `--workload`)",
     ),
     option(
         "--workload",
         required("NAME", ArgKind::Workload),
-        "a YCSB mix and key distribution: ycsb-a, b, c, d or f; ycsb-load writes each key once",
+        "a YCSB mix and key distribution (`ycsb-a`, b, c, d or f), or `ycsb-load` to write each \
+         key once",
     ),
     option(
         "--retries",
         required("N", ArgKind::Count),
-        "how many times a request is retried after an error (0)",
+        "how many times a request is retried after an error (default: 0)",
     ),
     option(
         "--backoff",
         required("D", ArgKind::Duration),
-        "the longest wait before the first retry; it doubles with each retry (0ms)",
+        "the longest wait before the first retry, doubled for each further retry (default: 0ms)",
     ),
     option("--retry-budget", PERCENT, "limits retries to this percentage of successes"),
     option(

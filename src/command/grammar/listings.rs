@@ -7,10 +7,11 @@ use crate::command::units::count;
 pub(super) fn keys(args: &mut Args) -> Result<Command, UsageError> {
     // In redis-cli, `keys *` lists all keys. No node can have such a name.
     match args.optional_text().filter(|word| word != "*") {
-        Some(pattern) if pattern.contains(['*', '?']) => {
-            let instead = "keys lists all keys; in your shell, pipe it to grep".to_owned();
-            Err(UsageError::NotHere { command: "keys PATTERN", place: "kvsim", instead })
-        }
+        Some(pattern) if pattern.contains(['*', '?']) => Err(UsageError::BadSetting {
+            command: "keys",
+            problem: "`keys` does not take a pattern".to_owned(),
+            hint: "type `keys` to list all keys, or pipe `kvsim -c keys` to `grep`".to_owned(),
+        }),
         Some(node) => Ok(Command::Inspect(InspectCommand::KeysOn { node })),
         None => Ok(Command::Bulk(BulkCommand::Keys)),
     }

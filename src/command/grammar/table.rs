@@ -20,8 +20,9 @@ use super::flags::{
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject,
     InspectCommand, Need, OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand,
-    USE_SIMULATOR, level, listings,
+    level, listings,
 };
+use crate::command::hints::USE_SIMULATOR;
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
 
@@ -32,9 +33,10 @@ pub static SPECS: &[Spec] = &[
         .aliases(&["set"])
         .flags(&[TTL, CONSISTENCY, VIA, IF, IF_ABSENT, IF_VERSION])
         .summary(
-            "Writes a value to the key's replicas. Waits until enough of them have stored it: by \
-             default a quorum, 2 of 3. The output begins with the first replica that has stored \
-             it, in brackets.",
+            "Writes a value to the key's replicas, and waits until enough of them have \
+             acknowledged it (by default a quorum, 2 of 3). The time shown is that wait. The node \
+             in brackets is the first replica that stored the value. If a replica is down, the \
+             coordinator keeps the write as a hint and delivers it later (see `help hint`).",
         )
         .example("put apple 1")
         .build(|args| {
@@ -46,9 +48,10 @@ pub static SPECS: &[Spec] = &[
         .brief("read a key")
         .flags(&[switch("-q", "prints only the value"), CONSISTENCY, VIA])
         .summary(
-            "Reads a key from its replicas: by default from a quorum, 2 of 3. Prints the newest \
-             value, or (nil) if there is none. A simulated cluster also says whether the value \
-             came from a cache or from a disk, which takes 1 ms longer (kvsim --miss-cost).",
+            "Reads a key from its replicas (by default from a quorum, 2 of 3). Prints the newest \
+             value, or (nil) if there is none. A simulated cluster also shows a cache hit or miss. \
+             A miss reads from disk, which takes 1 ms longer unless you start kvsim with \
+             `--miss-cost`.",
         )
         .example("get apple")
         .build(|args| {
@@ -62,7 +65,7 @@ pub static SPECS: &[Spec] = &[
         .brief("delete a key")
         .aliases(&["remove"])
         .flags(&[CONSISTENCY, VIA, IF, IF_VERSION])
-        .summary("Deletes a key, by writing a tombstone to its replicas.")
+        .summary("Deletes a key by writing a tombstone to its replicas (see `help tombstone`).")
         .example("del apple")
         .build(|args| {
             let key = args.bytes()?;
@@ -72,8 +75,9 @@ pub static SPECS: &[Spec] = &[
         .brief("atomically add to a number")
         .flags(&[CONSISTENCY, VIA])
         .summary(
-            "Adds N, or 1, to the number that a key holds, and prints the sum. A key without a \
-             value counts as 0. No other write comes between the read and the write: see help cas.",
+            "Adds N (1 by default) to the number that a key holds, and prints the sum. A key \
+             without a value counts as 0. No other write can come between the read and the write \
+             (see `help cas`).",
         )
         .example("incr visits")
         .build(|args| {
@@ -85,20 +89,20 @@ pub static SPECS: &[Spec] = &[
         .brief("begin a transaction over several keys")
         .summary(
             "Begins a transaction. Later reads and writes belong to it, and its writes take effect \
-             together at commit, or not at all. Several transactions can be open at once: \
-             see switch.",
+             together at `commit`, or not at all. Several transactions can be open at once (see \
+             `help switch`).",
         )
         .example("begin")
         .build(|args| {
             Ok(Command::Transaction(TransactionCommand::Begin { name: args.optional_text() }))
         }),
     command(Data, "commit", Need::Transactions, Writes, &[TRANSACTION])
-        .brief("commit a transaction; fails if a key that it read has changed")
+        .brief("apply a transaction's writes, all or nothing")
         .flags(&[CONSISTENCY, VIA])
         .summary(
             "Atomically applies the writes of the current transaction, or of NAME. If a key that \
-             it read has changed, it writes nothing. Either way the transaction ends. After \
-             KV-E202, commit NAME sends the same commit again.",
+             it read has changed, it writes nothing. Either way the transaction ends. If the \
+             outcome is unknown (KV-E202), `commit NAME` sends the same commit again.",
         )
         .example("begin; mput a 1 b 2; commit")
         .build(|args| {
@@ -119,7 +123,7 @@ pub static SPECS: &[Spec] = &[
         .brief("switch to another open transaction, or to none")
         .summary(
             "Makes NAME the current transaction, so that you can interleave several. Without NAME, \
-             the commands that follow belong to none; the transactions stay open.",
+             the next commands run outside any transaction, and the open ones stay open.",
         )
         .example("begin t1; get a; begin t2; put a 2; commit; switch t1")
         .build(|args| {
@@ -181,8 +185,8 @@ pub static SPECS: &[Spec] = &[
         .brief("export all keys to a file")
         .flags(&[FILE_FORMAT, CONSISTENCY, VIA])
         .summary(
-            "Writes every key with its value to a new file that load reads. Only kvsim's native \
-             format holds TTLs and binary data.",
+            "Writes every key and its value to a new file that `load` can read. Only kvsim's \
+             native format holds TTLs and binary data.",
         )
         .example("dump fruits.tsv")
         .build(dump),
@@ -197,31 +201,33 @@ pub static SPECS: &[Spec] = &[
         .summary("Counts the keys.")
         .build(|_| Ok(Command::Bulk(BulkCommand::Count))),
     command(Data, "clear", Need::Administration, Writes, &[])
-        .brief("clear the screen; with --data, delete all keys")
+        .brief("clear the screen, or delete all keys with `--data`")
         .flags(&[
-            switch("--data", "deletes every key; asks first on a terminal"),
-            switch("--yes", "does not ask; needed in scripts"),
+            switch("--data", "deletes every key, after asking on a terminal"),
+            switch("--yes", "does not ask first (required in scripts)"),
         ])
-        .summary("Clears the screen. With --data, deletes every key.")
+        .summary("Clears the screen. With `--data`, deletes every key instead.")
         .build(|args| match (args.has("--data"), args.has("--yes")) {
             (true, confirmed) => Ok(Command::Operator(OperatorCommand::ClearData { confirmed })),
             (false, false) => {
                 args.effect = Looks;
                 Ok(Command::Session(SessionCommand::ClearScreen))
             }
-            (false, true) => Err(args.bad_flag("--yes", "requires --data")),
+            (false, true) => Err(args.bad_flag("--yes", "requires `--data`")),
         }),
     command(Ring, "addnode", Need::Administration, Writes, &[NEW_NODE])
-        .brief("add a node; it takes over its share of the keys")
-        .on_nodes("start one: kvsim node PORT --join HOST:PORT")
-        .on_engines("omit --weight, --zone and --via: only the simulated cluster has them")
+        .brief("add a node, which takes over its share of the keys")
+        .on_nodes("start a node in your shell with `kvsim node PORT --join HOST:PORT`")
+        .on_engines("omit `--weight`, `--zone` and `--via`, which need a simulated cluster")
         .flags(&[
             WEIGHT,
             ZONE,
             option("--via", NAMED_NODE, "the node that it joins through, which must be up"),
         ])
         .summary(
-            "Adds a node and copies to it the keys that it now owns. Reads and writes continue.",
+            "Adds a node and copies its keys to it, while reads and writes continue. The result \
+             compares the share of copies that moved with the ideal, which is the share that the \
+             node should hold, given the weights and zones of all nodes.",
         )
         .example("addnode node4")
         .build(|args| {
@@ -233,13 +239,14 @@ pub static SPECS: &[Spec] = &[
             }))
         }),
     command(Ring, "removenode", Need::Administration, Writes, &[NODE])
-        .brief("remove a node; the others take over its keys")
+        .brief("remove a node, and hand its keys to the others")
         .on_engines("remove one node at a time")
         .repeats(1)
-        .flags(&[switch("--force", "removes dead nodes; a key that only they hold is lost")])
+        .flags(&[switch("--force", "removes dead nodes, losing keys that only they hold")])
         .summary(
-            "Hands a node's keys to their new owners, then removes the node. With --force, removes \
-             dead nodes.",
+            "Hands a node's keys to their new owners, then removes the node. The ideal in the \
+             result is the share of copies that the node should have held. To remove dead nodes, \
+             use `--force`.",
         )
         .example("removenode node3")
         .build(|args| {
@@ -253,37 +260,38 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Ring, "plan", Need::Administration, Looks, &[RING_CHANGE, NEW_NODE])
         .brief("show what adding or removing a node would move")
-        .on_nodes("run kvsim in your shell to plan on a simulated cluster")
+        .on_nodes("run `kvsim` in your shell to plan on a simulated cluster")
         .repeats(1)
         .flags(&[WEIGHT, ZONE])
         .summary(
-            "Shows what adding or removing a node would move. Changes nothing. A node's status is \
-             joining, leaving, down or valid (it is up and stays). The columns ring now and ring \
-             after give the share of the ring for which it is the primary.",
+            "Shows what adding or removing a node would move, without changing anything. A node's \
+             status is joining, leaving, down or valid (it is up and stays). The columns \
+             \"ring now\" and \"ring after\" give the share of the ring for which it is the \
+             primary.",
         )
         .example("fill 100; plan addnode node4")
         .build(build::plan),
     command(Ring, "repair", Need::Administration, Writes, &[])
         .brief("bring all replicas up to date")
-        .on_engines("use heal or restart, then wait failover")
+        .on_engines("use `heal` or `restart`, then `wait failover`")
         .summary("Compares the replicas of all keys and makes them equal. The newest versions win.")
         .build(|_| Ok(Command::Operator(OperatorCommand::Repair))),
     command(Look, "explain", Need::Time, Writes, &[OPERATION, OPTIONAL_KEY, OPTIONAL_VALUE])
-        .brief("run a put or a get, and show its messages")
-        .on_nodes("use where KEY to list the replicas, or run kvsim to see simulated messages")
+        .brief("run a `put` or a `get`, and show its messages")
+        .on_nodes("use `where KEY` to list the replicas, or run `kvsim` to see simulated messages")
         .flags(&[TTL, CONSISTENCY, VIA, IF, IF_ABSENT, IF_VERSION, VERBOSE])
         .summary(
-            "Runs a put, a get or an incr, and shows every message: when it was sent, and when it \
-             arrived. Then it shows what the caches and logs did. For a commit it shows the \
-             phases, and with --verbose the messages.",
+            "Runs a `put`, `get` or `incr`, and shows when each message was sent and when it \
+             arrived. Then it shows what the caches and logs did. For a `commit` it shows the \
+             phases, and `--verbose` adds the messages.",
         )
         .example("explain put apple 1")
         .build(build::explain),
     command(Look, "nodes", Need::Inspection, Looks, &[])
         .brief("show which nodes are up")
         .summary(
-            "Lists the nodes: their state and faults, their virtual nodes, and the share of the \
-             ring that each stores.",
+            "Lists the nodes with their state, faults and virtual nodes. The percentages are \
+             shares of the ring, not counts of keys. A key's primary is its first replica.",
         )
         .build(|_| Ok(Command::Inspect(InspectCommand::Nodes))),
     command(Look, "show", Need::Inspection, Looks, &[optional("NODE|KEY", ArgKind::NodeOrKey)])
@@ -291,9 +299,9 @@ pub static SPECS: &[Spec] = &[
         .on_engines(OMIT_ARGUMENT)
         .flags(&[switch("--key", "the argument is a key, even if a node has that name"), VERBOSE])
         .summary(
-            "Draws a bar for each node, with the copies of keys that it holds. With a node, lists \
-             its keys. With a key, shows what each replica holds; \
-             unlike get, this repairs nothing.",
+            "Draws a bar for each node, with the copies that it holds. A copy is primary if the \
+             node is the key's first replica. `show NODE` lists a node's keys. `show KEY` shows \
+             what each replica holds and, unlike `get`, repairs nothing.",
         )
         .example("put apple red; show apple")
         .build(|args| {
@@ -316,13 +324,13 @@ pub static SPECS: &[Spec] = &[
         .on_nodes(INSIDE_NODES)
         .flags(&[switch(
             "--all",
-            "also lists internal records, such as votes and ring changes; \
-             without N, the last 5,000",
+            "also lists internal records, such as votes and ring changes (the last 5,000 by \
+             default)",
         )])
         .summary(
-            "Shows the last writes in a node's log (10 by default): which are obsolete, which are \
-             not synced, and which were lost in its last crash. The node may be down. help \
-             explains each word in it: try help obsolete.",
+            "Shows the last writes in a node's log (10 by default), and marks those that are \
+             obsolete, not synced, or lost in its last crash. The node may be down. `help` \
+             explains each word in the output, as in `help obsolete`.",
         )
         .example("put apple red; put apple green; log node2")
         .build(listings::log),
@@ -330,8 +338,9 @@ pub static SPECS: &[Spec] = &[
         .brief("show a node's cache, and what it evicts next")
         .on_nodes(INSIDE_NODES)
         .summary(
-            "Shows a node's cached values, the most recently used first (10 by default), and the \
-             one that is evicted next.",
+            "Lists a node's cached values, the most recently used first (10 by default). If the \
+             cache is full, it names the one that will be evicted next. A `get` caches a value at \
+             the key's primary, and `show NODE` lists the keys for which a node is the primary.",
         )
         .example("fill 2; mget key1 key2 key1; cache node1")
         .build(|args| {
@@ -360,8 +369,10 @@ pub static SPECS: &[Spec] = &[
             VERBOSE,
         ])
         .summary(
-            "Draws each node's share of the hash ring, and how a key finds its replicas on it. \
-             Without KEY, it uses the key that you read or wrote last.",
+            "Draws the hash ring as a circle, and shows how a key finds its replicas by going \
+             clockwise. Each o is a virtual node, and * is the key. Their order is exact, but \
+             their positions are approximate. A ring with more than 16 virtual nodes has no labels \
+             for them. Without KEY, it uses the key that you last read or wrote.",
         )
         .example("ring apple")
         .build(|args| {
@@ -375,12 +386,13 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Look, "balance", Need::Inspection, Looks, &[])
         .brief("show how evenly keys spread over the nodes")
-        .on_nodes("use show, or run kvsim balance in your shell")
+        .on_nodes("use `show`, or run `kvsim balance` in your shell")
         .flags(BALANCE_FLAGS)
         .summary(
-            "Shows how evenly the keys spread with different numbers of virtual nodes, and with \
-             hash mod N. A bar is a node's load: its copies divided by its fair share. The spread \
-             is the standard deviation of the loads. Changes nothing.",
+            "Shows how evenly the keys would spread with different numbers of virtual nodes, and \
+             with hash mod N. A bar is a node's load, which is its copies divided by its fair \
+             share. The spread is the standard deviation of the loads. The cluster does not \
+             change.",
         )
         .example("balance --nodes 5 --vnodes 1,16,256")
         .build(build::balance),
@@ -388,8 +400,8 @@ pub static SPECS: &[Spec] = &[
         .brief("show each node's view of the cluster")
         .flags(&[AS])
         .summary(
-            "Shows which nodes are believed to be up, suspect or down. Phi says how likely it is \
-             that a node has failed; at 8 it is suspected.",
+            "Shows which nodes are believed to be up, suspect or down. Phi grows while a node is \
+             silent, and at 8 the node is suspected.",
         )
         .example("kill node2; advance 2500ms; members; members --as node3")
         .build(|args| {
@@ -402,11 +414,15 @@ pub static SPECS: &[Spec] = &[
         .build(|_| Ok(Command::Inspect(InspectCommand::Leader))),
     command(Look, "metrics", Need::Inspection, Looks, &[])
         .brief("show latencies, messages, hints and repairs")
-        .summary("Shows how long operations took, and counts messages, hints and repairs.")
+        .summary(
+            "Shows how long operations took, and counts messages, hints and repairs. The latencies \
+             are those of successful operations, measured at the coordinator. Real nodes count \
+             from the time they started.",
+        )
         .build(|_| Ok(Command::Inspect(InspectCommand::Metrics))),
     command(Look, "events", Need::Time, Looks, &[OPTIONAL_COUNT])
         .brief("list the latest events")
-        .on_nodes("use metrics for counters, or run kvsim to see simulated events")
+        .on_nodes("use `metrics` for counters, or run `kvsim` to see simulated events")
         .flags(&[
             option("--node", NODE, "shows only the events of this node"),
             option("--kind", required("K", ArgKind::EventKind), EVENT_KINDS_NAMED),
@@ -424,30 +440,33 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Look, "check", Need::Time, Looks, &[])
         .brief("check that no invariant is violated")
-        .on_nodes("use repair to compare the replicas, or run kvsim to check a simulated cluster")
+        .on_nodes("use `repair` to compare the replicas, or run `kvsim` to check a simulation")
         .flags(&[
-            switch("--all", "lists every invariant, with the number of checks"),
+            switch(
+                "--all",
+                "lists each invariant with its number of checks, and those not checked here",
+            ),
             switch(
                 "--history",
-                "instead reads every key once more, and checks what the clients saw: lost writes, \
-                 stale reads, linearizability",
+                "instead reads every key again, and checks what the clients saw for lost writes, \
+                 stale reads and linearizability",
             ),
         ])
         .summary(
-            "Checks the current state: ring, logs, caches, replicas, and every acknowledged write. \
-             Also counts the conflicts, lost writes and stale reads so far, which break no \
+            "Checks the ring, the logs, the caches, the replicas and every acknowledged write. \
+             Also counts the conflicts, lost writes and stale reads so far, which violate no \
              invariant. On a real engine it always checks the history.",
         )
         .build(|args| match (args.has("--all"), args.has("--history")) {
-            (true, true) => Err(args.bad_flag("--all", "cannot be used with --history")),
+            (true, true) => Err(args.bad_flag("--all", "cannot be used with `--history`")),
             (false, true) => Ok(Command::Session(SessionCommand::CheckHistory)),
             (lists, false) => Ok(Command::Time(TimeCommand::Check { lists })),
         }),
     command(Break, "kill", Need::Faults, Writes, &[NODE])
         .brief("crash a node")
-        .on_nodes("kill the node's process: kill -9 PID")
+        .on_nodes("kill the node's process with `kill -9 PID` in your shell")
         .flags(&[
-            switch("--power-loss", "its disk also loses what was not synced"),
+            switch("--power-loss", "also loses the writes that its log has not synced"),
             option(
                 "--at",
                 required("STAGE", ArgKind::Stage),
@@ -455,7 +474,11 @@ pub static SPECS: &[Spec] = &[
                  retiring, settled",
             ),
         ])
-        .summary("Kills a node's process, or with zone:Z those of a zone. Logs stay on disk.")
+        .summary(
+            "Kills a node's process, or a whole zone with `kill zone:Z`. The logs stay on disk. \
+             After `--power-loss`, a node cannot know whether it lost writes, even if its log was \
+             synced.",
+        )
         .example("kill node2")
         .build(|args| {
             let id = args.text()?;
@@ -465,25 +488,26 @@ pub static SPECS: &[Spec] = &[
             Ok(Command::Fault(FaultCommand::Kill { id, at, power_loss }))
         }),
     command(Break, "restart", Need::Administration, Writes, &[NODE])
-        .brief("start a node again; it recovers from its log")
-        .on_nodes("start its process again: kvsim node PORT")
+        .brief("start a node again from its log")
+        .on_nodes("start the node again with `kvsim node PORT` in your shell")
         .summary(
-            "Starts a killed node again, or with zone:Z those of a zone. A node recovers from its \
-             log, which has a record for each write, ring change and vote.",
+            "Starts a killed node again, or a whole zone with `restart zone:Z`. A node recovers \
+             from its log, which has a record for each write, ring change and vote.",
         )
         .example("kill node2; restart node2")
         .build(|args| Ok(Command::Operator(OperatorCommand::Restart { id: args.text()? }))),
     command(Break, "pause", Need::Faults, Writes, &[NODE])
         .brief("freeze a node")
-        .on_nodes("stop the node's process: kill -STOP PID")
+        .on_nodes("stop the node's process with `kill -STOP PID` in your shell")
         .summary(
-            "Stops a node's process without killing it. Up to 10000 messages are queued for it.",
+            "Stops a node's process without killing it. Up to 10,000 messages wait for it until \
+             `resume`.",
         )
         .example("pause node2")
         .build(|args| Ok(Command::Fault(FaultCommand::Pause { id: args.text()? }))),
     command(Break, "resume", Need::Faults, Writes, &[NODE])
         .brief("resume a paused node")
-        .on_nodes("continue the node's process: kill -CONT PID")
+        .on_nodes("continue the node's process with `kill -CONT PID` in your shell")
         .summary(
             "Resumes a paused node. It first handles the messages that arrived during the pause.",
         )
@@ -493,10 +517,10 @@ pub static SPECS: &[Spec] = &[
         .brief("cut the network between nodes")
         .repeats(1)
         .summary(
-            "Drops all messages between the sides. A -> B drops only those from A to B. A single \
-             side is cut off from all other nodes, even those added later. Otherwise, nodes on no \
-             side can talk to all. Several partitions can be active at once. zone:Z stands for \
-             the nodes that a zone has now.",
+            "Drops all messages between the sides, or only those from A to B with `A -> B`. A \
+             single side is cut off from all other nodes, even those added later. Otherwise, a \
+             node that is on no side can talk to all sides. Several partitions can be active at \
+             once. `zone:Z` stands for the nodes that are in a zone now.",
         )
         .example("partition node1,node2 | node3")
         .build(|args| {
@@ -517,14 +541,14 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Break, "drop", Need::Faults, Writes, &[PERCENT])
         .brief("drop some messages")
-        .summary("Drops this share of the messages between nodes. 0% ends it.")
+        .summary("Drops this share of the messages between nodes. `drop 0%` ends the fault.")
         .example("drop 5%")
         .build(|args| {
             Ok(Command::Fault(FaultCommand::Drop { percent: args.value(units::percent)? }))
         }),
     command(Break, "duplicate", Need::Faults, Writes, &[PERCENT])
         .brief("deliver some messages twice")
-        .summary("Delivers this share of the messages twice. 0% ends it.")
+        .summary("Delivers this share of the messages twice. `duplicate 0%` ends the fault.")
         .example("duplicate 1%")
         .build(|args| {
             Ok(Command::Fault(FaultCommand::Duplicate { percent: args.value(units::percent)? }))
@@ -532,8 +556,8 @@ pub static SPECS: &[Spec] = &[
     command(Break, "latency", Need::Faults, Writes, &[required("SPEC", ArgKind::Latency)])
         .brief("set the delay of messages")
         .summary(
-            "Sets how long messages take, in ms: const:MS, uniform:FROM,TO, exp:RATE, \
-             pareto:XM,ALPHA, mix:P%PART+P%PART or file:PATH.",
+            "Sets how long messages take, in milliseconds. SPEC is `const:MS`, `uniform:FROM,TO`, \
+             `exp:RATE`, `pareto:XM,ALPHA`, `mix:P%PART+P%PART` or `file:PATH`.",
         )
         .example("latency mix:91.22%pareto:.235,10+8.78%exp:1.66")
         .build(|args| Ok(Command::Fault(FaultCommand::Latency { spec: args.text()? }))),
@@ -541,8 +565,8 @@ pub static SPECS: &[Spec] = &[
         .brief("slow a node down")
         .on_nodes(CLOCKS_AND_DISKS)
         .summary(
-            "Makes a node's network and disk slower by this factor; \
-             with --capacity, its requests too. 1x ends it.",
+            "Makes a node's network and disk slower by this factor. If nodes have a capacity, it \
+             also serves requests more slowly. A factor of `1x` ends the fault.",
         )
         .example("slow node2 10x")
         .build(|args| {
@@ -555,10 +579,10 @@ pub static SPECS: &[Spec] = &[
         .brief("set a node's clock ahead or behind")
         .on_nodes(CLOCKS_AND_DISKS)
         .summary(
-            "Sets a node's clock ahead (+400ms) or behind (-400ms). 0s ends it. Skew can make a \
-             write lose to an earlier one. But once a coordinator sees a timestamp over 500 ms \
-             ahead of its clock, it retries such writes with a higher timestamp. Cassandra has no \
-             such rule, and loses them at any skew.",
+            "Sets a node's clock ahead (`+400ms`) or behind (`-400ms`), and `0s` ends the fault. \
+             Skew can make a write lose to an earlier one. But once a coordinator sees a timestamp \
+             over 500 ms ahead of its clock, it retries such writes with a higher timestamp. \
+             Cassandra has no such rule, and loses them at any skew.",
         )
         .example("skew node1 +400ms")
         .build(|args| {
@@ -571,9 +595,9 @@ pub static SPECS: &[Spec] = &[
         .brief("fill, slow down or break a node's disk")
         .on_nodes(CLOCKS_AND_DISKS)
         .summary(
-            "Makes a node's disk full (the node becomes read-only), a hundred times slower, or \
-             fail its next sync (the node stops). ok ends it; \
-             a node that has stopped needs a restart.",
+            "Injects a fault into a node's disk. A `full` disk makes the node read-only, a `slow` \
+             one is 100 times slower, and a `failing` one stops the node at its next sync. `ok` \
+             ends the fault, but a node that has stopped needs a `restart`.",
         )
         .example("disk node1 slow")
         .build(|args| {
@@ -585,7 +609,11 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Time, "advance", Need::Time, Waits, &[required("D", ArgKind::Duration)])
         .brief("let virtual time pass")
-        .summary("Lets virtual time pass. On a real engine it waits.")
+        .summary(
+            "Lets virtual time pass, and summarises what the nodes did on their own: failure \
+             detection, elections, hinted handoff and repair. `events` lists the details. On a \
+             real engine it just waits.",
+        )
         .example("advance 5s")
         .build(|args| {
             Ok(Command::Time(TimeCommand::Advance { duration: args.value(units::duration)? }))
@@ -594,9 +622,10 @@ pub static SPECS: &[Spec] = &[
         .brief("wait until a failed node is replaced")
         .summary(
             "On a real engine, waits until the nodes that are up agree on a leader, or on \
-             primaries, that they can reach. A simulated key needs no failover, so there 10 s of \
-             virtual time pass. A script can name a node by its role: @leader, @primary:KEY, \
-             @replica:KEY, or @last for the node of the last kill, pause or partition.",
+             primaries, that they can reach. A simulated cluster needs no failover, so 10 s of \
+             virtual time pass instead. A script can name a node by its role: `@leader`, \
+             `@primary:KEY`, `@replica:KEY`, or `@last` for the node of the last `kill`, `pause` \
+             or `partition`.",
         )
         .example("kill node1; wait failover")
         .build(|_| Ok(Command::Time(TimeCommand::WaitFailover))),
@@ -612,12 +641,13 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Time, "back", Need::Session, Waits, &[OPTIONAL_COUNT])
         .brief("undo the last change")
-        .on_nodes("run kvsim in your shell for a simulated cluster, which can undo")
+        .on_nodes("run `kvsim` in your shell for a simulated cluster, which can undo")
         .on_engines(REAL_TIME)
         .aliases(&["undo"])
         .summary(
             "Undoes the last command that changed something, or the last N, by replaying the \
-             session up to that point. redo brings them back. A dumped or saved file stays.",
+             session up to that point. `redo` brings them back. Files that you dumped or saved \
+             stay.",
         )
         .example("removenode node3; back")
         .build(|args| {
@@ -626,13 +656,13 @@ pub static SPECS: &[Spec] = &[
             }))
         }),
     command(Time, "redo", Need::Session, Waits, &[OPTIONAL_COUNT])
-        .brief("restore what back or goto undid")
-        .on_nodes("run kvsim in your shell for a simulated cluster, which can undo")
+        .brief("restore what `back` or `goto` undid")
+        .on_nodes("run `kvsim` in your shell for a simulated cluster, which can undo")
         .on_engines(REAL_TIME)
         .summary(
-            "Replays everything that back or goto undid, or the next N changes. The next change, \
-             including advance and step, discards the undone commands, and so does exit. Reads \
-             do not.",
+            "Replays everything that `back` or `goto` undid, or the next N changes. The undone \
+             commands are discarded by `exit` and by any new change, including `advance` and \
+             `step`, but not by reads.",
         )
         .example("put apple red; back; redo")
         .build(|args| Ok(Command::Session(SessionCommand::Redo { count: args.optional(count) }))),
@@ -641,35 +671,39 @@ pub static SPECS: &[Spec] = &[
         .on_engines(REAL_TIME)
         .summary(
             "Goes forward or back to a point in virtual time, even inside a request. Going back \
-             undoes the later commands, and redo brings them back. clock shows the time, which \
-             continues in a reopened data directory.",
+             undoes the later commands, and `redo` brings them back. `clock` shows the time, which \
+             continues when you reopen a data directory.",
         )
         .example("advance 5s; goto 2s")
         .build(|args| Ok(Command::Time(TimeCommand::GoTo { time: args.value(units::time)? }))),
     command(Time, "clients", Need::Time, Writes, &[optional("N|stop", ArgKind::Clients)])
         .brief("start clients that read and write in the background")
-        .on_nodes("run kvsim --engine kvsim, which starts its own nodes")
+        .on_nodes("run `kvsim --engine kvsim`, which starts its own nodes")
         .flags(CLIENTS_FLAGS)
         .summary(
-            "Starts N clients that read and write while the next commands run; clients stop ends \
-             them early. When they finish, kvsim shows how long requests took and, on a simulated \
-             cluster, how many reads were stale. p99 is the time within which 99 of 100 requests \
-             were answered, and goodput is successes per second. Together they send at most \
-             100,000 requests per virtual second. More: kvsim guide load.",
+            "Starts N clients that read and write while the next commands run. `clients stop` ends \
+             them early. Their report shows the latency of successful requests at the client (with \
+             `--rate`, from their arrival), and 99% of them took at most p99. A simulated cluster \
+             also counts stale reads. Its clients send at most 100,000 requests per second, and \
+             its nodes never get busy until you set a capacity, as with `config capacity 1000`. On \
+             a real engine that kvsim started, 1 write in 8 goes to a key that is written only \
+             once and 1 in 16 is an `incr`, so that `check` can count lost writes. See also `kvsim \
+             guide load`.",
         )
         .example("addnode node4; clients 50 --mix 90/10 --for 2s")
         .build(build::clients),
     command(Ring, "config", Need::Time, Writes, &[SETTING, OPTIONAL_VALUE])
         .brief("show or change a setting")
-        .on_nodes("start each node with the flag, such as kvsim node PORT --sync always")
+        .on_nodes("start each node with the flag, as in `kvsim node PORT --sync always`")
         .on_engines(
-            "start kvsim with --timeout D, or with --set NAME=VALUE for a setting of the store",
+            "start kvsim with `--timeout D`, or with `--set NAME=VALUE` for a setting of the store",
         )
         .summary(
-            "Shows the settings, or changes one on all nodes: cache-entries, sync, capacity, \
-             queue, shed, hedge or timeout. Each takes the same values as its command-line flag. \
-             config vnodes N replays an in-memory session with N virtual nodes per node. A data \
-             directory stores sync and cache-entries; the others last for this session.",
+            "Shows the settings, or changes one on all nodes: `cache-entries`, `sync`, `capacity`, \
+             `queue`, `shed`, `hedge` or `timeout`. Each takes the same values as its command-line \
+             flag, and `queue` and `shed` need a capacity. `config vnodes N` replays an in-memory \
+             session with N virtual nodes per node. A data directory stores `sync` and \
+             `cache-entries`, and the others last only for this session.",
         )
         .example("config cache-entries 3")
         .build(build::config),
@@ -677,19 +711,19 @@ pub static SPECS: &[Spec] = &[
         .brief("show the virtual time")
         .on_engines(REAL_TIME)
         .summary(
-            "Shows virtual time, and a hash of all events: the same commands and seed give the \
-             same hash. In a log, a clock record saves that time for the next session.",
+            "Shows the virtual time and a hash of all events. The same commands and seed always \
+             give the same hash. In a log, a clock record saves the time for the next session.",
         )
         .build(|_| Ok(Command::Time(TimeCommand::Clock))),
     command(Data, "consistency", Need::Administration, Writes, &[optional("L", ArgKind::Level)])
-        .brief("set how many replicas must answer")
+        .brief("set how many replicas must respond")
         .flags(&[
             option("--read", LEVEL, "for reads only"),
             option("--write", LEVEL, "for writes and deletes only"),
         ])
         .summary(
-            "Shows or sets how many replicas must answer a read or a write: a number, quorum or \
-             all. strong means quorum, and eventual means 1.",
+            "Shows or sets how many replicas must respond to a read or a write: a number, `quorum` \
+             or `all`. `strong` means `quorum`, and `eventual` means 1.",
         )
         .example("consistency --read one --write quorum")
         .build(|args| {
@@ -720,7 +754,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Learn, "benchmark", Need::Session, Looks, &[optional("OPS", ArgKind::Count)])
         .brief("measure the speed on this machine")
-        .on_nodes("run kvsim benchmark in your shell")
+        .on_nodes("run `kvsim benchmark` in your shell")
         .summary(
             "Measures write, read and mixed workloads on a separate cluster with this session's \
              settings, for one second or OPS operations each. On a real engine it measures that \
@@ -733,7 +767,7 @@ pub static SPECS: &[Spec] = &[
     command(Learn, "demo", Need::Session, Looks, &[OPTIONAL_COUNT])
         .brief("watch a short tour")
         .on_nodes(USE_SIMULATOR)
-        .summary("Shows a short tour, or one chapter of it, on a separate cluster.")
+        .summary("Shows a tour in 8 chapters, or only chapter N, on a separate cluster.")
         .example("demo 1")
         .build(|args| {
             Ok(Command::Session(SessionCommand::Demo { chapter: args.optional(whole_number) }))
@@ -743,7 +777,7 @@ pub static SPECS: &[Spec] = &[
         .on_nodes(USE_SIMULATOR)
         .summary(
             "Lists the lessons, or starts one on a separate cluster. In a lesson you can also type \
-             hint, again, solution, next and leave.",
+             `hint`, `again`, `solution`, `next` and `leave`.",
         )
         .example("lesson 4")
         .build(|args| Ok(Command::Session(SessionCommand::Lesson { name: args.optional_text() }))),
@@ -752,9 +786,10 @@ pub static SPECS: &[Spec] = &[
         .on_nodes("open the address of a node in a browser to see the cluster")
         .flags(&[switch("--yes", "overwrites the file without asking")])
         .summary(
-            "Saves the session. The file extension selects the format: .html for a replay page, \
-             .kvsim for a script, .svg for a picture of the last addnode, removenode, where, ring, \
-             explain or plot, .edn or .jsonl for the history of what the clients saw.",
+            "Saves the session in the format that the extension selects: `.html` for a replay \
+             page, `.kvsim` for a script, and `.edn` or `.jsonl` for the history of what the \
+             clients saw. `.svg` saves a picture of the last `addnode`, `removenode`, `where`, \
+             `ring`, `explain` or plot.",
         )
         .example("put apple red; save apple.html")
         .build(|args| {
@@ -765,10 +800,10 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Session, "reset", Need::Session, Writes, &[])
         .brief("start again with a new cluster")
-        .on_nodes("use clear --data to delete every key")
+        .on_nodes("use `clear --data` to delete every key")
         .flags(&[switch(
             "--yes",
-            "does not ask; on a data directory, a script needs this and kvsim --trust",
+            "does not ask first (a script on a data directory needs this and `kvsim --trust`)",
         )])
         .summary(
             "Deletes the cluster with its keys, nodes and stored settings, and starts a new one. \
@@ -785,7 +820,7 @@ pub static SPECS: &[Spec] = &[
         .brief("explain a command or a term")
         .aliases(&["?"])
         .summary(
-            "Lists the basic commands, or explains a command or a term. help all lists every \
+            "Lists the basic commands, or explains a command or a term. `help all` lists every \
              command and term.",
         )
         .example("help quorum")
@@ -795,7 +830,7 @@ pub static SPECS: &[Spec] = &[
             }))
         }),
     command(Session, "exit", Need::Session, Looks, &[])
-        .brief("leave")
+        .brief("leave kvsim")
         .aliases(&["quit"])
         .summary("Finishes in-flight work, syncs the logs and exits. So does Ctrl-D.")
         .build(|_| Ok(Command::Session(SessionCommand::Exit))),
@@ -867,8 +902,8 @@ impl Spec {
 }
 
 const CLOCKS_AND_DISKS: &str =
-    "run kvsim in your shell to inject faults into simulated clocks and disks";
+    "run `kvsim` in your shell to inject faults into simulated clocks and disks";
 const INSIDE_NODES: &str =
-    "use stats for the counters, or run kvsim to look inside a simulated node";
-const OMIT_ARGUMENT: &str = "omit the argument, or use where KEY and get KEY --via NODE";
-const REAL_TIME: &str = "real nodes run in real time: advance D waits";
+    "use `stats` for the counters, or run `kvsim` to look inside a simulated node";
+const OMIT_ARGUMENT: &str = "omit the argument, or use `where KEY` and `get KEY --via NODE`";
+const REAL_TIME: &str = "real nodes run in real time, so use `advance D` to wait";

@@ -170,11 +170,11 @@ fn only_the_last_arguments_repeat() {
         parsed("plan removenode a b c").unwrap().command,
         Command::Operator(OperatorCommand::PlanRemoveNode { ids }) if ids == ["a", "b", "c"]
     ));
-    assert!(error("plan removenode").contains("plan needs ID"));
-    assert!(error("plan addnode a b").contains("plan does not take 'b'"));
-    assert!(error("mput a 1 b").contains("mput needs VALUE"));
-    assert!(error("mput").contains("mput needs KEY"));
-    assert!(error("kill a b").contains("kill does not take 'b'"));
+    assert!(error("plan removenode").contains("`plan` needs ID"));
+    assert!(error("plan addnode a b").contains("`plan` does not take 'b'"));
+    assert!(error("mput a 1 b").contains("`mput` needs VALUE"));
+    assert!(error("mput").contains("`mput` needs KEY"));
+    assert!(error("kill a b").contains("`kill` does not take 'b'"));
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn removing_several_nodes_requires_force() {
         Command::Operator(OperatorCommand::RemoveNode { ids, force: true }) if ids == ["a", "b"]
     ));
     assert!(parsed("removenode a").is_ok());
-    assert!(parsed("removenode a b").unwrap_err().to_string().contains("--force is required"));
+    assert!(parsed("removenode a b").unwrap_err().to_string().contains("`--force` is required"));
 }
 
 #[test]

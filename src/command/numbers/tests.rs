@@ -35,16 +35,16 @@ fn formats_sizes_and_times() {
         .map(|us| timespan(Duration::from_micros(us)));
     assert_eq!(
         times,
-        ["0 us", "500 us", "1.0 ms", "1.3 ms", "412.0 ms", "999.9 ms", "0.999 s", "2.500 s"]
+        ["0 µs", "500 µs", "1.0 ms", "1.3 ms", "412.0 ms", "999.9 ms", "0.999 s", "2.500 s"]
     );
     assert_eq!(clock(Time(412_999)), "0.412 s", "a clock does not run ahead");
 }
 
 #[test]
 fn undefined_ratio_is_zero_percent() {
-    assert_eq!(share(0, 0), "0.0 %");
-    assert_eq!(share(2_154, 9_000), "23.9 %");
-    assert_eq!(percent(f64::NAN), "0.0 %");
+    assert_eq!(share(0, 0), "0.0%");
+    assert_eq!(share(2_154, 9_000), "23.9%");
+    assert_eq!(percent(f64::NAN), "0.0%");
 }
 
 #[test]

@@ -41,7 +41,7 @@ pub(super) fn text(out: &mut TextWriter, report: &BalanceReport) {
     };
     out.table(["vnodes", "spread", "fullest", "keys moved"], 1, report.rows.iter().map(cells));
     out.dim(&format!(
-        "The moved keys are those that get a new primary if {} joins.",
+        "Keys move when they get a new primary, here because {} joins.",
         report.joiner
     ));
 }
@@ -65,7 +65,7 @@ fn bars(out: &mut TextWriter, ids: &[String], row: &BalanceRow) {
     out.row("");
     for (nth, (label, load)) in nodes.iter().enumerate() {
         if hidden > 0 && nth == MAX_BARS / 2 {
-            out.dim(&format!(".. {}", counted(hidden as u64, "more node")));
+            out.dim(&format!("and {}", counted(hidden as u64, "more node")));
         }
         out.spans([
             (Style::new(), format!("{label:label_width$} ")),

@@ -1,7 +1,7 @@
 //! Renders the start message and the final report of `clients`.
 
+use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Time};
-use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{
     CacheReads, ClientsOptions, ClientsReport, FrequentError, Load, LoadInterval, MAX_RATE,
     NodeUtilisation, OperationMetrics, Stall, Ycsb,
@@ -16,35 +16,31 @@ use crate::command::numbers::{
 use crate::command::response::Preload;
 
 pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
-    let mix = options
-        .ycsb
-        .map_or_else(|| format!("{} reads", percent(options.reads)), |ycsb| ycsb.name().to_owned());
-    let level =
-        options.level.map_or(String::new(), |level| format!(", consistency {}", level.name()));
+    let clients = match options.load {
+        Load::Clients(clients) => counted(clients as u64, "client"),
+        Load::Rate(rate) => format!("{} per second", counted(rate as u64, "request")),
+    };
+    let mut mix = match options.ycsb {
+        Some(workload) => workload.name().to_owned(),
+        None if options.reads == 0.0 => "writes only".to_owned(),
+        None if options.reads == 1.0 => "reads only".to_owned(),
+        None => format!("{} reads", percent(options.reads).replace(".0%", "%")),
+    };
+    if let Some(level) = options.level {
+        mix += &format!(", consistency {}", level.name());
+    }
     let end = match out.base {
         _ if until == Time::NEVER => {
             format!("until they have written {}", counted(options.keys, "key"))
         }
-        TimeBase::Virtual => format!("until virtual time {}", clock(until)),
-        TimeBase::Wall => format!("for {}", out.base.timespan(until.since_start())),
+        TimeBase::Virtual => format!("until {}", clock(until)),
+        TimeBase::Wall => format!("for {}", timespan(until.since_start())),
     };
-    let (clients, rate) = match options.load {
-        Load::Clients(clients) => (counted(clients as u64, "client"), String::new()),
-        Load::Rate(rate) => {
-            ("clients".to_owned(), format!("{} per second, ", counted(rate as u64, "request")))
-        }
-    };
-    out.line(&format!("{clients} started: {rate}{mix}{level}, {end}"));
-    if options.has_probes {
-        out.dim(
-            "so that check can count losses, 1 write in 8 is to a key written once, and 1 in 16 \
-             is an incr",
-        );
-    }
+    out.line(&format!("Started {clients} ({mix}), running {end}."));
 }
 
 pub(super) fn preloaded(out: &mut TextWriter, Preload { keys, took }: Preload) {
-    out.line(&format!("preloaded {} in {}", counted(keys, "key"), out.base.timespan(took)));
+    out.line(&format!("Preloaded {} in {}.", counted(keys, "key"), timespan(took)));
 }
 
 pub(super) fn ended(out: &mut TextWriter, report: &ClientsReport) {
@@ -65,24 +61,23 @@ pub(crate) fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (V
 fn figures(out: &mut TextWriter, report: &ClientsReport) {
     let sum =
         |count: fn(&OperationMetrics) -> u64| report.operations.iter().map(count).sum::<u64>();
-    let clients = match report.options.load {
-        Load::Clients(clients) => counted(clients as u64, "client"),
-        Load::Rate(_) => "clients".to_owned(),
-    };
     let total = &report.total;
-    let mut result = format!(
-        "{clients} ended: {} ok ({} per second)",
-        grouped(total.successes),
-        rate(total.goodput())
-    );
-    for (count, status) in
-        [(sum(|op| op.failed), "failed"), (sum(|op| op.indeterminate), "indeterminate")]
-    {
+    let mut failures = Vec::new();
+    for (count, status) in [
+        (sum(|op| op.failed), "failed"),
+        (sum(|op| op.indeterminate), "may or may not have worked"),
+    ] {
         if count > 0 {
-            result += &format!(", {} {status}", grouped(count));
+            failures.push(format!("{} {status}", grouped(count)));
         }
     }
-    out.lead(&result);
+    let failures = if failures.is_empty() { "none failed".to_owned() } else { list(&failures) };
+    out.lead(&format!(
+        "{} succeeded in {} ({} per second), and {failures}.",
+        counted(total.successes, "request"),
+        timespan(total.to),
+        rate(total.goodput())
+    ));
     errors(out, report);
     by_kind(out, &report.operations);
 
@@ -95,13 +90,13 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
         let share =
             share(waited.as_micros(), report.took.as_micros().saturating_mul(clients as u64));
         out.line(&format!(
-            "stall: {requests} took over {threshold} and used {share} of the clients' time"
+            "{requests} stalled for over {threshold}, which took {share} of the clients' time."
         ));
     }
     match report.stale {
-        Some(0) if successful_reads(report) > 0 => out.dim("no stale reads"),
+        Some(0) if successful_reads(report) > 0 => out.dim("No read was stale."),
         Some(stale @ 1..) => {
-            out.line(&format!("{} missed an acknowledged write", counted(stale, "stale read")))
+            out.line(&format!("{} missed an acknowledged write.", counted(stale, "stale read")))
         }
         _ => {}
     }
@@ -126,7 +121,7 @@ fn errors(out: &mut TextWriter, report: &ClientsReport) {
         return;
     };
     if report.has_only_failures() {
-        out.error(&format!("no request succeeded; {}", frequent_error(frequent)));
+        out.error(&frequent_error(frequent));
         out.hint(&frequent.error);
     } else {
         out.line(&frequent_error(frequent));
@@ -134,12 +129,8 @@ fn errors(out: &mut TextWriter, report: &ClientsReport) {
 }
 
 /// Describes the most frequent error of a run.
-pub(crate) fn frequent_error(FrequentError { error, count }: &FrequentError) -> String {
-    format!(
-        "most frequent error ({}), first seen as: {}",
-        counted(*count, "request"),
-        error.summary()
-    )
+pub(crate) fn frequent_error(FrequentError { error, count, .. }: &FrequentError) -> String {
+    format!("Most frequent error ({}): {}", counted(*count, "request"), error.summary())
 }
 
 fn successful_reads(report: &ClientsReport) -> u64 {
@@ -149,19 +140,16 @@ fn successful_reads(report: &ClientsReport) -> u64 {
 /// Writes which keys simulated clients have read, and their cache hit rate.
 fn keys_read(out: &mut TextWriter, report: &ClientsReport) {
     let Some(CacheReads { hits, misses }) = report.cache else { return };
-    if successful_reads(report) == 0 {
+    if successful_reads(report) == 0 || hits + misses == 0 {
         return;
     }
 
-    let mut line = match report.existing_keys {
-        Some(keys) => format!("reads chose from {}", counted(keys, "existing key")),
-        None if report.options.ycsb == Some(Ycsb::D) => "reads chose the latest keys".to_owned(),
-        None => format!("reads chose from {}", counted(report.options.keys, "client key")),
+    let keys = match report.existing_keys {
+        Some(keys) => format!("the cluster's {}", counted(keys, "key")),
+        None if report.options.ycsb == Some(Ycsb::D) => "the latest keys".to_owned(),
+        None => format!("the clients' {}", counted(report.options.keys, "key")),
     };
-    if hits + misses > 0 {
-        line += &format!("; cache hit rate {}", share(hits, hits + misses));
-    }
-    out.line(&line);
+    out.line(&format!("Reads of {keys} had a cache hit rate of {}.", share(hits, hits + misses)));
 }
 
 /// Warns about conditions that make the results misleading.
@@ -171,14 +159,14 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     let has_empty_reads = report.empty_reads > reads / 10;
     if has_empty_reads && out.base == TimeBase::Virtual {
         // Simulated clients preload their keys, so loading them by hand would not help.
-        out.line(&format!("{} of the reads found no value", share(report.empty_reads, reads)));
+        out.line(&format!("{} of the reads found no value.", share(report.empty_reads, reads)));
     } else if has_empty_reads && value_size > 0 && report.stopped_by.is_none() {
         let load = format!(
             "clients 8 --workload {} --keys {keys} --value-size {value_size}",
             Ycsb::Load.name()
         );
         out.line(&format!(
-            "{} of the reads found no value; to write all keys first: {load}",
+            "{} of the reads found no value. To write all keys first, run `{load}`.",
             share(report.empty_reads, reads)
         ));
     }
@@ -188,20 +176,20 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     {
         let rate = grouped(MAX_RATE as u64);
         out.line(&format!(
-            "simulated clients send at most {rate} requests per second; the nodes may serve more"
+            "The clients hit their limit of {rate} requests per second, but the nodes may serve \
+             more."
         ));
     }
     if let Some(write_backs) = report.write_backs.filter(|count| *count > reads / 10) {
         out.line(&format!(
-            "reads added {} to the load: they found replicas that differ, as on a hot key with \
-             queued writes",
+            "Reads found replicas that differ, which added {} to the load.",
             counted(write_backs, "write-back")
         ));
     }
     if report.unsent > 0 {
         let requests = counted(report.unsent, "request");
         out.line(&format!(
-            "{requests} failed unsent, because all connections were in use until the timeout"
+            "{requests} failed unsent, because all connections were in use until the timeout."
         ));
     }
 }
@@ -214,7 +202,7 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
         let [offered, attempts] =
             [total.offered, total.attempts].map(|count| rate(total.per_second(count)));
         out.line(&format!(
-            "per second: {offered} offered, {attempts} attempts, {} goodput",
+            "Per second: {offered} requests offered, {attempts} attempts, {} successes.",
             rate(total.goodput())
         ));
     }
@@ -222,32 +210,16 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
         let late = grouped(report.late_successes);
         let steady = rate(report.without_late_successes().goodput());
         out.line(&format!(
-            "{late} succeeded only after the load had ended; until then the goodput was {steady}"
+            "{late} succeeded only after the load had ended. Until then, {steady} succeeded per \
+             second."
         ));
     }
     if let Some(NodeUtilisation { node, utilisation, queue }) = &total.busiest {
         let waiting = counted(*queue, "request");
         out.line(&format!(
-            "busiest node: {node}, {} busy, with {waiting} queued at the end",
+            "The busiest node was {node}: {} busy, with {waiting} queued at the end.",
             percent(*utilisation)
         ));
-    }
-
-    let latency =
-        if is_open { "latency of successes, from their arrival" } else { "latency at the client" };
-    let keys = match report.existing_keys {
-        Some(_) => String::new(),
-        None if report.options.reads == 1.0
-            && report.empty_reads == successful_reads(report).max(1) =>
-        {
-            " on missing keys".to_owned()
-        }
-        None => format!(" on keys {KEY_PREFIX}N"),
-    };
-    out.dim(&format!("for {}{keys}; {latency}", out.base.timespan(total.to)));
-    // Only the clients of a simulated cluster count stale reads.
-    if report.stale.is_some() && total.busiest.is_none() {
-        out.dim("simulated nodes never get busy without a capacity: config capacity 1000");
     }
 }
 
@@ -276,14 +248,14 @@ fn intervals(out: &mut TextWriter, report: &ClientsReport) {
     // A narrow terminal loses the last columns.
     out.table(["until", "offered", "goodput", "p99", "errors", "attempts", busy, queue], 0, rows);
     out.dim(if has_queues {
-        "rates are per second; busy and queue are of the busiest node"
+        "Rates are per second. The last two columns show the busiest node."
     } else {
-        "rates are per second"
+        "Rates are per second."
     });
 
     if let Some(more) = report.faults.len().checked_sub(MAX_BANDS).filter(|more| *more > 0) {
         out.dim(&format!(
-            "the plots leave out {}; --format json lists all",
+            "The plots leave out {}. `--format json` lists all.",
             counted(more as u64, "later fault")
         ));
     }
@@ -325,7 +297,7 @@ fn plots(report: &ClientsReport) -> Vec<Plot> {
     if report.total.successes > 0 {
         let ms = |time: Option<Duration>| Some(1_000.0 * seconds(time?));
         let latencies = vec![curve("p50", &|it| ms(it.p50)), curve("p99", &|it| ms(it.p99))];
-        plots.push(plot("latency of successes, in ms", Scale::Log, latencies));
+        plots.push(plot("latency in ms", Scale::Log, latencies));
     }
     plots
 }

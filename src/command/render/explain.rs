@@ -4,9 +4,11 @@
 use std::sync::Arc;
 
 use kvsim_core::protocol::transaction::Phase;
+use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{
-    Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage, TracedPhase,
+    Diagnostic, Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage,
+    TracedPhase,
 };
 
 use super::{TextWriter, faults, metrics, ring, storage};
@@ -21,6 +23,7 @@ pub(super) fn explained(
     key: &[u8],
     put: Option<&[u8]>,
     trace: &Explanation,
+    failure: Option<&Diagnostic>,
     verbose: bool,
 ) {
     let Explanation { placement, coordinator, messages, .. } = trace;
@@ -29,12 +32,12 @@ pub(super) fn explained(
     let value = put.map_or(String::new(), |value| format!(" = {}", escape::abbreviated(value)));
     out.lead(&format!("{} {}{value}", operation.name().to_uppercase(), escape::word(key)));
     if operation == OperationKind::Transaction {
-        return explained_commit(out, trace, verbose);
+        return explained_commit(out, trace, failure, verbose);
     }
     if verbose {
         out.line(&ring::hash_line(placement));
     }
-    out.line(&format!("replicas {}; coordinator {coordinator}", replicas.join(" ")));
+    out.line(&format!("{coordinator} coordinates, and the key belongs on {}.", list(replicas)));
 
     out.line("");
     diagram(out, &participants(trace), messages, trace.started, out.style.width);
@@ -42,18 +45,18 @@ pub(super) fn explained(
 
     storage::traced(out, &trace.storage, trace.started);
     for node in &trace.taken_for_dead {
-        out.line(&format!("{node} was not asked: {coordinator} believes it is down"));
+        out.line(&format!("{node} was not asked, because {coordinator} has marked it as dead."));
     }
     if !trace.phases.is_empty() {
-        out.line("it found a transaction's intent, and resolved that first:");
+        out.line("The request found a transaction's intent, and resolved that first:");
         phases(out, trace);
     } else if messages.iter().any(|message| message.kind == MessageKind::Prepare) {
         out.line(
-            "an update takes 2 round trips: prepare reserves the key and reads it, accept \
-             writes it",
+            "An update takes 2 round trips: prepare reserves and reads the key, and accept \
+             writes it.",
         );
     }
-    outcome(out, trace, verbose);
+    outcome(out, trace, failure, verbose);
 
     // The replicas that are believed to be down have been named above.
     let mut not_asked = replicas.clone();
@@ -61,10 +64,10 @@ pub(super) fn explained(
         messages.iter().all(|message| message.to != *node) && !trace.taken_for_dead.contains(node)
     });
     if !not_asked.is_empty() {
-        out.dim(&format!("not asked: {}", not_asked.join(" ")));
+        out.dim(&format!("The coordinator did not ask {}.", list(&not_asked)));
     }
     if messages.iter().any(|message| message.end == MessageEnd::InFlight) {
-        out.dim("some messages are still on their way; advance 1s delivers them");
+        out.dim("Some messages are still in flight, and `advance 1s` delivers them.");
     }
     name_middle(out, operation, trace);
 }
@@ -73,19 +76,24 @@ pub(super) fn explained(
 fn name_middle(out: &mut TextWriter, operation: OperationKind, trace: &Explanation) {
     let half = Duration::from_micros(trace.took.as_micros() / 2);
     if half == Duration::ZERO {
-        return out.dim("it took no virtual time, so goto cannot stop inside it");
+        return out.dim("It took no time, so `goto` cannot stop inside it.");
     }
     let moment = duration_literal(trace.started.plus(half).since_start());
     out.dim(&format!(
-        "goto {moment} goes back into this {}, {} after its start",
+        "`goto {moment}` goes back into this {}, {} after its start.",
         operation.name(),
         timespan(half)
     ));
 }
 
 /// A commit has dozens of messages, so they are drawn only if `verbose`.
-fn explained_commit(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
-    out.line(&format!("coordinator {}", trace.coordinator));
+fn explained_commit(
+    out: &mut TextWriter,
+    trace: &Explanation,
+    failure: Option<&Diagnostic>,
+    verbose: bool,
+) {
+    out.line(&format!("The coordinator is {}.", trace.coordinator));
     out.line("");
     if verbose {
         diagram(out, &participants(trace), &trace.messages, trace.started, out.style.width);
@@ -93,23 +101,21 @@ fn explained_commit(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
     }
     phases(out, trace);
     out.line("");
-    outcome(out, trace, verbose);
+    outcome(out, trace, failure, verbose);
     if let Some(at) = trace.phases.iter().position(|traced| traced.phase == Phase::PlaceIntents) {
         out.dim(
-            "an intent is a new value beside the old one; \
-             the record decides whether the intents count",
+            "An intent is a new value beside the old one, and the record decides whether it \
+             counts.",
         );
         if let Some(TracedPhase { phase, started, .. }) = trace.phases.get(at + 1) {
             let moment = duration_literal(started.since_start());
             return out.dim(&format!(
-                "goto {moment} goes back into this commit, to the start of \"{}\"",
+                "`goto {moment}` goes back into this commit, to the start of \"{}\".",
                 phase.name()
             ));
         }
     } else if trace.answer.is_ok() {
-        out.dim(
-            "only a transaction that writes, and names several keys, needs intents and a record",
-        );
+        out.dim("Only a transaction that writes and has several keys needs intents and a record.");
     }
     name_middle(out, OperationKind::Transaction, trace);
 }
@@ -249,44 +255,43 @@ fn note(TracedMessage { kind, sent, end, .. }: &TracedMessage, started: Time) ->
     }
 }
 
-fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
+fn outcome(out: &mut TextWriter, trace: &Explanation, failure: Option<&Diagnostic>, verbose: bool) {
     let took = timespan(trace.took);
     let quorum = |acks: &[Arc<str>], all, needed| {
-        format!("{} ({} of {all}, {needed} needed)", acks.join(" "), acks.len())
+        format!("{} ({} of {all} replicas, {needed} needed)", list(acks), acks.len())
     };
     match &trace.answer {
         Ok(OpReport::Written(write)) => {
             faults::skew_retry(out, write);
             let all = write.replicas.len();
-            let have = if write.acks.len() == 1 { "has" } else { "have" };
             out.line(&format!(
-                "acknowledged after {took}: {} {have} it",
+                "Acknowledged after {took} by {}.",
                 quorum(&write.acks, all, write.needed)
             ));
             match &write.value {
                 Some(value) => {
-                    out.line(&format!("the value is now {}", escape::abbreviated(value)))
+                    out.line(&format!("The value is now {}.", escape::abbreviated(value)))
                 }
                 None => overlap(out, write.needed, trace.levels.read.need(all), all),
             }
 
             for node in &trace.hinted {
                 out.line(&format!(
-                    "{} keeps a hint, and delivers the write when {node} is back",
+                    "{} keeps a hint, and delivers the write when {node} is back.",
                     trace.coordinator
                 ));
             }
             if verbose {
-                out.line(&format!("version {}", write.version));
+                out.line(&format!("Its version is {}.", write.version));
             }
             if write.newer.is_some() {
-                out.line("a newer version hides it");
+                out.line("A newer version hides this write.");
             }
         }
         Ok(OpReport::Read(read)) => {
             let all = read.replicas.len();
             out.line(&format!(
-                "answered after {took}: {} replied",
+                "Answered after {took} by {}.",
                 quorum(&read.acks, all, read.needed)
             ));
             overlap(out, trace.levels.write.need(all), read.needed, all);
@@ -296,28 +301,29 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
                 read.value.as_deref().map_or("deleted or expired".to_owned(), escape::abbreviated);
             out.line(&match (read.version, node_with_version(trace)) {
                 (Some(version), _) if verbose => {
-                    format!("the answer with the newest timestamp: {value}, version {version}")
+                    format!("Newest value: {value} (version {version})")
                 }
-                (Some(_), _) => format!("the answer with the newest timestamp: {value}"),
+                (Some(_), _) => format!("Newest value: {value}"),
                 (None, Some(node)) => {
                     format!(
-                        "(nil): {node} has a value, but another replica knows that it was deleted"
+                        "The result is (nil): {node} has a value, but another replica saw its \
+                         deletion."
                     )
                 }
-                (None, None) => "none of them has the key: (nil)".to_owned(),
+                (None, None) => "The result is (nil): none of them has the key.".to_owned(),
             });
             if !read.repaired.is_empty() {
-                out.line(&format!("repaired before the answer: {}", read.repaired.join(" ")));
+                out.line(&format!("Repaired {} before answering.", list(&read.repaired)));
             }
         }
         Ok(OpReport::Committed(_)) => {
             let round_trips = trace.phases.iter().map(|phase| phase.round_trips).sum();
             out.line(&format!(
-                "committed after {took} and {}, not counting retries",
+                "Committed after {took} and {}.",
                 counted(round_trips, "round trip")
             ));
         }
-        Err(error) => out.failure(&error.diagnostic()),
+        Err(_) => failure.into_iter().for_each(|error| out.failure(error)),
     }
 }
 
@@ -341,11 +347,11 @@ fn overlap(out: &mut TextWriter, w: usize, r: usize, n: usize) {
     }
     if w + r > n {
         out.dim(&format!(
-            "write {w} + read {r} > {n} replicas: they overlap, and the newest timestamp wins"
+            "Write {w} + read {r} > {n} replicas, so every read overlaps every write."
         ));
     } else {
         out.dim(&format!(
-            "write {w} + read {r} <= {n} replicas: a read can miss the write and be stale"
+            "Write {w} + read {r} <= {n} replicas, so a read can miss a write and be stale."
         ));
     }
 }

@@ -1,6 +1,8 @@
 //! Renders the responses to fault commands.
 
 use kvsim_core::types::Duration;
+use kvsim_core::types::prose::list;
+use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{DiskFault, Fault, FaultReport, HealReport, WriteReport};
 
 use super::{TextWriter, metrics};
@@ -9,18 +11,18 @@ use crate::command::numbers::{counted, timespan};
 /// Shows a fault that was injected, changed or ended.
 pub(super) fn faulted(out: &mut TextWriter, report: &FaultReport) {
     let headline = if report.is_on { effect(&report.fault) } else { ended(report) };
-    out.lead(&headline);
+    out.lead(&format!("{headline}."));
     if !report.bystanders.is_empty() {
-        out.dim(&format!("{} can talk to all sides", report.bystanders.join(", ")));
+        out.dim(&format!("{} can talk to all sides.", list(&report.bystanders)));
     }
 }
 
 pub(super) fn healed(out: &mut TextWriter, report: &HealReport) {
     if report.ended.is_empty() {
-        out.lead("no matching faults are active");
+        out.lead("There is no such fault to end.");
     }
     for fault in &report.ended {
-        out.line(&format!("ended: {fault}"));
+        out.line(&format!("Ended `{fault}`."));
     }
     metrics::conflicts(out, &report.conflicts);
 }
@@ -37,44 +39,49 @@ pub(super) fn skew_retry(out: &mut TextWriter, report: &WriteReport) {
 
 fn effect(fault: &Fault) -> String {
     match fault {
-        Fault::Partition { sides, is_one_way } => {
-            let sides: Vec<String> = sides.iter().map(|side| side.join(",")).collect();
+        Fault::Partition { sides: names, is_one_way } => {
+            let sides: Vec<String> = names.iter().map(|side| list(side)).collect();
             match &sides[..] {
                 [from, to] if *is_one_way => {
-                    format!("messages from {from} to {to} are lost; the other direction works")
+                    format!("Messages from {from} to {to} are lost, but the other direction works")
                 }
-                _ => format!("the network is cut between {}", sides.join(" and ")),
+                _ => {
+                    let sides: Vec<String> =
+                        names.iter().map(|side| format!("[{}]", side.join(", "))).collect();
+                    format!("The network is split into {}", list(&sides))
+                }
             }
         }
-        Fault::Drop { percent } => format!("{percent} % of the messages between nodes are lost"),
+        Fault::Drop { percent } => format!("{percent}% of the messages between nodes are lost"),
         Fault::Duplicate { percent } => {
-            format!("{percent} % of the messages between nodes arrive twice")
+            format!("{percent}% of the messages between nodes arrive twice")
         }
-        Fault::Latency(latency) => format!("messages take {latency} (ms)"),
+        Fault::Latency(Latency::Constant { ms }) => format!("Messages now take {ms} ms"),
+        Fault::Latency(latency) => format!("Message latency is now `{latency}`, in milliseconds"),
         Fault::Slow { node, factor } => {
-            format!("network and disk of {node} are {factor} times slower")
+            format!("The network and disk of {node} are {factor} times slower")
         }
         Fault::Skew { node, us } => {
             let direction = if *us < 0 { "behind" } else { "ahead" };
             format!(
-                "the clock of {node} is {} {direction}",
+                "The clock of {node} is {} {direction}",
                 timespan(Duration::from_micros(us.unsigned_abs()))
             )
         }
-        Fault::Pause { node } => format!("{node} is paused; messages for it wait"),
+        Fault::Pause { node } => format!("{node} is paused, so messages for it wait"),
         Fault::ScheduledKill { node, at, power_loss } => {
-            let dies = if *power_loss { "loses its power" } else { "dies" };
-            format!("{node} {dies} when a ring change is at {}", at.name())
+            let dies = if *power_loss { "lose power" } else { "die" };
+            format!("{node} will {dies} when a ring change reaches the stage `{}`", at.name())
         }
         Fault::Disk { node, fault } => match fault {
             Some(DiskFault::Full) => {
-                format!("the disk of {node} is full: its next write makes it read-only")
+                format!("The disk of {node} is full, so its next write will make it read-only")
             }
-            Some(DiskFault::Slow) => format!("the disk of {node} is 100 times slower"),
+            Some(DiskFault::Slow) => format!("The disk of {node} is 100 times slower"),
             Some(DiskFault::Failing) => {
-                format!("the disk of {node} will fail its next sync, and stop the node")
+                format!("The disk of {node} will fail its next sync, which stops the node")
             }
-            None => format!("the disk of {node} works again"),
+            None => format!("The disk of {node} works again"),
         },
     }
 }
@@ -83,16 +90,16 @@ fn ended(report: &FaultReport) -> String {
     match &report.fault {
         Fault::Pause { node } => {
             format!(
-                "{node} is running again; {} waited for it",
+                "{node} is running again, and had {} waiting",
                 counted(report.waited.unwrap_or(0), "message")
             )
         }
-        Fault::Drop { .. } => "no message is lost at random".to_owned(),
-        Fault::Duplicate { .. } => "no message arrives twice".to_owned(),
-        Fault::Slow { node, .. } => format!("{node} is as fast as the others"),
-        Fault::Skew { node, .. } => format!("the clock of {node} is right"),
-        Fault::Disk { node, .. } => format!("the disk of {node} works again"),
+        Fault::Drop { .. } => "Messages are no longer lost at random".to_owned(),
+        Fault::Duplicate { .. } => "Messages no longer arrive twice".to_owned(),
+        Fault::Slow { node, .. } => format!("{node} is as fast as the others again"),
+        Fault::Skew { node, .. } => format!("The clock of {node} is right again"),
+        Fault::Disk { node, .. } => format!("The disk of {node} works again"),
         Fault::ScheduledKill { node, .. } => format!("{node} will not be killed"),
-        Fault::Partition { .. } | Fault::Latency(_) => "the network works again".to_owned(),
+        Fault::Partition { .. } | Fault::Latency(_) => "The network works again".to_owned(),
     }
 }

@@ -1,6 +1,7 @@
 //! Renders the requests that `goto` left in flight.
 
 use kvsim_core::types::Time;
+use kvsim_core::types::prose::list;
 use kvsim_sim::api::{InFlightReport, IntentReport};
 
 use super::TextWriter;
@@ -9,18 +10,20 @@ use crate::command::numbers::{counted, precise_clock};
 
 /// Shows the virtual time to the microsecond, and the progress of each request.
 pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport]) {
-    out.line(&format!("virtual time {} s", precise_clock(now)));
+    out.line(&format!("The time is now {} s.", precise_clock(now)));
     for request in requests.iter().take(MAX_LISTED) {
         let InFlightReport { coordinator, phase, intents, .. } = request;
         let name = name(request);
         out.line(&match phase {
             _ if request.is_orphan => {
-                format!("{name} waits for its timeout: its coordinator {coordinator} has died")
+                format!(
+                    "{name} is waiting for its timeout, because its coordinator {coordinator} died."
+                )
             }
             Some(phase) => {
-                format!("{name} is in flight, at \"{phase}\"; its coordinator is {coordinator}")
+                format!("{name} is in flight on {coordinator}, in the phase \"{phase}\".")
             }
-            None => format!("{name} is in flight; its coordinator is {coordinator}"),
+            None => format!("{name} is in flight on {coordinator}."),
         });
         if intents.iter().any(|intent| !intent.nodes.is_empty()) {
             intents.iter().take(MAX_LISTED).for_each(|intent| out.dim(&places(intent)));
@@ -34,7 +37,7 @@ pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport
 pub(super) fn orphans(out: &mut TextWriter, requests: &[InFlightReport]) {
     for request in requests.iter().take(MAX_LISTED) {
         out.line(&format!(
-            "it was the coordinator of {}, whose client now waits for its timeout",
+            "It was coordinating {}, whose client now waits for its timeout.",
             name(request)
         ));
     }
@@ -44,14 +47,17 @@ pub(super) fn orphans(out: &mut TextWriter, requests: &[InFlightReport]) {
 fn name(InFlightReport { operation, key, transaction, .. }: &InFlightReport) -> String {
     transaction
         .clone()
-        .unwrap_or_else(|| format!("{} {}", operation.name(), escape::abbreviated(key)))
+        .unwrap_or_else(|| format!("`{} {}`", operation.name(), escape::abbreviated(key)))
 }
 
 fn places(IntentReport { key, nodes, down }: &IntentReport) -> String {
-    let nodes = if nodes.is_empty() { "no node".to_owned() } else { nodes.join(" ") };
-    let unknown =
-        if down.is_empty() { String::new() } else { format!(" (not asked: {})", down.join(" ")) };
-    format!("the intent of {} is on {nodes}{unknown}", escape::abbreviated(key))
+    let nodes = if nodes.is_empty() { "no node".to_owned() } else { list(nodes) };
+    let unknown = if down.is_empty() {
+        String::new()
+    } else {
+        format!(" ({} could not be asked)", list(down))
+    };
+    format!("The intent for {} is on {nodes}{unknown}.", escape::abbreviated(key))
 }
 
 fn more(out: &mut TextWriter, all: usize, noun: &str) {

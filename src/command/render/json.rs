@@ -120,8 +120,8 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Admin(AdminResult::Removed(report)) => removal(report, base),
         Response::Planned(plan) => ring_plan(plan),
         Response::Admin(AdminResult::Repaired(report)) => repair(report, base),
-        Response::Explained { operation, key, put, explanation, .. } => {
-            explained(*operation, key, put, explanation)
+        Response::Explained { operation, key, put, explanation, failure, .. } => {
+            explained(*operation, key, put, explanation, failure.as_ref())
         }
         Response::Transaction(_) | Response::Filled { .. } => timed(derived(response), base),
         Response::Put(put) => write(&put.report, Some(&put.value), base),
@@ -213,7 +213,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         | Response::ClearScreen
         | Response::KeyCopies { .. }
         | Response::Members(_)
-        | Response::Leader(_)
+        | Response::Leader { .. }
         | Response::Ring { .. }
         | Response::Killed { .. }
         | Response::Healed(_)
@@ -361,9 +361,7 @@ fn text_or_null(text: &Option<kvsim_core::types::Value>) -> Value {
 fn key_results<T>(results: &[KeyResult<T>], to_json: impl Fn(&T) -> Value) -> Value {
     let results = list(results, |KeyResult { key, result }| match result {
         Ok(report) => merge([json!({ "ok": true }), to_json(report)]),
-        Err(error) => {
-            merge([json!({ "ok": false }), bytes("key", key), derived(error.diagnostic())])
-        }
+        Err(error) => merge([json!({ "ok": false }), bytes("key", key), derived(error)]),
     });
     Value::from_iter([("results", results)])
 }
@@ -371,7 +369,7 @@ fn key_results<T>(results: &[KeyResult<T>], to_json: impl Fn(&T) -> Value) -> Va
 fn node_result(NodeResult { node, result }: &NodeResult, base: TimeBase) -> Value {
     let details = match result {
         Ok(response) => fields(response, base),
-        Err(error) => derived(error.diagnostic()),
+        Err(error) => derived(error),
     };
     merge([json!({ "ok": result.is_ok(), "node": node }), details])
 }
@@ -393,6 +391,7 @@ fn explained(
     key: &[u8],
     put: &Option<Vec<u8>>,
     trace: &Explanation,
+    failure: Option<&Diagnostic>,
 ) -> Value {
     let subject = match operation {
         OperationKind::Transaction => {
@@ -427,7 +426,7 @@ fn explained(
             merge([value_or_null(value.as_deref()), quorum])
         }
         Ok(OpReport::Committed(_)) => Value::Null,
-        Err(error) => derived(error.diagnostic()),
+        Err(_) => derived(failure),
     };
 
     let took = json!({ "virtual_us": trace.took });

@@ -2,7 +2,7 @@
 
 use std::borrow::Borrow;
 
-use kvsim_core::error::first_names;
+use kvsim_core::types::prose::{first_names, list};
 use kvsim_sim::api::{
     LeaderReport, LeaderView, MemberState, MemberViewReport, MembersReport, NoLeaderReason,
     NodeState,
@@ -10,28 +10,30 @@ use kvsim_sim::api::{
 
 use super::TextWriter;
 
-pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
+pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport, hint: Option<&str>) {
     let term = report.term;
     match &report.leader {
         Some(leader) if report.is_ready => {
-            out.lead(&format!("{leader} is the leader, in term {term}"))
+            out.lead(&format!("{leader} is the leader, in term {term}."))
         }
-        Some(leader) => {
-            out.lead(&format!("{leader} is elected for term {term}, and waits for the voters"))
-        }
+        Some(leader) => out
+            .lead(&format!("{leader} was elected for term {term}, and is waiting for the voters.")),
         None => {}
     }
-    if let Some(NoLeaderReason { why, remedy }) = &report.absence {
-        out.lead(&format!("no leader: {why}"));
-        out.line("a ring change has to wait for a leader; reads and writes need none");
-        out.line(remedy);
+    if let Some(NoLeaderReason { why, .. }) = &report.absence {
+        out.lead(&format!("There is no leader: {why}."));
+        out.dim("Ring changes need a leader, but reads and writes do not.");
     }
 
     let voters = report.voters.iter().map(|voter| match voter.state {
         NodeState::Up => voter.id.clone(),
         state => format!("{} ({state})", voter.id),
     });
-    out.line(&format!("voters: {}", Vec::from_iter(voters).join(", ")));
+    let voters: Vec<String> = voters.collect();
+    match &voters[..] {
+        [only] => out.dim(&format!("The only voter is {only}.")),
+        voters => out.dim(&format!("The voters are {}.", list(voters))),
+    }
     if let Some(zone) = &report.critical_zone {
         out.line(&format!(
             "warning: losing zone {zone} would leave no majority of the voters, and so no leader"
@@ -39,40 +41,50 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
     }
     for node in &report.lost_votes {
         out.line(&format!(
-            "{node} has lost its vote with part of its log, and waits to be restored"
+            "{node} has lost its vote with part of its log, and is waiting to be restored."
         ));
     }
 
-    if report.leader.is_none() {
-        return;
+    if let Some(hint) = hint {
+        out.line(&format!("hint: {hint}"));
     }
-    if report.others.is_empty() {
-        out.line("all running nodes know the leader");
-    } else {
-        out.line(&format!("known to {}", names(&report.known_to)));
-        out.line(&Vec::from_iter(report.others.iter().map(leader_view)).join("; "));
+    if report.leader.is_some() {
+        let views = report.others.iter().map(|view| (view_of(view), &*view.node));
+        for (leader, nodes) in super::group_by_key(views) {
+            out.line(&leader_view(&nodes, leader));
+        }
     }
 }
 
-fn leader_view(LeaderView { node, leader, term }: &LeaderView) -> String {
+/// Returns the leader that a node believes in, with its term.
+fn view_of(view: &LeaderView) -> Option<(&str, u64)> {
+    Some((view.leader.as_deref()?, view.term))
+}
+
+/// Says which leader the `nodes` believe in.
+fn leader_view(nodes: &[&str], leader: Option<(&str, u64)>) -> String {
+    let (believe, know) =
+        if nodes.len() == 1 { ("believes", "does not know") } else { ("believe", "do not know") };
     match leader {
-        Some(leader) if leader == node => {
-            format!("{node} believes it is the leader, in term {term}")
+        Some((leader, term)) if nodes == [leader] => {
+            format!("{leader} believes that it is the leader, in term {term}.")
         }
-        Some(leader) => format!("{node} believes {leader} is the leader, in term {term}"),
-        None => format!("{node} knows no leader"),
+        Some((leader, term)) => {
+            format!("{} {believe} that {leader} is the leader, in term {term}.", names(nodes))
+        }
+        None => format!("{} {know} of a leader.", names(nodes)),
     }
 }
 
 pub(super) fn members(out: &mut TextWriter, report: &MembersReport) {
     if report.seen_by.is_some()
-        && let Some(observer) = report.leaders.first()
+        && let Some(view) = report.leaders.first()
     {
-        out.line(&leader_view(observer));
+        out.line(&leader_view(&[&view.node], view_of(view)));
         let rows = report.members.iter().map(|view| row(view, view.state.name()));
         out.table(["member", "state", "phi", "incarnation", "epoch"], 2, rows);
     } else if report.members.is_empty() {
-        out.line("no node is running");
+        out.line("No node is running.");
     } else {
         all_views(out, report);
     }
@@ -123,11 +135,11 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
 
     // `leaders` has one entry for each node that was asked.
     match &report.leaders[..] {
-        [only] => return out.line(&format!("only {} is running", only.node)),
+        [only] => return out.line(&format!("Only {} is running.", only.node)),
         all if minorities.is_empty() => {
-            out.line(&format!("all {} running nodes agree on who is up", all.len()))
+            out.line(&format!("All {} running nodes agree on who is up.", all.len()))
         }
-        all => out.line(&format!("the {} running nodes do not agree on who is up:", all.len())),
+        all => out.line(&format!("The {} running nodes do not agree on who is up:", all.len())),
     }
     for ((state, observers), members) in super::group_by_key(minorities) {
         let see = if observers.len() == 1 { "sees" } else { "see" };
@@ -136,7 +148,7 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
         } else {
             names(&members)
         };
-        out.line(&format!("{} {see} {seen} as {state}", names(&observers)));
+        out.line(&format!("  {} {see} {seen} as {state}", names(&observers)));
     }
 }
 

@@ -40,7 +40,6 @@ pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
     ];
     out.table(header, 1, rows);
     node_latencies(out, nodes);
-    out.dim("operations are counted at their coordinator, since its start");
 }
 
 fn node_latencies(out: &mut TextWriter, nodes: &[NodeCounters]) {
@@ -51,7 +50,7 @@ fn node_latencies(out: &mut TextWriter, nodes: &[NodeCounters]) {
         }
     }
     if !rows.is_empty() {
-        out.line("latency of successful operations:");
+        out.line("Latency:");
         out.table(["node", "op", "ok", "mean", "p50", "p95", "p99", "max"], 2, rows);
     }
 }
@@ -63,7 +62,7 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
         by_coordinator(out, &report.nodes);
     }
 
-    let sent = counted(messages.sent, "message");
+    let sent = grouped(messages.sent);
     let delivered = grouped(messages.delivered);
     let dropped = grouped(messages.dropped);
     let in_flight = grouped(messages.in_flight);
@@ -73,37 +72,36 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
         String::new()
     };
     out.line(&format!(
-        "{sent} between nodes: {twice}{delivered} delivered, {dropped} dropped, {in_flight} \
+        "Messages: {sent} sent, {twice}{delivered} delivered, {dropped} dropped, {in_flight} \
          in flight"
     ));
     if let Some(queues) = &report.queues {
         out.line(&queue_fates(queues));
     }
     if report.late_answers > 0 {
-        let answers = counted(report.late_answers, "late answer");
-        out.line(&format!("{answers} dropped: the requesting process had exited"));
+        let responses = grouped(report.late_answers);
+        out.line(&format!("Responses to processes that had exited: {responses}"));
     }
 
     let hits = report.cache_hits;
     let reads = hits + report.cache_misses;
     out.line(&format!(
-        "{} of values at replicas, {} from the cache",
-        counted(reads, "read"),
+        "Cache: {} in {} ({})",
+        counted(hits, "hit"),
+        counted(reads, "lookup"),
         share(hits, reads)
     ));
-    out.line(&counted(report.read_repairs, "read repair"));
+    out.line(&format!("Read repairs: {}", grouped(report.read_repairs)));
 
     if repairs.passes > 0 {
-        let passes = counted(repairs.passes, "repair");
+        let passes = counted(repairs.passes, "run");
         let versions = counted(repairs.versions_streamed, "version");
         let size = bytes(repairs.bytes_streamed);
         let tombstones = counted(repairs.tombstones_collectable, "tombstone");
-        out.line(&format!(
-            "{passes}: {versions} ({size}) sent to replicas that lacked them, {tombstones} purged"
-        ));
+        out.line(&format!("Repair: {passes}, {versions} sent ({size}), {tombstones} purged"));
         if repairs.values_dropped > 0 {
             out.line(&format!(
-                "dropped {} that other replicas had deleted",
+                "Repair dropped {} that other replicas had deleted.",
                 counted(repairs.values_dropped, "value")
             ));
         }
@@ -111,12 +109,9 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
 
     out.line(&hints(&report.hints));
     anomalies(out, &report.anomalies, &report.conflicts, &report.skewed);
-    if report.operations.iter().any(|op| op.ok > 0) {
-        out.dim("latency of successful operations at the coordinator, in virtual time");
-    }
 }
 
-/// Returns a line such as `9 requests in queues: 7 served, 2 shed, 0 waiting`.
+/// Returns a line such as `Queues: 9 requests, 7 served, 2 shed, 0 waiting`.
 fn queue_fates(counts: &QueueCounts) -> String {
     let drops = [
         (counts.copies, "re-sends dropped"),
@@ -131,20 +126,19 @@ fn queue_fates(counts: &QueueCounts) -> String {
     let served = grouped(counts.served);
     let waiting = grouped(counts.queued);
     format!(
-        "{} in queues: {served} served, {}{waiting} waiting",
+        "Queues: {}, {served} served, {}{waiting} waiting",
         counted(counts.arrived, "request"),
         String::from_iter(drops)
     )
 }
 
-/// Returns a line such as `5 hints: 3 delivered, 1 expired, 1 pending`.
+/// Returns a line such as `Hints: 5 created, 3 delivered, 1 expired, 1 pending`.
 fn hints(counts: &HintCounts) -> String {
     let ended = HintOutcome::ALL.iter().map(|outcome| (counts.ended(*outcome), outcome.name()));
     let nonzero = ended.chain([(counts.pending, "pending")]).filter(|(count, _)| *count > 0);
-    let each: Vec<String> =
-        nonzero.map(|(count, name)| format!("{} {name}", grouped(count))).collect();
-    let hints = counted(counts.created, "hint");
-    if each.is_empty() { hints } else { format!("{hints}: {}", each.join(", ")) }
+    let each: String =
+        nonzero.map(|(count, name)| format!(", {} {name}", grouped(count))).collect();
+    format!("Hints: {} created{each}", grouped(counts.created))
 }
 
 /// Shows the number of each anomaly that has occurred, with the latest `conflicts` and `skewed`
@@ -170,20 +164,18 @@ pub(super) fn anomalies(
             .filter(|(count, _)| *count > 0)
             .map(|(count, cause)| format!("{} to {cause}", grouped(count)))
             .collect();
-        out.line(&format!("{}: {}", counted(counts.lost_writes, "lost write"), causes.join(", ")));
+        out.line(&format!("Lost writes: {}", causes.join(", ")));
     }
     latest(out, counts.lost_to_skew, skewed, lost_to_skew);
 
     if counts.stale_reads > 0 {
-        let reads = counted(counts.stale_reads, "stale read");
-        out.line(&format!("{reads} missed an acknowledged write"));
+        out.line(&format!("Stale reads: {}", grouped(counts.stale_reads)));
     }
 }
 
 pub(super) fn conflict_count(out: &mut TextWriter, count: u64) {
     if count > 0 {
-        let conflicts = counted(count, "conflict");
-        out.line(&format!("{conflicts}: neither write saw the other, and the later timestamp won"));
+        out.line(&format!("Conflicts: {} (the later timestamp won)", grouped(count)));
     }
 }
 
@@ -196,10 +188,10 @@ fn latest(
 ) {
     let older = count.saturating_sub(writes.len() as u64);
     if older > 0 && !writes.is_empty() {
-        out.dim(&format!("{} before these", grouped(older)));
+        out.dim(&format!("  ({} not listed)", grouped(older)));
     }
     for write in writes {
-        out.line(&format!("{}: {}", escape::word(&write.key), describe(write)));
+        out.line(&format!("  {}: {}", escape::word(&write.key), describe(write)));
     }
 }
 
@@ -227,7 +219,7 @@ pub(super) fn conflicts(out: &mut TextWriter, writes: &[OverruledWrite]) {
         let key = escape::word(key);
         let deletion = format!("the delete of {key}");
         let long_value = format!("a long value of {key}");
-        for (label, write) in [("conflict: ", loser), ("hidden by:", winner)] {
+        for (label, write) in [("Conflict: ", loser), ("Hidden by:", winner)] {
             let what = written(write, |value| format!("{key} = {value}"), &deletion, &long_value);
             out.line(&format!(
                 "{label} {what}, acknowledged by {} at {} s",
@@ -237,7 +229,7 @@ pub(super) fn conflicts(out: &mut TextWriter, writes: &[OverruledWrite]) {
         }
     }
     if !writes.is_empty() {
-        out.dim("neither write saw the other, and the later timestamp wins");
+        out.dim("Neither write saw the other, so the later timestamp wins.");
     }
 }
 
@@ -246,11 +238,13 @@ pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
     if let Some(missed) = &read.missed {
         let what = written(&missed.write, |value| value, "a delete", "a newer value");
         out.line(&match missed.before.map(Duration::from) {
-            Some(Duration::ZERO) => format!("stale: {what} was acknowledged just before"),
-            Some(before) => format!("stale: {what} was acknowledged {} earlier", timespan(before)),
-            None => format!(
-                "stale: {what} was written in an earlier session, and may have been acknowledged"
-            ),
+            Some(Duration::ZERO) => {
+                format!("This read is stale: {what} was acknowledged just before.")
+            }
+            Some(before) => {
+                format!("This read is stale: {what} was acknowledged {} earlier.", timespan(before))
+            }
+            None => format!("This read may be stale: {what} was written in an earlier session."),
         });
     }
     conflicts(out, &read.conflicts);
@@ -288,7 +282,7 @@ fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
         node.operations.iter().map(row).map(
             |[op, ok, failed, unknown, mean, p50, _p95, p99, max]| {
                 [
-                    node.id.as_deref().unwrap_or("-").to_owned(),
+                    node.id.as_deref().unwrap_or("(none)").to_owned(),
                     op,
                     ok,
                     failed,
@@ -301,15 +295,12 @@ fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
             },
         )
     });
-    out.line("by the node that coordinated them:");
+    out.line("By coordinator:");
     out.table(
         ["node", "op", "ok", "failed", "indeterminate", "mean", "p50", "p99", "max"],
         2,
         rows,
     );
-    if nodes.iter().any(|node| node.id.is_none()) {
-        out.dim("-: refused before a coordinator was chosen");
-    }
 }
 
 fn row(op: &OperationMetrics) -> [String; 9] {

@@ -27,7 +27,6 @@ pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option
     } else {
         out.table_keeping(3, without_zone(header), 2, rows.map(without_zone));
     }
-    out.dim("the percentages are shares of the ring; a key's primary is its first replica");
     running_change(out, change);
 }
 
@@ -37,7 +36,7 @@ fn without_zone<T>([node, _zone, state, vnodes, primary, replica]: [T; 6]) -> [T
 
 pub(super) fn running_change(out: &mut TextWriter, change: Option<&ChangeUnderWay>) {
     if let Some(ChangeUnderWay { stage, percent, what }) = change {
-        out.line(&format!("ring change: {}, {percent} %: {what}", stage_name(*stage)));
+        out.line(&format!("A ring change is {percent}% done ({}): {what}.", stage_name(*stage)));
     }
 }
 
@@ -61,12 +60,12 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
     });
     out.table(["node", "state", "copies", "log size", "cache hits", "misses"], 2, rows);
 
-    let at_least = if stats.is_partial { "at least " } else { "" };
-    let mut totals =
-        format!("{at_least}{}, {}", counted(stats.keys, "key"), counted(stats.copies, "copy"));
+    let at_least = if stats.is_partial { "At least " } else { "" };
+    let copies = counted(stats.copies, "copy");
+    let mut totals = format!("{at_least}{copies} of {}.", counted(stats.keys, "key"));
     if stats.copies > 0 && stats.nodes.len() > 1 {
         totals +=
-            &format!("; the fullest node has {:.2} times its fair share", stats.max_over_mean);
+            &format!(" The fullest node has {:.2} times its fair share.", stats.max_over_mean);
     }
     out.line(&totals);
 
@@ -74,7 +73,7 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
     let reads = hits + stats.nodes.iter().map(|node| node.cache_misses).sum::<u64>();
     if reads > 0 {
         out.line(&format!(
-            "cache hit rate {} ({} of {})",
+            "The cache hit rate is {} ({} of {}).",
             share(hits, reads),
             grouped(hits),
             counted(reads, "lookup")

@@ -2,13 +2,14 @@
 //! with `hash mod N`.
 
 use kvsim_core::protocol::ring_change::RepairStats;
+use kvsim_core::types::prose::list;
 use kvsim_sim::api::{
     NewPrimaries, PairReport, PlannedStatus, RepairReport, RingChangeReport, RingPlan,
 };
 
 use super::TextWriter;
 use crate::command::escape;
-use crate::command::numbers::{bytes, counted, grouped, percent, share};
+use crate::command::numbers::{bytes, counted, grouped, percent, share, timespan};
 
 /// Shows a completed change. The `verb` is `added` or `removed`.
 pub(super) fn completed(out: &mut TextWriter, verb: &str, report: &RingChangeReport) {
@@ -20,7 +21,7 @@ pub(super) fn completed(out: &mut TextWriter, verb: &str, report: &RingChangeRep
             details += &format!(", zone {zone}");
         }
         out.lead(&format!("{headline} ({details})"));
-        movement(out, report, ["moved", "got"]);
+        movement(out, report, "Moved");
     } else {
         // A note says that the totals are missing.
         out.lead(&headline);
@@ -36,115 +37,117 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
     });
     out.table(["status", "ring now", "ring after", "node"], 4, rows);
     if let Some(zone) = &plan.change.zone {
-        out.line(&format!("{} would join zone {zone}", plan.change.nodes.join(", ")));
+        out.line(&format!("{} would join zone {zone}.", plan.change.nodes.join(", ")));
     }
 
-    movement(out, &plan.change, ["would move", "would get"]);
+    movement(out, &plan.change, "Would move");
     if plan.change.copies > 0 {
         if let (Some(sender), Some(receiver)) = (plan.busiest_sender(), plan.busiest_receiver()) {
-            out.line(&format!("{} in all", bytes(plan.bytes())));
-            for (role, node) in [("sender", sender), ("receiver", receiver)] {
-                out.line(&format!(
-                    "busiest {role} {}: {}, {}",
-                    node.id,
-                    counted(node.keys, "copy"),
-                    bytes(node.bytes)
-                ));
-            }
+            out.line(&format!(
+                "Of {} in all, {} would send the most ({}), and {} receive the most ({}).",
+                bytes(plan.bytes()),
+                sender.id,
+                bytes(sender.bytes),
+                receiver.id,
+                bytes(receiver.bytes)
+            ));
         }
         let (_, before) = plan.balance_before;
         let (_, after) = plan.balance_after;
         out.line(&format!(
-            "the fullest node would have {after:.2} times its fair share (now {before:.2})"
+            "The fullest node would have {after:.2} times its fair share (now {before:.2})."
         ));
     }
 
-    let force = if plan.is_forced { " and with --force" } else { "" };
-    out.dim(&format!("this is only a plan; to do it, type the command without plan{force}"));
+    let force = if plan.is_forced { " and with `--force`" } else { "" };
+    out.dim(&format!("Nothing was changed. To do it, type the command without `plan`{force}."));
 }
 
 pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
     let RepairStats { digests, tombstones, dropped, .. } = report.compared;
     match report.pairs.iter().map(|pair| pair.keys).sum() {
-        0 if dropped > 0 => out.lead("the replicas are equal again"),
-        0 if report.left_out.is_empty() => out.lead("nothing to repair: the replicas are equal"),
-        0 => out.lead("nothing to repair among the nodes that answered"),
-        repaired => out.lead(&format!("repaired {}", counted(repaired, "version"))),
+        0 if dropped > 0 => out.lead("The replicas are equal again."),
+        0 if report.left_out.is_empty() => {
+            out.lead("The replicas are equal, so there is nothing to repair.")
+        }
+        0 => out.lead("There is nothing to repair among the nodes that responded."),
+        repaired => out.lead(&format!("Repaired {}.", counted(repaired, "version"))),
     }
     transfers(out, &report.pairs, "version");
 
     if !report.left_out.is_empty() {
         out.line(&format!(
-            "skipped {} (not answering, or unable to write)",
-            report.left_out.join(" ")
+            "Skipped {}, which did not respond or could not write.",
+            list(&report.left_out)
         ));
     }
     if dropped > 0 {
         out.line(&format!(
-            "dropped {} that the other replicas had deleted",
+            "Dropped {} that the other replicas had deleted.",
             counted(dropped, "value")
         ));
     }
     if tombstones > 0 {
-        out.line(&format!("purged {}", counted(tombstones, "tombstone")));
+        out.line(&format!("Purged {}.", counted(tombstones, "tombstone")));
     }
     out.dim(&format!(
-        "compared {}; {}",
+        "Compared {} in {}.",
         counted(digests, "digest"),
-        out.base.timespan(report.took.into())
+        timespan(report.took.into())
     ));
-    if let Some(remedy) = &report.remedy {
-        out.dim(&format!("hint: include the skipped nodes (at the prompt: {remedy}; repair)"));
+    if !report.left_out.is_empty() {
+        out.line("hint: `nodes` shows what is wrong; fix that, then run `repair` again");
     }
 }
 
-/// Shows the data that a change moves. The verbs are in the past tense, or in the conditional for a
-/// plan.
-fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str; 2]) {
+/// Shows the data that a change moves. The `verb` is `Moved`, or `Would move` for a plan.
+fn movement(out: &mut TextWriter, report: &RingChangeReport, verb: &str) {
     if report.copies == 0 && report.copied == 0 {
-        out.line("nothing to move: there are no keys");
-        return;
+        return out.line("There are no keys to move.");
     }
 
     let copied = grouped(report.copied);
-    let copies = grouped(report.copies);
-    let actual = share(report.copied, report.copies);
+    let copies = counted(report.copies, "copy");
+    let mut line =
+        format!("{verb} {copied} of {copies} ({}).", share(report.copied, report.copies));
     // If no key gets a new replica, as when all nodes hold all keys, there is no share to expect.
-    let fair = if report.minimum > 0 {
-        format!("; fair share {}", percent(report.fair_share))
-    } else {
-        String::new()
-    };
-    out.line(&format!("{moved} {copied} of {copies} copies ({actual}{fair})"));
+    if report.minimum > 0 {
+        line += &format!(" The ideal is {}.", percent(report.fair_share));
+    }
+    out.line(&line);
+    transfers(out, &report.pairs, "copy");
 
+    if let Some(keys @ 1..) = report.between_others {
+        out.line(&format!("{verb} {} needlessly between other nodes.", counted(keys, "key")));
+    }
+    if report.copied > 0 && !report.named_keys.is_empty() {
+        let keys: Vec<String> = report.named_keys.iter().map(|key| escape::word(key)).collect();
+        out.line(&format!("Keys: {}", keys.join(", ")));
+    }
     if let Some(NewPrimaries { keys, on_ring, by_modulo }) = report.new_primaries {
-        let ring = format!("{} of {} {got} a new primary", grouped(on_ring), counted(keys, "key"));
-        let modulo = format!("with hash mod N, {}", grouped(by_modulo));
         out.line(&format!(
-            "{ring} ({}); {modulo} ({})",
+            "{} of the keys get a new primary. With hash mod N it would be {}.",
             share(on_ring, keys),
             share(by_modulo, keys)
         ));
     }
-    if report.copied > 0 && !report.named_keys.is_empty() {
-        let keys: Vec<String> = report.named_keys.iter().map(|key| escape::word(key)).collect();
-        out.line(&format!("keys that {moved}: {}", keys.join(" ")));
-    }
-
-    transfers(out, &report.pairs, "copy");
-    if let Some(keys) = report.between_others {
-        out.line(&format!("{} {moved} between the other nodes", counted(keys, "key")));
-    }
 }
 
+/// Lists what each node sent to each other node. Many pairs are summed up.
 fn transfers(out: &mut TextWriter, pairs: &[PairReport], noun: &str) {
-    for pair in pairs {
-        out.line(&format!(
-            "{} -> {}: {}, {}",
-            pair.from,
-            pair.to,
-            counted(pair.keys, noun),
-            bytes(pair.bytes)
-        ));
+    let shown = if pairs.len() > MAX_PAIRS { MAX_PAIRS - 1 } else { pairs.len() };
+    let (listed, others) = pairs.split_at(shown);
+    let amount = |keys, size| format!("{} ({})", counted(keys, noun), bytes(size));
+
+    for PairReport { from, to, keys, bytes, .. } in listed {
+        out.line(&format!("  {from} -> {to}: {}", amount(*keys, *bytes)));
+    }
+    if !others.is_empty() {
+        let keys = others.iter().map(|pair| pair.keys).sum();
+        let size = others.iter().map(|pair| pair.bytes).sum();
+        out.line(&format!("  {} more transfers: {}", others.len(), amount(keys, size)));
     }
 }
+
+/// More rows would push the result off the screen.
+const MAX_PAIRS: usize = 10;

@@ -10,28 +10,28 @@ use crate::command::settings::literal;
 pub(super) fn list(out: &mut TextWriter, settings: &[Setting]) {
     if let [setting] = settings {
         out.line(&format!("{} {}", setting.name().name(), literal(*setting)));
-        out.dim(&meaning(*setting));
+        out.dim(&format!("{}.", meaning(*setting)));
         return;
     }
     let row = |setting: &Setting| {
         [setting.name().name().to_owned(), literal(*setting), meaning(*setting)]
     };
     out.table_keeping(2, ["name", "value", "meaning"], 3, settings.iter().map(row));
-    out.dim("config NAME VALUE changes one; queue and shed need a capacity");
+    out.dim("Change one with `config NAME VALUE`.");
 }
 
 pub(super) fn changed(out: &mut TextWriter, change: &SettingChange) {
     let SettingChange { old, new, evicted, .. } = *change;
     if old == new {
-        return out.line(&format!("{} (as before)", meaning(new)));
+        return out.line(&format!("{}, as before.", meaning(new)));
     }
-    out.line(&format!("{} (was {})", meaning(new), literal(old)));
+    out.line(&format!("{} (was {}).", meaning(new), literal(old)));
     if evicted > 0 {
-        out.dim(&format!("the nodes have evicted {}", counted(evicted, "value")));
+        out.dim(&format!("The nodes evicted {}.", counted(evicted, "value")));
     }
     // A note names the logs that could not be synced.
     if matches!(new, Setting::Sync(_)) && change.notes.is_empty() {
-        out.dim("the logs were synced first, so earlier writes survive a power loss");
+        out.dim("The logs were synced first, so earlier writes survive a power loss.");
     }
 }
 
@@ -44,18 +44,14 @@ pub(super) fn replayed(
     changed(out, change);
     if now > 0.0 {
         out.line(&format!(
-            "the largest share of the ring is {} (was {})",
+            "The largest share of the ring is {} (was {}).",
             percent(now),
             percent(before)
         ));
     }
-    if commands == 0 {
-        return out.dim("ring draws the new ring");
+    if commands > 0 {
+        out.dim(&format!("Replayed {} on the new ring.", counted(commands as u64, "command")));
     }
-    out.dim(&format!(
-        "replayed {} on a new cluster; ring draws it",
-        counted(commands as u64, "command")
-    ));
 }
 
 /// Returns a sentence on the effect of a setting.
@@ -63,27 +59,29 @@ fn meaning(setting: Setting) -> String {
     let value = literal(setting);
     match setting {
         Setting::CacheEntries(entries) => {
-            format!("each node caches {}", counted(entries as u64, "value"))
+            format!("Each node caches {}", counted(entries as u64, "value"))
         }
         Setting::Sync(SyncPolicy::Always) => {
-            "a node syncs its log before it acknowledges a write".to_owned()
+            "A node syncs its log before it acknowledges a write".to_owned()
         }
         Setting::Sync(SyncPolicy::Interval) => {
-            format!("a node syncs its log every {}", duration_literal(SYNC_INTERVAL))
+            format!("A node syncs its log every {}", duration_literal(SYNC_INTERVAL))
         }
-        Setting::Sync(SyncPolicy::Never) => "a node does not sync its log for writes".to_owned(),
+        Setting::Sync(SyncPolicy::Never) => "A node does not sync its log for writes".to_owned(),
         Setting::Capacity(Some(rate)) => {
-            format!("each node serves {} per second", counted(rate, "request"))
+            format!("Each node serves {} per second", counted(rate, "request"))
         }
-        Setting::Capacity(None) => "nodes never get busy".to_owned(),
+        Setting::Capacity(None) => "Nodes never get busy".to_owned(),
         Setting::Queue(places) => {
             format!("{} can wait at a busy node", counted(places as u64, "request"))
         }
-        Setting::Shed(Some(_)) => format!("a queue drops requests that are older than {value}"),
-        Setting::Shed(None) => "a queue drops no request for its age".to_owned(),
-        Setting::Hedge(Some(_)) => format!("a read asks further replicas after {value}"),
-        Setting::Hedge(None) => "reads are not hedged".to_owned(),
-        Setting::Timeout(_) => format!("a request times out after {value}"),
-        Setting::Vnodes(vnodes) => format!("a node has {}", counted(vnodes.into(), "virtual node")),
+        Setting::Shed(Some(_)) => format!("A queue drops requests that are older than {value}"),
+        Setting::Shed(None) => "There is no load shedding".to_owned(),
+        Setting::Hedge(Some(_)) => format!("A read asks more replicas after {value}"),
+        Setting::Hedge(None) => "Reads are not hedged".to_owned(),
+        Setting::Timeout(_) => format!("A request times out after {value}"),
+        Setting::Vnodes(vnodes) => {
+            format!("Each node has {}", counted(vnodes.into(), "virtual node"))
+        }
     }
 }

@@ -12,9 +12,9 @@ use crate::command::wrap::{flow, widest};
 pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
     let keys = counted(stats.keys, "key");
     let copies = counted(stats.copies, "copy");
-    let at_least = if stats.is_partial { "at least " } else { "" };
+    let at_least = if stats.is_partial { "At least " } else { "" };
     out.lead(&format!(
-        "{at_least}{keys}, stored as {copies} on {}",
+        "{at_least}{keys}, stored as {copies} on {}.",
         counted(stats.nodes.len() as u64, "node")
     ));
 
@@ -49,9 +49,7 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
             .trim_end(),
         );
     }
-    out.dim(&format!(
-        "{PRIMARY} primary: the node is the key's first replica   {OTHER} other copies"
-    ));
+    out.dim(&format!("{PRIMARY} primary copies   {OTHER} other copies"));
     if let Some(counts) = stats.availability
         && counts.keys > 0
     {
@@ -66,13 +64,13 @@ fn availability(out: &mut TextWriter, counts: Availability) {
     };
 
     if no_quorum > 0 {
-        out.line(&format!("no quorum: {}", part(no_quorum)));
-        out.line(&format!("no running replica: {}", part(no_replica)));
+        out.line(&format!("No quorum: {}", part(no_quorum)));
+        out.line(&format!("No running replica: {}", part(no_replica)));
     }
     if partial_quorum > 0 {
-        out.line(&format!("a quorum only through some nodes: {}", part(partial_quorum)));
+        out.line(&format!("A quorum only through some nodes: {}", part(partial_quorum)));
     } else if no_quorum == 0 {
-        out.line("every key still has a quorum: a majority of its replicas");
+        out.line("Every key still has a quorum.");
     }
 }
 
@@ -86,7 +84,7 @@ fn number_columns(stats: &StatsReport) -> Vec<Vec<String>> {
         .iter()
         .map(|node| known(node.primaries, node.state == NodeState::Down && stats.is_partial));
 
-    let mut columns = vec![column("copies", copies), column("primary for", primaries)];
+    let mut columns = vec![column("copies", copies), column("primaries", primaries)];
     if !stats.is_partial {
         columns.push(column("primary share", stats.nodes.iter().map(|node| percent(node.share))));
     }
@@ -117,7 +115,7 @@ fn bar(node: &NodeReport, fullest: u64, room: usize) -> String {
 
 /// Lists the first keys of a node.
 pub(super) fn node(out: &mut TextWriter, node: &str, primaries: &[Vec<u8>], others: &[Vec<u8>]) {
-    out.lead(&format!("{node} holds {}", counted((primaries.len() + others.len()) as u64, "key")));
+    out.lead(&format!("{node} holds {}.", counted((primaries.len() + others.len()) as u64, "key")));
     for (keys, role) in [(primaries, "as the primary"), (others, "as another replica")] {
         if keys.is_empty() {
             continue;
@@ -132,12 +130,12 @@ pub(super) fn node(out: &mut TextWriter, node: &str, primaries: &[Vec<u8>], othe
         if keys.len() > MAX_KEYS {
             words.push(format!("and {} more", grouped((keys.len() - MAX_KEYS) as u64)));
         }
-        for line in flow("  ", words, " ", out.style.width.min(80)) {
+        for line in flow("  ", words, ", ", out.style.width.min(80)) {
             out.row(&line);
         }
     }
     if primaries.len().max(others.len()) > MAX_KEYS {
-        out.dim(&format!("keys {node} lists them all"));
+        out.dim(&format!("`keys {node}` lists them all."));
     }
 }
 
@@ -146,9 +144,9 @@ pub(super) fn key(out: &mut TextWriter, key: &[u8], copies: &[ReplicaCopy], verb
     let name = escape::word(key);
     let is_absent = copies.iter().all(|copy| copy.state == CopyState::Missing);
     if is_absent {
-        out.lead(&format!("no replica has the key {name}"));
+        out.lead(&format!("No replica has the key {name}."));
     } else {
-        out.lead(&format!("the replicas of {name}"));
+        out.lead(&format!("The replicas of {name}:"));
     }
 
     let newest = copies.iter().filter_map(|copy| copy.version).max();

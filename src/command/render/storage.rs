@@ -27,14 +27,14 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
     let LogReport { node, size, progress, .. } = report;
     let synced = match progress.synced {
         _ if report.records == 0 => String::new(),
-        0 => "; none is synced".to_owned(),
-        synced if synced >= progress.appended => "; all are synced".to_owned(),
-        synced => format!("; synced through record {}", grouped(synced)),
+        0 => ", none synced".to_owned(),
+        synced if synced >= progress.appended => ", all synced".to_owned(),
+        synced => format!(", synced through record {}", grouped(synced)),
     };
     let state = if report.state == NodeState::Down { " (down)" } else { "" };
     let segments = counted(size.segments as u64, "segment");
     out.lead(&format!(
-        "{node}{state}: {} in {segments}, {}{synced}",
+        "{node}{state} has {} in {segments} ({}){synced}.",
         counted(report.records, "record"),
         bytes(size.bytes)
     ));
@@ -49,7 +49,7 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
     list(out, report.tail.iter().map(row).collect());
     if report.hidden > 0 {
         out.dim(&format!(
-            "{} not shown: see log {node} --all",
+            "`log {node} --all` also shows {}.",
             counted(report.hidden, "internal record")
         ));
     }
@@ -59,11 +59,11 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
         lost(out, loss);
     }
     if size.invalid_bytes > 0 {
-        out.dim(&format!("the files end in {} without a valid record", bytes(size.invalid_bytes)));
+        out.dim(&format!("The log ends in {} of a torn record.", bytes(size.invalid_bytes)));
     }
     if let Some(torn) = report.torn {
         out.dim(&format!(
-            "recovery truncated a torn write: {} after record {}",
+            "Recovery truncated a torn write of {} after record {}.",
             bytes(torn.bytes),
             grouped(torn.after)
         ));
@@ -109,22 +109,22 @@ fn at_risk(out: &mut TextWriter, report: &LogReport) {
     }
     if report.state == NodeState::Down {
         return out.line(&format!(
-            "the operating system still has {}, for a restart to sync",
+            "The operating system still has {}, which a restart will sync.",
             records(synced, appended)
         ));
     }
     if synced < written {
-        out.line(&format!("a power loss now can take {}", records(synced, appended)));
+        out.line(&format!("A power loss now could lose {}.", records(synced, appended)));
         out.dim(&match report.state {
             NodeState::Paused | NodeState::ReadOnly | NodeState::Stopped => {
-                format!("{} does not sync while it is {}", report.node, report.state.name())
+                format!("{} does not sync while it is {}.", report.node, report.state.name())
             }
             _ => policy(report.sync),
         });
     }
     if written < appended {
         out.line(&format!(
-            "any crash now takes {}, which only the process has",
+            "Any crash now would lose {}, which only the process has.",
             records(written, appended)
         ));
     }
@@ -132,17 +132,17 @@ fn at_risk(out: &mut TextWriter, report: &LogReport) {
 
 fn lost(out: &mut TextWriter, LogLoss { at, power_loss, after, count, records: last }: &LogLoss) {
     let crash =
-        format!("the {} at {}", if *power_loss { "power loss" } else { "kill" }, clock(*at));
+        format!("in the {} at {}", if *power_loss { "power loss" } else { "crash" }, clock(*at));
     if *count == 0 {
-        return out.line(&format!("{crash} took no record"));
+        return out.line(&format!("No records were lost {crash}."));
     }
     let end = match last.len() as u64 {
-        0 => "",
+        0 => ".",
         shown if shown < *count => ", ending in:",
         _ => ":",
     };
     out.line(&format!(
-        "{crash} took {} after record {}{end}",
+        "Lost {} after record {} {crash}{end}",
         counted(*count, "record"),
         grouped(*after)
     ));
@@ -154,15 +154,15 @@ fn garbage(out: &mut TextWriter, report: &LogReport) {
     let mut parts = Vec::new();
     if report.obsolete > 0 {
         let records = counted(report.obsolete, "obsolete record");
-        parts.push(format!("compaction can free {records}, {}", bytes(report.obsolete_bytes)));
+        parts.push(format!("can free {records} ({})", bytes(report.obsolete_bytes)));
     }
     // Compaction preserves sequence numbers.
     let merged = report.progress.appended.saturating_sub(report.records);
     if merged > 0 {
-        parts.push(format!("compaction has freed {}", counted(merged, "record")));
+        parts.push(format!("has freed {}", counted(merged, "record")));
     }
     if !parts.is_empty() {
-        out.dim(&parts.join("; "));
+        out.dim(&format!("Compaction {}.", parts.join(", and ")));
     }
 }
 
@@ -176,13 +176,13 @@ fn records(after: u64, last: u64) -> String {
 }
 
 fn policy(sync: SyncPolicy) -> String {
-    let always = "config sync always syncs before each answer";
+    let always = "`config sync always` syncs before each response.";
     match sync {
-        SyncPolicy::Always => "a write is acknowledged only after its sync".to_owned(),
+        SyncPolicy::Always => "A write is acknowledged only after its sync.".to_owned(),
         SyncPolicy::Interval => {
-            format!("a sync follows within {} ms; {always}", SYNC_INTERVAL.as_micros() / 1_000)
+            format!("A sync follows within {} ms. {always}", SYNC_INTERVAL.as_micros() / 1_000)
         }
-        SyncPolicy::Never => format!("no sync is scheduled; {always}"),
+        SyncPolicy::Never => format!("No sync is scheduled. {always}"),
     }
 }
 
@@ -195,14 +195,14 @@ pub(super) fn cache(out: &mut TextWriter, report: &CacheReport) {
     let misses = format!("{} {}", grouped(misses), if misses == 1 { "miss" } else { "misses" });
     let counts = format!("{}, {misses}, {evictions}", counted(hits, "hit"));
     out.lead(&format!(
-        "{node} caches {} of {}: {counts}",
+        "{node} caches {} of {} ({counts}).",
         grouped(len),
         counted(capacity, "value")
     ));
 
     values(out, report);
-    if len < capacity {
-        out.dim(&format!("a get caches a value at the key's primary; show {node} lists such keys"));
+    if len == 0 && capacity > 0 {
+        out.dim("A `get` caches the value at the key's primary.");
     }
 }
 
@@ -210,8 +210,8 @@ fn values(out: &mut TextWriter, CacheReport { stats, newest, oldest, .. }: &Cach
     let Some(oldest) = oldest else { return };
     let row = |rank: usize, CachedValue { key, value, is_expired }: &CachedValue| {
         let remark = match rank {
-            _ if rank == stats.entries => "least recently used",
             1 => "most recently used",
+            _ if rank == stats.entries => "least recently used",
             _ => "",
         };
         let value = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
@@ -232,13 +232,8 @@ fn values(out: &mut TextWriter, CacheReport { stats, newest, oldest, .. }: &Cach
     }
     list(out, rows);
 
-    let key = key_word(&oldest.key);
-    match stats.limit.capacity().saturating_sub(stats.entries) {
-        0 => out.line(&format!("{key} is evicted next")),
-        room => out.line(&format!(
-            "there is room for {}; then {key} is evicted next",
-            counted(room as u64, "more value")
-        )),
+    if stats.entries >= stats.limit.capacity() {
+        out.line(&format!("The cache is full, so {} will be evicted next.", key_word(&oldest.key)));
     }
 }
 
@@ -277,10 +272,10 @@ pub(super) fn traced(
     for TracedLookup { node, result, evicted } in lookups {
         let what = match result {
             CacheResult::Hit => "hit",
-            CacheResult::Miss => "miss; read from the log and cached",
-            CacheResult::Disabled => "miss; read from the log, and not cached: its size is 0",
-            CacheResult::Uncacheable => "miss; the value of an update is always read from the log",
-            CacheResult::NoValue => "miss; there is no value to cache",
+            CacheResult::Miss => "miss, so the value was read from the log and cached",
+            CacheResult::Disabled => "miss, and nothing is cached because its size is 0",
+            CacheResult::Uncacheable => "miss, because an update always reads from the log",
+            CacheResult::NoValue => "miss, and there is no value to cache",
         };
         let evicted = evicted
             .as_ref()
@@ -309,7 +304,7 @@ pub(super) fn traced(
     }
     // A session's first put often overlaps the election's fsyncs.
     if *sync != SyncPolicy::Always && appends.iter().any(|append| append.synced.is_some()) {
-        out.dim("a sync covers the whole log, and votes and ring changes force one");
+        out.dim("A vote or a ring change can force an earlier sync.");
     }
     if !lookups.is_empty() || !appends.is_empty() {
         out.line("");

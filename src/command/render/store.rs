@@ -3,6 +3,7 @@
 //! The JSON has all the fields of a simulated cluster's response. Metrics that the store does not
 //! report are null.
 
+use kvsim_core::types::prose::list;
 use kvsim_sim::api::{
     FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport,
 };
@@ -18,22 +19,22 @@ pub(super) fn findings(response: &StoreResponse) -> Findings {
         StoreResponse::Nodes(report) => nodes(report),
         StoreResponse::Stats(report) => stats(report),
         StoreResponse::Where { key, replicas } => {
-            let nodes = if replicas.is_empty() { "no node".to_owned() } else { replicas.join(" ") };
+            let nodes = if replicas.is_empty() { "no node".to_owned() } else { list(replicas) };
             let fields = with_unknown(("replicas", replicas.clone().into()), &["hash", "token"]);
-            line(format!("{} belongs on {nodes}", escape::word(key)), fields)
+            line(format!("{} belongs on {nodes}.", escape::word(key)), fields)
         }
         StoreResponse::Leader(leader) => {
             let fields = with_unknown(
                 ("leader", leader.clone().into()),
                 &["term", "epoch", "ready", "voters", "known_to"],
             );
-            line(format!("{leader} is the leader"), fields)
+            line(format!("{leader} is the leader."), fields)
         }
         StoreResponse::Resumed(node) => {
-            line(format!("{node} is up"), with_unknown(("node", node.clone().into()), &["waited"]))
+            line(format!("{node} is up."), with_unknown(("node", node.clone().into()), &["waited"]))
         }
         StoreResponse::Waited(duration) => line(
-            format!("waited {}", timespan(*duration)),
+            format!("Waited {}.", timespan(*duration)),
             vec![("took_us", duration.as_micros().into())],
         ),
         StoreResponse::Settled(report) => settled(report),
@@ -50,8 +51,8 @@ fn nodes(ServersReport { store, nodes, .. }: &ServersReport) -> Findings {
     };
     let up = nodes.iter().filter(|node| node.state == NodeState::Up).count();
     let headline = format!("{store}: {up} of {} up", plural(nodes.len(), "node"));
-    let remark = "unproven: from here, the advertised address may lead to another server, so kvsim \
-                  sends it no key";
+    let remark = "The address of an unproven node may lead to another server from here, so kvsim \
+                  sends it no keys.";
     let remarks =
         nodes.iter().any(|node| node.state == NodeState::Unproven).then(|| remark.to_owned());
     Findings {
@@ -75,8 +76,8 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
     let told: Vec<u64> = nodes.iter().filter_map(|node| node.keys).collect();
     let copies = (!told.is_empty()).then(|| told.iter().sum::<u64>());
     let headline = match copies {
-        Some(copies) => format!("{} on {}", counted(copies, "copy"), plural(told.len(), "node")),
-        None => "the number of copies is unknown: no node reported it".to_owned(),
+        Some(copies) => format!("{} on {}.", counted(copies, "copy"), plural(told.len(), "node")),
+        None => "No node reported its number of copies.".to_owned(),
     };
     let fields =
         with_unknown(("copies", copies.into()), &["keys", "cv", "max_over_mean", "operations"]);
@@ -99,12 +100,12 @@ fn row(node: &ServerReport, known: Vec<Figure>, unknown: &[&'static str]) -> Vec
 
 fn settled(FailoverReport { heads, has_primaries, took }: &FailoverReport) -> Findings {
     let state = match &heads[..] {
-        _ if !has_primaries => format!("the leader is {}", heads.join(" ")),
-        [primary] => format!("the primary is {primary}"),
-        _ => format!("the primaries are {}", heads.join(" ")),
+        _ if !has_primaries => format!("The leader is {}", list(heads)),
+        [primary] => format!("The primary is {primary}"),
+        _ => format!("The primaries are {}", list(heads)),
     };
     line(
-        format!("{state}, after {}", timespan(*took)),
+        format!("{state}, after {}.", timespan(*took)),
         vec![("nodes", heads.clone().into()), ("took_us", took.as_micros().into())],
     )
 }
@@ -113,10 +114,10 @@ pub(super) fn started(node: &str, answers: bool) -> Findings {
     let state = if answers {
         "is up"
     } else {
-        "is running, but does not answer yet: it may be waiting for a majority"
+        "is running, but does not respond yet. It may be waiting for a majority"
     };
     line(
-        format!("{node} {state}"),
+        format!("{node} {state}."),
         vec![("node", node.into()), ("records", Value::Null), ("answers", answers.into())],
     )
 }
@@ -135,21 +136,19 @@ pub(super) fn changed(report: &ServerChangeReport) -> Findings {
     let verb = if address.is_some() { "added" } else { "removed" };
     let share = |part: u64| percent(part as f64 / keys.max(1) as f64);
     let copied = format!(
-        "{} of {} got a new replica ({})",
+        "{} of {} got a new replica ({}).",
         grouped(moved),
         counted(keys, "key"),
         share(moved)
     );
     let ring = format!("kvsim's ring, with the same nodes and {}", plural(replicas, "replica"));
-    let mut remarks = vec![format!("on {ring}: {} ({})", grouped(on_ring), share(on_ring))];
+    let on_our_ring = format!("On {ring}, it would be {} ({}).", grouped(on_ring), share(on_ring));
+    let mut remarks = vec![copied, on_our_ring];
     if let Some(address) = address {
-        remarks.push(format!("{node} listens on {address}"));
+        remarks.push(format!("{node} listens on {address}."));
     }
     if !followers.is_empty() {
-        remarks.push(format!(
-            "{verb} with it, as the replicas of this primary: {}",
-            followers.join(" ")
-        ));
+        remarks.push(format!("Also {verb} its replicas: {}.", list(followers)));
     }
 
     let unknown = [
@@ -175,7 +174,7 @@ pub(super) fn changed(report: &ServerChangeReport) -> Findings {
     if address.is_none() {
         fields.extend(with_unknown(("nodes", vec![node.clone()].into()), &["lost_keys", "lost"]));
     }
-    Findings { remarks, ..line(format!("Node {verb}: {node}; {copied}"), fields) }
+    Findings { remarks, ..line(format!("Node {verb}: {node}"), fields) }
 }
 
 fn with_unknown(

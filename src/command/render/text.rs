@@ -3,22 +3,22 @@
 //! Each line of a put's output is built in a single string, because a script may print a million of
 //! them.
 
-use std::fmt::{self, Display, Write};
-use std::sync::Arc;
-
+use kvsim_core::error::describe_absences;
+use kvsim_core::types::prose::{is_or_are, list as listed};
 use kvsim_core::types::{Duration, Level, Time};
 use kvsim_sim::api::{
-    AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport, WriteReport,
+    AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport,
+    ValueSource, WriteReport,
 };
 
 use super::writer::TEXT_WIDTH;
 use super::{
-    TextStyle, TextWriter, TimeBase, balance, clients, explain, faults, findings, group_by_key,
+    TextStyle, TextWriter, TimeBase, activity, balance, clients, explain, faults, findings,
     membership, metrics, nodes, ring, ring_change, settings, show, storage, transaction, verdict,
 };
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
-use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock};
+use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock, timespan};
 use crate::command::response::{
     DumpSize, KeyResult, LoadReport, NodeResult, PutResponse, Response,
 };
@@ -66,8 +66,9 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Cache(report) => storage::cache(out, report),
         Response::Members(report) => membership::members(out, report),
         Response::Planned(plan) => ring_change::planned(out, plan),
-        Response::Explained { operation, key, put, explanation, verbose } => {
-            explain::explained(out, *operation, key, put.as_deref(), explanation, *verbose)
+        Response::Explained { operation, key, put, explanation, failure, verbose } => {
+            let failure = failure.as_ref();
+            explain::explained(out, *operation, key, put.as_deref(), explanation, failure, *verbose)
         }
         Response::Transaction(response) => transaction::text(out, response),
         Response::Put(response) => put(out, response),
@@ -76,11 +77,11 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Exists(read) => exists(out, read),
         Response::Part { operation, key, response } => {
             let request = format!("{} {}", operation.name(), escape::abbreviated(key.bytes()));
-            out.line(&format!("{request}, a request of the stopped command, has ended:"));
+            out.line(&format!("`{request}`, a request of the stopped command, has ended:"));
             write_response(out, response);
         }
-        Response::PutMany(results) => key_results(out, results, "written", mput_key),
-        Response::GetMany(results) => key_results(out, results, "read", get_line),
+        Response::PutMany(results) => key_results(out, results, "Wrote", mput_key),
+        Response::GetMany(results) => key_results(out, results, "Read", get_line),
         Response::Loaded(load) => loaded(out, load),
         Response::Filled { keys, took, prefix } => filled(out, *keys, *took, prefix),
         Response::Where { key, placement, verbose } => {
@@ -90,7 +91,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Count { keys, .. } => out.line(&counted(*keys, "key")),
         Response::ClearScreen if out.style.terminal => out.clear_screen(),
         Response::Nodes { nodes, change } => nodes::nodes(out, nodes, change.as_ref()),
-        Response::Leader(report) => membership::leader(out, report),
+        Response::Leader { report, hint } => membership::leader(out, report, hint.as_deref()),
         Response::Ring { ring, key, tokens, verbose } => {
             ring::ring(out, ring, key.as_ref(), *tokens, *verbose)
         }
@@ -103,7 +104,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Zone { results, .. } => node_results(out, results),
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
-        Response::Advanced { now, change, in_flight } => {
+        Response::Advanced { activity, now, change, in_flight } => {
+            activity::list(out, activity);
             moment(out, *now, in_flight);
             nodes::running_change(out, change.as_ref());
         }
@@ -112,8 +114,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             moment(out, *now, in_flight);
         }
         Response::Reset { nodes } => {
-            out.lead(&format!("started a new cluster of {}", counted(nodes.len() as u64, "node")));
-            out.dim("the old keys, nodes and config changes are gone");
+            out.lead(&format!("Started a new cluster of {}.", counted(nodes.len() as u64, "node")));
+            out.dim("The old keys, nodes and settings are gone.");
         }
         Response::Travelled { direction, commands, now, in_flight, change, .. } => {
             travelled(out, direction.name(), commands);
@@ -132,20 +134,21 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Replayed { change, commands, largest_share } => {
             settings::replayed(out, change, *commands, *largest_share)
         }
-        Response::Clock { now, event_hash } => {
-            out.line(&format!("{}, event hash {event_hash:016x}", virtual_time(*now)))
-        }
+        Response::Clock { now, event_hash } => out.line(&format!(
+            "The time is {}, and the event hash is {event_hash:016x}.",
+            clock(*now)
+        )),
         Response::Events(reports) => events(out, reports),
         Response::Consistency { levels, set: true, .. } => {
-            out.line(&format!("consistency is now {levels}"))
+            out.line(&format!("Consistency is now {levels}."))
         }
         Response::Consistency { levels, set: false, .. } => {
-            out.line(&format!("consistency {levels}"))
+            out.line(&format!("Consistency is {levels}."))
         }
         Response::Checked { report, lists } => checked(out, report, *lists),
         Response::Judged { verdict, .. } => verdict::text(out, verdict),
-        Response::Timing { on: true } => out.line("timing is on"),
-        Response::Timing { on: false } => out.line("timing is off"),
+        Response::Timing { on: true } => out.line("Timing is on."),
+        Response::Timing { on: false } => out.line("Timing is off."),
         Response::History(lines) => {
             list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}"))
         }
@@ -174,14 +177,14 @@ fn administered(out: &mut TextWriter, result: &AdminResult) {
         AdminResult::Added(report) => ring_change::completed(out, "added", report),
         AdminResult::Removed(report) => ring_change::completed(out, "removed", report),
         AdminResult::Repaired(report) => ring_change::repaired(out, report),
-        AdminResult::Cleared(count) => out.line(&format!("cleared {}", counted(*count, "key"))),
+        AdminResult::Cleared(count) => out.line(&format!("Deleted {}.", counted(*count, "key"))),
         AdminResult::Restarted(report) => restarted(out, &report.node, report.records),
     }
 }
 
 fn no_nodes(out: &mut TextWriter) {
-    out.line("no nodes");
-    out.dim("hint: addnode node1");
+    out.line("The cluster has no nodes.");
+    out.dim("hint: add one with `addnode node1`");
 }
 
 fn demonstrated(out: &mut TextWriter, lines: &[String]) {
@@ -191,23 +194,23 @@ fn demonstrated(out: &mut TextWriter, lines: &[String]) {
 }
 
 fn dumped(out: &mut TextWriter, DumpSize { keys, ttls, missing, bytes: size }: DumpSize) {
-    out.line(&format!("dumped {}, {}", counted(keys, "key"), bytes(size)));
+    out.line(&format!("Dumped {} ({}).", counted(keys, "key"), bytes(size)));
     if missing > 0 {
         out.line(&format!(
-            "left out {} (expired or deleted during the dump, or not yet replicated)",
+            "Left out {} that expired, were deleted, or were not replicated yet.",
             counted(missing, "key")
         ));
     }
     if ttls > 0 {
         out.dim(&format!(
-            "{} with a TTL; the time left counts again from the load",
+            "The TTL of {} will count from the time of the next `load`.",
             counted(ttls, "key")
         ));
     }
 }
 
 fn saved(out: &mut TextWriter, path: &str, size: u64, what: &str) {
-    out.lead(&format!("saved {path}, {}", bytes(size)));
+    out.lead(&format!("Saved {path} ({}).", bytes(size)));
     out.dim(what);
 }
 
@@ -218,12 +221,12 @@ fn marked(
     unsolved: &Option<String>,
     missing: &[String],
 ) {
-    out.lead(&format!("{solved} of {} solved", counted(exercises as u64, "exercise")));
+    out.lead(&format!("Solved {solved} of {}.", counted(exercises as u64, "exercise")));
     if let Some(task) = unsolved {
-        out.line(&format!("not solved: {task}"));
+        out.line(&format!("Not solved: {task}"));
     }
     for goal in missing {
-        out.line(&format!("missing: {goal}"));
+        out.line(&format!("Missing: {goal}"));
     }
 }
 
@@ -233,14 +236,14 @@ fn lists_no_nodes(response: &Response) -> bool {
         Response::Nodes { nodes, .. } => nodes.is_empty(),
         Response::Show(stats) | Response::Stats(stats) => stats.nodes.is_empty(),
         Response::Ring { ring, .. } => ring.owners.is_empty(),
-        Response::Leader(report) => report.voters.is_empty(),
+        Response::Leader { report, .. } => report.voters.is_empty(),
         _ => false,
     }
 }
 
 fn put(out: &mut TextWriter, put: &PutResponse) {
     put_line(out, put);
-    write_details(out, "stored", &put.report);
+    write_details(out, "Stored", &put.report);
 }
 
 /// Writes one key of `mput`, and returns how long its put took.
@@ -269,7 +272,7 @@ fn deleted(out: &mut TextWriter, report: &WriteReport) {
         heading += " (it was not there)";
     }
     out.line(&heading);
-    write_details(out, "deleted", report);
+    write_details(out, "Deleted", report);
 }
 
 fn write_heading(operation: &str, report: &WriteReport) -> String {
@@ -285,57 +288,70 @@ fn write_heading(operation: &str, report: &WriteReport) -> String {
     heading
 }
 
-/// Writes a line such as `stored on node1 node3; node2 is down, hint kept; quorum 2; 1.2 ms
-/// virtual`.
+/// Writes a line such as `Stored on node1 and node3 in 1.2 ms (node2 is down).`
 fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
-    let mut line = String::with_capacity(LINE_BYTES);
     let stored_on = report.stored_on();
-    line.extend([verb, " on ", &stored_on.join(" ")]);
+    // A real store may count its acknowledgements without naming them.
     let unnamed = report.needed.saturating_sub(report.acks.len());
+    let mut line = String::with_capacity(LINE_BYTES);
+    line.extend([verb, " on "]);
     if unnamed > 0 {
-        let _ = write!(line, " and {unnamed} more");
+        line += &format!("{} and {unnamed} more", stored_on.join(", "));
+    } else {
+        line += &listed(&stored_on);
     }
+    line.extend([" in ", &timespan(report.took.into())]);
 
-    let mut faulty = Vec::new();
-    for node in report.replicas.iter().filter(|node| !stored_on.contains(&node.as_ref())) {
-        let is_hinted = report.hinted.contains(node);
-        let why = match report.unreachable.iter().find(|(unreachable, _)| unreachable == node) {
-            Some((_, why)) => why.to_string(),
-            None if is_hinted => "believed to be down".to_owned(),
-            // It may be one of the unnamed replicas.
-            None if unnamed > 0 => continue,
-            // A real coordinator replies at quorum, so a healthy replica is usually outstanding.
-            None if out.base == TimeBase::Wall => continue,
-            None => "not confirmed".to_owned(),
-        };
-        let hint = if is_hinted { ", hint kept" } else { "" };
-        faulty.push(((why, hint), node.as_ref()));
+    let left_out = left_out(report, &stored_on, unnamed == 0 && out.base == TimeBase::Virtual);
+    if !left_out.is_empty() {
+        line += &format!(" ({left_out})");
     }
-    for ((why, hint), nodes) in group_by_key(faulty) {
-        let _ = write!(
-            line,
-            "; {} {} {why}{hint}",
-            nodes.join(" "),
-            if nodes.len() == 1 { "is" } else { "are" }
-        );
-    }
+    line.push('.');
 
-    let _ = write!(
-        line,
-        "; {}; {}",
-        needed(report.needed, &report.replicas),
-        out.base.timespan(report.took.into())
-    );
-    if report.newer.is_some() {
-        line += "; a newer version hides it";
+    let hinted: Vec<&str> =
+        report.hinted.iter().map(|node| &**node).filter(|node| !stored_on.contains(node)).collect();
+    if !hinted.is_empty() {
+        line += &format!(" Kept a hint for {}.", listed(&hinted));
+    }
+    let is_below_quorum = report.needed < Level::Quorum.need(report.replicas.len());
+    if is_below_quorum && stored_on.len() > report.needed {
+        line += &format!(" The client waited for only {}.", report.needed);
     }
     out.dim(&line);
+
+    if report.newer.is_some() {
+        out.line("A newer version hides this write.");
+    }
     faults::skew_retry(out, report);
 }
 
-fn needed(needed: usize, replicas: &[Arc<str>]) -> impl Display {
-    let words = if needed == Level::Quorum.need(replicas.len()) { "quorum" } else { "waited for" };
-    fmt::from_fn(move |f| write!(f, "{words} {needed}"))
+/// Says why some replicas are not among those `stored_on`. Unless the report `is_complete`, a
+/// healthy replica may just not have been waited for.
+fn left_out(report: &WriteReport, stored_on: &[&str], is_complete: bool) -> String {
+    let mut unreachable = Vec::new();
+    let mut dead = Vec::new();
+    let mut unconfirmed = Vec::new();
+    for node in report.replicas.iter().filter(|node| !stored_on.contains(&node.as_ref())) {
+        if let Some(absence) = report.unreachable.iter().find(|(other, _)| other == node) {
+            unreachable.push(absence.clone());
+        } else if report.hinted.contains(node) {
+            dead.push(&**node);
+        } else if is_complete {
+            unconfirmed.push(&**node);
+        }
+    }
+
+    let mut clauses = Vec::new();
+    if !unreachable.is_empty() {
+        clauses.push(describe_absences(&unreachable));
+    }
+    if !dead.is_empty() {
+        clauses.push(format!("{} {} marked as dead", listed(&dead), is_or_are(dead.len())));
+    }
+    if !unconfirmed.is_empty() {
+        clauses.push(format!("no confirmation from {} yet", listed(&unconfirmed)));
+    }
+    clauses.join(", and ")
 }
 
 fn get(out: &mut TextWriter, read: &ReadReport, quiet: bool) {
@@ -361,21 +377,20 @@ fn get_line(out: &mut TextWriter, read: &ReadReport) -> Duration {
     read.took.into()
 }
 
-/// Writes a line such as `read from node2 (cache) node1; quorum 2; 1.1 ms virtual`. The first node
-/// had the value.
+/// Writes a line such as `Read from node2 (cache hit) and node1 in 1.1 ms.` The first node had the
+/// value.
 fn read_details(out: &mut TextWriter, read: &ReadReport) {
     metrics::read_anomalies(out, read);
-    let mut from = read.acks.join(" ");
-    if let (Some(first), Some(source)) = (read.acks.first(), read.source) {
-        from.insert_str(first.len(), &format!(" ({})", source.name()));
+    let mut from: Vec<String> = read.acks.iter().map(ToString::to_string).collect();
+    match (from.first_mut(), read.source) {
+        (Some(first), Some(ValueSource::Cache)) => *first += " (cache hit)",
+        (Some(first), Some(ValueSource::Disk)) => *first += " (cache miss)",
+        _ => {}
     }
-    let mut line = format!(
-        "read from {from}; {}; {}",
-        needed(read.needed, &read.replicas),
-        out.base.timespan(read.took.into())
-    );
+
+    let mut line = format!("Read from {} in {}.", listed(&from), timespan(read.took.into()));
     if !read.repaired.is_empty() {
-        line += &format!("; repaired {}", read.repaired.join(" "));
+        line += &format!(" Repaired {}.", listed(&read.repaired));
     }
     out.dim(&line);
 }
@@ -396,51 +411,44 @@ fn key_results<T>(
                 succeeded += 1;
                 took = took.plus(write(out, report));
             }
-            Err(error) => {
-                let diagnostic = error.diagnostic();
-                out.error(&format!("{}: {}", escape::word(key), diagnostic.summary()));
-                out.hint(&diagnostic);
-            }
+            Err(error) => out.failure(&error.clone().context(escape::word(key))),
         }
     }
-    out.dim(&format!(
-        "{succeeded} of {} {verb}; {}",
-        counted(results.len() as u64, "key"),
-        out.base.timespan(took)
-    ));
+
+    let mut keys = counted(results.len() as u64, "key");
+    if succeeded < results.len() {
+        keys = format!("{succeeded} of {keys}");
+    }
+    out.dim(&format!("{verb} {keys} in {}.", timespan(took)));
 }
 
 fn filled(out: &mut TextWriter, keys: u64, took: Duration, prefix: &str) {
     let last = if keys > 1 { format!(" to {prefix}key{keys}") } else { String::new() };
-    out.line(&format!("wrote {}: {prefix}key1{last}", counted(keys, "key")));
-    out.dim(&out.base.timespan(took));
+    let keys = counted(keys, "key");
+    out.line(&format!("Wrote {keys} ({prefix}key1{last}) in {}.", timespan(took)));
 }
 
 fn loaded(out: &mut TextWriter, load: &LoadReport) {
-    out.line(&format!("loaded {}, {}", counted(load.keys, "key"), bytes(load.bytes)));
+    let keys = counted(load.keys, "key");
+    out.line(&format!("Loaded {keys} ({}) in {}.", bytes(load.bytes), timespan(load.took)));
     if load.lines > load.keys {
-        let (repeats, lines) = (load.lines - load.keys, counted(load.lines, "line"));
-        out.line(&format!(
-            "{} in {lines}: the last line of a key wins",
-            counted(repeats, "repeat")
-        ));
+        let repeats = grouped(load.lines - load.keys);
+        let lines = counted(load.lines, "line");
+        out.line(&format!("{repeats} of {lines} repeated a key, and overwrote its value."));
     }
     if load.ttls > 0 {
-        out.dim(&format!("{} with a TTL, which counts from this load", counted(load.ttls, "line")));
+        out.dim(&format!("The TTL of {} counts from now.", counted(load.ttls, "line")));
     }
     if load.is_cleaned {
-        out.dim(
-            "note: ignored the file's Windows formatting (CRLF line ends, or a byte order mark)",
-        );
+        out.dim("note: ignored the file's Windows line endings or byte order mark");
     }
     if load.kept_returns > 0 {
         let values = counted(load.kept_returns, "value");
         out.line(&format!(
-            "note: the file has mixed line endings: a carriage return was kept at the end of \
+            "note: the file has mixed line endings, so a carriage return was kept at the end of \
              {values}"
         ));
     }
-    out.dim(&out.base.timespan(load.took));
 }
 
 fn killed(
@@ -449,23 +457,24 @@ fn killed(
     power_loss: Option<&PowerLossReport>,
     orphans: &[InFlightReport],
 ) {
-    out.lead(&format!(
-        "{node} is down{}",
-        if power_loss.is_some() { ": its power failed" } else { "" }
-    ));
+    let Some(power_loss) = power_loss else {
+        out.lead(&format!("{node} is down."));
+        return super::in_flight::orphans(out, orphans);
+    };
+
+    out.lead(&format!("{node} lost power and is down."));
     super::in_flight::orphans(out, orphans);
-    match power_loss.map(|report| report.unsynced_bytes) {
-        Some(0) if power_loss.is_some_and(|report| report.syncs_always) => {
-            out.dim("its log was synced, so no confirmed write is lost")
+    match power_loss.unsynced_bytes {
+        0 if power_loss.syncs_always => {
+            out.dim("Its log was synced, so no acknowledged write is lost.")
         }
-        Some(0) => out.dim(&format!(
-            "its log was synced, so no confirmed write is lost, but {node} cannot know that"
+        0 => out.dim(&format!(
+            "Its log was synced, so no acknowledged write is lost, but {node} cannot know that."
         )),
-        Some(size) => out.dim(&format!(
-            "{} of its log were not synced, and may be lost: see log {node}",
+        size => out.line(&format!(
+            "{} of its log were not synced and may be lost (see `log {node}`).",
             bytes(size)
         )),
-        None => {}
     }
 }
 
@@ -473,13 +482,13 @@ fn node_results(out: &mut TextWriter, results: &[NodeResult]) {
     for NodeResult { node, result } in results {
         match result {
             Ok(response) => write_response(out, response),
-            Err(error) => out.failure(&error.diagnostic().context(format_args!("{node}"))),
+            Err(error) => out.failure(&error.clone().context(node)),
         }
     }
 }
 
 fn restarted(out: &mut TextWriter, node: &str, records: u64) {
-    out.lead(&format!("{node} is up: {} recovered from its log", counted(records, "record")));
+    out.lead(&format!("{node} is up, and recovered {} from its log.", counted(records, "record")));
 }
 
 fn travelled(out: &mut TextWriter, verb: &str, commands: &[String]) {
@@ -493,7 +502,7 @@ fn travelled(out: &mut TextWriter, verb: &str, commands: &[String]) {
 
 fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport]) {
     if requests.is_empty() {
-        out.line(&virtual_time(now))
+        out.line(&format!("The time is now {}.", clock(now)))
     } else {
         super::in_flight::moment(out, now, requests)
     }
@@ -510,8 +519,7 @@ fn events(out: &mut TextWriter, events: &[EventReport]) {
 
 fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
     if report.violations.is_empty() {
-        let more = if lists_all { "" } else { " (check --all also lists the unchecked ones)" };
-        out.lead(&format!("every checked invariant holds{more}"));
+        out.lead("Every checked invariant holds.");
     }
     for violation in &report.violations {
         out.error(&violation.to_string());
@@ -521,10 +529,10 @@ fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
     if lists_all {
         let counts =
             report.checked.iter().map(|(name, count)| format!("{name} {}", grouped(*count)));
-        for line in flow("checked ", counts, "; ", out.style.width.min(TEXT_WIDTH)) {
+        for line in flow("Checked: ", counts, ", ", out.style.width.min(TEXT_WIDTH)) {
             out.dim(&line);
         }
-        out.dim("not checked here, only by cargo simulate:");
+        out.dim("Checked only by `cargo simulate`:");
         for (name, what) in &report.unchecked {
             out.dim(&format!("  {name}: {what}"));
         }
@@ -549,10 +557,6 @@ fn list<T>(out: &mut TextWriter, items: &[T], noun: &str, row: impl Fn(&T) -> St
         out.row(&row(item));
     }
     out.dim(&counted(items.len() as u64, noun));
-}
-
-fn virtual_time(now: Time) -> String {
-    format!("virtual time {}", clock(now))
 }
 
 /// The most undone commands that `back` lists.

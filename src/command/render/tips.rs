@@ -4,6 +4,7 @@ use kvsim_core::protocol::hlc::MAX_AHEAD;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{AdminResult, DiskFault, Fault, WriteReport};
 
+use super::ring::MAX_TOKENS;
 use crate::command::numbers::duration_literal;
 use crate::command::response::{NodeResult, PutResponse, Response};
 
@@ -22,7 +23,7 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
         Response::Put(PutResponse { ttl: Some(ttl), .. }) => (
             "ttl",
             format!(
-                "time stands still between commands; advance {} lets the key expire",
+                "time stands still between commands, so run `advance {}` to let the key expire",
                 duration_literal(*ttl)
             ),
         ),
@@ -32,8 +33,7 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
         {
             (
                 "join",
-                "type fill 1000 before the next addnode, to see how few of many keys move"
-                    .to_owned(),
+                "run `fill 1000` before the next `addnode`, to see how few keys move".to_owned(),
             )
         }
         Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report))
@@ -41,22 +41,25 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
         {
             (
                 "ring change",
-                "virtual nodes are a node's positions on the ring that places the keys. \
-                 hash mod N is a simpler way to place them, shown only for comparison. See help \
-                 vnode and help hashing."
+                "`help vnode` explains virtual nodes, and `help hashing` explains hash mod N"
                     .to_owned(),
             )
         }
         Response::Show(stats) if stats.keys == 0 && !stats.nodes.is_empty() => {
-            ("fill", "fill 1000 writes a thousand keys".to_owned())
+            ("fill", "`fill 1000` writes a thousand keys".to_owned())
+        }
+        Response::Ring { ring, tokens: false, .. } if ring.tokens.len() > MAX_TOKENS => {
+            ("ring", "to see every virtual node, start `kvsim --ephemeral --vnodes 2`".to_owned())
         }
         Response::Killed { node, .. } => (
             "kill",
-            format!("advance 5s gives the others time to notice; restart {node} brings it back"),
+            format!("`advance 10s` lets the others notice, and `restart {node}` brings it back"),
         ),
         Response::Zone { zone, results, .. } if results.iter().all(is_killed) => (
             "kill zone",
-            format!("show counts the keys without a quorum; restart zone:{zone} brings it back"),
+            format!(
+                "`show` counts the keys without a quorum, and `restart zone:{zone}` ends the outage"
+            ),
         ),
         Response::ClientsStarted { options, .. } => {
             // Allow time for the last requests to finish. `ycsb-load` has no fixed duration.
@@ -68,9 +71,19 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
             (
                 "clients",
                 format!(
-                    "they work while virtual time passes: advance {}",
+                    "clients work only while time passes, so run `advance {}`",
                     duration_literal(long_enough)
                 ),
+            )
+        }
+        // Only the clients of a simulated cluster count stale reads.
+        Response::ClientsEnded(report)
+            if report.stale.is_some() && report.total.busiest.is_none() =>
+        {
+            (
+                "capacity",
+                "nodes never get busy until you limit them, as with `config capacity 1000`"
+                    .to_owned(),
             )
         }
         Response::Faulted(report) if report.is_on => return of_fault(&report.fault),
@@ -93,8 +106,8 @@ fn of_put(report: &WriteReport) -> Option<Tip> {
     }
 
     let text = format!(
-        "{primary} is the first of this key's {} replicas. The put was sent to all of them, and \
-         was acknowledged when {} had stored it.",
+        "{primary} is the first of this key's {} replicas, and the put was acknowledged as soon \
+         as {} of them had stored it",
         report.replicas.len(),
         report.acks.len(),
     );
@@ -106,32 +119,32 @@ fn of_fault(fault: &Fault) -> Option<Tip> {
     let (subject, text) = match fault {
         Fault::Partition { sides, .. } => {
             let node = sides.iter().min_by_key(|side| side.len())?.first()?;
-            ("partition", format!("try put apple red --via {node}"))
+            ("partition", format!("try `put apple red --via {node}`"))
         }
         Fault::Drop { .. } => {
-            ("drop", "lost messages are sent again: try explain put apple red".to_owned())
+            ("drop", "`explain put apple red` shows lost messages being sent again".to_owned())
         }
-        Fault::Duplicate { .. } => ("duplicate", "try explain put apple red".to_owned()),
-        Fault::Latency(_) => ("latency", "try explain get apple".to_owned()),
+        Fault::Duplicate { .. } => ("duplicate", "try `explain put apple red`".to_owned()),
+        Fault::Latency(_) => ("latency", "try `explain get apple`".to_owned()),
         Fault::Slow { .. } => {
-            ("slow", "try put apple red, then the same with --consistency all".to_owned())
+            ("slow", "try `put apple red` with and without `--consistency all`".to_owned())
         }
         Fault::Skew { us, .. } if us.unsigned_abs() <= MAX_AHEAD.as_micros() => {
-            ("skew", "a wrong clock can lose writes: lesson 12 shows how".to_owned())
+            ("skew", "`lesson 12` shows how a wrong clock can lose writes".to_owned())
         }
         Fault::Skew { node, .. } => {
-            ("large skew", format!("try put apple red --via {node}, then show apple --verbose"))
+            ("large skew", format!("try `put apple red --via {node}; show apple --verbose`"))
         }
-        Fault::Pause { node } => ("pause", format!("try put apple red --via {node}")),
+        Fault::Pause { node } => ("pause", format!("try `put apple red --via {node}`")),
         Fault::ScheduledKill { .. } => {
-            ("kill at", "add or remove a node, then try events".to_owned())
+            ("kill at", "add or remove a node, then try `events`".to_owned())
         }
         Fault::Disk { fault: Some(DiskFault::Slow), .. } => {
-            ("slow disk", "try explain put apple red".to_owned())
+            ("slow disk", "try `explain put apple red`".to_owned())
         }
-        Fault::Disk { .. } => ("disk", "try fill 100, then nodes".to_owned()),
+        Fault::Disk { .. } => ("disk", "try `fill 100; nodes`".to_owned()),
     };
-    Some(Tip { subject, text: text + "; heal ends the fault" })
+    Some(Tip { subject, text: text + " (`heal` ends the fault)" })
 }
 
 /// With fewer copies than this, a join shows little of how they spread.

@@ -1,24 +1,26 @@
 //! Renders the responses to `begin`, `switch`, `commit`, `abort`, and key commands inside a
 //! transaction.
 
+use kvsim_core::types::prose::list;
+
 use super::TextWriter;
 use crate::command::escape;
-use crate::command::numbers::counted;
+use crate::command::numbers::{counted, timespan};
 use crate::command::response::{KeyAccess, TransactionResponse};
 
 pub(super) fn text(out: &mut TextWriter, response: &TransactionResponse) {
     match response {
         TransactionResponse::Begun { name } => {
             out.line(&format!("[{name}] BEGIN"));
-            out.dim("its writes wait for commit; abort drops them");
+            out.dim("Writes take effect at `commit`, and `abort` discards them.");
         }
         TransactionResponse::Switched { name: Some(name), .. } => {
-            out.line(&format!("now in {name}"))
+            out.line(&format!("Now in {name}."))
         }
         TransactionResponse::Switched { name: None, open } => {
-            out.line("now outside any transaction");
+            out.line("Now outside any transaction.");
             if !open.is_empty() {
-                out.dim(&format!("still open: {}", open.join(" ")));
+                out.dim(&format!("Still open: {}.", list(open)));
             }
         }
         TransactionResponse::Accessed { accesses, is_quiet: true, .. } => {
@@ -31,14 +33,14 @@ pub(super) fn text(out: &mut TextWriter, response: &TransactionResponse) {
         }
         TransactionResponse::Committed { name, reads, writes, took, current } => {
             out.line(&format!("[{name}] COMMIT"));
-            let checked = format!("{} still valid", counted(*reads as u64, "read"));
-            let applied = format!("{} applied", counted(*writes as u64, "write"));
-            out.dim(&format!("{checked}, {applied}; {}", out.base.timespan(*took)));
+            let reads = counted(*reads as u64, "read");
+            let writes = counted(*writes as u64, "write");
+            out.dim(&format!("Validated {reads} and applied {writes} in {}.", timespan(*took)));
             now_in(out, current.as_deref());
         }
         TransactionResponse::Aborted { name, writes, current } => {
             out.line(&format!("[{name}] ABORT"));
-            out.dim(&format!("{} dropped", counted(*writes as u64, "write")));
+            out.dim(&format!("Discarded {}.", counted(*writes as u64, "write")));
             now_in(out, current.as_deref());
         }
     }
@@ -57,6 +59,6 @@ fn access_line(KeyAccess { key, value, is_write }: &KeyAccess) -> String {
 
 fn now_in(out: &mut TextWriter, current: Option<&str>) {
     if let Some(current) = current {
-        out.dim(&format!("now in {current}"));
+        out.dim(&format!("Now in {current}."));
     }
 }

@@ -2,8 +2,8 @@
 //! proof.
 
 use console::{Alignment, pad_str};
-use kvsim_core::error::first_names;
 use kvsim_core::types::Value;
+use kvsim_core::types::prose::{first_names, list};
 use kvsim_sim::history::{
     Action, Anomalies, Omissions, OpStatus, Outage, Proof, RecordedOp, Verdict,
 };
@@ -18,14 +18,18 @@ use crate::command::wrap::widest;
 pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
     let Verdict { done, failed, indeterminate, keys, violated, undecided, .. } = verdict;
     match verdict.is_linearizable() {
-        Some(true) => out.lead("linearizable"),
-        Some(false) => out.error(&format!("not linearizable{}", which_keys(violated, *keys))),
-        None if undecided.is_empty() => out.lead(&format!("undecided: {}", why_undecided(verdict))),
+        Some(true) => out.lead("The history is linearizable."),
+        Some(false) => {
+            out.error(&format!("The history is not linearizable{}.", which_keys(violated, *keys)))
+        }
+        None if undecided.is_empty() => {
+            out.lead(&format!("Undecided: {}.", why_undecided(verdict)))
+        }
         None => {}
     }
     if !undecided.is_empty() {
-        out.lead(&format!("undecided{}", which_keys(undecided, *keys)));
-        out.line("the search for an order of the operations gave up");
+        let keys = which_keys(undecided, *keys);
+        out.lead(&format!("Undecided: the search for a valid order gave up{keys}."));
         out.line(
             "hint: record a history with fewer clients per key, or in which each write has its \
              own value",
@@ -44,7 +48,7 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
             let place =
                 if key.is_some() { format!(" on key {}", shown(key)) } else { String::new() };
             out.dim(&format!(
-                "longest outage of {kind}s: {length}{place}, starting at {}",
+                "The longest outage of {kind}s began at {}{place} and lasted {length}.",
                 clock(*from)
             ));
         }
@@ -64,7 +68,7 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
 fn why_undecided(verdict: &Verdict) -> String {
     let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
     let left_out = (inexpressible_keys.len() + shared_keys.len()) as u64;
-    let rest = if verdict.observations > 0 { "; the rest is linearizable" } else { "" };
+    let rest = if verdict.observations > 0 { ", and the rest is linearizable" } else { "" };
     match verdict {
         _ if *is_full => format!("the history is full, and lacks the last requests{rest}"),
         _ if left_out > 0 => {
@@ -80,14 +84,14 @@ fn why_undecided(verdict: &Verdict) -> String {
     }
 }
 
-/// Returns a phrase such as `: 2 of 10 keys (a, b)`. A history of one key needs none.
+/// Returns a phrase such as ` for 2 of 10 keys (a and b)`. A history of one key needs none.
 fn which_keys(some: &[Value], all: u64) -> String {
     if all == 1 {
         return String::new();
     }
     let names: Vec<String> = some.iter().map(word).collect();
     format!(
-        ": {} of {} ({})",
+        " for {} of {} ({})",
         grouped(some.len() as u64),
         counted(all, "key"),
         first_names(&names, MAX_NAMED_KEYS)
@@ -100,30 +104,34 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
     let Anomalies { unchecked_writes, sole_writes, lost_sole_writes, .. } = *anomalies;
     if lost_writes > 0 {
         let writes = counted(lost_writes, "lost write");
-        out.line(&format!("{writes}: acknowledged, but discarded rather than overwritten"));
+        out.line(&format!(
+            "Found {writes} (acknowledged, then discarded rather than overwritten)."
+        ));
     }
     if unchecked_writes > 0 {
         let (some, all) = (grouped(unchecked_writes), counted(acknowledged, "acknowledged write"));
         out.line(&format!(
-            "{some} of {all} not checked for loss: overwritten, or not read at the end"
+            "Could not check {some} of {all} for loss (overwritten, or never read)."
         ));
         // Write-once keys are a sample in which overwrites cannot mask a loss.
         if sole_writes > 0 {
             let (lost, all) = (grouped(lost_sole_writes), grouped(sole_writes));
             out.line(&format!(
-                "keys written once: {lost} of {all} lost ({})",
+                "Of the keys that were written only once, {lost} of {all} were lost ({}).",
                 share(lost_sole_writes, sole_writes)
             ));
         }
     }
     if vanished_values > 0 {
         let values = counted(vanished_values, "vanished value");
-        out.line(&format!("{values}: seen once, but the key's last read found an older value"));
+        out.line(&format!(
+            "Found {values} (read once, but the key's last read found an older value)."
+        ));
     }
     if let Some(staleness) = max_staleness {
         let age = timespan(staleness);
         out.line(&format!(
-            "{}: the value had been out of date for up to {age}",
+            "Found {}, up to {age} out of date.",
             counted(stale_reads, "stale read")
         ));
     }
@@ -141,7 +149,8 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
     let absent =
         Vec::from_iter(kinds.into_iter().filter(|(is_absent, _)| *is_absent).map(|(_, kind)| kind));
     if !absent.is_empty() {
-        out.dim(&format!("none found: {}", absent.join(", ")));
+        let absent: Vec<String> = absent.iter().map(|kind| format!("no {kind}")).collect();
+        out.dim(&format!("Found {}.", list(&absent)));
     }
 }
 
@@ -159,11 +168,10 @@ impl ProofDiagram<'_> {
     pub(crate) fn of(Proof { key, operations }: &Proof) -> ProofDiagram<'_> {
         let key = word(key);
         let claim = match operations.len() as u64 {
-            1 => format!("key {key}: an operation found a value that nobody wrote"),
+            1 => format!("An operation on key {key} found a value that nobody wrote."),
             count => {
                 format!(
-                    "key {key}: no order of these {} operations explains the values that \
-                     were found",
+                    "No order of these {} operations on key {key} explains their results.",
                     grouped(count)
                 )
             }
@@ -193,7 +201,7 @@ fn violation(out: &mut TextWriter, violation: &Proof) {
     out.lead(&proof.claim);
     diagram(out, &proof);
     if violation.operations.len() > MAX_ROWS {
-        out.dim(&format!("only {MAX_ROWS} of them are drawn; --format json lists all"));
+        out.dim(&format!("Only {MAX_ROWS} of them are drawn. `--format json` lists all."));
     }
 }
 
@@ -303,7 +311,7 @@ mod tests {
         let printed = String::from_utf8(out.into_bytes()).unwrap();
         assert!(printed.lines().all(|line| line.chars().count() <= 40), "{printed}");
         assert!(
-            ["write 7", "read 1", "read 7", "only 12 of them"]
+            ["write 7", "read 1", "read 7", "Only 12 of them"]
                 .iter()
                 .all(|part| printed.contains(part)),
             "{printed}"

@@ -63,6 +63,17 @@ impl TextWriter {
         self.sentence(Style::new(), text);
     }
 
+    /// Adds a line after an ASCII `prefix`. If it is folded, the rest aligns with its start.
+    pub(super) fn hanging(&mut self, prefix: &str, text: &str) {
+        let line = format!("{prefix}{text}");
+        if !self.style.terminal {
+            return self.row(&line);
+        }
+        for part in fold(&line, self.style.width, prefix.len()) {
+            self.row(&part);
+        }
+    }
+
     /// Adds a dim line, for details.
     pub(crate) fn dim(&mut self, text: &str) {
         self.sentence(Style::new().dimmed(), text);
@@ -80,7 +91,7 @@ impl TextWriter {
 
     /// Adds an error message, with its hint on a line of its own.
     pub(crate) fn failure(&mut self, error: &Diagnostic) {
-        self.error(&error.summary());
+        self.error(&headline(error));
         self.hint(error);
     }
 
@@ -172,7 +183,7 @@ impl TextWriter {
             self.row(Vec::from_iter(cells).join("  ").trim_end());
         }
         if widths.len() < N {
-            self.dim(&format!("a wider window shows {}", header[widths.len()..].join(", ")));
+            self.dim(&format!("A wider window also shows: {}", header[widths.len()..].join(", ")));
         }
     }
 
@@ -190,6 +201,14 @@ impl TextWriter {
     fn styled(&mut self, style: Style, text: &str) {
         let line = if self.style.color { &format!("{style}{text}{style:#}") } else { text };
         self.raw(line.as_bytes());
+    }
+}
+
+/// Returns the first line of an error: `error[KV-E136]: node2 is down`.
+pub(crate) fn headline(error: &Diagnostic) -> String {
+    match error.code {
+        Some(code) => format!("error[{code}]: {}", error.sentence()),
+        None => error.sentence(),
     }
 }
 

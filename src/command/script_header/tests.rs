@@ -25,17 +25,17 @@ fn header_sets_cluster_options() {
         "only comments stand before it"
     );
     for (flags, said) in [
-        ("--data-dir x", "does not take --data-dir"),
-        ("--recover prefix", "does not take --recover"),
-        ("--nodes many", "value: --nodes many"),
-        ("--replicas 0", "value: --replicas 0"),
-        ("--latency soon", "value: --latency soon"),
-        ("--capacity 0", "value: --capacity 0 (expected requests per second, from 1 to 1M)"),
-        ("--shed 1s", "--shed requires --capacity"),
-        ("--help", "does not take --help: only --nodes, --zones, --replicas, "),
-        ("five", "does not take five"),
-        ("--nodes -1", "value: --nodes -1"),
-        ("--nodes", "needs a value for --nodes"),
+        ("--data-dir x", "does not take '--data-dir'"),
+        ("--recover prefix", "does not take '--recover'"),
+        ("--nodes many", "'many' for `--nodes`"),
+        ("--replicas 0", "'0' for `--replicas`"),
+        ("--latency soon", "'soon' for `--latency`"),
+        ("--capacity 0", "'0' for `--capacity` (expected requests per second from 1 to 1M)"),
+        ("--shed 1s", "`--shed` needs a capacity"),
+        ("--help", "does not take '--help', only `--nodes`, `--zones`, `--replicas`, "),
+        ("five", "does not take 'five'"),
+        ("--nodes -1", "'-1' for `--nodes`"),
+        ("--nodes", "needs a value for `--nodes`"),
     ] {
         let error = shape(&format!("# with: {flags}\n")).unwrap_err();
         assert!(error.contains(said), "{error}");

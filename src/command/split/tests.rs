@@ -68,7 +68,7 @@ fn unknown_escapes_are_errors() {
         [(r#"put a "C:\data""#, r"\d"), (r#"put a "\xzz""#, r"\x"), (r#"put a "\\\é""#, r"\é")]
     {
         assert!(
-            cut(line).starts_with(&format!("KV-E401 unknown escape {named} in")),
+            cut(line).starts_with(&format!("KV-E401 '{named}' is not a known escape")),
             "{}",
             cut(line)
         );
@@ -100,7 +100,7 @@ fn bad_quotes_reject_whole_line() {
     assert!(cut("put a 1; put b \"2").starts_with("KV-E401 a double quote (\") is not closed"));
     assert!(cut("put a 'x").starts_with("KV-E401 a single quote (') is not closed"));
     assert!(cut(r#"put a "x\"#).contains("is not closed"));
-    assert!(cut(r#"put a "x"y"#).contains("followed by text"));
+    assert!(cut(r#"put a "x"y"#).contains("text follows a closing double quote"));
     assert_eq!(cut(r#"put a "x";get a"#), "[put][a][x] ; [get][a]");
     assert!(is_open(b"put a \"x\ny"));
     assert!(!is_open(b"put a x"));

@@ -1,10 +1,10 @@
 use super::*;
 
 #[test]
-fn wrapping_keeps_percent_sign_with_number() {
-    assert_eq!(fold("would move 39.9 %)", 16, 0), ["would move", "39.9 %)"]);
-    assert_eq!(fold("would move 39.9 %)", 17, 2), ["would move", "  39.9 %)"]);
-    assert_eq!(fold("39.9 %)", 5, 0), ["39.9 %)"], "too narrow for both");
+fn wrapping_keeps_words_whole() {
+    assert_eq!(fold("would move 39.9%)", 16, 0), ["would move", "39.9%)"]);
+    assert_eq!(fold("would move 39.9%)", 16, 2), ["would move", "  39.9%)"]);
+    assert_eq!(fold("39.9%)", 5, 0), ["39.9%)"], "too narrow for the word");
     assert_eq!(fold("a b", 2, 0), ["a", "b"]);
 }
 
@@ -17,4 +17,11 @@ fn wrapping_counts_columns() {
 #[test]
 fn wrapping_goes_on_after_long_word() {
     assert_eq!(fold("a abcdefgh b c d e", 5, 0), ["a", "abcdefgh", "b c d", "e"]);
+}
+
+#[test]
+fn wrapping_keeps_commands_whole() {
+    assert_eq!(fold("just run `kill a b`", 16, 0), ["just run", "`kill a b`"]);
+    assert_eq!(fold("run `kill a b c d e f`", 12, 0), ["run `kill a", "b c d e f`"]);
+    assert_eq!(fold("just run `kill a b", 16, 0), ["just run `kill a", "b"]);
 }

@@ -1,13 +1,12 @@
 //! The errors of the library.
 //!
-//! An [`Error`] wraps the cluster's error, whose message suggests CLI commands and flags. This
-//! module rewords those messages to suggest library calls instead.
+//! An [`Error`] wraps the cluster's error, and adds a hint that suggests library calls.
 
 use std::fmt;
 
 use crate::error::Error as ClusterError;
-use crate::error::{known_nodes, reasons, unchanged};
 use crate::storage::StorageError;
+use crate::types::prose::first_names;
 use crate::types::{Diagnostic, ErrorCode, LimitError};
 
 /// The error of a failed call. Its text says what happened and what to do.
@@ -172,9 +171,7 @@ impl Error {
     /// Returns the text after the code.
     fn text(&self) -> String {
         match &self.0 {
-            Origin::Cluster(error) => {
-                library_text(error).unwrap_or_else(|| error.diagnostic().without_code())
-            }
+            Origin::Cluster(error) => diagnose(error).without_code(),
             Origin::Library(error) => error.diagnostic.without_code(),
         }
     }
@@ -196,196 +193,82 @@ impl fmt::Display for Error {
     }
 }
 
-/// Returns the text after the code, or `None` if the CLI's text suits the library too.
-fn library_text(error: &ClusterError) -> Option<String> {
-    Some(match error {
-        ClusterError::Storage(error) => storage_text(error)?,
-        ClusterError::Limit(LimitError::Value { len, max }) => format!(
-            "the value is too large ({len} bytes, the limit is {max}); \
-             raise max_value() (up to 16 MiB), or split the value"
-        ),
-        ClusterError::Limit(LimitError::Label { label }) => format!(
-            "'{label}' is not a valid server name; use 1 to 63 characters from A-Z a-z 0-9 . _ -, \
-             starting with a letter or digit (LOCK, FORMAT and PEERS are reserved)"
-        ),
-        ClusterError::UnknownNode { label, known } if known.is_empty() => {
-            format!("unknown server '{label}': the store has no servers; add one with add_server()")
+/// Describes an error of the cluster to a user of the library, whose word for a node is "server".
+fn diagnose(error: &ClusterError) -> Diagnostic {
+    let mut diagnostic = error.diagnostic();
+    match error {
+        ClusterError::UnknownNode { label, .. } => {
+            diagnostic.message = format!("there is no server named '{label}'");
         }
-        ClusterError::UnknownNode { label, known } => {
-            format!("unknown server '{label}'; {}", known_nodes(known, "server"))
+        ClusterError::NoNodes => diagnostic.message = "the store has no servers".to_owned(),
+        ClusterError::LastCopy { label, .. } => {
+            diagnostic.message = format!("{label} is the last server and holds keys");
         }
-        ClusterError::NodeExists { label } => {
-            format!("server '{label}' already exists (names ignore case); choose another name")
-        }
-        ClusterError::NoNodes => "the store has no servers; add one with add_server()".to_owned(),
-        ClusterError::NoQuorum { is_write, needed, reachable, missing, .. }
-            if missing.is_empty() =>
-        {
-            format!(
-                "the consistency level needs {needed} servers, the store has {reachable}{}; \
-                 add servers, or lower the level",
-                unchanged(*is_write)
-            )
-        }
-        ClusterError::NoQuorum { is_write, needed, reachable, missing, .. } => format!(
-            "the consistency level needs {needed} servers, {reachable} can answer{}{}; \
-             check the disk, then open the store again",
-            reasons(missing),
-            unchanged(*is_write)
-        ),
-        ClusterError::WriteTimeout { needed, acks, missing, .. } => format!(
-            "the consistency level needs {needed} servers, {} answered{}: the write may or may not \
-             take effect; check the disk, then open the store again; \
-             retry the write only if it is safe to apply twice",
-            acks.len(),
-            reasons(missing)
-        ),
-        ClusterError::ReplicaDisks { is_full, is_write, needed, acks, missing, .. } => format!(
-            "the consistency level needs {needed} servers, {} answered{}{}; \
-             {}, then open the store again",
-            acks.len(),
-            reasons(missing),
-            if *is_write { ": the write may or may not take effect" } else { "" },
-            if *is_full { "free some space" } else { "check the disk" }
-        ),
-        ClusterError::ReadTimeout { needed, acks, missing, .. } => format!(
-            "the consistency level needs {needed} servers, {} answered{}; \
-             check the disk, then open the store again",
-            acks.len(),
-            reasons(missing)
-        ),
-        ClusterError::NoMajority { of, needed, reachable, missing, is_disk_full, .. } => format!(
-            "{of} needs {needed} servers, {reachable} can answer{}: nothing was changed; \
-             {}, then open the store again",
-            reasons(missing),
-            if *is_disk_full { "free some space" } else { "check the disk" }
-        ),
-        ClusterError::CommitUnknown { missing } => format!(
-            "the transaction may or may not have committed{}; check the disk, then open the store \
-             again; retry it only if it is safe to apply twice, or if it writes and checks a \
-             marker key",
-            reasons(missing)
-        ),
-        ClusterError::ChangeInProgress { percent } => format!(
-            "another thread is adding or removing a server ({percent} %): nothing was changed; \
-             try again later, or call add_server() or remove_server(), which wait"
-        ),
-        ClusterError::LastCopy { label, keys } => format!(
-            "'{label}' is the last server and holds {keys} {}: nothing was changed; \
-             add another server first, or delete the keys",
-            if *keys == 1 { "key" } else { "keys" }
-        ),
-        ClusterError::ChangeAborted { label } => {
-            format!(
-                "server '{label}' has failed, so the change was rolled back; open the store again"
-            )
-        }
-        _ => return None,
-    })
+        _ => {}
+    }
+    diagnostic.hint(hint(error))
 }
 
-/// Like [`library_text`], for storage errors.
-fn storage_text(error: &StorageError) -> Option<String> {
-    Some(match error {
-        StorageError::Damaged { file, offset, why }
-        | StorageError::BadCompaction { file, offset, why } => format!(
-            "{file} is damaged at byte {offset} ({why}); use recover_prefix(true) to keep the \
-             intact part and restore the rest from the other servers"
-        ),
-        StorageError::DamagedFormat { file } => {
-            format!("{file} is damaged; restore it from a backup, or choose another directory")
+fn hint(error: &ClusterError) -> String {
+    let hint = match error {
+        ClusterError::UnknownNode { known, .. } if !known.is_empty() => {
+            return format!("the store has {}", first_names(known, NAMED_SERVERS));
         }
-        StorageError::MissingSegment { directory, .. } => format!(
-            "files are missing from {directory}; put them back, or restore the server from the \
-             others with recover_prefix(true)"
-        ),
-        StorageError::AllWalsGone { directory } => {
-            format!(
-                "the files of all servers in {directory} are missing; \
-                 put them back, or choose another directory"
-            )
+        ClusterError::UnknownNode { .. } | ClusterError::NoNodes => "add one with add_server()",
+        ClusterError::Storage(error) => storage_hint(error),
+        ClusterError::Limit(LimitError::Key { .. }) => "choose another key",
+        ClusterError::Limit(LimitError::Value { .. }) => {
+            "raise max_value() (up to 16 MiB), or split the value"
         }
-        StorageError::NothingIntact { label } => format!(
-            "no part of the log of {label} is usable, and no other server is left to rebuild it \
-             from (damaged files are kept as {label}/*.damaged-N); \
-             restore the whole directory from a backup, or choose another directory"
-        ),
-        StorageError::Foreign { file } => format!(
-            "'{}' does not belong to the store; move it elsewhere, or choose another directory",
-            file.escape_debug()
-        ),
-        StorageError::NotPlain { file } => format!(
-            "'{}' is a link or a special file, and may point outside the directory; \
-             replace it with a copy of its content, or choose another directory",
-            file.escape_debug()
-        ),
-        StorageError::NoFormat { directory } => format!(
-            "{directory} holds servers but no FORMAT file; \
-             restore FORMAT from a backup, or choose another directory"
-        ),
-        StorageError::OtherNode { file, .. } => {
-            format!(
-                "{file} is the log of another server or store; \
-                 move it out of the directory, and put back the file that belongs there"
-            )
+        ClusterError::Limit(LimitError::Transaction { .. }) => "split it into smaller transactions",
+        ClusterError::Limit(_) => "choose another name",
+        ClusterError::NodeExists { .. } => "choose a name that differs in more than case",
+        ClusterError::NotANumber { .. } => "set it to an integer, or choose another key",
+        ClusterError::Overflow { .. } => "set it to another number first",
+        ClusterError::NoQuorum { missing, .. } if missing.is_empty() => {
+            "add servers, or lower the consistency level"
         }
-        StorageError::FromCopy { label } => format!(
-            "the log of {label} has more records than when the store was closed, so it comes from \
-             a copy or from another store; move {label} out of the directory, then put back the \
-             original, or rebuild the server with recover_prefix(true)"
-        ),
-        StorageError::OtherClock { directory, .. } => {
-            format!("{directory} holds a simulated cluster; choose another directory")
+        ClusterError::Contended { .. } => "try again, with fewer threads on this key",
+        ClusterError::ChangeInProgress { .. } => {
+            "try again later, or call add_server() or remove_server(), which wait"
         }
-        StorageError::OfLiveNode { directory } => {
-            format!(
-                "{directory} belongs to a single live node; \
-                 start it with kvsim node, or choose another directory"
-            )
-        }
-        StorageError::InUse { directory, pid } => format!(
-            "{directory} is in use{}; close the store that has it open, or choose another \
-             directory",
-            pid.map_or(String::new(), |pid| format!(" (pid {pid})"))
-        ),
-        StorageError::DiskFull { file } => format!(
-            "the disk is full ({file}): the write is not acknowledged, and the server is \
-             read-only; free some space, then open the store again"
-        ),
-        StorageError::NoRoom { path } => {
-            format!(
-                "cannot create {path}, the disk is full; free some space, or choose another \
-                 directory"
-            )
-        }
-        StorageError::FlushFailed { file, why } => format!(
-            "writing {file} failed ({why}): the write is not acknowledged, and the server has \
-             stopped; check the disk, then open the store again"
-        ),
-        StorageError::Permission { path, why } => format!(
-            "cannot access {path} ({why}); give this user read and write permission, or choose \
-             another directory"
-        ),
-        StorageError::NotMade { path, why } => {
-            format!("cannot create {path} ({why}); check the path, or choose another directory")
-        }
-        StorageError::Contradiction { setting, given, kept, directory } => {
-            format!(
-                "{directory} was created with {setting}({kept}), not {given}; \
-                 omit the setting, or choose another directory"
-            )
-        }
-        StorageError::Newer { .. }
-        | StorageError::Older { .. }
-        | StorageError::DeferredSync { .. }
-        | StorageError::Unreadable { .. }
-        | StorageError::Interrupted
-        | StorageError::SegmentReplaced { .. }
-        | StorageError::RecordTooLarge { .. } => {
-            return None;
-        }
-    })
+        ClusterError::LastCopy { .. } => "add another server first, or delete the keys",
+        ClusterError::Setting { .. } => "choose another value",
+        ClusterError::EmptyPath => "specify a directory",
+        ClusterError::Forked => "open a store after the fork, in the process that uses it",
+        _ if error.code() == ErrorCode::DiskFull => FREE_SPACE,
+        // A server of the library stops responding only if its disk fails.
+        _ => CHECK_DISK,
+    };
+    hint.to_owned()
 }
+
+fn storage_hint(error: &StorageError) -> &'static str {
+    match error {
+        StorageError::Damaged { .. } | StorageError::BadCompaction { .. } => {
+            "use recover_prefix(true) to keep the intact part and restore the rest from the other \
+             servers"
+        }
+        StorageError::MissingSegment { .. } => {
+            "put the files back, or restore the server from the others with recover_prefix(true)"
+        }
+        StorageError::FromCopy { .. } => {
+            "move that log out of the directory, then put back the original, or rebuild the server \
+             with recover_prefix(true)"
+        }
+        StorageError::InUse { .. } => {
+            "close the store that has it open, or choose another directory"
+        }
+        StorageError::DiskFull { .. } => FREE_SPACE,
+        StorageError::FlushFailed { .. } => CHECK_DISK,
+        other => other.general_advice(),
+    }
+}
+
+const FREE_SPACE: &str = "free some space, then open the store again";
+const CHECK_DISK: &str = "check the disk, then open the store again";
+/// The maximum number of servers that a hint lists.
+const NAMED_SERVERS: usize = 16;
 
 impl From<ClusterError> for Error {
     fn from(error: ClusterError) -> Error {
@@ -411,12 +294,12 @@ impl From<StorageError> for Error {
     }
 }
 
-/// Unwraps the error for the CLI, whose messages suggest commands and flags.
+/// Unwraps the error for the program, which has its own hints.
 impl From<Error> for ClusterError {
     fn from(Error(origin): Error) -> ClusterError {
         match origin {
             Origin::Cluster(error) => error,
-            Origin::Library(error) => ClusterError::Relayed(error.diagnostic),
+            Origin::Library(error) => ClusterError::External(error.diagnostic),
         }
     }
 }

@@ -82,9 +82,10 @@ impl StoreInner {
 
     /// Takes the ring lock. Fails with E301 while another caller holds it.
     pub fn try_ring_lock(&self) -> Result<RingGuard<'_>, Error> {
-        self.ring_lock
-            .try_lock()
-            .ok_or_else(|| Error::ChangeInProgress { percent: self.progress() })
+        self.ring_lock.try_lock().ok_or_else(|| Error::ChangeInProgress {
+            percent: self.progress(),
+            awaited: Vec::new(),
+        })
     }
 
     pub fn progress(&self) -> u8 {
@@ -257,7 +258,6 @@ pub fn planned(op: FinishedOp<'_>, kind: ReadOrWrite) -> Result<&mut RunningOp, 
             needed: usize::from(need),
             reachable: replicas.len(),
             missing: Vec::new(),
-            remedy: None,
         },
     })
 }

@@ -29,6 +29,7 @@ use crate::storage::disk::MemoryDisk;
 use crate::storage::store::RecoveredState;
 use crate::storage::wal::{SyncPolicy, Wal, WalIdentity};
 use crate::types::clock::boot_id;
+use crate::types::prose::list;
 use crate::types::sync::Arc;
 use crate::types::{Epoch, NodeId, RunId, Time, Version};
 
@@ -248,13 +249,15 @@ impl StoreInner {
             return Ok(None);
         }
 
-        let what = if possible_loss {
-            "the last writes may be lost, as after a power loss. All replicas were merged; \
-             writes that none of them kept are gone."
+        let nodes = list(&restored);
+        Ok(Some(if possible_loss {
+            format!(
+                "the last writes to {nodes} may be lost, as after a power loss; the replicas were \
+                 merged, so only writes that none of them kept are gone"
+            )
         } else {
-            "restored the lost writes from the other replicas."
-        };
-        Ok(Some(format!("{}: {what}", restored.join(", "))))
+            format!("the lost writes of {nodes} were restored from the other replicas")
+        }))
     }
 
     /// Finishes a clear that is in a WAL but not in the topology. That server has already dropped
@@ -278,7 +281,7 @@ impl StoreInner {
         for replica in self.driver.nodes().iter() {
             replica.store().stop(file, &std::io::ErrorKind::StorageFull.into());
         }
-        "the disk is full: the store is read-only. Free some space, then open the store again."
+        "the disk is full, so the store is read-only; free some space, then open it again"
             .to_owned()
     }
 }

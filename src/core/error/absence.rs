@@ -1,6 +1,9 @@
-//! Reasons why a replica did not count towards a quorum. They determine an error's hint.
+//! Reasons why a replica did not count towards a quorum.
 
-use std::fmt;
+use std::borrow::Borrow;
+
+use crate::node::RestoreWait;
+use crate::types::prose::{is_or_are, list};
 
 /// Why a node did not reply, or refused a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,8 +33,8 @@ pub enum Absence {
     Stopped,
     /// The node refused a read because its disk has failed.
     DiskFailed,
-    /// The node may have lost data, and refuses reads.
-    Recovering,
+    /// The node may have lost data, and refuses reads until it is restored.
+    Recovering(RestoreWait),
     /// The node refused the request for another reason.
     Refused,
     /// The node was paused while coordinating the request.
@@ -42,29 +45,46 @@ pub enum Absence {
     Malformed(String),
 }
 
-impl fmt::Display for Absence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Down => "down",
-            Self::BelievedDownBy(coordinator) => {
-                return write!(f, "{coordinator} believes it is down");
-            }
-            Self::Starting => "starting",
-            Self::Paused => "paused",
-            Self::PartitionedFrom(node) => return write!(f, "partitioned from {node}"),
-            Self::NoAnswer => "no answer",
-            Self::NotWaitedFor => "not waited for",
-            Self::Overloaded => "overloaded",
-            // Users search for the code.
-            Self::DiskFull => "KV-E120 disk full",
-            Self::ReadOnly => "read-only, its disk is full",
-            Self::Stopped => "stopped, its disk has failed",
-            Self::DiskFailed => "its disk has failed",
-            Self::Recovering => "recovering",
-            Self::Refused => "refused",
-            Self::CoordinatorPaused => "paused while coordinating this request",
-            Self::CoordinatorDied => "died while coordinating this request",
-            Self::Malformed(problem) => return write!(f, "its answer is malformed: {problem}"),
-        })
+impl Absence {
+    /// Returns what a sentence says about one node, or about several: `is down`, `are down`.
+    fn predicate(&self, nodes: usize) -> String {
+        let is = is_or_are(nodes);
+        match self {
+            Self::Down => format!("{is} down"),
+            Self::BelievedDownBy(coordinator) => format!("{is} marked as dead by {coordinator}"),
+            Self::Starting => format!("{is} starting"),
+            Self::Paused => format!("{is} paused"),
+            Self::PartitionedFrom(node) => format!("{is} unreachable from {node}"),
+            Self::NoAnswer => "did not respond in time".to_owned(),
+            Self::NotWaitedFor => "had not responded yet".to_owned(),
+            Self::Overloaded => format!("{is} overloaded"),
+            Self::DiskFull | Self::ReadOnly => format!("{is} out of disk space"),
+            Self::Stopped | Self::DiskFailed => "had a disk failure".to_owned(),
+            Self::Recovering(_) => format!("{is} recovering"),
+            Self::Refused => "refused the request".to_owned(),
+            Self::CoordinatorPaused => "was paused while coordinating the request".to_owned(),
+            Self::CoordinatorDied => "died while coordinating the request".to_owned(),
+            Self::Malformed(problem) => format!("sent a malformed response: {problem}"),
+        }
     }
+}
+
+/// Describes missing nodes, grouped by reason: `node1 and node2 are down, and node3 is paused`.
+#[doc(hidden)]
+pub fn describe_absences(missing: &[(impl Borrow<str>, Absence)]) -> String {
+    let mut groups: Vec<(&Absence, Vec<&str>)> = Vec::new();
+    for (node, why) in missing {
+        match groups.iter_mut().find(|(other, _)| other.predicate(1) == why.predicate(1)) {
+            Some((_, nodes)) => nodes.push(node.borrow()),
+            None => groups.push((why, vec![node.borrow()])),
+        }
+    }
+
+    let mut clauses = Vec::new();
+    for (why, mut nodes) in groups {
+        // Shorter names come first, so that node2 precedes node10.
+        nodes.sort_by_key(|node| (node.len(), *node));
+        clauses.push(format!("{} {}", list(&nodes), why.predicate(nodes.len())));
+    }
+    clauses.join(", and ")
 }

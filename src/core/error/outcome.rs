@@ -1,8 +1,8 @@
 //! Turns the outcome of a failed operation, or a rejected or aborted ring change, into an
 //! [`Error`]. Simulated clusters, processes and the library all use it.
 
-use super::{Absence, Error};
-use crate::node::Rejection;
+use super::{Absence, Error, NoLeaderReason};
+use crate::node::{Rejection, RestoreWait};
 use crate::protocol::operation::{FailureReason, MissingReplicas, Outcome, Unavailable};
 use crate::protocol::ring_change::{Change, TransferStats};
 use crate::protocol::transaction::{StepFailure, TransactionError};
@@ -29,9 +29,9 @@ pub trait NodeFacts {
         false
     }
 
-    /// Returns advice on getting the `recovering` nodes restored, if there is any.
-    fn restore_remedy(&self, _recovering: &[NodeId]) -> Option<String> {
-        None
+    /// Returns what keeps a recovering node from being restored.
+    fn restore_wait(&self, _node: NodeId) -> RestoreWait {
+        RestoreWait::default()
     }
 }
 
@@ -65,29 +65,12 @@ pub fn error(
             let missing = missing(votes, attempt, Absence::NotWaitedFor, facts);
             // A full disk refuses an update's prepare, even if that update started as a get.
             return match to_blame(votes, |reason| reason == FailureReason::ReadOnly, facts) {
-                Some(nodes) if is_write => Error::DiskFull { nodes, remedy: None },
+                Some(nodes) if is_write => Error::DiskFull { nodes },
                 Some(failed) => {
                     let acks = acks(votes, facts);
-                    Error::ReplicaDisks {
-                        is_full: true,
-                        is_write,
-                        failed,
-                        needed,
-                        acks,
-                        missing,
-                        remedy: None,
-                    }
+                    Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks, missing }
                 }
-                None => {
-                    let remedy = restore_for(votes, facts);
-                    Error::NoQuorum {
-                        is_write,
-                        needed,
-                        reachable: votes.acks.len(),
-                        missing,
-                        remedy,
-                    }
-                }
+                None => Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing },
             };
         }
         Ok(Outcome::Indeterminate(votes)) => {
@@ -101,21 +84,12 @@ pub fn error(
             };
             if let Some(failed) = to_blame(votes, is_disk, facts) {
                 let is_full = has_full_disk(votes);
-                return Error::ReplicaDisks {
-                    is_full,
-                    is_write,
-                    failed,
-                    needed,
-                    acks,
-                    missing,
-                    remedy: None,
-                };
+                return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing };
             }
 
-            let remedy = restore_for(votes, facts);
             return match attempt {
-                ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing, remedy },
-                ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing, remedy },
+                ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing },
+                ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing },
             };
         }
         Err(Unavailable::NoPlan(NoPlan::NoNodes)) => return Error::NoNodes,
@@ -135,15 +109,13 @@ pub fn error(
     // A recovering replica refuses reads at every level, so it does not count as reachable.
     let recovering: Vec<NodeId> =
         alive.iter().copied().filter(|node| !is_write && facts.is_recovering(*node)).collect();
-    missing.extend(recovering.iter().map(|node| (facts.name(*node), Absence::Recovering)));
+    missing.extend(
+        recovering
+            .iter()
+            .map(|node| (facts.name(*node), Absence::Recovering(facts.restore_wait(*node)))),
+    );
     let reachable = alive.len() - recovering.len();
-    Error::NoQuorum {
-        is_write,
-        needed: need.into(),
-        reachable,
-        missing,
-        remedy: restore(&recovering, facts),
-    }
+    Error::NoQuorum { is_write, needed: need.into(), reachable, missing }
 }
 
 /// Returns the error for a failed transaction, or for a request that stayed blocked by an intent.
@@ -195,25 +167,18 @@ pub fn transaction_error(
         Some(_) => "a transaction record".to_owned(),
         None => format!("the key '{}'", escape::abbreviated(key.bytes())),
     };
-    let remedy = match &outcome {
-        Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes)) => restore_for(votes, facts),
-        _ => None,
-    };
-    Error::NoMajority { of, needed, reachable, missing, is_disk_full, remedy }
+    Error::NoMajority { of, needed, reachable, missing, is_disk_full }
 }
 
 /// Returns the error for a ring change that the leader refused to begin.
 pub fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error {
     match rejection {
-        Rejection::NotLeader(_) | Rejection::Electing => Error::NoLeader {
-            why: "this node knows of no leader".to_owned(),
-            remedy: "try again in a few seconds (at the prompt: advance 5s)".to_owned(),
-        },
-        Rejection::NeedsHost => Error::Unsupported {
-            what: "restart",
-            on: "a node",
-            instead: "start the process again with kvsim node",
-        },
+        Rejection::NotLeader(_) | Rejection::Electing => {
+            Error::NoLeader(NoLeaderReason::new("none is elected yet"))
+        }
+        Rejection::NeedsHost => {
+            Error::Unsupported { what: "a restart", on: "a node", instead: None }
+        }
         Rejection::InvalidName(error) => error.into(),
         Rejection::InvalidWeight { vnodes } => Error::Setting {
             setting: "weight times vnodes",
@@ -222,16 +187,16 @@ pub fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error
             most: MAX_VNODES.into(),
         },
         Rejection::UnknownNode { label, members } => Error::UnknownNode { label, known: members },
-        Rejection::ChangeInProgress { percent } => Error::ChangeInProgress { percent },
+        Rejection::ChangeInProgress { percent } => {
+            Error::ChangeInProgress { percent, awaited: Vec::new() }
+        }
         Rejection::NameTaken(node) => Error::NodeExists { label: name(node) },
         Rejection::RingFull => {
             let most = crate::types::MAX_NODES;
             Error::Setting { setting: "the number of nodes", given: most + 1, least: 0, most }
         }
         Rejection::NoVoterStays(staying) => {
-            let staying: Vec<String> = staying.into_iter().map(name).collect();
-            let why = format!("none of the remaining nodes ({}) can vote", staying.join(", "));
-            Error::NoLeader { why, remedy: "add a node first (addnode)".to_owned() }
+            Error::NoVoterStays { staying: staying.into_iter().map(name).collect() }
         }
         Rejection::Suspect(node) => Error::LeavingNodeSuspect { label: name(node) },
         Rejection::Up(node) => Error::LeavingNodeUp { label: name(node) },
@@ -329,16 +294,6 @@ fn to_blame(
     (!refusing.is_empty() && others < usize::from(votes.needed)).then_some(refusing)
 }
 
-/// Returns advice on restoring the replicas that refused because they are recovering.
-fn restore_for(votes: &MissingReplicas, facts: &impl NodeFacts) -> Option<String> {
-    let refusing = votes.missing.iter().filter(|(_, reason)| *reason == FailureReason::Recovering);
-    restore(&Vec::from_iter(refusing.map(|(node, _)| *node)), facts)
-}
-
-fn restore(recovering: &[NodeId], facts: &impl NodeFacts) -> Option<String> {
-    if recovering.is_empty() { None } else { facts.restore_remedy(recovering) }
-}
-
 fn has_full_disk(votes: &MissingReplicas) -> bool {
     votes.missing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly)
 }
@@ -355,15 +310,16 @@ fn missing(
     default: Absence,
     facts: &impl NodeFacts,
 ) -> Vec<(String, Absence)> {
-    let known = |reason| match reason {
+    let known = |node, reason| match reason {
         FailureReason::NoAnswer => default.clone(),
         FailureReason::TimedOut => Absence::NoAnswer,
         FailureReason::ReadOnly => Absence::DiskFull,
         FailureReason::Stopped if attempt == ReadOrWrite::Read => Absence::DiskFailed,
         FailureReason::Stopped => Absence::Stopped,
-        FailureReason::Recovering => Absence::Recovering,
+        FailureReason::Recovering => Absence::Recovering(facts.restore_wait(node)),
         FailureReason::Refused => Absence::Refused,
     };
-    let why = |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, known(reason)));
+    let why =
+        |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, known(node, reason)));
     votes.missing.iter().map(why).collect()
 }

@@ -9,9 +9,11 @@ fn label() -> String {
 
 #[test]
 fn timeout_explains_enough_answers() {
-    let error =
-        Error::ReadTimeout { needed: 1, acks: vec![label()], missing: Vec::new(), remedy: None };
-    assert!(error.to_string().contains("got 1 answer, but a value is still missing"), "{error}");
+    let error = Error::ReadTimeout { needed: 1, acks: vec![label()], missing: Vec::new() };
+    assert!(
+        error.to_string().contains("1 replica responded, but a value is still missing"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -43,23 +45,11 @@ fn messages_match_snapshot() {
         Error::NotPaused { label: label() },
         Error::NotANumber { key: "apple".to_owned() },
         Error::Overflow { key: "visits".to_owned(), number: i64::MAX, by: 1 },
-        Error::DiskFull { nodes: vec![label(), "node2".to_owned()], remedy: None },
-        Error::NoQuorum {
-            is_write: true,
-            needed: 2,
-            reachable: 0,
-            missing: missing(),
-            remedy: None,
-        },
-        Error::NoQuorum {
-            is_write: false,
-            needed: 1,
-            reachable: 0,
-            missing: Vec::new(),
-            remedy: None,
-        },
-        Error::WriteTimeout { needed: 2, acks: acks(), missing: missing(), remedy: None },
-        Error::ReadTimeout { needed: 2, acks: acks(), missing: missing(), remedy: None },
+        Error::DiskFull { nodes: vec![label(), "node2".to_owned()] },
+        Error::NoQuorum { is_write: true, needed: 2, reachable: 0, missing: missing() },
+        Error::NoQuorum { is_write: false, needed: 1, reachable: 0, missing: Vec::new() },
+        Error::WriteTimeout { needed: 2, acks: acks(), missing: missing() },
+        Error::ReadTimeout { needed: 2, acks: acks(), missing: missing() },
         Error::ReplicaDisks {
             is_full: true,
             is_write: true,
@@ -67,7 +57,6 @@ fn messages_match_snapshot() {
             needed: 2,
             acks: Vec::new(),
             missing: missing(),
-            remedy: None,
         },
         Error::ReplicaDisks {
             is_full: false,
@@ -76,30 +65,19 @@ fn messages_match_snapshot() {
             needed: 2,
             acks: Vec::new(),
             missing: missing(),
-            remedy: None,
         },
         Error::LeavingNodeSuspect { label: "node2".into() },
         Error::NotServing { why: "it is shutting down" },
         Error::Busy { in_flight: 4_096 },
         Error::ClientsRunning { clients: 50 },
-        Error::ChangeInProgress { percent: 40 },
+        Error::ChangeInProgress { percent: 40, awaited: Vec::new() },
+        Error::ChangeInProgress { percent: 40, awaited: vec![label()] },
         Error::ChangeUnfinished { percent: 40 },
-        Error::ChangeBlocked { label: label(), percent: 80 },
-        Error::ChangePaused { label: label(), percent: 80 },
-        Error::ChangeNeeds {
-            nodes: missing(),
-            percent: 80,
-            remedy: "restart node3; heal network".to_owned(),
-        },
-        Error::ChangeHasNoLeader {
-            percent: 10,
-            why: "of the voters (node1) node1 cannot vote".to_owned(),
-            remedy: "x".to_owned(),
-        },
-        Error::NoLeader {
-            why: "of the voters (node1) node1 cannot vote".to_owned(),
-            remedy: "x".to_owned(),
-        },
+        Error::ChangeBlocked { nodes: missing(), percent: 80 },
+        Error::ChangeHasNoLeader { percent: 10, reason: NoLeaderReason::new("node1 cannot vote") },
+        Error::NoLeader(NoLeaderReason::new("node1 cannot vote")),
+        Error::NoLeader(NoLeaderReason::new("node1 cannot vote")).after_giving_up(),
+        Error::NoVoterStays { staying: vec![label()] },
         Error::LastCopy { label: label(), keys: 1 },
         Error::LastCopy { label: label(), keys: 2 },
         Error::ChangeAborted { label: label() },
@@ -115,22 +93,22 @@ fn messages_match_snapshot() {
         Error::NoNodeAnswered {
             asked: "node node1 does not answer".to_owned(),
             is_write: false,
-            remedy: "start it".to_owned(),
+            advice: "start it".to_owned(),
         },
         Error::WriteUnanswered { asked: "node node1 does not answer".to_owned() },
         Error::Forked,
     ];
     for error in &all {
         assert!(error.to_string().starts_with(error.code().name()), "{error}");
+        assert_eq!(error.diagnostic().hint, None, "only the program knows what to suggest");
     }
     insta::assert_snapshot!(all.map(|error| error.to_string()).join("\n"));
 }
 
 #[test]
 fn removal_that_has_given_up_on_nodes_does_not_deny_it() {
-    let no_leader =
-        Error::NoLeader { why: "node1 cannot vote".to_owned(), remedy: "restart node1".to_owned() };
-    for error in [no_leader, Error::ChangeInProgress { percent: 80 }] {
+    let no_leader = Error::NoLeader(NoLeaderReason::new("node1 cannot vote"));
+    for error in [no_leader, Error::ChangeInProgress { percent: 80, awaited: Vec::new() }] {
         let code = error.code();
         let error = error.after_giving_up();
         assert!(error.is_indeterminate() && error.code() == code, "{error}");

@@ -46,39 +46,23 @@ impl NodeOutage {
         if let NodeOutage::Wal(error) = self { error.code() } else { ErrorCode::Unavailable }
     }
 
-    /// Describes the error for a user.
+    /// Describes what happened.
     pub fn diagnostic(&self) -> Diagnostic {
-        let error = |message: String| Diagnostic::new(self.code(), message);
-        match self {
-            Self::Wal(inner) => inner.diagnostic(),
-            Self::Joining => error("the node is not in the ring yet".to_owned())
-                .hint("wait until it has joined, or ask another node"),
-            Self::Recovering(wait) => {
-                let message = "the node may have lost writes when its machine went down, and its \
-                               replica answers no reads until it is restored";
-                error(message.to_owned()).hint(wait.remedy())
+        let message = match self {
+            Self::Wal(error) => return error.diagnostic(),
+            Self::Joining => "the node is not in the ring yet",
+            Self::Recovering(_) => {
+                "the node may have lost writes when its machine went down, so its replica serves \
+                 no reads until it is restored"
             }
-            Self::RolledBack(wait) => {
-                let message = "the node has lost part of its log, and is waiting for the other \
-                               nodes to restore it";
-                // The WAL may have lost the ring too, and with it the other members' names.
-                let unnamed = "start the nodes that are down, remove permanently lost ones with \
-                               removenode --force, or use --recover alone if this is the only \
-                               member (if all are up, POST /repair on another node shows what is \
-                               missing)";
-                error(message.to_owned()).hint(if wait.nodes.is_empty() {
-                    unnamed.to_owned()
-                } else {
-                    wait.remedy()
-                })
+            Self::RolledBack(_) => {
+                "the node has lost part of its log, and is waiting for the other nodes to restore \
+                 it"
             }
-            Self::Removed => {
-                error("the node is no longer in the ring".to_owned()).hint("ask another node")
-            }
-            Self::ShuttingDown => {
-                error("the node is shutting down".to_owned()).hint("ask another node")
-            }
-        }
+            Self::Removed => "the node is no longer in the ring",
+            Self::ShuttingDown => "the node is shutting down",
+        };
+        Diagnostic::new(self.code(), message)
     }
 }
 
@@ -117,29 +101,6 @@ impl RestoreWait {
             can_remove: record.change.is_none()
                 && record.members.iter().any(|member| can_vote(member.id)),
         }
-    }
-
-    /// Returns advice on how to unblock the restore on real nodes.
-    #[doc(hidden)]
-    pub fn remedy(&self) -> String {
-        let (noun, they_are) = match self.nodes.len() {
-            0 => {
-                return "wait until the leader has finished the restore (if it does not, POST \
-                        /repair shows why)"
-                    .into();
-            }
-            1 => ("node", "it is"),
-            _ => ("nodes", "they are"),
-        };
-        let start =
-            format!("start {noun} {}, which the restore waits for", self.nodes.join(" and "));
-        if !self.can_remove {
-            return start;
-        }
-        format!(
-            "{start} (if {they_are} permanently lost: removenode {} --force in kvsim client)",
-            self.nodes.join(" ")
-        )
     }
 }
 

@@ -1,4 +1,4 @@
-//! Storage errors. Each message has a code to search for, and says what happened and what to do.
+//! Storage errors. Each has a code to search for, and a message that says what happened.
 
 use std::io::{self, ErrorKind};
 
@@ -184,147 +184,149 @@ impl StorageError {
         }
     }
 
-    /// Describes the error for a user.
+    /// Describes what happened.
     pub fn diagnostic(&self) -> Diagnostic {
-        let error = |message: String| Diagnostic::new(self.code(), message);
-        let diagnostic = match self {
+        let says_unchanged = matches!(
+            self,
+            Self::DamagedFormat { .. }
+                | Self::MissingSegment { .. }
+                | Self::AllWalsGone { .. }
+                | Self::Older { .. }
+                | Self::DeferredSync { .. }
+                | Self::FromCopy { .. }
+                | Self::BadCompaction { .. }
+                | Self::NoRoom { .. }
+                | Self::Unreadable { .. }
+                | Self::Interrupted
+        );
+        Diagnostic {
+            says_unchanged,
+            is_indeterminate: self.is_indeterminate(),
+            ..Diagnostic::new(self.code(), self.message())
+        }
+    }
+
+    /// Returns advice that holds for the program and the library alike, because it names no command
+    /// and no method.
+    #[doc(hidden)]
+    pub fn general_advice(&self) -> &'static str {
+        match self {
+            Self::Damaged { .. }
+            | Self::BadCompaction { .. }
+            | Self::DamagedFormat { .. }
+            | Self::FromCopy { .. } => "restore it from a backup, or choose another directory",
+            Self::NoFormat { .. } => "restore FORMAT from a backup, or choose another directory",
+            Self::NothingIntact { .. } => {
+                "restore the whole directory from a backup, or choose another directory"
+            }
+            Self::MissingSegment { .. } | Self::AllWalsGone { .. } => {
+                "put the files back, or choose another directory"
+            }
+            Self::Foreign { .. } => "move it elsewhere, or choose another directory",
+            Self::NotPlain { .. } => {
+                "replace it with a copy of its content, or choose another directory"
+            }
+            Self::Newer { .. } => "use a newer kvsim",
+            Self::Older { .. } => {
+                "choose another directory, or export the data with the kvsim that wrote it"
+            }
+            Self::DeferredSync { .. } => {
+                "open the directory once with that kvsim, or delete the file (a torn write then \
+                 counts as corruption)"
+            }
+            Self::OtherNode { .. } => {
+                "move it out of the directory, and put back the file that belongs there"
+            }
+            Self::OtherClock { .. } | Self::OfLiveNode { .. } => "choose another directory",
+            Self::InUse { .. } => "stop that process, or choose another directory",
+            Self::DiskFull { .. } | Self::NoRoom { .. } => {
+                "free some space, or choose another directory"
+            }
+            Self::FlushFailed { .. } => "check the disk",
+            Self::Permission { .. } => {
+                "give this user read and write permission, or choose another directory"
+            }
+            Self::NotMade { .. } => "check the path, or choose another directory",
+            Self::Unreadable { .. } => "fix the cause, then try again",
+            Self::Interrupted | Self::SegmentReplaced { .. } => "try again",
+            Self::RecordTooLarge { .. } => "split the write into smaller ones",
+            Self::Contradiction { .. } => "omit the setting, or choose another directory",
+        }
+    }
+
+    fn message(&self) -> String {
+        match self {
             Self::Damaged { file, offset, why } => {
-                error(format!("{file} is damaged at byte {offset} ({why})")).hint(
-                    "use --recover prefix to keep the intact part and restore the rest from the \
-                     other replicas",
-                )
+                format!("{file} is corrupt at byte {offset} ({why})")
             }
-            Self::DamagedFormat { file } => error(format!("{file} is damaged"))
-                .unchanged()
-                .hint("restore it from a backup, or choose another --data-dir"),
-            Self::MissingSegment { directory, after } => error(format!(
-                "the log of {directory} is missing a segment after sequence number {after}"
-            ))
-            .unchanged()
-            .hint(
-                "put the file back, or get its data from the other replicas with --recover prefix",
-            ),
-            Self::AllWalsGone { directory } => {
-                error(format!("all node logs in {directory} are missing"))
-                    .unchanged()
-                    .hint("put the node directories back, or choose another --data-dir")
+            Self::DamagedFormat { file } => format!("{file} is corrupt"),
+            Self::MissingSegment { directory, after } => {
+                format!("the log of {directory} is missing a segment after record {after}")
             }
-            Self::NothingIntact { label } => error(format!(
+            Self::AllWalsGone { directory } => format!("all logs in {directory} are missing"),
+            Self::NothingIntact { label } => format!(
                 "the log of {label} is unrecoverable, and no other log is left to rebuild it from \
-                 (damaged files are kept as {label}/*.damaged-N)"
-            ))
-            .hint("restore the whole directory from a backup, or choose another --data-dir"),
+                 (its files are kept as {label}/*.damaged-N)"
+            ),
             Self::SegmentReplaced { directory, segment } => {
-                error(format!("segment {segment} of {directory} was replaced by compaction"))
-                    .hint("look the record up again")
+                format!("segment {segment} of {directory} was replaced by compaction")
             }
-            Self::Foreign { file } => {
-                error(format!("'{}' is not a kvsim log file", file.escape_debug()))
-                    .hint("move it elsewhere, or choose another --data-dir")
-            }
-            Self::NotPlain { file } => error(format!(
+            Self::Foreign { file } => format!("'{}' is not a kvsim log file", file.escape_debug()),
+            Self::NotPlain { file } => format!(
                 "'{}' is a link or a special file, and may point outside the data directory",
                 file.escape_debug()
-            ))
-            .hint("replace it with a copy of its content, or choose another --data-dir"),
-            Self::NoFormat { directory } => {
-                error(format!("{directory} holds node directories but no FORMAT file"))
-                    .hint("restore FORMAT from a backup, or choose another --data-dir")
-            }
-            Self::Newer { file, found, known } => error(format!(
+            ),
+            Self::NoFormat { directory } => format!("{directory} holds logs but no FORMAT file"),
+            Self::Newer { file, found, known } => format!(
                 "{file} has format version {found}, but this kvsim supports only up to {known}"
-            ))
-            .hint("use a newer kvsim"),
-            Self::Older { file } => {
-                error(format!("{file} has an old format that this kvsim cannot read"))
-                    .unchanged()
-                    .hint(
-                        "choose a new directory; to keep the data, export it with the kvsim that \
-                         wrote it",
-                    )
-            }
+            ),
+            Self::Older { file } => format!("{file} has an old format that this kvsim cannot read"),
             Self::DeferredSync { file } => {
-                error(format!("an older kvsim crashed with unsynced writes and left {file}"))
-                    .unchanged()
-                    .hint(
-                        "open the directory once with that kvsim, or delete the file (a torn write \
-                         then counts as corruption)",
-                    )
+                format!("an older kvsim crashed with unsynced writes and left {file}")
             }
-            Self::OtherNode { file, found, expected } => error(format!(
-                "{file} is the log of another node or of another cluster (uid {found:016x}, \
-                 expected {expected:016x})"
-            ))
-            .hint("move it out of the data directory, and put back the file that belongs there"),
-            Self::FromCopy { label } => error(format!(
+            Self::OtherNode { file, found, expected } => format!(
+                "{file} belongs to another log (its id is {found:016x}, not {expected:016x})"
+            ),
+            Self::FromCopy { label } => format!(
                 "the log of {label} has more records than when the data directory was closed, so \
                  it comes from a copy or from another cluster"
-            ))
-            .unchanged()
-            .hint(format!(
-                "move {label} out of the data directory, then put back the original, or rebuild \
-                 the node with --recover prefix"
-            )),
+            ),
             Self::OtherClock { directory, is_simulated: true } => {
-                error(format!("{directory} was created for virtual time, not wall-clock time"))
-                    .hint("choose another --data-dir")
+                format!("{directory} holds a simulated cluster")
             }
             Self::OtherClock { directory, is_simulated: false } => {
-                error(format!("{directory} was created for wall-clock time, not virtual time"))
-                    .hint(
-                        "open it with the library (kvsim guide library) or kvsim node, or choose \
-                         another --data-dir",
-                    )
+                format!("{directory} holds a store that runs in real time, not a simulated cluster")
             }
-            Self::OfLiveNode { directory } => {
-                error(format!("{directory} belongs to a single live node"))
-                    .hint("start it with kvsim node, or choose another directory")
-            }
+            Self::OfLiveNode { directory } => format!("{directory} belongs to `kvsim node`"),
             Self::BadCompaction { file, offset, why } => {
-                error(format!("the compacted segment {file} is damaged at byte {offset} ({why})"))
-                    .unchanged()
-                    .hint(
-                        "use --recover prefix to keep the intact part and restore the rest from \
-                         the other replicas",
-                    )
+                format!("the compacted segment {file} is corrupt at byte {offset} ({why})")
             }
-            Self::InUse { directory, pid } => {
-                let process = pid.map_or(String::new(), |pid| format!(" (pid {pid})"));
-                error(format!("{directory} is in use by another kvsim{process}"))
-                    .hint("stop that process, or choose another --data-dir")
+            Self::InUse { directory, pid: Some(pid) } => {
+                format!("{directory} is in use by process {pid}")
             }
-            Self::DiskFull { file } => error(format!(
-                "the disk is full ({file}): the write is not acknowledged and the node is read-only"
-            ))
-            .hint("free some space, then restart the node"),
-            Self::NoRoom { path } => error(format!("cannot create {path}, the disk is full"))
-                .unchanged()
-                .hint("free some space, or choose another --data-dir"),
-            Self::FlushFailed { file, why } => error(format!(
-                "writing {file} failed ({why}): the node has stopped and acknowledges no \
-                 more writes"
-            ))
-            .hint("check the disk, then restart the node"),
-            Self::Permission { path, why } => error(format!("cannot access {path} ({why})"))
-                .hint("give this user read and write permission, or choose another --data-dir"),
-            Self::NotMade { path, why } => error(format!("cannot create {path} ({why})"))
-                .hint("check the path, or choose another --data-dir"),
-            Self::Unreadable { path, why } => error(format!("cannot read {path} ({why})"))
-                .unchanged()
-                .hint("fix the cause, then try again"),
-            Self::Interrupted => {
-                error("reading was interrupted".to_owned()).unchanged().hint("try again")
+            Self::InUse { directory, pid: None } => {
+                format!("{directory} is in use by another process")
             }
+            Self::DiskFull { file } => format!(
+                "the disk is full ({file}), so the write is not acknowledged and the log is \
+                 read-only"
+            ),
+            Self::NoRoom { path } => format!("cannot create {path} because the disk is full"),
+            Self::FlushFailed { file, why } => format!(
+                "writing {file} failed ({why}), so the write is not acknowledged and the log has \
+                 stopped"
+            ),
+            Self::Permission { path, why } => format!("cannot access {path} ({why})"),
+            Self::NotMade { path, why } => format!("cannot create {path} ({why})"),
+            Self::Unreadable { path, why } => format!("cannot read {path} ({why})"),
+            Self::Interrupted => "reading was interrupted".to_owned(),
             Self::RecordTooLarge { len, max } => {
-                error(format!("the record is too large ({len} bytes, the limit is {max})"))
-                    .hint("split the write into smaller ones")
+                format!("the record is too large ({len} bytes, the limit is {max})")
             }
-            Self::Contradiction { setting, given, kept, directory } => error(format!(
-                "--{setting} {given} conflicts with {directory}, which was created with {kept}"
-            ))
-            .hint("omit the flag, or choose another --data-dir"),
-        };
-        Diagnostic { is_indeterminate: self.is_indeterminate(), ..diagnostic }
+            Self::Contradiction { setting, given, kept, directory } => {
+                format!("{directory} was created with {setting} = {kept}, not {given}")
+            }
+        }
     }
 }
 

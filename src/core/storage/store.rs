@@ -652,10 +652,10 @@ pub struct RecoveredState {
 impl RecoveredState {
     /// Returns a notice for the user if the WAL of node `label` was rolled back.
     pub fn rollback_note(&self, label: &str) -> Option<String> {
-        let what = "its log was rolled back, perhaps restored from a backup";
         self.is_rolled_back.then(|| {
             format!(
-                "{label}: {what}. The node recovers the rest from other replicas, if there are any."
+                "the log of {label} was rolled back, perhaps to a backup; the node recovers the \
+                 rest from other replicas, if there are any"
             )
         })
     }

@@ -124,14 +124,14 @@ impl PartialEq<&str> for ErrorCode {
 
 /// A user-facing error: its code, message and hint.
 ///
-/// It is displayed as one line: `KV-E201 no quorum: nothing was changed; bring nodes back`.
+/// It is displayed as one line: `KV-E136 node2 is down; restart it`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Diagnostic {
     /// The code. An interruption and a broken pipe have none.
     pub code: Option<ErrorCode>,
     /// A description of the failure.
     pub message: String,
-    /// Advice on what to do next.
+    /// Advice on what to do next. The program adds it, because it knows what the user can type.
     pub hint: Option<String>,
     /// True if the text adds "nothing was changed". Set only where a user might suspect a partial
     /// change.
@@ -240,4 +240,4 @@ macro_rules! error_with_diagnostic {
 
 pub use error_with_diagnostic;
 
-const UNCHANGED: &str = ": nothing was changed";
+const UNCHANGED: &str = "; nothing was changed";

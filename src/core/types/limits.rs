@@ -53,33 +53,28 @@ impl LimitError {
         }
     }
 
-    /// Describes the error for a user.
+    /// Describes what happened.
     pub fn diagnostic(&self) -> Diagnostic {
         let error = |message: String| Diagnostic::new(self.code(), message);
         match self {
             Self::Key { len, max } => {
                 error(format!("a key must be 1 to {max} bytes long, not {len}"))
-                    .hint("choose another key")
             }
             Self::Value { len, max } => {
                 error(format!("the value is too large ({len} bytes, the limit is {max})"))
-                    .hint("raise --max-value (up to 16MiB) or split the value")
             }
             Self::Transaction { size, max, unit } => {
                 error(format!("the transaction is too large ({size} {unit}, the limit is {max})"))
                     .unchanged()
-                    .hint("split it into smaller transactions")
             }
-            Self::Label { label } => error(format!("'{label}' is not a valid node name")).hint(
-                "use 1 to 63 characters from A-Z a-z 0-9 . _ -, starting with a letter or digit \
-                 (LOCK, FORMAT and PEERS are reserved)",
-            ),
-            Self::UnportableLabel { label } => {
-                error(format!("'{label}' is not a valid directory name on Windows")).hint(
-                    "choose a name that does not end in a dot, and is not a device such as AUX, \
-                     NUL or COM1",
-                )
-            }
+            Self::Label { label } => error(format!(
+                "'{label}' is not a valid name: it must have 1 to 63 characters from A-Z a-z 0-9 . \
+                 _ -, start with a letter or digit, and not be LOCK, FORMAT or PEERS"
+            )),
+            Self::UnportableLabel { label } => error(format!(
+                "'{label}' is not a valid directory name on Windows, which forbids a final dot and \
+                 device names such as AUX, NUL and COM1"
+            )),
         }
     }
 }

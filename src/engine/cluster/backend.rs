@@ -146,13 +146,13 @@ impl Servers for EngineCluster {
             let message = format!("{} has no leader, but a primary for each key", self.kind.name());
             return Err(adapter::unsupported(
                 message,
-                "where KEY shows it, and @primary:KEY names it",
+                "`where KEY` shows it, and `@primary:KEY` names it in a command",
             ));
         }
         let view = self.best_view()?;
         check_sees_roles(&view)?;
         view.leader
-            .ok_or_else(|| error(ErrorCode::NoLeader, "no leader is elected", "wait failover"))
+            .ok_or_else(|| error(ErrorCode::NoLeader, "there is no leader", "run `wait failover`"))
     }
 
     fn wait(&mut self, duration: Duration, progress: &mut dyn FnMut(Duration)) -> bool {

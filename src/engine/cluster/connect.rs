@@ -112,8 +112,10 @@ impl EngineCluster {
             .and_then(|()| self.client.call(&Request::new(&unused, &KeyAction::Delete, level)))
             && failure.code() == ErrorCode::AccessDenied
         {
-            return Err(Error::Relayed(
-                failure.diagnostic().context("kvsim could not remove its own keys afterwards"),
+            return Err(Error::External(
+                failure
+                    .diagnostic()
+                    .context("kvsim would be unable to remove its own keys afterwards"),
             ));
         }
 
@@ -163,10 +165,10 @@ fn with_advice(failure: Error, url: &EngineUrl) -> Error {
 
     let mut hint = "check the URL, and that the server is running".to_owned();
     if url.uses_tls {
-        hint += "; use the host that its certificate names, and set SSL_CERT_FILE to the CA \
-                 certificate";
+        hint += "; use the host that its certificate names, and set `SSL_CERT_FILE` to the CA \
+             certificate";
     }
-    Error::Relayed(failure.diagnostic().hint(hint))
+    Error::External(failure.diagnostic().hint(hint))
 }
 
 /// By default, a primary waits 5 s before it sends its data to a new replica.

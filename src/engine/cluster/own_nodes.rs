@@ -69,9 +69,11 @@ impl EngineCluster {
         let own = self.own_cluster("addnode")?;
         // The nodes adopt the new ring shortly before their leader ends the change.
         let pairs = retry.until(|| match own.join_status(name) {
-            Some(join) if join.pairs.is_none() => {
-                Err(error(ErrorCode::Unavailable, "the join is in progress", "wait"))
-            }
+            Some(join) if join.pairs.is_none() => Err(error(
+                ErrorCode::Unavailable,
+                "the node is still joining",
+                "wait a few seconds",
+            )),
             join => Ok(join.and_then(|join| join.pairs)),
         });
         let nodes = vec![name.to_owned()];

@@ -52,7 +52,10 @@ impl EngineCluster {
         for site in followers {
             let removed = self.engine.remove(site, false, others, &self.retry);
             removed.map_err(|failure| {
-                unfinished(&failure, format!("removenode {} removes its replica", site.name))
+                unfinished(
+                    &failure,
+                    format!("to remove its replica, run `removenode {}`", site.name),
+                )
             })?;
             self.local()?.discard(&site.name);
             self.update_endpoints();

@@ -27,7 +27,7 @@ pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResult
             .map(|(answer, request)| Some(Ok(answer.into_report(request))))
             .collect(),
         Err(error) if error.is_indeterminate() => {
-            requests.iter().map(|_| Some(Err(Error::Relayed(error.diagnostic())))).collect()
+            requests.iter().map(|_| Some(Err(error.clone()))).collect()
         }
         // A key exists, access is denied, or the transaction is too large. Nothing was written, so
         // revoking the leases deletes no key.

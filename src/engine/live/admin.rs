@@ -4,7 +4,8 @@
 
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::protocol::ring_change::RepairStats;
-use kvsim_core::types::Duration;
+use kvsim_core::types::prose::list;
+use kvsim_core::types::{Duration, ErrorCode};
 use kvsim_sim::api::{AdminResult, Diagnostic, Error, RepairReport};
 
 use super::http::{NoResponse, NodeRequest, NodeResponse};
@@ -104,7 +105,7 @@ impl LiveClient {
 
         let compared = RepairStats { groups: 0, digests, tombstones, dropped };
         let took = self.http.now().duration_since(started);
-        Ok(AdminResult::Repaired(RepairReport { pairs, left_out, remedy: None, compared, took }))
+        Ok(AdminResult::Repaired(RepairReport { pairs, left_out, compared, took }))
     }
 
     /// Deletes every key. Independent nodes are cleared one by one.
@@ -120,7 +121,7 @@ impl LiveClient {
             self.all_pages::<StatusPage>("/status")?.iter().find(|(_, page)| page.is_none())
         {
             return Err(undelivered(
-                format!("{peer} does not answer"),
+                format!("{peer} does not respond"),
                 &self.missing_shard_advice(),
             ));
         }
@@ -157,11 +158,11 @@ impl LiveClient {
             }
             // The node may have received the command, and may still carry it out.
             Err(failure) => {
-                let error = Error::WriteUnanswered { asked: failure.describe(node) }.diagnostic();
-                Err(Error::Relayed(error.hint(
-                    "it may still be running: wait until nodes shows no ring change, then \
-                     repeat it",
-                )))
+                let message =
+                    format!("{}, so the command may still take effect", failure.describe(node));
+                let error = Diagnostic::new(ErrorCode::Timeout, message)
+                    .hint("wait until `nodes` shows no ring change, then repeat it");
+                Err(Error::External(Diagnostic { is_indeterminate: true, ..error }))
             }
         }
     }
@@ -173,10 +174,13 @@ fn after(done: &[String], error: Error) -> Error {
         return error;
     }
 
-    let cause = error.diagnostic();
-    let message = format!("{} (already done: {})", cause.message, done.join(" and "));
+    let cause = match &error {
+        Error::NoNodeAnswered { advice, .. } => error.diagnostic().hint(advice),
+        _ => error.diagnostic(),
+    };
+    let message = format!("{} (already done: {})", cause.message, list(done));
     // Earlier nodes were changed, even if this request had no effect.
-    Error::Relayed(Diagnostic { message, says_unchanged: false, is_indeterminate: true, ..cause })
+    Error::External(Diagnostic { message, says_unchanged: false, is_indeterminate: true, ..cause })
 }
 
 fn confirm_cleared(response: NodeResponse) -> Result<ClearReply, Error> {

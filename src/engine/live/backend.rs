@@ -2,7 +2,7 @@
 //!
 //! A report queries all nodes in parallel. A node that does not respond counts as down.
 
-use kvsim_core::error::leader::LostMajority;
+use kvsim_core::error::LostMajority;
 use kvsim_core::storage::directory::node_uid;
 use kvsim_core::types::{Key, Level};
 use kvsim_sim::api::summary::outage_note;
@@ -45,10 +45,10 @@ impl Inspection for LiveClient {
     }
 
     fn replica_copies(&mut self, _key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
-        let instead = "use where KEY to list a key's replicas, or show NODE to list a node's keys";
+        let instead = "`where KEY` lists a key's replicas, and `show NODE` lists a node's keys";
         let refusal =
-            Diagnostic::new(ErrorCode::Unsupported, "show KEY is not available on live nodes");
-        Err(Error::Relayed(refusal.hint(instead)))
+            Diagnostic::new(ErrorCode::Unsupported, "`show KEY` is not available on live nodes");
+        Err(Error::External(refusal.hint(instead)))
     }
 
     fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error> {
@@ -97,7 +97,7 @@ impl Inspection for LiveClient {
         let pages = self.all_pages::<StatusPage>("/status")?;
         let ring = self.ring_report();
         if let Some(stage) = self.routing.change {
-            self.notes.push(format!("a ring change is in progress: {}", stage.name()));
+            self.notes.push(format!("a ring change is in progress ({})", stage.name()));
         }
         for (node, status) in &pages {
             if let Some(outage) = status.as_ref().and_then(|status| status.outage.as_ref()) {
@@ -131,7 +131,7 @@ impl Inspection for LiveClient {
                 if seen_by.is_some() || self.http.is_interrupted() {
                     return Err(Error::NodeDown { label: node.label });
                 }
-                notes.push(format!("{node} does not answer"));
+                notes.push(format!("{node} does not respond"));
                 continue;
             };
             leaders.push(leader_view(&node, &status));
@@ -178,12 +178,9 @@ impl Inspection for LiveClient {
             .map(|(node, _)| node.label.clone())
             .collect();
         let lost = LostMajority { down, ..LostMajority::default() };
-        let absence = leader.is_none().then(|| NoLeaderReason {
-            why: "no reachable node knows a leader".to_owned(),
-            remedy: lost.remedy().unwrap_or_else(|| {
-                "try again in a few seconds, when an election is over".to_owned()
-            }),
-        });
+        let absence = leader
+            .is_none()
+            .then(|| NoLeaderReason { why: "no reachable node knows of one".to_owned(), lost });
         let epoch = self.routing.epoch;
         let known_to = agreeing.into_iter().map(|view| view.node).collect();
         Ok(LeaderReport {
@@ -242,7 +239,7 @@ impl LiveClient {
         for (node, status) in self.all_pages::<StatusPage>("/status")? {
             let Some(status) = status else {
                 if !was_silent.contains_key(&node.address) {
-                    self.notes.push(format!("{node} does not answer"));
+                    self.notes.push(format!("{node} does not respond"));
                 }
                 continue;
             };

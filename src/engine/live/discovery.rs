@@ -25,8 +25,8 @@ impl LiveClient {
         if answers.is_empty() {
             let verb = if peers.len() == 1 { "does" } else { "do" };
             return Err(unanswered(
-                format!("{} {verb} not answer", addresses(&peers)),
-                "start them (kvsim node PORT), or connect to other nodes",
+                format!("{} {verb} not respond", addresses(&peers)),
+                "start the nodes with `kvsim node PORT`, or connect to others",
             ));
         }
 
@@ -34,7 +34,7 @@ impl LiveClient {
         if peers.len() > 1 && are_independent(&answers) {
             self.routing = Arc::new(RoutingTable::of_peers(&peers));
             self.notes.push("the nodes are independent, so there is no replication".to_owned());
-            self.notes.push(format!("to add it, {}", self.join_advice()));
+            self.notes.push(format!("to replicate the keys, {}", self.join_advice()));
         } else {
             check_one_cluster(&answers)?;
             let rings = answers.iter().filter_map(|(_, page)| RoutingTable::read(page));
@@ -58,7 +58,7 @@ impl LiveClient {
         for (peer, page) in pages {
             let member = members.iter().find(|member| member.address == peer.address);
             if page.is_none() {
-                self.notes.push(format!("{} does not answer", member.unwrap_or(peer)));
+                self.notes.push(format!("{} does not respond", member.unwrap_or(peer)));
             } else if member.is_none() {
                 self.notes.push(format!("{peer} is not in the ring, so it is not used"));
             }
@@ -69,15 +69,15 @@ impl LiveClient {
     pub(super) fn join_advice(&self) -> String {
         let contact = self.responsive_peer().map_or("HOST:PORT", |peer| &peer.address);
         // An existing directory stays with the cluster that it has founded.
-        format!("start the other nodes with --join {contact} and a new --data-dir")
+        format!("start the other nodes with `--join {contact}` and a new `--data-dir`")
     }
 
     /// Returns the hint for a request that needs an independent node that is down.
     pub(super) fn missing_shard_advice(&self) -> String {
-        let start = format!("start it ({})", self.config.restart_command);
+        let start = format!("start it with `{}`", self.config.restart_command);
         match self.responsive_peer() {
             Some(NodeAddr { address, .. }) => {
-                format!("{start}, or use one node alone: kvsim client --peers {address}")
+                format!("{start}, or use one node alone with `kvsim client --peers {address}`")
             }
             None => start,
         }
@@ -113,7 +113,8 @@ fn check_one_cluster(answers: &[(&NodeAddr, &RingPage)]) -> Result<(), Error> {
     let address = &member.address;
     let message = format!("the cluster of {address} does not include {}", addresses(&outsiders));
     let hint = format!(
-        "list only independent nodes, or only nodes of one cluster: kvsim client --peers {address}"
+        "list only independent nodes, or only nodes of one cluster, as in `kvsim client --peers \
+         {address}`"
     );
-    Err(Error::Relayed(Diagnostic::new(ErrorCode::SettingConflict, message).hint(hint)))
+    Err(Error::External(Diagnostic::new(ErrorCode::SettingConflict, message).hint(hint)))
 }

@@ -149,7 +149,7 @@ impl NodeResponse {
     pub(crate) fn error(&self) -> Error {
         self.parse().map_or_else(
             |malformed| malformed,
-            |reply: ErrorReply| Error::Relayed(reply.diagnostic()),
+            |reply: ErrorReply| Error::External(reply.diagnostic()),
         )
     }
 
@@ -160,8 +160,8 @@ impl NodeResponse {
         let message =
             format!("{effect}{sender} sent an invalid response (HTTP status {status}): {problem}");
         let error = Diagnostic::new(ErrorCode::Unknown, message)
-            .hint("run the same version of kvsim everywhere");
-        Error::Relayed(Diagnostic { is_indeterminate: self.is_to_write, ..error })
+            .hint("run the same version of kvsim on the client and all nodes");
+        Error::External(Diagnostic { is_indeterminate: self.is_to_write, ..error })
     }
 }
 
@@ -183,7 +183,7 @@ pub enum NoResponse {
 impl NoResponse {
     /// Describes the failure for an error message.
     pub fn describe(&self, node: &NodeAddr) -> String {
-        format!("{node} does not answer: {self}")
+        format!("{node} did not respond ({self})")
     }
 }
 

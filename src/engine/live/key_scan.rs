@@ -104,7 +104,7 @@ impl LiveClient {
         if failures.len() == nodes.len() {
             let each: Vec<String> =
                 failures.iter().map(|(node, failure)| failure.describe(node)).collect();
-            return Err(unanswered(each.join("; "), &self.start_again("it")));
+            return Err(unanswered(each.join(", "), &self.start_again("it")));
         }
         for (node, failure) in &failures {
             self.observe(node, Some(failure));

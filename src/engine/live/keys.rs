@@ -281,7 +281,7 @@ impl LiveClient {
             match self.send(key, &request, options, transaction.timeout(self.config.timeout)) {
                 Err(Error::WriteUnanswered { asked }) => {
                     let unknown = Error::CommitUnknown { missing: Vec::new() };
-                    return Err(Error::Relayed(unknown.diagnostic().context(asked)));
+                    return Err(Error::External(unknown.diagnostic().context(asked)));
                 }
                 sent => sent?,
             };
@@ -350,14 +350,12 @@ impl LiveClient {
             self.last_asked = Some(node.label.clone());
             match self.http.send(&node, request.clone(), wait.min(left)) {
                 Ok(response) if is_declined(&response, is_write) => {
-                    failures
-                        .push(NoResponse::Unreached(response.error().to_string()).describe(&node));
+                    failures.push(format!("{node} refused the request ({})", response.error()));
                 }
                 Ok(response) => {
                     self.observe_response(&node, &response);
-                    self.notes.extend(
-                        newly_silent.iter().map(|silent| format!("{silent}: asked {}", node.label)),
-                    );
+                    let detour = |silent| format!("{silent}, so node {} was asked", node.label);
+                    self.notes.extend(newly_silent.iter().map(detour));
                     return Ok((node, response));
                 }
                 Err(failure) => {
@@ -367,7 +365,7 @@ impl LiveClient {
                         } else {
                             String::new()
                         };
-                        newly_silent.push(format!("{node} does not answer{why}"));
+                        newly_silent.push(format!("{node} did not respond{why}"));
                     }
                     is_unsure |= matches!(failure, NoResponse::Unsure(_) | NoResponse::Stopped);
                     failures.push(failure.describe(&node));
@@ -378,7 +376,7 @@ impl LiveClient {
         let asked = if failures.is_empty() {
             "there is no node to ask".to_owned()
         } else {
-            failures.join("; ")
+            failures.join(", ")
         };
         // A node may have stored the write, so the error must not say that nothing was changed.
         if is_write && is_unsure {
@@ -388,11 +386,11 @@ impl LiveClient {
             self.missing_shard_advice()
         } else {
             format!(
-                "restart nodes ({}) until a quorum of the key's replicas is up",
+                "start nodes with `{}` until a quorum of the key's replicas is up",
                 self.config.restart_command
             )
         };
-        Err(Error::NoNodeAnswered { asked, is_write, remedy })
+        Err(Error::NoNodeAnswered { asked, is_write, advice: remedy })
     }
 
     /// Records that `node` has responded, for later routing.
@@ -465,7 +463,7 @@ impl LiveClient {
             let replicas = vec![node.label.as_str().into()];
             return Ok(Quorum { acks: replicas.clone(), replicas, needed });
         } else {
-            let note = format!("{node} is now in a cluster: restart the client to use its ring");
+            let note = format!("{node} is now in a cluster, so restart the client to use its ring");
             if !self.notes.contains(&note) {
                 self.notes.push(note);
             }

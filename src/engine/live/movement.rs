@@ -47,7 +47,7 @@ impl LiveClient {
         // The node that has answered with its ring may lag behind the leader.
         let epoch = self.statuses().map(|status| status.epoch).fold(self.routing.epoch, Ord::max);
         let Some(Baseline { members: before, stored }) = baseline else {
-            let notes = vec!["the copies that moved could not be counted in full".to_owned()];
+            let notes = vec!["more copies may have moved than could be counted".to_owned()];
             return RingChangeReport {
                 nodes,
                 pairs,

@@ -246,7 +246,10 @@ fn write_goes_to_next_node_if_connecting_times_out() {
     let key = Key::new(key_of(&client, "b")).unwrap();
     for mut client in [client.fork(), client] {
         client.write(&key, Some(b"v"), &RequestOptions::default()).unwrap();
-        assert_eq!(client.take_notes(), [format!("node b ({b_at}) does not answer: asked a")]);
+        assert_eq!(
+            client.take_notes(),
+            [format!("node b at {b_at} did not respond, so node a was asked")]
+        );
     }
     assert_eq!(a.asked("PUT").len(), 2);
 }
@@ -280,7 +283,7 @@ fn malformed_response_names_node_and_field() {
         let error = error.expect(problem);
         let text = error.to_string();
         assert!(
-            text.contains(&format!("node b ({})", b.address)) && text.contains(problem),
+            text.contains(&format!("node b at {}", b.address)) && text.contains(problem),
             "{text}"
         );
         assert_eq!(
@@ -320,7 +323,10 @@ fn failed_node_is_reported_once_and_deprioritized() {
     let (mut client, a, b) = pair(|_| None);
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from a");
-    assert_eq!(client.take_notes(), [format!("node b ({}) does not answer: asked a", b.address)]);
+    assert_eq!(
+        client.take_notes(),
+        [format!("node b at {} did not respond, so node a was asked", b.address)]
+    );
     assert_eq!(b.asked("GET /kv").len(), 1);
     get(&mut client, &key).unwrap();
     assert_eq!((b.asked("GET /kv").len(), a.asked("GET /kv").len()), (1, 2));
@@ -338,7 +344,8 @@ fn node_with_wrong_identity_is_skipped() {
         let key = key_of(&client, "b");
         assert_eq!(get(&mut client, &key).unwrap(), "from a");
         let note = format!(
-            "node b ({}) does not answer (a different node is listening at that address): asked a",
+            "node b at {} did not respond (a different node is listening at that address), so \
+             node a was asked",
             b.address
         );
         assert_eq!(client.take_notes(), [note]);
@@ -371,7 +378,7 @@ fn peers_are_one_cluster_or_independent() {
     for mixture in [[&*single, &member], [&member, &single], [&member, &other_member]] {
         let error = connect(&mixture).unwrap_err();
         assert_eq!(error.code(), "KV-E140");
-        assert!(error.diagnostic().hint.unwrap().ends_with(&format!("--peers {member}")));
+        assert!(error.diagnostic().hint.unwrap().ends_with(&format!("--peers {member}`")));
     }
 }
 
@@ -431,7 +438,7 @@ fn only_sent_writes_are_indeterminate() {
     client.routing = RoutingTable::of_peers(&[contact("x", "127.0.0.1:1")]).into();
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E145", "{error}");
-    assert!(error.to_string().contains("node x (127.0.0.1:1) does not answer"), "{error}");
+    assert!(error.to_string().contains("node x at 127.0.0.1:1 did not respond"), "{error}");
 }
 
 #[test]

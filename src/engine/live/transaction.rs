@@ -92,7 +92,11 @@ impl Item {
             (None, Some(version), None) => Condition::Version(version.parse().map_err(invalid)?),
             (None, None, Some(true)) => Condition::Present,
             (None, None, Some(false)) => Condition::Absent,
-            _ => return Err(invalid("a condition needs exactly one of value, version and exists")),
+            _ => {
+                return Err(invalid(
+                    "a condition needs exactly one of `value`, `version` and `exists`",
+                ));
+            }
         })
     }
 
@@ -101,7 +105,7 @@ impl Item {
             (None, None) => Expiry::Never,
             (Some(ttl), None) => Expiry::After(Duration::from_micros(ttl)),
             (None, Some(time)) => Expiry::At(Time(time)),
-            (Some(_), Some(_)) => return Err(invalid("a put has both ttl_us and expires_us")),
+            (Some(_), Some(_)) => return Err(invalid("a put has both `ttl_us` and `expires_us`")),
         })
     }
 
@@ -110,7 +114,7 @@ impl Item {
         if self == Item::default() {
             Ok(())
         } else {
-            Err(invalid(&format!("an element of {list} has an extra field")))
+            Err(invalid(&format!("an element of `{list}` has an extra field")))
         }
     }
 }
@@ -187,7 +191,7 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
         let mut write = KeyWrite::DELETE;
         if is_put {
             let value =
-                item.take_value()?.ok_or_else(|| invalid("an element of put has no value"))?;
+                item.take_value()?.ok_or_else(|| invalid("an element of `put` has no value"))?;
             write = KeyWrite { value: Some(value), expiry: item.take_expiry()? };
         }
         if transaction.writes.insert(key.clone(), write).is_some() {
@@ -239,7 +243,7 @@ fn invalid(problem: &str) -> Error {
         r#"{"if": [{"key": "a", "value": "1"}], "put": [{"key": "a", "value": "2"}]}"#
     );
     let problem: String = problem.chars().take(MAX_PROBLEM_CHARS).collect();
-    Error::Relayed(
+    Error::External(
         Diagnostic::new(ErrorCode::Usage, format!("the transaction is invalid: {problem}"))
             .hint(hint),
     )

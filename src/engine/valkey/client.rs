@@ -95,11 +95,11 @@ impl ValkeyClient {
         let copies = access.copies.load(Ordering::Relaxed).max(map.copies.unwrap_or(0));
         if copies == 0 && matches!(request.level, Level::Quorum | Level::All) {
             let message = format!(
-                "this user may not see the replicas, so kvsim cannot count {}",
+                "this user may not see the replicas, so kvsim cannot tell how many `{}` needs",
                 request.level.name()
             );
-            let hint = "name a number, as in --consistency 2; \
-                        or grant the user +info, and in a cluster +cluster|nodes";
+            let hint = "give a number, as in `--consistency 2`, or grant the user `+info` \
+                        (in a cluster, also `+cluster|nodes`)";
             return Err(error(ErrorCode::AccessDenied, message, hint));
         }
         let needed = request.level.need(copies);
@@ -108,7 +108,7 @@ impl ValkeyClient {
             let message = format!(
                 "{needed} nodes must confirm the write, but the key's shard has only {reachable}"
             );
-            let hint = "bring its other nodes back, or risk the write with a lower --consistency";
+            let hint = "bring its other nodes back, or risk the write with a lower `--consistency`";
             return Err(error(ErrorCode::NoQuorum, message, hint));
         }
         let node = request.via.as_ref().map_or(&shard.nodes[0], |via| map.current(via)).clone();
@@ -326,7 +326,7 @@ fn redirection(
 fn hidden_nodes(purpose: &str) -> Error {
     let message =
         format!("this user may not see the other nodes of the cluster, so kvsim cannot {purpose}");
-    error(ErrorCode::AccessDenied, message, "grant the user +cluster|nodes")
+    error(ErrorCode::AccessDenied, message, "grant the user `+cluster|nodes`")
 }
 
 /// Sends a request to one node. A write then waits until `needed` nodes have it.
@@ -411,7 +411,10 @@ fn command(request: &Request) -> Result<Vec<Vec<u8>>, Error> {
                 Condition::Present => ("present", &[][..]),
                 Condition::Value(expected) => ("equal", &expected[..]),
                 Condition::Version(_) => {
-                    return Err(unsupported("a key has no version here", "use --if OLD"));
+                    return Err(unsupported(
+                        "keys have no versions in this store",
+                        "use `--if OLD`",
+                    ));
                 }
             };
             let script = [
@@ -447,7 +450,7 @@ fn wait_for_replicas(
     {
         Reply::Integer(replicas) if replicas + 1 >= needed as i64 => return Ok(()),
         Reply::Integer(replicas) => {
-            format!("only {} of the {needed} nodes needed have confirmed", replicas + 1)
+            format!("only {} of the {needed} required nodes stored it", replicas + 1)
         }
         Reply::Error(why) => why,
         _ => UNEXPECTED.to_owned(),

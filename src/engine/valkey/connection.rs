@@ -138,7 +138,7 @@ impl Connection {
     /// Like [`Connection::ask`], for a command with a text reply.
     pub fn text(&mut self, words: &[&str]) -> Result<String, Error> {
         self.text_if_allowed(words)?
-            .ok_or_else(|| denied(&self.node, format!("it does not run {}", words.join(" "))))
+            .ok_or_else(|| denied(&self.node, format!("it does not allow `{}`", words.join(" "))))
     }
 
     /// Like [`Connection::ask`], but returns `None` if the user may not run the command, or the
@@ -167,10 +167,12 @@ impl Connection {
         if why.starts_with("NOAUTH") || why.starts_with("NOPERM") {
             denied(&self.node, why)
         } else if why.starts_with("READONLY") {
-            Error::Relayed(refused(&self.node, why).diagnostic().hint("send writes to its primary"))
+            Error::External(
+                refused(&self.node, why).diagnostic().hint("send writes to its primary"),
+            )
         } else if why.starts_with("WRONGTYPE") {
-            let hint = "the key holds a list, a hash or the like: use the store's own client";
-            Error::Relayed(refused(&self.node, why).diagnostic().hint(hint))
+            let hint = "the key holds a list, a hash or the like, so use the store's own client";
+            Error::External(refused(&self.node, why).diagnostic().hint(hint))
         } else if why.starts_with("OOM") {
             full(&self.node, why, false)
         } else {
@@ -215,7 +217,7 @@ impl Connection {
                 bytes.drain(..length);
             }
         }
-        Err(io::Error::other("the reply is too large"))
+        Err(io::Error::other("the response is too large"))
     }
 }
 
@@ -249,6 +251,6 @@ fn connect(address: &str, access: &Access) -> io::Result<Box<dyn Socket>> {
     Ok(Box::new(stream))
 }
 
-pub const UNEXPECTED: &str = "not a valid Valkey or Redis reply";
+pub const UNEXPECTED: &str = "not a valid Valkey or Redis response";
 /// The maximum reply size: enough for the largest value or a page of keys.
 const MAX_REPLY_BYTES: usize = 64 << 20;

@@ -41,7 +41,7 @@ impl Server {
             let message = format!("{} is a Sentinel, which holds no keys", connection.node.name);
             return Err(unsupported(
                 message,
-                "give --connect the primary's address: SENTINEL MASTERS shows it",
+                "pass `--connect` the primary's address, which `SENTINEL MASTERS` shows",
             ));
         }
         let is_cluster = mode.as_deref() == Some("cluster");

@@ -66,7 +66,7 @@ impl SlotMap {
                 _ => "the primaries of its cluster".to_owned(),
             };
             let detour =
-                format!("{} is a replica: writes and reads go to {primaries}", asked.address);
+                format!("{} is a replica, so writes and reads go to {primaries}", asked.address);
             *locked(&access.detour) = (server.is_replica == Some(true)).then_some(detour);
         }
         Ok(map)
@@ -123,7 +123,7 @@ impl SlotMap {
                 return Err(error(
                     ErrorCode::NoLeader,
                     message,
-                    "wait until it has, or give --connect the primary's address",
+                    "wait until it has, or pass `--connect` the primary's address",
                 ));
             }
             opened => opened?,

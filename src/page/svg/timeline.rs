@@ -265,7 +265,7 @@ impl Sheet {
         self.body.text(
             (LEFT, y + 24.0),
             "dim",
-            "A request counts at its start. The times with a fault are shaded.",
+            "Requests are counted when they start. Faults are shaded.",
         );
         self.y = y + 48.0;
     }

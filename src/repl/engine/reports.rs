@@ -16,12 +16,18 @@ pub fn opening(cluster: &mut EngineCluster) -> Vec<String> {
     let addresses = cluster.addresses();
     let place = match cluster.directory() {
         Some(directory) => {
-            format!("on this machine, until the session ends; files in {}", escape::path(directory))
+            format!(
+                "It runs on this machine until the session ends, with its files in {}.",
+                escape::path(directory)
+            )
         }
-        None => format!("not started by kvsim; its own keys begin with {}", cluster.prefix),
+        None => format!(
+            "kvsim did not start it. The keys that kvsim generates begin with '{}'.",
+            cluster.prefix
+        ),
     };
     let nodes = plural(addresses.len(), "node");
-    let first = format!("{}, {nodes}, consistency {}; {place}", cluster.title(), levels(cluster));
+    let first = format!("Using {} with {nodes} ({}). {place}", cluster.title(), levels(cluster));
     let line = |(name, address): (String, String)| {
         if name == address { name } else { format!("{name} {address}") }
     };
@@ -36,7 +42,7 @@ fn levels(cluster: &mut EngineCluster) -> String {
 }
 
 pub fn removed_keys(count: u64, prefix: &str) -> String {
-    format!("removed {} with the prefix {prefix}", counted(count, "key"))
+    format!("Removed {} with the prefix '{prefix}'.", counted(count, "key"))
 }
 
 pub fn benchmark(
@@ -78,12 +84,13 @@ pub fn benchmark(
         levels(cluster)
     );
     let mut remarks = vec![
-        "Each client waits for its answer. There are 1,000 keys, and values of about 12 bytes."
+        "Each client waits for its response. There are 1,000 keys, and values of about 12 bytes."
             .to_owned(),
     ];
     if cluster.directory().is_some() {
         remarks.push(
-            "The nodes and the clients share this machine, and all their traffic passes a proxy."
+            "The nodes and the clients share this machine, and all their traffic goes through a \
+             proxy."
                 .to_owned(),
         );
     }
@@ -149,7 +156,7 @@ pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)])
     };
     let outages = Vec::from_iter(runs.iter().filter_map(outage));
     if !outages.is_empty() {
-        remarks.insert(0, format!("The longest outage of writes: {}.", outages.join(", ")));
+        remarks.insert(0, format!("Longest write outage: {}.", outages.join(", ")));
     }
     remarks.extend(left_out.iter().map(|(engine, why)| format!("{engine} is left out: {why}")));
     let fields = vec![("left_out", left_out.iter().map(|(engine, _)| *engine).collect())];

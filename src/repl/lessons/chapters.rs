@@ -287,7 +287,7 @@ pub(crate) fn is_lesson(script: &str) -> bool {
 
 /// Returns true if a command line is marked to hide its responses.
 pub(crate) fn hides_answers(line: &str) -> bool {
-    line.ends_with("# answers not shown")
+    line.ends_with("# output hidden")
 }
 
 /// Returns the mark that a comment resembles. A misspelt goal would count as a comment, and let

@@ -139,7 +139,8 @@ impl Lesson {
         // A hyphen does not end a word: a flag such as `--consistency` is not the command of that
         // name.
         if let Some(hint) = ran.error.as_ref().and_then(|error| error.diagnostic().hint)
-            && let Some(name) = hint.split([' ', ',', ';', ':']).find(|word| self.refuses(word))
+            && let Some(name) =
+                hint.split([' ', ',', ';', ':', '`']).find(|word| self.refuses(word))
         {
             self.say(
                 &format!("This exercise does not allow {name}. To start over, type again."),
@@ -549,7 +550,11 @@ impl Driver for Teacher {
     ) -> io::Result<()> {
         match result {
             // A mistake in the lesson itself is never hidden.
-            Ok(_) | Err(CommandError::Cluster(_)) if self.is_quiet => Ok(()),
+            Ok(_) | Err(CommandError::Cluster { .. } | CommandError::Session(_))
+                if self.is_quiet =>
+            {
+                Ok(())
+            }
             Ok(_) => output.result(name, result, None),
             Err(error) => output.expected_failure(name, error),
         }

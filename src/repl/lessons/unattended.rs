@@ -108,7 +108,7 @@ pub fn grade(
         for input in parse_line(&line.bytes) {
             lesson.run(input, &mut Solution { line: number }, console)?;
             if console.interrupt.is_set() {
-                return Err(CommandError::stopped_unchanged("grading"));
+                return Err(CommandError::stopped_unchanged("the grading"));
             }
             if !skip_to_exercise(&mut lesson, console)? {
                 break 'lines;

@@ -7,10 +7,10 @@ use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode};
 
 use super::Session;
 use crate::command::grammar::FaultCommand;
-use crate::command::{Command, zone};
+use crate::command::{Command, CommandError, zone};
 
 /// Replaces the roles in a command with names, and refuses a zone where it cannot be used.
-pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Error> {
+pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), CommandError> {
     let accepts_zones = command.accepts_zones();
     for name in command.nodes_mut() {
         if name.starts_with('@') {
@@ -18,17 +18,17 @@ pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Error
         }
         if zone::named_by(name).is_some() {
             if session.simulation().is_none() {
-                return Err(zone::unsupported());
+                return Err(zone::unsupported().into());
             }
             if !accepts_zones {
                 let message = format!("'{name}' is a zone, but this command needs a node");
-                return Err(Error::Relayed(Diagnostic::new(ErrorCode::Usage, message).hint(ZONES)));
+                return Err(Diagnostic::new(ErrorCode::Usage, message).hint(ZONES).into());
             }
         } else if ["leader", "primary", "replica"].contains(&&**name)
             && !session.nodes().contains(name)
         {
-            let unknown = Diagnostic::new(ErrorCode::UnknownNode, format!("unknown node '{name}'"));
-            return Err(Error::Relayed(unknown.hint(ROLES)));
+            let unknown = Error::UnknownNode { label: name.clone(), known: Vec::new() };
+            return Err(unknown.diagnostic().hint(ROLES).into());
         }
     }
     if let (Session::Real { last_faulted, .. }, Some(node)) = (session, faulted_node(command)) {
@@ -50,9 +50,9 @@ fn faulted_node(command: &Command) -> Option<String> {
     }
 }
 
-fn node(role: &str, session: &mut Session) -> Result<String, Error> {
+fn node(role: &str, session: &mut Session) -> Result<String, CommandError> {
     let nobody = |why: &str, hint: &str| {
-        Error::Relayed(
+        CommandError::Session(
             Diagnostic::new(ErrorCode::UnknownNode, format!("no node is {role}{why}")).hint(hint),
         )
     };
@@ -60,16 +60,21 @@ fn node(role: &str, session: &mut Session) -> Result<String, Error> {
         None if role == "@last"
             && matches!(session, Session::Real { cluster, .. } if cluster.directory().is_none()) =>
         {
-            Err(nobody(": kvsim causes no faults here", "name the node: nodes lists them"))
+            Err(nobody(
+                ", because kvsim causes no faults here",
+                "name the node instead; `nodes` lists them",
+            ))
         }
-        None if role == "@last" => session
-            .last_faulted()
-            .ok_or_else(|| nobody("", "it names the node of the last kill, pause or partition")),
+        None if role == "@last" => session.last_faulted().ok_or_else(|| {
+            nobody("", "`@last` is the node of the last `kill`, `pause` or `partition`")
+        }),
         None if role == "@leader" => session.leader(),
         Some((kind @ ("@primary" | "@replica"), key)) => {
             let node =
                 session.replicas(key.as_bytes())?.into_iter().nth(usize::from(kind == "@replica"));
-            node.ok_or_else(|| nobody(": the key has too few replicas", "where KEY lists them"))
+            node.ok_or_else(|| {
+                nobody(", because the key has too few replicas", "`where KEY` lists its replicas")
+            })
         }
         _ => Err(nobody("", ROLES)),
     }
@@ -83,7 +88,7 @@ impl Session {
         }
     }
 
-    fn leader(&mut self) -> Result<String, Error> {
+    fn leader(&mut self) -> Result<String, CommandError> {
         match self {
             Session::Simulated(simulation) => leader(simulation.backend()),
             Session::Real { cluster, .. } => leader(&mut **cluster),
@@ -98,14 +103,15 @@ impl Session {
     }
 }
 
-fn leader(backend: &mut impl Backend) -> Result<String, Error> {
+fn leader(backend: &mut impl Backend) -> Result<String, CommandError> {
     // This does not wait for a node that is known to be paused.
     if let Ok(servers) = backend.servers() {
-        return servers.leader();
+        return Ok(servers.leader()?);
     }
     let absent = || {
-        Error::Relayed(
-            Diagnostic::new(ErrorCode::NoLeader, "no leader is elected").hint("wait failover"),
+        CommandError::Session(
+            Diagnostic::new(ErrorCode::NoLeader, "no leader is elected")
+                .hint("run `wait failover`"),
         )
     };
     backend.inspection()?.leader_report()?.leader.ok_or_else(absent)
@@ -118,5 +124,5 @@ fn replicas(backend: &mut impl Backend, key: &[u8]) -> Result<Vec<String>, Error
     }
 }
 
-const ROLES: &str = "the roles are @leader, @primary:KEY, @replica:KEY and @last";
-const ZONES: &str = "only kill, restart and partition accept a zone; nodes lists its nodes";
+const ROLES: &str = "the roles are `@leader`, `@primary:KEY`, `@replica:KEY` and `@last`";
+const ZONES: &str = "only `kill`, `restart` and `partition` accept a zone; `nodes` lists its nodes";

@@ -194,7 +194,7 @@ fn roll_back(disk: &dyn Disk) -> io::Result<()> {
 pub fn disk_failed(error: impl ToString) -> ReplayError {
     ReplayError::impossible(
         error,
-        "free some space: the new files are written before the old ones are removed",
+        "free some space, because the new files are written before the old ones are removed",
     )
 }
 

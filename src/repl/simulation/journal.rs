@@ -167,7 +167,7 @@ impl Journal {
     pub fn describe_undone(&self) -> Option<String> {
         let first = self.undone().iter().find(|entry| entry.outcome.impact > Impact::None)?;
         Some(match missing_commands(self.undone(), &self.detour).len() {
-            0 => format!("the rest of '{}'", first.short_text()),
+            0 => format!("the rest of `{}`", first.short_text()),
             count => counted(count as u64, "undone command"),
         })
     }

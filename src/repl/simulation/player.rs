@@ -18,7 +18,7 @@ use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand, Transact
 use crate::command::numbers::plural;
 use crate::command::response::{PutResponse, TransactionResponse};
 use crate::command::{
-    self, Command, CommandError, CommandResult, Effect, ProgressFn, Response, UsageError,
+    self, Command, CommandError, CommandResult, Effect, Hints, ProgressFn, Response, UsageError,
 };
 use crate::repl::input::LostStep;
 use crate::repl::progress::Report;
@@ -199,19 +199,22 @@ impl Player {
         if !more.is_empty() {
             let acknowledged = more.iter().filter(|(_, result)| result.is_ok()).count();
             notes.push(format!(
-                "{} ended, {acknowledged} acknowledged",
+                "{} ended ({acknowledged} acknowledged)",
                 plural(more.len(), "more put")
             ));
         }
 
         if let Some((command, result)) = self.cluster.session().take_ring_change() {
-            ended.push((
-                command::admin_name(&command),
-                result.map(Response::Admin).map_err(CommandError::from),
-            ));
+            let result = result
+                .map(Response::Admin)
+                .map_err(|error| CommandError::with_hints(error, &Hints::new(&mut self.cluster)));
+            ended.push((command::admin_name(&command), result));
         }
         if let Some(report) = self.cluster.clients().take_report() {
-            ended.push(("clients", Ok(Response::ClientsEnded(Box::new(report)))));
+            ended.push((
+                "clients",
+                Ok(command::clients_ended(report, &Hints::new(&mut self.cluster))),
+            ));
         }
         let ended = ended.into_iter().map(|(name, result)| Report::Ended(name, Box::new(result)));
         ended.chain(notes.into_iter().map(Report::Note)).collect()
@@ -247,7 +250,7 @@ impl Player {
     /// Reads every key of the history from all its replicas, and judges the history.
     fn check_history(&mut self, progress: ProgressFn<'_>) -> CommandResult {
         if self.cluster.transactions().current().is_some() {
-            let instead = "commit or abort first, or leave it open with switch".to_owned();
+            let instead = "`commit` or `abort` first, or leave it open with `switch`".to_owned();
             return Err(UsageError::NotHere {
                 command: "check --history",
                 place: "a transaction",
@@ -277,7 +280,9 @@ fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
         (_, Err(CommandError::Usage(_) | CommandError::File { .. })) if !has_played => Impact::None,
         (Effect::Reads, _) => Impact::Read,
         (_, Err(_)) if !has_played => Impact::Read,
-        (_, Err(CommandError::Cluster(error))) if error.diagnostic().says_unchanged => {
+        (_, Err(error @ (CommandError::Cluster { .. } | CommandError::Session(_))))
+            if error.diagnostic().says_unchanged =>
+        {
             Impact::Attempt
         }
         (_, Ok(response)) if !response.ok() && !has_played => Impact::Attempt,

@@ -8,6 +8,7 @@ use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
 use super::journal::{Action, Entry, Impact};
 use super::player::Player;
+use crate::command::Hints;
 use crate::command::{Command, CommandError};
 use crate::repl::interrupt::{self, CtrlC};
 use crate::repl::progress::Progress;
@@ -40,7 +41,7 @@ pub fn replay(
     // Check this first, because an interrupt can make opening fail with an unrelated error.
     check_interrupt(interrupt)?;
     let (mut player, _) = opened.map_err(|error| {
-        let diagnostic = error.diagnostic();
+        let diagnostic = Hints::PROMPT.diagnose(&error);
         ReplayError::impossible(diagnostic.message, diagnostic.hint.unwrap_or_default())
     })?;
 
@@ -57,7 +58,7 @@ pub fn replay(
 
         if is_same_ring && entry.outcome.proof != proof {
             let why =
-                format!("'{}' has a different result when it is replayed", entry.short_text());
+                format!("`{}` has a different result when it is replayed", entry.short_text());
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
         // A stopped admin command continues only if it started a ring change. Otherwise it would be
@@ -98,6 +99,6 @@ impl ReplayError {
 }
 
 /// The remedy for a temporary file that could not be written.
-pub const LARGER_TMPDIR: &str = "next time, set TMPDIR to a directory with enough space";
+pub const LARGER_TMPDIR: &str = "next time, set `TMPDIR` to a directory with enough space";
 /// The remedy for a journal that cannot be replayed.
 pub const NEW_SESSION: &str = "continue without undo; it works again in the next session";

@@ -21,8 +21,8 @@ pub fn write(simulation: &Simulation) -> SavedScript {
     let mut text = if has_zones(recovered) { joins(start, recovered) } else { header(start) };
     let mut caveats = flag_caveats(start);
     if directory.as_ref().is_some_and(|directory| !directory.is_new()) {
-        let caveat = "the script is not a backup: it lacks what the data directory held at the \
-                      start; dump saves all keys";
+        let caveat = "the script is not a backup, because it lacks the keys that the data \
+                      directory held at the start; `dump` saves all keys";
         caveats.insert(caveat.to_owned());
     }
     if directory.as_ref().is_some_and(|directory| directory.disk.error().is_some()) {
@@ -31,7 +31,8 @@ pub fn write(simulation: &Simulation) -> SavedScript {
         );
     }
     if journal.inputs.error().is_some() {
-        caveats.insert("the script needs the files that it reads, as they were".to_owned());
+        caveats
+            .insert("the script works only while the files that it reads are unchanged".to_owned());
     }
     if journal.is_full() {
         caveats.insert(format!(
@@ -89,10 +90,10 @@ fn caveat(entry: &Entry) -> Option<String> {
         Action::Execute(..) if matches!(entry.stop, Some(Stop::Poll(_))) => {
             "was stopped, and the script runs it to its end"
         }
-        _ if entry.input.is_some() => "needs its file, as it was",
+        _ if entry.input.is_some() => "needs its file to be unchanged",
         _ => return None,
     };
-    Some(format!("'{}' {problem}", entry.text()))
+    Some(format!("`{}` {problem}", entry.text()))
 }
 
 fn header(config: &ClusterConfig) -> String {
@@ -144,10 +145,13 @@ fn flag_caveats(config: &ClusterConfig) -> BTreeSet<String> {
 
     let mut caveats = BTreeSet::new();
     if !flags.is_empty() {
-        caveats.insert(format!("the script cannot hold these flags, so run it with them:{flags}"));
+        caveats.insert(format!(
+            "the script cannot hold some flags, so run it with `{}`",
+            flags.trim_start()
+        ));
     }
     if matches!(config.latency, Latency::Measured { .. }) {
-        caveats.insert(format!("the script needs the file of --latency {}", config.latency));
+        caveats.insert(format!("the script needs the file of `--latency {}`", config.latency));
     }
     caveats
 }

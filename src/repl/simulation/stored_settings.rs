@@ -28,8 +28,8 @@ pub fn load(
             Some(Setting::CacheEntries(entries)) => config.cache_entries = entries,
             _ => {
                 warning = Some(
-                    "a stored setting is corrupt and was ignored: set sync and cache-entries again \
-                     with config",
+                    "a stored setting is corrupt and was ignored; set `config sync` and `config \
+                     cache-entries` again",
                 )
             }
         }

@@ -240,11 +240,11 @@ fn stopped_command_sends_no_further_request() {
 #[test]
 fn stopped_request_answers_for_its_command() {
     for (line, name, start) in [
-        ("exists a", "exists", "true\nread from"),
+        ("exists a", "exists", "true\nRead from"),
         ("get a -q", "get", "1\n\n"),
-        ("mget a b", "get", "get a, a request of the stopped command, has ended:\n1\n"),
-        ("dump -", "get", "get a, a request of the stopped command, has ended:\n1\n"),
-        ("fill 1", "put", "put key1, a request of the stopped command, has ended:\n"),
+        ("mget a b", "get", "`get a`, a request of the stopped command, has ended:\n1\n"),
+        ("dump -", "get", "`get a`, a request of the stopped command, has ended:\n1\n"),
+        ("fill 1", "put", "`put key1`, a request of the stopped command, has ended:\n"),
     ] {
         let mut world = World::new();
         world.run_all(&["put a 1", line]);
@@ -311,7 +311,7 @@ fn sum_holds_wherever_the_coordinator_dies() {
         world.run_all(&[&format!("kill {coordinator}"), "advance 3s"]);
         assert!(matches!(
             &world.ended[..],
-            [Err(CommandError::Cluster(error))] if error.is_indeterminate()
+            [Err(error)] if error.diagnostic().is_indeterminate
         ));
 
         let Ok(Response::GetMany(reads)) = world.run("mget a b") else {
@@ -547,8 +547,8 @@ fn every_explain_names_a_moment_inside_its_request() {
         let explained =
             Vec::from_iter(lines.split("; ").map(|line| world.run(line).unwrap())).pop().unwrap();
         let printed = String::from_utf8(text::render(&explained, TextStyle::default())).unwrap();
-        let goto = printed.lines().find_map(|line| line.split_once(" goes back")).unwrap().0;
-        assert_eq!(world.travel(goto), [""; 0]);
+        let goto = printed.lines().find_map(|line| line.split_once("` goes back")).unwrap().0;
+        assert_eq!(world.travel(goto.strip_prefix('`').unwrap()), [""; 0]);
         assert_eq!(world.cluster().inspect().requests_in_flight().len(), 1, "{lines}");
     }
 }
@@ -576,6 +576,6 @@ fn inexact_replay_is_refused() {
     // The journal does not know of this.
     world.cluster().kill("node1").unwrap();
     world.run_all(&["put b 2", "put c 3"]);
-    assert!(world.error("back").contains("'put b 2' has a different result"));
+    assert!(world.error("back").contains("`put b 2` has a different result"));
     assert_eq!(world.cluster().inspect().count(), 3);
 }

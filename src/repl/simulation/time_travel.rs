@@ -40,7 +40,7 @@ impl Simulation {
             );
             return Err(cannot_go_back(ReplayError::impossible(
                 why,
-                "choose a later time; clock shows the current time",
+                "choose a later time; `clock` shows the current time",
             )));
         }
         let end = past.partition_point(|entry| entry.outcome.began < time);
@@ -76,12 +76,12 @@ impl Simulation {
         match self.journal.failed_begin() {
             Some(begin) if self.cluster().transactions().failed_step().is_some() => {
                 let why = format!(
-                    "'{}' has failed, and its transaction is still open",
+                    "`{}` has failed, and its transaction is still open",
                     begin.short_text()
                 );
                 Err(ReplayError::impossible(
                     why,
-                    "type abort first; that keeps the undone commands",
+                    "run `abort` first, which keeps the undone commands",
                 ))
             }
             _ => Ok(()),
@@ -111,7 +111,9 @@ impl Simulation {
                 .journal
                 .describe_undone()
                 .filter(|_| missing_commands(self.journal.undone(), []).len() > 1)?;
-            return Some(format!("Discard {undone} instead of using redo?"));
+            return Some(format!(
+                "This discards {undone}, which `redo` would bring back. Continue?"
+            ));
         }
         let is_reachable = (self.earliest()..self.cluster().now()).contains(&time);
         let later = self
@@ -119,8 +121,12 @@ impl Simulation {
             .past()
             .filter(|entry| entry.outcome.ended > time || entry.outcome.began == time);
         let count = missing_commands(later, []).len();
-        (is_reachable && count > 1)
-            .then(|| format!("Undo {} in {directory}?", counted(count as u64, "command")))
+        (is_reachable && count > 1).then(|| {
+            format!(
+                "Undo {}? This also changes the data in {directory}.",
+                counted(count as u64, "command")
+            )
+        })
     }
 
     /// Goes back to a point on the page's timeline: after `commands` of the recorded commands, and
@@ -306,7 +312,7 @@ impl Simulation {
         let RingShape { vnodes, replicas } = ring;
         let refusal = |error: ReplayError| error.trying_to("replay the session on another ring");
         if self.directory.is_some() {
-            let remedy = format!("type exit, then run kvsim --ephemeral --vnodes {vnodes}");
+            let remedy = format!("type `exit`, then run `kvsim --ephemeral --vnodes {vnodes}`");
             return Err(refusal(ReplayError::impossible(
                 "a data directory keeps its ring",
                 remedy,
@@ -332,7 +338,10 @@ impl Simulation {
 
     fn went_back(&mut self, earlier_past: &[Entry]) -> Response {
         if let Some(directory) = &self.directory {
-            self.note(format!("exit makes this undo final in {}", directory.name()));
+            self.note(format!(
+                "this also changes the data in {}, and cannot be redone after you exit",
+                directory.name()
+            ));
         }
         self.travelled(Direction::Back, missing_commands(earlier_past, self.journal.past()))
     }
@@ -344,7 +353,7 @@ impl Simulation {
             if let Some(name) = cluster.transactions().current() {
                 notes.push(format!("{name} is open, and has only the steps before this point"));
             }
-            notes.push(format!("redo brings back {undone}, until the next change"));
+            notes.push(format!("`redo` brings back {undone}, unless you change something first"));
         }
         let in_flight = cluster.inspect().requests_in_flight();
         Response::Travelled {
@@ -372,13 +381,13 @@ fn difference(entry: &Entry, old: ResultDigest) -> Option<String> {
     let new = entry.outcome.result;
     let how = match new.code {
         _ if new == old => return None,
-        _ if entry.stopped_at().is_some() => "it is still running at its goto".to_owned(),
+        _ if entry.stopped_at().is_some() => "it is still running at its `goto`".to_owned(),
         Some(code) => format!("it fails with {code}"),
         None if new.has_failed => "it fails".to_owned(),
         None if old.has_failed => "it succeeds".to_owned(),
         None => "it returns another value".to_owned(),
     };
-    Some(format!("'{}' has a different result on this ring: {how}", entry.short_text()))
+    Some(format!("`{}` has a different result on this ring: {how}", entry.short_text()))
 }
 
 fn largest_share(cluster: &Cluster) -> f64 {

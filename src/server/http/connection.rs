@@ -105,7 +105,7 @@ pub async fn turn_away(socket: TcpStream, limits: HttpLimits) {
 }
 
 fn too_many_connections(limits: &HttpLimits) -> HttpError {
-    let why = format!("the limit of {} connections is reached", limits.connections);
+    let why = format!("the limit of {} connections has been reached", limits.connections);
     HttpError::busy(&why, "try again when some have closed")
 }
 

@@ -8,6 +8,7 @@ use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 
 use super::counters::HostileKind;
 use super::{ISOLATION_HEADERS, JSON};
+use crate::command::Hints;
 use crate::command::render::json;
 use crate::engine::live::messages::{ErrorReply, encode};
 
@@ -38,7 +39,8 @@ impl HttpError {
     pub fn busy(why: &str, remedy: &str) -> HttpError {
         HttpError::new(
             StatusCode::SERVICE_UNAVAILABLE,
-            Diagnostic::new(ErrorCode::Unavailable, format!("busy: {why}")).hint(remedy),
+            Diagnostic::new(ErrorCode::Unavailable, format!("the server is busy: {why}"))
+                .hint(remedy),
         )
     }
 
@@ -54,7 +56,7 @@ impl HttpError {
                 (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "send fewer headers")
             }
             HostileKind::ForeignHost => {
-                (StatusCode::MISDIRECTED_REQUEST, "use 127.0.0.1, [::1] or localhost")
+                (StatusCode::MISDIRECTED_REQUEST, "use `127.0.0.1`, `[::1]` or `localhost`")
             }
             HostileKind::ForeignOrigin => (StatusCode::FORBIDDEN, ORIGIN_REMEDY),
             HostileKind::SlowHead | HostileKind::SlowBody | HostileKind::SlowReader => {
@@ -100,6 +102,13 @@ impl HttpError {
 
 impl From<Error> for HttpError {
     fn from(error: Error) -> HttpError {
+        HttpError::with_hints(&error, &Hints::NODE)
+    }
+}
+
+impl HttpError {
+    /// Returns the response to an error of the node, with the status that suits its code.
+    pub fn with_hints(error: &Error, hints: &Hints) -> HttpError {
         let status = match error.code() {
             ErrorCode::InvalidKey | ErrorCode::InvalidName | ErrorCode::Usage => {
                 StatusCode::BAD_REQUEST
@@ -121,7 +130,7 @@ impl From<Error> for HttpError {
             ErrorCode::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        HttpError::new(status, error.diagnostic())
+        HttpError::new(status, hints.diagnose(error))
     }
 }
 

@@ -11,11 +11,14 @@ pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), HttpError>
         None if headers.contains_key(CLUSTER) || headers.contains_key(NODE) => {
             let remedy =
                 "give the cluster ID as 16 hexadecimal digits, and the node ID as a number";
-            Err(HttpError::bad_request("invalid kvsim-cluster or kvsim-node header", remedy))
+            Err(HttpError::bad_request(
+                "the `kvsim-cluster` or `kvsim-node` header is invalid",
+                remedy,
+            ))
         }
         Some(wanted) if !own.matches(wanted) => {
             let what = format!("this is {own}, but the request is for {wanted}");
-            let remedy = "look up the node's address on another node (GET /members)";
+            let remedy = "look up the node's address with `GET /members` on another node";
             Err(HttpError::usage(StatusCode::MISDIRECTED_REQUEST, &what, remedy))
         }
         _ => Ok(()),

@@ -12,6 +12,7 @@ use kvsim_sim::api::{Error, RequestOptions};
 
 use super::counters::HostileKind;
 use super::error::HttpError;
+use crate::command::Hints;
 use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
 use crate::engine::live::transaction::{MAX_TRANSACTION_BODY, body_too_large};
@@ -47,8 +48,8 @@ pub fn decoded(text: &str) -> Result<Vec<u8>, HttpError> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
         return Err(HttpError::bad_request(
-            "invalid percent-encoding",
-            "write %25 for a literal %",
+            "the percent-encoding is invalid",
+            "write `%25` for a literal `%`",
         ));
     }
     Ok(percent_encoding::percent_decode_str(text).collect())
@@ -62,8 +63,9 @@ pub fn key(uri: &Uri) -> Result<Key, HttpError> {
 
 /// Decodes the name of a node in a path.
 pub fn label(part: &str) -> Result<String, HttpError> {
-    String::from_utf8(decoded(part)?)
-        .map_err(|_| HttpError::bad_request("the node's name is not UTF-8", "see /members"))
+    String::from_utf8(decoded(part)?).map_err(|_| {
+        HttpError::bad_request("the node's name is not UTF-8", "`GET /members` lists the names")
+    })
 }
 
 /// The parameters of a query.
@@ -93,7 +95,7 @@ impl Parameters {
             };
             if seen.contains(&name) {
                 return Err(HttpError::bad_request(
-                    &format!("the parameter '{name}' is given twice"),
+                    &format!("the parameter `{name}` is given twice"),
                     "give it once",
                 ));
             }
@@ -108,7 +110,7 @@ impl Parameters {
         // rejected.
         let text = str::from_utf8(value).unwrap_or_default();
         let invalid = |expected: &str| {
-            let what = format!("{name}: '{}' is not {expected}", escape::abbreviated(value));
+            let what = format!("`{name}` must be {expected}, not '{}'", escape::abbreviated(value));
             HttpError::bad_request(&what, "choose another value")
         };
 
@@ -132,19 +134,19 @@ impl Parameters {
                 self.options.cache = match text {
                     "fill" => CacheMode::Fill,
                     "peek" => CacheMode::Peek,
-                    _ => return Err(invalid("fill or peek")),
+                    _ => return Err(invalid("`fill` or `peek`")),
                 };
             }
             "after" => self.after = Some(Key::new(value).map_err(Error::Limit)?),
             "limit" => self.limit = Some(limit.ok_or_else(|| invalid("a number from 1 to 10000"))?),
             // `parse` has rejected unknown names, so only `force` is left.
-            _ => self.force = text.parse().map_err(|_| invalid("true or false"))?,
+            _ => self.force = text.parse().map_err(|_| invalid("`true` or `false`"))?,
         }
         Ok(())
     }
 }
 
-const TIMEOUTS: &str = "a duration above zero, at most 1h (10ms, 5s, 2m, 500us, 1.5h)";
+const TIMEOUTS: &str = "a positive duration of at most `1h`, such as `10ms` or `5s`";
 /// The longest timeout, the same as for the flag.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The maximum number of keys per page.
@@ -187,8 +189,8 @@ pub fn condition(headers: &HeaderMap) -> Result<Option<Condition>, HttpError> {
             Condition::Version(version.unwrap_or(Version::MAX))
         }
         _ => {
-            let remedy =
-                "send If-Match with * or one ETag in its double quotes, or else If-None-Match: *";
+            let remedy = "send `If-Match: *`, `If-Match` with one ETag in double quotes, or \
+                 `If-None-Match: *`";
             return Err(HttpError::bad_request(
                 "this precondition is not supported for writes",
                 remedy,
@@ -204,7 +206,8 @@ pub async fn value(
     within: std::time::Duration,
 ) -> Result<Vec<u8>, HttpError> {
     limited_body(body, max, within, |announced| {
-        let mut error = LimitError::Value { len: announced.unwrap_or_default(), max }.diagnostic();
+        let too_large = LimitError::Value { len: announced.unwrap_or_default(), max };
+        let mut error = Hints::NODE.diagnose(&too_large.into());
         if announced.is_none() {
             // The rest of the body stays unread, so its size is unknown.
             error.message = format!("the value is too large (more than the limit of {max} bytes)");
@@ -217,7 +220,7 @@ pub async fn value(
 /// Reads the JSON of a transaction.
 pub async fn transaction(body: Body, within: std::time::Duration) -> Result<Vec<u8>, HttpError> {
     limited_body(body, MAX_TRANSACTION_BODY, within, |announced| {
-        let mut error = body_too_large(announced.unwrap_or_default()).diagnostic();
+        let mut error = Hints::NODE.diagnose(&body_too_large(announced.unwrap_or_default()).into());
         if announced.is_none() {
             error.message = format!(
                 "the transaction is too large (more than {MAX_TRANSACTION_BODY} bytes of JSON)"

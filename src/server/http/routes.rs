@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
-use kvsim_core::types::{Duration, Value, Version};
+use kvsim_core::types::{Duration, Value, Version, prose};
 use kvsim_sim::api::{
     AdminCommand, Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, OpReport,
     WriteReport,
@@ -20,6 +20,7 @@ use super::counters::HttpCounters;
 use super::error::HttpError;
 use super::request::{self, Parameters};
 use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
+use crate::command::Hints;
 use crate::command::escape;
 use crate::command::render::json;
 use crate::engine::live::Identity;
@@ -135,7 +136,7 @@ async fn write<S: Service>(
         }
         (Some(_), _) => {
             return Err(HttpError::bad_request(
-                "an increment has no body, condition or ttl",
+                "an increment takes no body, condition or `ttl`",
                 "omit them",
             ));
         }
@@ -191,10 +192,11 @@ async fn write_key<S: Service>(
     request: KeyRequest,
     timeout: Option<Duration>,
     client: Client,
-) -> Result<WriteReport, Error> {
+) -> Result<WriteReport, HttpError> {
     let action = request.action.clone();
     let result = app.service.request(request, timeout, client.0).await;
-    result.map(OpReport::into_written).map_err(|error| action.with_own_hint(error))
+    let hints = Hints::NODE.for_change(action.change());
+    result.map(OpReport::into_written).map_err(|error| HttpError::with_hints(&error, &hints))
 }
 
 async fn page(
@@ -234,8 +236,8 @@ async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
     };
 
     let message = format!(
-        "the repair skipped {} (not answering, or unable to write)",
-        report.left_out.join(" ")
+        "the repair skipped {}, which did not respond or could not write",
+        prose::list(&report.left_out)
     );
     let skipped = Diagnostic::new(ErrorCode::NodeState, message)
         .hint("bring all nodes back, then repair again");
@@ -261,8 +263,9 @@ async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> 
 async fn health<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     // Load balancers and scripts expect this status, whatever the reason.
-    let unavailable =
-        |error: Error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.diagnostic());
+    let unavailable = |error: Error| {
+        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, Hints::NODE.diagnose(&error))
+    };
     app.service.health().await.map_err(unavailable)?;
     Ok("ok\n".into_response())
 }
@@ -286,7 +289,7 @@ async fn frames<S: Service>(
     Parameters::parse(&uri, &[])?;
     if Identity::from_headers(&headers).is_none() {
         return Err(HttpError::bad_request(
-            "the kvsim-cluster header is missing",
+            "the `kvsim-cluster` header is missing",
             "set it to the cluster ID",
         ));
     }
@@ -314,11 +317,16 @@ async fn admit<S: Service>(
 }
 
 async fn wrong_method() -> HttpError {
-    HttpError::usage(StatusCode::METHOD_NOT_ALLOWED, "method not allowed", "see the Allow header")
+    HttpError::usage(
+        StatusCode::METHOD_NOT_ALLOWED,
+        "method not allowed",
+        "the `Allow` header lists the methods",
+    )
 }
 
 async fn not_found() -> impl IntoResponse {
-    let remedy = "try /kv/KEY, /txn, /keys, /status, /ring, /members, /healthz or /metrics";
+    let remedy =
+        "try `/kv/KEY`, `/txn`, `/keys`, `/status`, `/ring`, `/members`, `/healthz` or `/metrics`";
     (Extension(Unrouted), HttpError::usage(StatusCode::NOT_FOUND, "unknown path", remedy))
 }
 

@@ -379,8 +379,7 @@ fn node_errors_map_to_http_statuses() {
         let reply = server.ask(method, target, "");
         assert_eq!((reply.status, reply.code().as_deref()), (status, Some(code)), "{target}");
     }
-    let timeout =
-        || Error::ReadTimeout { needed: 2, acks: Vec::new(), missing: Vec::new(), remedy: None };
+    let timeout = || Error::ReadTimeout { needed: 2, acks: Vec::new(), missing: Vec::new() };
     let full = StorageError::DiskFull { file: "f".to_owned() };
     let failed = StorageError::FlushFailed { file: "f".to_owned(), why: "w".to_owned() };
     for (error, status) in [
@@ -751,7 +750,7 @@ fn oversized_transaction_gets_e131() {
 fn indeterminate_update_has_its_own_hint() {
     let server = Server::start(HttpLimits::default());
     for (method, target, fields, advice) in [
-        ("POST", "/kv/timeout?increment=1", "", "resolve it by a get"),
+        ("POST", "/kv/timeout?increment=1", "", "`get` the key with"),
         ("PUT", "/kv/timeout", "If-None-Match: *\r\n", "with the same condition"),
         ("DELETE", "/kv/timeout", "If-Match: *\r\n", "with the same condition"),
     ] {

@@ -295,7 +295,7 @@ async fn authorize(ui: Ui, request: Request, next: Next) -> Result<Response, Htt
             return Ok((StatusCode::FORBIDDEN, page(Bytes::from_static(NO_TOKEN_PAGE.as_bytes())))
                 .into_response());
         }
-        let remedy = "open the full URL that kvsim ui printed";
+        let remedy = "open the full URL that `kvsim ui` printed";
         return Err(HttpError::usage(
             StatusCode::FORBIDDEN,
             "the token is missing or wrong",
@@ -426,10 +426,9 @@ async fn read(body: Body) -> Result<Vec<u8>, HttpError> {
 }
 
 const NO_TOKEN_PAGE: &str = "<!doctype html><html lang=en><meta name=viewport \
-                             content='width=device-width'><title>kvsim</title><p \
-                             style='max-width:32em;margin:20vh auto;padding:1em;font:1.2em/1.5 \
-                             system-ui'>This address lacks the token of the session: open the \
-                             whole address that <code>kvsim ui</code> printed in its terminal.";
+     content='width=device-width'><title>kvsim</title><p style='max-width:32em;margin:20vh \
+     auto;padding:1em;font:1.2em/1.5 system-ui'>This URL lacks the session's token. Open the full \
+     URL that <code>kvsim ui</code> printed in its terminal.";
 /// The interval between heartbeats while the state is unchanged.
 const HEARTBEAT: Duration = Duration::from_millis(400);
 /// The maximum number of open update streams.

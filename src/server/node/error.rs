@@ -4,6 +4,8 @@ use kvsim_core::storage::StorageError;
 use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 use kvsim_sim::api::Error;
 
+use crate::command::Hints;
+
 /// An error from `kvsim node`.
 #[derive(Debug)]
 pub enum NodeError {
@@ -44,69 +46,73 @@ impl NodeError {
     /// Describes the error for a user.
     pub fn diagnostic(&self) -> Diagnostic {
         match self {
-            Self::Cluster(inner) => inner.diagnostic(),
+            Self::Cluster(error) => Hints::NODE.diagnose(error),
             Self::Port(port, why) => Diagnostic::new(
                 ErrorCode::CannotListen,
                 format!("cannot listen on port {port}: {why}"),
             )
             .hint("stop the process that uses it, or choose another port"),
-            Self::NoContact { address, why } => {
-                Diagnostic::new(ErrorCode::NoAnswer, format!("no node answers at {address}: {why}"))
-                    .hint("start it first, or omit --join to start a new cluster")
-            }
+            Self::NoContact { address, why } => Diagnostic::new(
+                ErrorCode::NoAnswer,
+                format!("no node responds at {address} ({why})"),
+            )
+            .hint("start it first, or omit `--join` to start a new cluster"),
             Self::OwnAddress { address } => Diagnostic::new(
                 ErrorCode::NoAnswer,
-                format!("--join {address} is this node's own address"),
+                format!("`--join {address}` is this node's own address"),
             )
-            .hint("give the address of a running node, or omit --join to start a new cluster"),
+            .hint("give the address of a running node, or omit `--join` to start a new cluster"),
             Self::Refused(diagnostic) => diagnostic.clone(),
             Self::NameTaken { label, address } => {
-                let message = format!("the cluster already has a node '{label}'");
+                let message = format!("the cluster already has a node named '{label}'");
                 Diagnostic::new(ErrorCode::NodeExists, message).hint(format!(
-                    "choose another name with --id, or, if that node has lost its files, rebuild \
-                     it with --recover prefix --join {address}"
+                    "choose another name with `--id`, or, if that node has lost its files, \
+                     rebuild it with `--recover prefix --join {address}`"
                 ))
             }
             Self::HasLeft { label, directory } => {
-                Diagnostic::new(ErrorCode::NodeLeft, format!("'{label}' has left its cluster"))
+                Diagnostic::new(ErrorCode::NodeLeft, format!("node {label} has left its cluster"))
                     .hint(format!("remove {directory} to use it for a new node"))
             }
             Self::NoIdentity { label, directory } => Diagnostic::new(
                 ErrorCode::MissingFiles,
-                format!("{directory} has lost the member ID of '{label}'"),
+                format!("{directory} has lost the member ID of node {label}"),
             )
-            .hint("move it away, and start the node with --join HOST:PORT --recover prefix"),
+            .hint("move it away, and start the node with `--join HOST:PORT --recover prefix`"),
             Self::NothingToRecover { directory } => Diagnostic::new(
                 ErrorCode::MissingFiles,
                 format!("there is no node to recover in {directory}"),
             )
             .hint(
-                "add --join HOST:PORT to rebuild it from the others, or omit --recover to start a \
-                 new cluster",
+                "add `--join HOST:PORT` to rebuild it from the others, or omit `--recover` to \
+                 start a new cluster",
             ),
             Self::SeveralNodes { labels, directory } => Diagnostic::new(
                 ErrorCode::WrongDirectoryKind,
-                format!("{directory} holds several nodes ({labels}), but kvsim node runs only one"),
+                format!(
+                    "{directory} holds several nodes ({labels}), but `kvsim node` runs only one"
+                ),
             )
-            .hint("open it with the library (kvsim guide library), or choose another --data-dir"),
+            .hint("open it with the library, or choose another `--data-dir`"),
             Self::OtherCluster { address, directory } => Diagnostic::new(
                 ErrorCode::SettingConflict,
                 format!(
-                    "--join {address} conflicts with {directory}, which belongs to another cluster"
+                    "`--join {address}` conflicts with {directory}, which belongs to another \
+                     cluster"
                 ),
             )
-            .hint("join a node of the directory's cluster, or choose another --data-dir"),
+            .hint("join a node of the directory's cluster, or choose another `--data-dir`"),
             Self::NotAlone { address } => Diagnostic::new(
                 ErrorCode::SettingConflict,
                 format!(
-                    "--recover alone is not allowed: the node at {address} belongs to the \
-                     same cluster"
+                    "`--recover alone` is not allowed, because the node at {address} belongs to \
+                     the same cluster"
                 ),
             )
-            .hint("use --recover prefix"),
+            .hint("use `--recover prefix`"),
             Self::Running { label, address, directory } => Diagnostic::new(
                 ErrorCode::AlreadyRunning,
-                format!("node '{label}' is already running at {address}"),
+                format!("node {label} is already running at {address}"),
             )
             .hint(format!(
                 "stop that process first, or remove {directory} if it is a copy, and join as a \
@@ -114,9 +120,9 @@ impl NodeError {
             )),
             Self::OtherId { given, kept, directory } => Diagnostic::new(
                 ErrorCode::SettingConflict,
-                format!("--id {given} conflicts with {directory}, which belongs to node '{kept}'"),
+                format!("`--id {given}` conflicts with {directory}, which belongs to node {kept}"),
             )
-            .hint("omit the flag, or choose another --data-dir"),
+            .hint("omit `--id`, or choose another `--data-dir`"),
         }
     }
 }

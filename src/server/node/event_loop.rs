@@ -25,7 +25,7 @@ pub use self::operations::QueuedRequest;
 use std::sync::Arc;
 
 use kvsim_core::error::outcome::NodeFacts;
-use kvsim_core::node::{MAX_LINGER, Node, NodeEvent, NodeOutput, Now};
+use kvsim_core::node::{MAX_LINGER, Node, NodeEvent, NodeOutput, Now, RestoreWait};
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::envelope::{Body, OperationId, RequestId};
 use kvsim_core::protocol::wire::{Envelope, Frame, PeerAddr, PeerList};
@@ -357,8 +357,8 @@ impl NodeLoop {
                     NodeOutput::Event(NodeEvent::RolledBack { witness }) => {
                         warn!(
                             "{} has seen a newer log of this node, so this one may be from a \
-                             backup. The node recovers the rest from other replicas, if there \
-                             are any.",
+                             backup; recovering the rest from the other replicas, if there are \
+                             any",
                             self.name(witness)
                         );
                     }
@@ -427,8 +427,8 @@ impl NodeFacts for NodeLoop {
         self.node.agent().is_recovering(node)
     }
 
-    fn restore_remedy(&self, recovering: &[NodeId]) -> Option<String> {
-        Some(self.node.restore_wait(recovering).remedy())
+    fn restore_wait(&self, node: NodeId) -> RestoreWait {
+        self.node.restore_wait(&[node])
     }
 }
 

@@ -70,14 +70,15 @@ impl NodeHandle {
 
     /// Answers an RPC. If another node leads, forwards it there, unless it was forwarded already.
     async fn call(&self, rpc: Rpc, client: ClientConnection) -> Result<RpcResponse, Error> {
-        let failed = |why: &str| no_leader(why, TRY_AGAIN);
         let request = rpc.request.clone();
         let answer = self.queue(|node, reply| node.on_rpc(request, client, reply))?;
         let leader = match answer.await.map_err(|_| unanswered("the node has stopped"))?? {
             RpcReply::Done(response) => return Ok(response),
             RpcReply::Redirect(leader) if rpc.forwards == 0 => leader,
             // Two nodes that each consider the other the leader would otherwise loop.
-            RpcReply::Redirect(_) => return Err(failed("the leader changed during the request")),
+            RpcReply::Redirect(_) => {
+                return Err(no_leader("the leader changed during the request"));
+            }
         };
 
         let identity = Identity { node: Some(leader.node), ..self.identity };
@@ -115,15 +116,13 @@ impl NodeHandle {
 
 /// Returns the error of an RPC that was forwarded to the leader at `address`.
 fn forwarding_error(error: RpcError, address: &str) -> Error {
-    let why = format!("{address} does not answer: {error}");
+    let why = format!("{address} did not respond ({error})");
     match error {
         RpcError::Refused(diagnostic) | RpcError::Malformed(diagnostic) => {
-            Error::Relayed(diagnostic)
+            Error::External(diagnostic)
         }
-        RpcError::OtherNode => no_leader(&why, TRY_AGAIN),
-        RpcError::Transport(error) if never_connected(&error).is_some() => {
-            no_leader(&why, TRY_AGAIN)
-        }
+        RpcError::OtherNode => no_leader(&why),
+        RpcError::Transport(error) if never_connected(&error).is_some() => no_leader(&why),
         RpcError::Transport(_) => unanswered(&why),
     }
 }
@@ -133,11 +132,11 @@ fn forwarding_error(error: RpcError, address: &str) -> Error {
 fn unanswered(why: &str) -> Error {
     let error = Diagnostic::new(
         ErrorCode::NoLeader,
-        format!("{why}: the change may or may not take effect"),
+        format!("{why}, so the change may or may not take effect"),
     );
-    Error::Relayed(Diagnostic {
+    Error::External(Diagnostic {
         is_indeterminate: true,
-        ..error.hint("check /ring, then try again")
+        ..error.hint("check the ring with `GET /ring`, then try again")
     })
 }
 
@@ -158,18 +157,10 @@ impl Service for NodeHandle {
         match outcome.await {
             Ok(result) => result,
             // The event loop exited without responding, so the outcome is unknown.
-            Err(_) if is_read => Err(Error::ReadTimeout {
-                needed: 1,
-                acks: Vec::new(),
-                missing: Vec::new(),
-                remedy: None,
-            }),
-            Err(_) => Err(Error::WriteTimeout {
-                needed: 1,
-                acks: Vec::new(),
-                missing: Vec::new(),
-                remedy: None,
-            }),
+            Err(_) if is_read => {
+                Err(Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() })
+            }
+            Err(_) => Err(Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() }),
         }
     }
 
@@ -230,15 +221,14 @@ impl Service for NodeHandle {
     }
 
     async fn admit(&self, body: Vec<u8>, client: ClientConnection) -> Result<Vec<u8>, Error> {
-        let rpc = decode(&body)
-            .map_err(|why| no_leader(&format!("invalid request: {why}"), TRY_AGAIN))?;
+        let rpc =
+            decode(&body).map_err(|why| no_leader(&format!("the request is invalid ({why})")))?;
         Ok(encode(&self.call(rpc, client).await?).to_string().into_bytes())
     }
 }
 
 const OVERLOADED: Error = Error::NotServing { why: "it is overloaded or shutting down" };
 const LEADER_POLL: std::time::Duration = std::time::Duration::from_millis(500);
-const TRY_AGAIN: &str = "try again in a few seconds";
 
 #[cfg(test)]
 mod tests {

@@ -57,7 +57,7 @@ pub fn find_identity(
             return Ok((dir, Some(number)));
         }
         if !exists || (!dir.has_wal && contacts.is_empty()) {
-            info!("starting a new cluster; to add a node: kvsim node PORT --join {address}");
+            info!("starting a new cluster; to add a node, run `kvsim node PORT --join {address}`");
             return Ok((dir, None));
         }
 
@@ -244,7 +244,7 @@ fn join(
                     if !is_transient || clock.elapsed() >= JOIN_TIMEOUT {
                         return Err(NodeError::Refused(refusal));
                     }
-                    info!("{address} replied: {refusal}; retrying");
+                    info!("retrying the join, because {address} responded: {refusal}");
                     None
                 }
                 Err(RpcError::OtherNode) => {

@@ -118,12 +118,13 @@ fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, ident
 
         let why = match status {
             400 => {
-                "it cannot decode this node's messages; run the same version of kvsim on all nodes"
+                "it cannot decode this node's messages, so run the same version of kvsim on all \
+                 nodes"
             }
             421 => "a different node is listening at that address",
             _ => continue,
         };
-        warn!("node {} ({}) does not answer: {why}", peer.label, peer.address);
+        warn!("cannot reach node {} at {}: {why}", peer.label, peer.address);
     }
 }
 

@@ -224,9 +224,5 @@ pub trait FaultInjection {
 /// Returns E147 for a capability that a backend lacks. A session rewords the error, because it
 /// knows the command.
 pub fn unsupported(what: &'static str) -> Error {
-    Error::Unsupported {
-        what,
-        on: "this cluster",
-        instead: "run kvsim in your shell for a simulated cluster",
-    }
+    Error::Unsupported { what, on: "this cluster", instead: None }
 }

@@ -107,6 +107,14 @@ impl Latency {
         Duration::from_micros((self.sample_us(rng) as u64).clamp(1, MAX_LATENCY.as_micros()))
     }
 
+    /// Estimates the time that nine of ten messages stay below.
+    pub(crate) fn p90(&self) -> Duration {
+        let mut rng = Rng::from_seed(0);
+        let mut samples: Vec<Duration> = (0..100).map(|_| self.sample(&mut rng)).collect();
+        samples.sort();
+        samples[90]
+    }
+
     fn sample_us(&self, rng: &mut Rng) -> f64 {
         match self {
             Latency::Tailed { least, tail_us } => {

@@ -10,12 +10,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim_core::error::first_names;
 use kvsim_core::protocol::message::Request;
 use kvsim_core::protocol::ring_change::{Change, TransferStats};
 use kvsim_core::ring::naive::NaiveRing;
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::ring::{Member, Ring, has_zones};
+use kvsim_core::types::prose::{first_names, list};
 use kvsim_core::types::{
     Duration, Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value, Version,
 };
@@ -242,14 +242,16 @@ impl MoveTracker {
 
         let counted =
             |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
-        report.notes.extend(lost_keys_note(&report.nodes.join(", "), lost));
+        report.notes.extend(lost_keys_note(&list(&report.nodes), lost));
 
         let wanted = usize::from(topology.record().copies);
         let members = &topology.record().members;
         let is_removal = members.iter().all(|member| !self.members.contains(member));
         if is_removal && (1..wanted).contains(&members.len()) {
             let replicas = counted(members.len(), "replica", "replicas");
-            report.notes.push(format!("each key has only {replicas}, not {wanted}"));
+            report.notes.push(format!(
+                "each key has only {replicas} instead of {wanted}, because too few nodes are left"
+            ));
         }
 
         // The remaining notes explain why the transfers do not add up to the copies that moved.
@@ -318,7 +320,7 @@ pub(crate) fn lost_keys_note(nodes: &str, lost: &[Key]) -> Option<String> {
         count => format!("{count} keys"),
     };
     Some(format!(
-        "lost with {nodes}: the newest version of {keys} ({})",
+        "the newest version of {keys} ({}) was lost with {nodes}",
         first_names(&names, NAMED_KEYS)
     ))
 }
@@ -501,10 +503,10 @@ impl RingPlan {
             !owners.is_empty() && !owners.as_slice().iter().any(|node| is_up(*node))
         };
         if topology.ring().ranges().any(|(_, owners)| are_all_down(owners)) {
-            let loss = if joins { "" } else { "; removing all replicas of a key loses it" };
+            let loss = if joins { "" } else { "; a key is lost if all its replicas are removed" };
             report
                 .notes
-                .push(format!("no figure counts the keys whose replicas are all down{loss}"));
+                .push(format!("these numbers leave out keys whose replicas are all down{loss}"));
         }
         Ok(RingPlan {
             joins,
@@ -594,7 +596,7 @@ impl RepairReport {
         let pairs =
             PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
         let left_out = moved.left_out.iter().copied().map(label).collect();
-        RepairReport { pairs, left_out, remedy: None, compared: moved.compared, took: took.into() }
+        RepairReport { pairs, left_out, compared: moved.compared, took: took.into() }
     }
 }
 

@@ -6,6 +6,7 @@
 //! Types that derive `Serialize` define the user-visible JSON, so keep their field names and order
 //! stable.
 
+mod activity;
 mod clients;
 mod faults;
 pub mod fields;
@@ -13,9 +14,11 @@ mod in_flight;
 mod membership;
 mod metrics;
 mod node_state;
+mod obstacles;
 mod servers;
 mod storage;
 
+pub use activity::*;
 pub use clients::*;
 pub use faults::*;
 pub use in_flight::*;
@@ -23,6 +26,7 @@ pub use kvsim_core::protocol::envelope::MessageKind;
 pub use membership::*;
 pub use metrics::*;
 pub use node_state::{NodeState, stage_name};
+pub use obstacles::*;
 pub use servers::*;
 pub use storage::*;
 
@@ -571,8 +575,6 @@ pub struct RepairReport {
     pub pairs: Vec<PairReport>,
     /// The nodes that did not answer.
     pub left_out: Vec<String>,
-    /// The prompt commands that bring those nodes back, in a simulated cluster.
-    pub remedy: Option<String>,
     /// The cost of comparing the replicas, and the number of tombstones that may now be dropped.
     pub compared: RepairStats,
     /// The duration of the repair.

@@ -99,9 +99,9 @@ impl KeyAction {
         }
     }
 
-    /// Gives `error` a hint that is safe to follow for this action.
-    pub fn with_own_hint(&self, error: Error) -> Error {
-        if let KeyAction::Change(change) = self { error.with_hint_for(change) } else { error }
+    /// Returns the change of a conditional write or an increment.
+    pub fn change(&self) -> Option<&KeyChange> {
+        if let KeyAction::Change(change) = self { Some(change) } else { None }
     }
 
     /// Converts the action into a node operation. `expires` is a time on the node's clock.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use kvsim_core::node::Replica;
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::ring::{Member, Ring, Zone, has_zones};
+use kvsim_core::types::prose::list;
 use kvsim_core::types::{Entry, Epoch, Key, NodeId, Time};
 
 use super::Error;
@@ -68,15 +69,15 @@ impl StatsReport {
         let is_partial = ring.ranges().any(|(_, owners)| owners.as_slice().iter().all(is_down));
 
         let uncounted = if is_partial {
-            "copies and the keys without a live replica are not in the table"
+            "copies are not counted, nor are keys whose replicas are all down"
         } else {
             "copies are not counted"
         };
         let mut notes =
             down_note(&down, &format!("its {uncounted}"), &format!("their {uncounted}"));
         if !down.is_empty() && nodes.iter().any(|node| node.tombstones > 0) {
-            let until = "none is purged until all nodes are up, or the dead nodes are removed";
-            notes.push(format!("tombstones wait for {}: {until}", down.join(", ")));
+            let until = "none is purged until every node is up or removed";
+            notes.push(format!("tombstones are waiting for {}, because {until}", list(&down)));
         }
 
         let copies = nodes.iter().map(|node| node.keys).sum();
@@ -207,8 +208,8 @@ impl Placement {
 pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
     match down {
         [] => Vec::new(),
-        [node] => vec![format!("{node} is down: {one}")],
-        nodes => vec![format!("{} are down: {several}", nodes.join(", "))],
+        [node] => vec![format!("{node} is down, so {one}")],
+        nodes => vec![format!("{} are down, so {several}", list(nodes))],
     }
 }
 

@@ -130,19 +130,19 @@ impl Workload {
         match options.load {
             Load::Clients(clients) => check("clients", clients as u64, 1, MAX_CLIENTS)?,
             Load::Rate(rate) => {
-                check("--rate", rate as u64, 1, MAX_RATE)?;
+                check("`--rate`", rate as u64, 1, MAX_RATE)?;
                 check(
-                    "--rate with this --value-size",
+                    "`--rate` with this `--value-size`",
                     rate as u64,
                     1,
                     MAX_BYTES_PER_SECOND / options.value_size.max(1),
                 )?;
             }
         }
-        check("--keys", options.keys, 1, MAX_KEYS)?;
-        check("--retries", options.retries as u64, 0, MAX_RETRIES)?;
+        check("`--keys`", options.keys, 1, MAX_KEYS)?;
+        check("`--retries`", options.retries as u64, 0, MAX_RETRIES)?;
         check(
-            "--backoff in ms",
+            "`--backoff` in ms",
             options.backoff.as_micros().div_ceil(1_000),
             0,
             (MAX_BACKOFF.as_micros() / 1_000) as usize,
@@ -150,7 +150,7 @@ impl Workload {
         let intervals = options
             .every
             .map_or(1, |every| options.duration.as_micros().div_ceil(every.as_micros().max(1)));
-        check("--for divided by --every", intervals, 1, MAX_INTERVALS)
+        check("`--for` divided by `--every`", intervals, 1, MAX_INTERVALS)
     }
 
     pub fn new(options: ClientsOptions, started: Time) -> Workload {

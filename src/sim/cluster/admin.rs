@@ -10,12 +10,8 @@ pub(super) mod validate;
 mod voters;
 pub(super) mod wait;
 
-use kvsim_core::types::ErrorCode;
-
 use self::job::AdminJob;
 use super::Cluster;
-use super::change::ChangeLog;
-use super::world::World;
 use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport};
 
 impl Cluster {
@@ -104,49 +100,6 @@ impl Cluster {
     pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
         AdminJob::launch(self, AdminCommand::RemoveNodes { labels: vec![label.to_owned()], force })
     }
-}
-
-/// Replaces the hint of a failed command, if an injected fault would make it lead in a circle.
-pub(super) fn with_admin_remedy(
-    world: &World,
-    changes: &ChangeLog,
-    command: &AdminCommand,
-    error: Error,
-) -> Error {
-    let hint = match (command, &error) {
-        (AdminCommand::Restart { label }, _)
-            if matches!(error.code(), ErrorCode::DiskFull | ErrorCode::WriteFailed)
-                && world.find(label).is_ok_and(|id| world.faults.has_disk_fault(id)) =>
-        {
-            format!("end the disk fault first (at the prompt: heal disk; restart {label})")
-        }
-        (_, Error::ChangeInProgress { .. }) if world.ready_leader().is_none() => {
-            changes.no_leader_reason(world).remedy
-        }
-        (_, Error::ChangeInProgress { .. }) if !world.faults.delay_nothing() => {
-            format!(
-                "try again when it has finished (at the prompt: {})",
-                world.commands_to_settle()
-            )
-        }
-        // The node is running, so the fault may be elsewhere: a slow leader makes every node look
-        // silent.
-        (
-            _,
-            Error::ChangeAborted { label }
-            | Error::ClearNeedsNode { label }
-            | Error::ClearUnconfirmed { label }
-            | Error::LeavingNodeSuspect { label }
-            | Error::ReceiverNotRestored { label },
-        ) if !world.down_nodes().contains(label) => {
-            format!(
-                "repeat the command once the nodes answer in time (at the prompt: {})",
-                world.commands_to_settle()
-            )
-        }
-        _ => return error,
-    };
-    Error::Relayed(error.diagnostic().hint(hint))
 }
 
 #[cfg(test)]

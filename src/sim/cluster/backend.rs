@@ -5,7 +5,6 @@ use std::task::Poll;
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::Levels;
 
-use super::admin::with_admin_remedy;
 use super::inspect::{notes_on_copies, stats_of};
 use super::replies::STOPPED;
 use super::{AdminJob, Cluster, ReplayPoint, availability};
@@ -110,15 +109,14 @@ impl Cluster {
         jobs.into_iter().map(|(job, command)| self.finish_admin(&command, job, progress)).collect()
     }
 
-    /// Runs events until a command that has `started` is done, and gives any error a working hint.
+    /// Runs events until a command that has `started` is done.
     fn finish_admin(
         &mut self,
         command: &AdminCommand,
         started: Result<AdminJob, Error>,
         progress: &mut dyn FnMut(u8),
     ) -> Result<AdminResult, Error> {
-        let mut job = started
-            .map_err(|error| with_admin_remedy(&self.world, &self.changes, command, error))?;
+        let mut job = started?;
         let mut events = 0_u64;
         let result = loop {
             if let Poll::Ready(result) = job.poll(self) {
@@ -146,7 +144,7 @@ impl Cluster {
         if is_clear && result.as_ref().err().is_none_or(Error::is_indeterminate) {
             self.observers.history.recorder.restart();
         }
-        result.map_err(|error| with_admin_remedy(&self.world, &self.changes, command, error))
+        result
     }
 }
 

@@ -9,7 +9,7 @@
 //! A node that has left the ring stays up until it has replied to its clients, so a removal fails
 //! no requests.
 
-mod progress;
+pub(super) mod progress;
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -415,10 +415,7 @@ impl ObservedChange {
             }
             let took = world.now.since(self.started);
             let report = RepairReport::of(moved, |node| world.label(node), took);
-            return AdminResult::Repaired(RepairReport {
-                remedy: world.repair_remedy(&moved.left_out),
-                ..report
-            });
+            return AdminResult::Repaired(report);
         };
 
         let mut report = move_report(world, tracker, moved, &[], self.started);

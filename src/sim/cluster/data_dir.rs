@@ -22,6 +22,7 @@ use kvsim_core::storage::directory::{self, ClosedWals, IncompleteWals, Note, Wal
 use kvsim_core::storage::disk::FaultyDisk;
 use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
 use kvsim_core::storage::wal::{Wal, WalIdentity, WalRecovery};
+use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, MAX_NODES, NodeId, Time};
 use rayon::prelude::*;
 
@@ -277,7 +278,7 @@ fn resumed_change_notes(cluster: &mut Cluster, found: &Topology) -> Vec<String> 
         return Vec::new();
     };
     let changed = found.nodes().into_iter().filter(|node| old.contains(node) != new.contains(node));
-    let nodes = Vec::from_iter(changed.map(|node| node.label)).join(", ");
+    let nodes = list(&Vec::from_iter(changed.map(|node| node.label)));
     let change = if new.len() > old.len() { "join" } else { "removal" };
     if cluster.world.ring_members() != new {
         return vec![format!("the unfinished {change} of {nodes} was rolled back")];
@@ -412,7 +413,7 @@ fn become_read_only(world: &World, file: &str) -> &'static str {
     for (_, process) in world.processes() {
         process.replica().store().stop(file, &std::io::ErrorKind::StorageFull.into());
     }
-    "the disk is full: the cluster is read-only; free some space, then reopen the directory"
+    "the disk is full, so the cluster is read-only; free some space, then start kvsim again"
 }
 
 #[cfg(test)]

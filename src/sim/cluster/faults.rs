@@ -158,7 +158,7 @@ impl FaultInjection for Cluster {
             for label in
                 self.world.down_nodes().into_iter().filter(|label| !given_up.contains(label))
             {
-                notes.push(format!("{label} is down: restart {label} brings it back"));
+                notes.push(format!("{label} is still down; `restart {label}` brings it back"));
             }
         }
         if ended.iter().any(|fault| matches!(fault, Fault::Skew { .. })) {

@@ -7,7 +7,6 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 
-use kvsim_core::error::first_names;
 use kvsim_core::protocol::agent::Agent;
 use kvsim_core::protocol::membership::MemberView;
 use kvsim_core::protocol::ring_change::Change;
@@ -16,10 +15,12 @@ use kvsim_core::ring::{Zone, has_zones};
 use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{ObsoleteRecords, Store};
 use kvsim_core::storage::wal::{WalFollower, WalProgress};
+use kvsim_core::types::prose::first_names;
 use kvsim_core::types::{Key, NodeId};
 
 use super::admin::validate::{joiner, removal};
 use super::change::ChangeLog;
+use super::change::progress::no_leader_reason;
 use super::observers::{Observer, Observers};
 use super::record::explain::event_report;
 use super::record::recorder::Recorder;
@@ -34,7 +35,7 @@ use crate::api::zone_layout::zone_sizes;
 use crate::api::{
     CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault, InFlightReport,
     LeaderReport, LeaderView, LogReport, MemberViewReport, MembersReport, MetricsReport,
-    NodeReport, NodeState, RingPlan, RingReport, StatsReport, StoredKeys, TracedMessage,
+    NodeReport, NodeState, Obstacles, RingPlan, RingReport, StatsReport, StoredKeys, TracedMessage,
     VoterReport, WriteReport,
 };
 use crate::history::RecordedHistory;
@@ -123,6 +124,11 @@ impl<'a> Inspector<'a> {
         counts.map_or(0, |counts| counts.no_quorum)
     }
 
+    /// Returns everything that can keep a request or a ring change from succeeding.
+    pub fn obstacles(&self) -> Obstacles {
+        self.world.obstacles()
+    }
+
     /// Returns the leader, the voters, and the nodes that know the leader. If two nodes lead, the
     /// newer term wins.
     pub fn leader(&self) -> LeaderReport {
@@ -154,7 +160,7 @@ impl<'a> Inspector<'a> {
             lost_votes: world.labels_of(members.filter(|id| world.has_lost_vote(**id))),
             known_to: world.labels_of(informed.iter().map(|(id, _)| id)),
             others: others.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
-            absence: leader.is_none().then(|| self.changes.no_leader_reason(world)),
+            absence: leader.is_none().then(|| no_leader_reason(world)),
         }
     }
 
@@ -195,10 +201,11 @@ impl<'a> Inspector<'a> {
                 "their views are not shown",
             );
             let paused = world.processes().filter(|(id, _)| world.faults.is_paused(*id));
-            notes
-                .extend(paused.map(|(id, _)| {
-                    format!("{} is paused: its view is not shown", world.label(id))
-                }));
+            notes.extend(
+                paused.map(|(id, _)| {
+                    format!("{} is paused, so its view is not shown", world.label(id))
+                }),
+            );
         }
         notes.extend(
             observers.iter().filter_map(|(id, _)| outage_note(&world.label(*id), world.state(*id))),
@@ -486,7 +493,7 @@ fn critical_zone(world: &World) -> Option<Zone> {
 /// Says which running nodes do not have one copy of each of their keys, and why.
 pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String> {
     if world.topology.stage().is_some() {
-        return vec!["copies are in flight: a ring change is in progress".to_owned()];
+        return vec!["copies are still moving, because a ring change is in progress".to_owned()];
     }
 
     let owned = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
@@ -504,7 +511,7 @@ pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String>
     }
     by_reason
         .into_iter()
-        .map(|(why, nodes)| format!("{}: {why}", first_names(&nodes, NAMED_NODES)))
+        .map(|(why, nodes)| format!("{}, because {why}", first_names(&nodes, NAMED_NODES)))
         .collect()
 }
 
@@ -517,16 +524,17 @@ fn why_behind(world: &World, id: NodeId) -> String {
     });
     let sender = sender.map(|(sender, _)| sender);
 
-    match world.commands_to_reach(&[id], sender) {
-        commands if !commands.is_empty() => {
-            format!("a fault holds writes up (at the prompt: {commands})")
-        }
-        _ if world.is_recovering(id) => "the leader has not yet restored lost data".to_owned(),
-        _ if sender.is_some() => {
-            "writes are in flight, or wait as hints (at the prompt: advance 2s)".to_owned()
-        }
-        _ => "writes were missed, and no hint is left (at the prompt: repair)".to_owned(),
-    }
+    let is_cut_off = sender.is_some_and(|sender| world.are_partitioned(sender, id));
+    let why = if is_cut_off || !world.faults.is_prompt(id) || !world.is_readable(id) {
+        "a fault is holding up writes"
+    } else if world.is_recovering(id) {
+        "the leader has not restored lost data yet"
+    } else if sender.is_some() {
+        "writes are still on their way (`advance` delivers them)"
+    } else {
+        "writes were missed and no hint is left (`repair` sends them)"
+    };
+    why.to_owned()
 }
 
 /// Returns the nodes that can be asked.

@@ -90,13 +90,15 @@ impl Cluster {
         notes.extend(missing);
         notes.extend(log.note(label));
         if self.world.has_lost_vote(id) {
-            let lost_vote = "it has lost synced records. It neither votes nor serves until the \
-                             leader has restored it.";
-            notes.push(format!("{label}: {lost_vote}"));
+            notes.push(format!(
+                "{label} has lost synced records, so it neither votes nor serves requests until \
+                 the leader has restored it"
+            ));
         }
         if self.world.topology.record().dead.contains(&id) {
             notes.push(format!(
-                "the forced removal of {label} goes on, and will lose the keys that only it holds"
+                "the forced removal of {label} continues, and will lose the keys that only it \
+                 holds"
             ));
         }
         Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))

@@ -8,6 +8,7 @@ use kvsim_core::types::{Key, NodeId, Version, Violation};
 use super::check::Checkers;
 use super::effects::Effects;
 use super::history::SimHistory;
+use super::record::activity::ActivityLog;
 use super::record::metrics::Metrics;
 use super::record::recorder::Recorder;
 use super::record::storage::StorageTracer;
@@ -30,6 +31,8 @@ pub(super) struct Observers {
     pub recorder: Option<Box<Recorder>>,
     /// Present while `explain` runs a request.
     pub storage: Option<Box<StorageTracer>>,
+    /// Present while the prompt runs `advance`.
+    pub activity: Option<Box<ActivityLog>>,
     pub history: SimHistory,
     /// Present during a workload that reports per interval.
     pub faults: Option<FaultLog>,
@@ -53,6 +56,11 @@ impl Sink for Observers {
             && let Some(tracer) = &mut self.storage
         {
             tracer.observe(world, observation);
+        }
+        if let Observation::Reported { .. } | Observation::ChangeEnded { .. } = observation
+            && let Some(activity) = &mut self.activity
+        {
+            activity.observe(world, observation);
         }
         if let Some(effects) = &mut self.effects {
             effects.observe(world, observation);

@@ -13,7 +13,6 @@ use kvsim_core::protocol::transaction::Conclusion;
 use kvsim_core::types::{Key, Level, NodeId};
 
 use self::report::{CoordinatorFacts, read_report, timeout_error, why_silent, write_report};
-use super::change::ChangeLog;
 use super::observers::Observers;
 use super::replies::Replies;
 use super::workload::WorkloadState;
@@ -29,7 +28,6 @@ use crate::api::{Absence, ClientsReport, Error, OpReport, RequestOptions, Transa
 pub struct Clients<'a> {
     pub(super) world: &'a mut World,
     pub(super) observers: &'a mut Observers,
-    pub(super) changes: &'a ChangeLog,
     pub(super) replies: &'a mut Replies,
     pub(super) workload: &'a mut WorkloadState,
 }
@@ -66,7 +64,7 @@ impl Clients<'_> {
             self.world.clients.counts.failed += 1;
             self.observers.observe(self.world, Observation::Refused(&op));
         }
-        let coordinator = coordinator.map_err(|error| self.world.with_remedy(error, None))?;
+        let coordinator = coordinator?;
 
         self.world.clients.next_operation += 1;
         self.world.clients.counts.issued += 1;
@@ -133,11 +131,7 @@ impl Clients<'_> {
             }
             failed => {
                 let attempt = if answer.is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
-                let facts = CoordinatorFacts {
-                    world: self.world,
-                    changes: self.changes,
-                    coordinator: node,
-                };
+                let facts = CoordinatorFacts { world: self.world, coordinator: node };
                 Err(outcome::error(failed, attempt, node, &facts))
             }
         };
@@ -154,8 +148,7 @@ impl Clients<'_> {
     ) -> bool {
         let Some(client) = self.world.clients.open.get(&id) else { return false };
         let took = self.world.now.duration_since(client.started);
-        let facts =
-            CoordinatorFacts { world: self.world, changes: self.changes, coordinator: node };
+        let facts = CoordinatorFacts { world: self.world, coordinator: node };
         let report =
             conclusion.map(|values| OpReport::Committed(TransactionReport { values, took }));
         self.finish(id, report.map_err(|error| outcome::transaction_error(error, node, &facts)))
@@ -170,8 +163,6 @@ impl Clients<'_> {
     /// given up.
     pub(super) fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) -> bool {
         let Some(client) = self.world.clients.open.remove(&id) else { return false };
-        let answer =
-            answer.map_err(|error| self.world.with_remedy(error, Some(client.coordinator)));
         let took = self.world.now.since(client.started);
         if let Some(host) = self.world.nodes.get_mut(&client.coordinator) {
             // The host may be a later one with the same id.
@@ -238,13 +229,7 @@ fn choose_coordinator(
                 .iter()
                 .map(|&id| (world.label(id), why_silent(world, id, None).unwrap_or(Absence::Down)));
             let needed = level.need(replicas.len());
-            Err(Error::NoQuorum {
-                is_write,
-                needed,
-                reachable: 0,
-                missing: missing.collect(),
-                remedy: None,
-            })
+            Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect() })
         }
     }
 }

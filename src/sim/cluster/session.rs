@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use kvsim_core::protocol::ring_change::ChangeOutcome;
 use kvsim_core::storage::wal::SyncPolicy;
+use kvsim_core::types::prose::list;
 
 use super::Capacity;
 use super::admin::settle;
@@ -19,8 +20,8 @@ use super::view::WorldView;
 use super::world::World;
 use crate::api::backend::unsupported;
 use crate::api::{
-    AdminCommand, AdminResult, CheckReport, Error, OpReport, RequestSender, Setting, SettingChange,
-    StoppedRequest,
+    Activity, AdminCommand, AdminResult, CheckReport, Error, OpReport, RequestSender, Setting,
+    SettingChange, StoppedRequest,
 };
 
 /// What the prompt needs beyond the library API. It cannot run events.
@@ -66,6 +67,19 @@ impl SessionControl<'_> {
     /// reply.
     pub fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)> {
         self.replies.take_ended()
+    }
+
+    /// Starts to collect what the nodes do on their own.
+    pub fn watch_activity(&mut self) {
+        self.observers.activity = Some(Box::default());
+    }
+
+    /// Stops collecting, and summarises what has happened since [`Self::watch_activity`].
+    pub fn take_activity(&mut self) -> Vec<Activity> {
+        match self.observers.activity.take() {
+            Some(log) => log.summary(self.world),
+            None => Vec::new(),
+        }
     }
 
     /// Takes the last change that finished in the background, with its result.
@@ -131,7 +145,7 @@ impl SessionControl<'_> {
             Setting::Capacity(None) => {
                 if config.capacity.take().is_some_and(|old| old != Capacity::new(old.rate)) {
                     change.notes.push(
-                        "the other settings of busy nodes have their defaults again.".to_owned(),
+                        "the other settings for busy nodes are back to their defaults".to_owned(),
                     );
                 }
             }
@@ -181,10 +195,8 @@ fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error>
     if unsynced.is_empty() {
         return Ok(Vec::new());
     }
-    let nodes = unsynced.join(", ");
-    Ok(vec![format!(
-        "the logs were synced first, except on {nodes}: down or failed. A restart syncs them."
-    )])
+    let nodes = list(&unsynced);
+    Ok(vec![format!("the log could not be synced on {nodes} (down or failed); a restart syncs it")])
 }
 
 /// Runs a [`StateCheck`], and lets the outside observer add to its report.

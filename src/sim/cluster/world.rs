@@ -20,8 +20,8 @@ mod logs;
 pub(super) mod network;
 mod node_map;
 pub mod observation;
+mod obstacles;
 pub(super) mod queue;
-mod remedies;
 pub(super) mod transport;
 pub(super) mod trap;
 
@@ -262,11 +262,7 @@ impl World {
 
         // If all nodes are down, a full disk is not the reason why nothing can be written.
         let nodes: Vec<String> = self.processes().map(|(id, _)| self.label(id)).collect();
-        if nodes.is_empty() {
-            Ok(())
-        } else {
-            Err(self.with_remedy(Error::DiskFull { nodes, remedy: None }, None))
-        }
+        if nodes.is_empty() { Ok(()) } else { Err(Error::DiskFull { nodes }) }
     }
 
     /// Returns the readings of all clocks of a node.

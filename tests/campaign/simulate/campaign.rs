@@ -207,7 +207,7 @@ pub fn run(
         Some(_) => (ProgressBar::new_spinner(), "{elapsed} {msg}"),
         None => (
             ProgressBar::new(config.seeds.end() - config.seeds.start() + 1),
-            "{msg} {bar:30} {percent:>3} %",
+            "{msg} {bar:30} {percent:>3}%",
         ),
     };
     bar.set_style(

@@ -35,10 +35,9 @@ fn balance_matches_stats_and_addnode() {
     assert!((number(&ring["fullest"]) - number(&actual[2]["max_over_mean"])).abs() < 1e-9);
 
     let added = text(&run(&format!("{setup}; addnode node6"), &flags).stdout);
-    let [on_ring, by_modulo] =
-        [ring, modulo].map(|row| (200.0 * number(&row["keys_moved"])).round());
-    assert!(added.contains(&format!("\n{on_ring} of 200 keys got a new primary")), "{added}");
-    assert!(added.contains(&format!("with hash mod N, {by_modulo} (")), "{added}");
+    let [on_ring, by_modulo] = [ring, modulo].map(|row| 100.0 * number(&row["keys_moved"]));
+    assert!(added.contains(&format!("\n{on_ring:.1}% of the keys get a new primary")), "{added}");
+    assert!(added.contains(&format!("With hash mod N it would be {by_modulo:.1}%")), "{added}");
 }
 
 /// With one replica, the spread of a large ring is about 1 / sqrt(vnodes). `hash mod N` moves N /
@@ -145,10 +144,10 @@ fn plan_mentions_keys_without_a_live_replica() {
 }
 
 #[test]
-fn refused_plan_hints_at_another_plan() {
+fn refused_plan_suggests_no_real_removal() {
     let (answers, errors) = json("plan removenode node1 node2; plan removenode node1", &[]);
     let hint = errors[0]["message"].as_str().unwrap();
-    assert!(hint.contains("(plan removenode node1)"), "{hint}");
+    assert!(hint.contains("in a command of its own") && !hint.contains("`removenode"), "{hint}");
     assert_eq!(answers.last().unwrap()["ok"], true);
 }
 

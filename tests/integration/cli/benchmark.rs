@@ -78,8 +78,9 @@ fn json_has_all_workloads_and_fields() {
             ["ops_per_sec", "p50_us", "p99_us", "p999_us"].map(|name| figure(&row[name]));
         assert!(rate > 0.0 && 0.0 < p50 && p50 <= p99 && p99 <= p999, "{row}");
     }
+    let notes = text(&output.stderr);
     assert!(
-        text(&output.stderr).contains("5 nodes, 3 replicas"),
+        notes.contains("of 5 nodes") && notes.contains(", 3 replicas"),
         "configuration goes beside the results"
     );
     assert_left_nothing(folder.path());
@@ -121,8 +122,9 @@ fn text_shows_table_and_settings() {
     let page = text(&output.stdout);
     assert_eq!(workloads(&page), ["write", "read", "mixed", "write", "read", "mixed"]);
     for part in [
-        "4 nodes, 2 replicas, quorum 1, cache 5; 500 keys of 30 bytes\n",
-        "library: 2 client threads, sync never, files in ",
+        "a temporary cluster of 4 nodes ",
+        "\n500 keys of 30 bytes, 2 replicas, quorum 1, cache 5, sync never\n",
+        "Library (2 threads, files in ",
     ] {
         assert!(page.contains(part), "{part:?} is not in\n{page}");
     }
@@ -143,17 +145,17 @@ fn prompt_uses_current_session_settings() {
     let script = "addnode extra; config cache-entries 0; benchmark 50";
     let output = crate::cli::run(script, &["--nodes", "10", "--read", "one"]);
     let page = text(&output.stderr);
-    let heading = "11 nodes, 3 replicas, read quorum 1, write quorum 2, cache off; \
-                   10,000 keys of 100 bytes\n";
+    let heading = "of 11 nodes in wall-clock time.\n\
+                   10,000 keys of 100 bytes, 3 replicas, read quorum 1, write quorum 2, cache off,";
     assert!(output.status.success() && page.contains(heading), "{page}");
     assert_eq!(workloads(&page), ["write", "read", "mixed"]);
-    assert_eq!(page.matches(" 0 %\n").count(), 2, "{page}");
+    assert_eq!(page.matches(" 0%\n").count(), 2, "{page}");
 }
 
 #[test]
 fn prompt_refuses_unusable_settings() {
     for (flags, problem) in [
-        (&["--nodes", "0"][..], "the cluster has no nodes"),
+        (&["--nodes", "0"][..], "needs at least one node"),
         (&["--nodes", "2", "--write", "three"], "needs 3 replicas, but each key has 2"),
     ] {
         let output = crate::cli::run("benchmark 1", flags);
@@ -181,9 +183,9 @@ fn simulated_cluster_follows_latency_and_timeout() {
 fn oversized_data_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let output = benchmark(folder.path(), "write --ops 1 --keys 34 --value-size 1MB");
-    let expected = "KV-E401 benchmark: keys x value size x replicas is 102,000,000 bytes; \
-                    the limit is 100.0 MB\n\
-                    hint: lower --keys or --value-size\n";
+    let expected = "error[KV-E401]: the values and their replicas take 102,000,000 bytes, \
+                    but the limit is 100.0 MB\n\
+                    hint: lower `--keys` or `--value-size`\n";
     assert_eq!((output.status.code(), text(&output.stderr).as_str()), (Some(2), expected));
 }
 
@@ -242,7 +244,7 @@ fn curve_ends_at_the_limit_of_the_clients() {
 
     let clients =
         crate::cli::run("latency const:0; clients 100 --for 50ms; advance 1s", &["--nodes", "1"]);
-    assert!(text(&clients.stdout).contains("simulated clients send at most"), "{clients:?}");
+    assert!(text(&clients.stdout).contains("The clients hit their limit"), "{clients:?}");
 }
 
 #[test]
@@ -303,7 +305,7 @@ fn missing_tmpdir_exits_1() {
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
     let said = text(&output.stderr);
     assert!(said.contains("missing/kvsim-benchmark-") && said.contains("TMPDIR"), "{said}");
-    assert!(said.starts_with("KV-E402"), "{said}");
+    assert!(said.starts_with("error[KV-E402]"), "{said}");
     let output = run(&["write", "--format", "json"]);
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
     let errors = crate::cli::objects(&output.stderr);
@@ -322,6 +324,6 @@ fn failed_operations_fail_a_script() {
         .args(["-c", "config timeout 2600us; benchmark 20000"])
         .output()
         .unwrap();
-    assert!(text(&output.stderr).contains(" failed; first error: KV-E202"), "{output:?}");
+    assert!(text(&output.stderr).contains("workload (first error: KV-E202"), "{output:?}");
     assert_eq!(output.status.code(), Some(1));
 }

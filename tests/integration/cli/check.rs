@@ -59,9 +59,9 @@ fn exit_code_follows_the_verdict() {
     let stale = "put a 1 --consistency all; partition node3; put a 2 --via node1; \
                  get a --via node3 --consistency one";
     for (commands, code, verdict) in [
-        ("put a 1", 0, "linearizable"),
-        (stale, 1, "not linearizable"),
-        ("put a 1 --ttl 5s", 3, "undecided"),
+        ("put a 1", 0, "The history is linearizable"),
+        (stale, 1, "The history is not linearizable"),
+        ("put a 1 --ttl 5s", 3, "Undecided"),
     ] {
         let output = run(&format!("{commands}; check --history"), &[]);
         assert_eq!(output.status.code(), Some(code), "{output:?}");
@@ -134,7 +134,7 @@ fn hard_history_is_undecided() {
         .map(str::to_owned);
     let events: Vec<String> = writes("invoke").chain(writes("ok")).chain(reads).collect();
     let printed = rendered(verdict(&Vec::from_iter(events.iter().map(String::as_str))));
-    assert_eq!(printed.lines().next(), Some("undecided"), "{printed}");
+    assert!(printed.starts_with("Undecided: the search for a valid order gave up.\n"), "{printed}");
 }
 
 #[test]

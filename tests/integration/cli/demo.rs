@@ -41,11 +41,14 @@ fn chapters(seed: &str) -> Vec<String> {
 }
 
 /// A screen has 24 rows, and an empty line and the prompt follow each chapter. The whole demo is
-/// limited to 7 chapters and 1,150 words.
+/// limited to 8 chapters and 1,150 words.
 #[test]
 fn chapters_fit_one_screen() {
     let chapters = chapters("1");
-    assert!(chapters.len() <= 7 && chapters.concat().split_whitespace().count() <= 1_150);
+    assert!(chapters.len() <= 8);
+    // The points of a drawn ring are no words.
+    let is_word = |word: &&str| !["·", "o"].contains(word);
+    assert!(chapters.concat().split_whitespace().filter(is_word).count() <= 1_150);
     for chapter in chapters {
         assert!(
             chapter.trim_end().lines().count() <= 22
@@ -61,33 +64,22 @@ fn chapters_fit_one_screen() {
 fn claims_hold_for_every_seed() {
     for seed in ["1", "2", "3"] {
         let chapters = chapters(seed);
-        let claims: [&[&str]; 6] = [
-            &["\nred\n", "apple belongs on node2 "],
-            &["pear is evicted next", "  1  peach = pink", "apple is evicted next"],
-            &["  put pear = yellow", "\nyellow\nread from node2 (disk); "],
-            &[
-                "node2 is down",
-                "\nred\nstale: green was acknowledged ",
-                "\ngreen\n",
-                "repaired node2",
-            ],
-            &[
-                "\n0 keys moved between the other nodes",
-                "1,003 keys, stored as 3,009 copies on 4 nodes",
-            ],
-            &["Node removed: node3", "cache hits", "1,003 keys, 3,009 copies"],
+        let claims: [&[&str]; 8] = [
+            &["* apple", "o node1", "node1  primary", "node3 46.7%"],
+            &["512 virtual nodes", "node2  primary", "node3 20.7%"],
+            &["node2 (cache miss)", "node2 (cache hit)", "1 eviction", "2  peach = pink"],
+            &["  put apple = yellow", "\nyellow\nRead from node2 (cache miss) in "],
+            &["(node2 is down)", "\nyellow\nThis read is stale", "\ngreen\n", "Repaired node2"],
+            &[" was elected leader\n", " as dead\n"],
+            &["Node added: node5", "Node removed: node1"],
+            &["and none failed.", " ok, 0 failed\n", "p99", "The cache hit rate is "],
         ];
         for (chapter, claims) in chapters.iter().zip(claims) {
             claims.iter().for_each(|claim| {
                 assert!(chapter.contains(claim), "seed {seed}: {claim} in\n{chapter}")
             });
         }
-        let primaries =
-            chapters[4].lines().find(|line| line.contains("hash mod N, ")).expect("a comparison");
-        let percents =
-            primaries.split('(').filter_map(|part| part.split_once(" %")?.0.parse::<f64>().ok());
-        let [on_ring, by_modulo] = Vec::from_iter(percents)[..] else { panic!("{primaries}") };
-        assert_eq!((by_modulo / on_ring).round(), 3.0, "{primaries}");
+        assert!(!chapters[6].contains("needlessly"), "seed {seed}: {}", chapters[6]);
     }
 }
 
@@ -101,10 +93,10 @@ fn custom_script_runs_as_demo() {
         text(&output.stdout) + &text(&output.stderr)
     };
     let story = shown(
-        "# chapter: A\n#: One,\n#: two.\nput a 1  # answers not shown\n# continue: B\nget a -q\n\
+        "# chapter: A\n#: One,\n#: two.\nput a 1  # output hidden\n# continue: B\nget a -q\n\
          # chapter: C\ncount\n",
     );
-    let expected = "--- 1 of 3: A ---\nOne, two.\nkvsim> put a 1  # answers not shown\n\n\
+    let expected = "--- 1 of 3: A ---\nOne, two.\nkvsim> put a 1  # output hidden\n\n\
                     --- 2 of 3: B ---\nkvsim> get a -q\n1\n\n--- 3 of 3: C ---\nkvsim> count\n\
                     0 keys\n\n";
     assert_eq!(story, expected);
@@ -144,7 +136,7 @@ fn invalid_arguments_are_rejected() {
         assert_eq!(refused.status.code(), Some(2), "{flags:?}");
         assert!(refused.stdout.is_empty() && !refused.stderr.is_empty(), "{flags:?}");
     }
-    let refused = kvsim(&["-c", "demo 8"]);
+    let refused = kvsim(&["-c", "demo 9"]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(text(&refused.stderr).contains("KV-E401"), "{refused:?}");
 }
@@ -156,7 +148,7 @@ fn benchmark_timings_go_to_stderr() {
     let measured = kvsim(&["-c", "put apple 1; benchmark 200; get apple -q; count"]);
     assert!(measured.status.success());
     let (results, asides) = (text(&measured.stdout), text(&measured.stderr));
-    assert!(results.ends_with("virtual\n1\n1 key\n"), "{results}");
+    assert!(results.ends_with(" ms.\n1\n1 key\n"), "{results}");
     assert!(!results.contains("ops/s") && asides.contains("ops/s"), "{results}{asides}");
     let json = kvsim(&["--format", "json", "-c", "benchmark 200"]);
     assert_eq!(text(&json.stdout), "{\"command\":\"benchmark\",\"ok\":true,\"ops\":200}\n");

@@ -68,15 +68,14 @@ fn data_persists_across_sessions() {
     let folder = temporary();
     let (code, _, said) = on_directory(folder.path(), "put a 1; put b 2; addnode x; del b", &[]);
     assert_eq!(code, Some(0), "{said}");
-    assert!(
-        said.starts_with("3 nodes, 3 replicas, quorum 2, virtual time, seed 1, d (new)\n"),
-        "{said}"
+    assert_eq!(
+        said,
+        "Simulating 3 nodes in d (3 replicas, quorum 2, seed 1).\nThe data is saved in d.\n"
     );
-    assert!(said.ends_with("4 logs synced in d\n"), "{said}");
     let (code, out, said) =
         on_directory(folder.path(), "get a -q; put a 3; get b -q; nodes; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
-    assert!(said.starts_with("4 nodes, ") && said.contains(", d (recovered: "), "{said}");
+    assert!(said.starts_with("Simulating 4 nodes, restored with 1 key from d ("), "{said}");
     assert!(out.starts_with("1\n") && out.contains("(nil)\n") && out.contains("\nx "), "{out}");
     let (_, out, _) = on_directory(folder.path(), "get a -q", &[]);
     assert_eq!(out, "3\n", "the newer value wins");
@@ -128,12 +127,12 @@ fn only_prompt_has_default_directory() {
             .output()
             .expect("the program")
     };
-    assert!(text(&piped("").stderr).contains(", ./kvsim-data (new)\n"));
-    assert!(text(&piped("").stderr).contains(", ./kvsim-data (recovered"));
-    assert!(text(&piped("elsewhere").stderr).contains(", elsewhere (new)\n"));
+    assert!(text(&piped("").stderr).contains(" nodes in ./kvsim-data ("));
+    assert!(text(&piped("").stderr).contains(", restored with 1 key from ./kvsim-data ("));
+    assert!(text(&piped("elsewhere").stderr).contains(" nodes in elsewhere ("));
     let scripted =
         kvsim(folder.path()).env("KVSIM_DATA_DIR", "other").args(["-c", "put a 1"]).output();
-    assert!(text(&scripted.expect("the program").stderr).contains(", in memory\n"));
+    assert!(text(&scripted.expect("the program").stderr).contains(" nodes in memory ("));
     let ephemeral = kvsim(folder.path())
         .arg("--ephemeral")
         .write_stdin("count\n")
@@ -156,7 +155,7 @@ fn conflicting_flag_is_refused() {
     for flags in [["--replicas", "2"], ["--vnodes", "64"], ["--nodes", "5"]] {
         let (code, out, said) = on_directory(folder.path(), "put a 2", &flags);
         assert_eq!((code, out.as_str()), (Some(2), ""), "{said}");
-        assert!(said.starts_with("KV-E140 ") && said.contains("\nhint: "), "{said}");
+        assert!(said.starts_with("error[KV-E140]: ") && said.contains("\nhint: "), "{said}");
         let as_json =
             on_directory(folder.path(), "put a 2", &[&flags[..], &["--format", "json"]].concat());
         assert_eq!(objects(as_json.2.as_bytes())[0]["code"], "KV-E140");
@@ -181,7 +180,7 @@ fn conflicting_flag_of_a_server_exits_with_2() {
         .output()
         .expect("the program");
     let said = text(&output.stderr);
-    assert!(said.starts_with("KV-E140 "), "{said}");
+    assert!(said.starts_with("error[KV-E140]: "), "{said}");
     assert_eq!(output.status.code(), Some(2));
 }
 
@@ -202,7 +201,7 @@ fn locked_directory_is_refused() {
     output.read_line(&mut String::new()).expect("an answer: the directory is open");
     let (code, _, said) = on_directory(folder.path(), "put a 2", &[]);
     assert_eq!(code, Some(1));
-    assert!(said.starts_with("KV-E110 "), "{said}");
+    assert!(said.starts_with("error[KV-E110]: "), "{said}");
     drop(input);
     assert!(first.wait().expect("its end").success());
     assert_eq!(on_directory(folder.path(), "get a -q", &[]).1, "1\n");
@@ -214,7 +213,7 @@ fn file_as_directory_is_refused() {
     fs::write(folder.path().join("d"), "a file").expect("a file");
     let (code, _, said) = on_directory(folder.path(), "put a 1", &[]);
     assert_eq!(code, Some(1));
-    assert!(said.starts_with("KV-E1"), "{said}");
+    assert!(said.starts_with("error[KV-E1"), "{said}");
     assert_eq!(fs::read(folder.path().join("d")).expect("the file"), b"a file");
 }
 
@@ -227,7 +226,7 @@ fn uncreatable_directory_gives_io_error() {
         .expect("the program");
     assert_eq!(output.status.code(), Some(1));
     let said = text(&output.stderr);
-    assert!(said.starts_with("KV-E122 cannot create /proc/x ("), "{said}");
+    assert!(said.starts_with("error[KV-E122]: cannot create /proc/x ("), "{said}");
 }
 
 /// The longest log below `d`.
@@ -267,7 +266,7 @@ fn bad_log_is_refused_unchanged() {
         let before = image(&folder.path().join("d"));
         let (exit, out, said) = on_directory(folder.path(), "put a 1", &[]);
         assert_eq!((exit, out.as_str()), (Some(1), ""), "{code}: {said}");
-        assert!(said.starts_with(code), "{code}: {said}");
+        assert!(said.starts_with(&format!("error[{code}]: ")), "{code}: {said}");
         assert!(said.lines().count() == 2 && said.contains("\nhint: "), "{said}");
         let logs = |image: Vec<(PathBuf, Vec<u8>)>| -> Vec<_> {
             image.into_iter().filter(|(path, _)| !path.ends_with("LOCK")).collect()
@@ -330,7 +329,7 @@ fn wiped_node_needs_recover_flag() {
     wipe("node2");
     let (code, _, said) = on_directory(folder.path(), "get a", &[]);
     assert_eq!(code, Some(1));
-    assert!(said.starts_with("KV-E102 ") && said.contains("node2"), "{said}");
+    assert!(said.starts_with("error[KV-E102]: ") && said.contains("node2"), "{said}");
     let (code, out, said) =
         on_directory(folder.path(), "get a -q; keys node2; check", &["--recover", "prefix"]);
     assert_eq!(code, Some(0), "{out}{said}");
@@ -357,8 +356,8 @@ fn backup_log_does_not_resurrect_key() {
     assert_eq!(code, Some(0));
     let log = log_of(folder.path(), "node2");
     let backup = fs::read(&log).expect("the log");
-    let (_, out, said) = on_directory(folder.path(), "del a; put c 3; run 1s; repair", &[]);
-    assert!(out.contains("purged 1 tombstone"), "{out}{said}");
+    let (_, out, said) = on_directory(folder.path(), "del a; put c 3; advance 1s; repair", &[]);
+    assert!(out.contains("Purged 1 tombstone"), "{out}{said}");
     fs::write(&log, backup).expect("the backup");
     // Without its marks the directory cannot tell that the log is old. The floors must protect the
     // delete then.
@@ -370,18 +369,18 @@ fn backup_log_does_not_resurrect_key() {
     let (code, out, said) = on_directory(folder.path(), look, &[]);
     assert_eq!(code, Some(0), "{out}{said}");
     assert!(
-        out.contains("(nil): node2 has a value, but another replica knows that it was deleted"),
+        out.contains("(nil): node2 has a value, but another replica saw its deletion"),
         "{out}"
     );
     let (code, out, said) = on_directory(folder.path(), "repair; repair; metrics; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
-    assert!(out.starts_with("repaired 1 version\n"), "{out}");
-    assert!(out.contains("dropped 1 value that the other replicas had deleted\n"), "{out}");
-    assert!(out.contains("nothing to repair: the replicas are equal\n"), "{out}");
-    assert!(out.contains("dropped 1 value that other replicas had deleted\n"), "{out}");
+    assert!(out.starts_with("Repaired 1 version.\n"), "{out}");
+    assert!(out.contains("Dropped 1 value that the other replicas had deleted.\n"), "{out}");
+    assert!(out.contains("The replicas are equal, so there is nothing to repair.\n"), "{out}");
+    assert!(out.contains("Repair dropped 1 value that other replicas had deleted.\n"), "{out}");
     let (_, out, _) =
         on_directory(folder.path(), "get a --via node2 --consistency one -q; repair", &[]);
-    assert!(out.starts_with("(nil)\nnothing to repair: the replicas are equal\n"), "{out}");
+    assert!(out.starts_with("(nil)\nThe replicas are equal, "), "{out}");
 }
 
 #[test]
@@ -396,7 +395,7 @@ fn clean_exit_rules_out_torn_tail() {
     fs::write(&log, &bytes).expect("a file");
     let (code, _, said) = on_directory(folder.path(), "count", &[]);
     assert_eq!(code, Some(1), "{said}");
-    assert!(said.starts_with("KV-E101 "), "{said}");
+    assert!(said.starts_with("error[KV-E101]: "), "{said}");
     assert_eq!(fs::read(&log).expect("a log"), bytes);
 }
 
@@ -446,10 +445,10 @@ fn full_disk_opens_read_only() {
     let before = image(&folder.join("d"));
     let (code, out, said) = on_directory(folder, "get a -q", &[]);
     assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
-    assert!(said.contains("note: the disk is full: the cluster is read-only"), "{said}");
+    assert!(said.contains("note: the disk is full, so the cluster is read-only"), "{said}");
     let (code, out, said) = on_directory(folder, "put a 2; get a -q", &[]);
     assert_eq!((code, out.as_str()), (Some(1), "1\n"), "{said}");
-    assert!(said.contains("KV-E120 line 1: the disk is full"), "{said}");
+    assert!(said.contains("error[KV-E120]: line 1: the disk is full"), "{said}");
     let logs = |files: &[(PathBuf, Vec<u8>)]| {
         files.iter().filter(|(path, _)| path.extension().is_some()).count()
     };
@@ -487,7 +486,7 @@ fn node_of_another_cluster_is_refused() {
     fs::rename(other.path().join("d/node2"), mine.path().join("d/node2")).expect("a move");
     for flags in [&[][..], &["--recover", "prefix"]] {
         let (code, _, said) = on_directory(mine.path(), "count", flags);
-        assert!(code == Some(1) && said.starts_with("KV-E105 node2/"), "{said}");
+        assert!(code == Some(1) && said.starts_with("error[KV-E105]: node2/"), "{said}");
     }
     fs::remove_dir_all(mine.path().join("d/node2")).expect("a directory");
     fs::rename(mine.path().join("node2"), mine.path().join("d/node2")).expect("a move");
@@ -507,7 +506,7 @@ fn node_of_a_diverged_copy_is_refused() {
             "advance 5s; clear --data --yes",
             "node2",
         ),
-        ("count", "put a 2; put a 3; put a 4; del a; run 1s; repair", "node1"),
+        ("count", "put a 2; put a 3; put a 4; del a; advance 1s; repair", "node1"),
         ("count", "addnode x; clear --data --yes", "x"),
     ] {
         let (mine, copy) = (temporary(), temporary());
@@ -535,10 +534,8 @@ fn node_of_a_diverged_copy_is_refused() {
         let before = files();
         for flags in [&[][..], &["--recover", "prefix"]] {
             let (code, _, said) = on_directory(mine.path(), "count", flags);
-            assert!(
-                code == Some(1) && said.starts_with(&format!("KV-E105 the log of {node} ")),
-                "{there}: {said}"
-            );
+            let start = format!("error[KV-E105]: the log of {node} ");
+            assert!(code == Some(1) && said.starts_with(&start), "{there}: {said}");
         }
         assert!(files() == before, "{there}: nothing was changed");
         fs::remove_dir_all(&place).expect("the hint");
@@ -569,7 +566,7 @@ fn recovery_moves_a_leftover_aside() {
     let (code, _, said) = on_directory(folder.path(), "put b 2; back; check", &[]);
     assert_eq!(code, Some(0), "{said}");
     assert!(
-        said.contains("note: the directory node3 belongs to no member, and was moved to d"),
+        said.contains("note: the directory node3 belongs to no member, so it was moved to d"),
         "{said}"
     );
     assert_eq!(fs::read(log_of(folder.path(), "_ASIDE.node3.1")).expect("the log"), bytes);
@@ -587,12 +584,12 @@ fn directory_marked_as_removed_is_moved_aside() {
         fs::write(folder.path().join("d").join(file), "").expect("a file");
     }
     let bytes = fs::read(log_of(folder.path(), "node2")).expect("a log");
-    assert!(on_directory(folder.path(), "count", &[]).2.starts_with("KV-E102"));
+    assert!(on_directory(folder.path(), "count", &[]).2.starts_with("error[KV-E102]"));
     let read = "get a -q --via node2 --consistency one";
     let (code, out, said) = on_directory(folder.path(), read, &["--recover", "prefix"]);
     assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
     assert!(
-        said.contains("note: the directory node2 is marked as removed, and was moved to d"),
+        said.contains("note: the directory node2 is marked as removed, so it was moved to d"),
         "{said}"
     );
     assert_eq!(fs::read(log_of(folder.path(), "_ASIDE.node2.1")).expect("the log"), bytes);

@@ -69,7 +69,7 @@ fn exit_delivers_writes_and_hints() {
     for commands in ["slow node3 100x; put apple red", "kill node3; put apple red; restart node3"] {
         assert_sessions(
             &[],
-            [(commands, &["3 logs synced"]), ("show", &["1 key, stored as 3 copies"])],
+            [(commands, &["The data is saved in d.\n"]), ("show", &["1 key, stored as 3 copies"])],
         );
     }
 }
@@ -77,7 +77,7 @@ fn exit_delivers_writes_and_hints() {
 #[test]
 fn exit_ends_clients_and_transactions_and_leaves_killed_nodes() {
     let commands = "kill node3; clients 5 --for 1h; advance 10ms; begin; put apple red";
-    let said = ["5 clients ended", "t1 was not committed", "2 logs synced"];
+    let said = ["requests succeeded", "t1 was not committed", "but 1 log could not be synced"];
     assert_sessions(&[], [(commands, &said), ("get apple; leader", &["(nil)", "is the leader"])]);
 }
 
@@ -111,12 +111,12 @@ fn forced_removal_reports_its_losses_after_reopening() {
                     removenode node2 --force";
     let said = [
         "the unfinished removal of node2 is now complete",
-        "lost with node2: ",
+        "was lost with node2",
         "to `removenode --force`",
     ];
     assert_sessions(
         &["--replicas", "1"],
-        [(commands, &["node2 leaves; the next start"]), ("check", &said)],
+        [(commands, &["(node2 leaves); the next start"]), ("check", &said)],
     );
 }
 
@@ -126,7 +126,7 @@ fn removal_that_was_only_proposed_is_reported_after_reopening() {
         "addnode node4; fill 20; kill node2; advance 5s; partition node3; removenode node2 --force";
     assert_sessions(
         &["--replicas", "1"],
-        [(commands, &["unfinished at 5 %"]), ("count", &["lost with node2: "])],
+        [(commands, &["a change is only 5% done"]), ("count", &["was lost with node2"])],
     );
 }
 

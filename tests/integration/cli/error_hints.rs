@@ -46,7 +46,7 @@ fn numbers_after(prefix: &str, path: &Path) -> BTreeSet<String> {
 /// `advice`.
 #[track_caller]
 fn assert_advises(stderr: &str, code: &str, advice: &str) {
-    let errors: Vec<&str> = stderr.lines().filter(|line| line.starts_with("KV-E")).collect();
+    let errors: Vec<&str> = stderr.lines().filter_map(|line| line.strip_prefix("error[")).collect();
     assert!(matches!(errors[..], [only] if only.starts_with(code)), "{stderr}");
     assert!(
         stderr.lines().any(|line| line.starts_with("hint: ") && line.contains(advice)),
@@ -74,12 +74,23 @@ fn advised(failing: &str, code: &str, advice: &str, next: &str) {
     assert_advises(&text(&run(failing, &[]).stderr), code, advice);
 }
 
-/// Like [`advised`], for a hint that names `commands`. After them the last command of `failing`
-/// succeeds.
+/// Like [`advised`], for a hint that has exactly these `commands` in backticks. After them the last
+/// command of `failing` succeeds.
 #[track_caller]
 fn retried(failing: &str, code: &str, commands: &str) {
     let last = failing.rsplit("; ").next().unwrap();
-    advised(failing, code, commands, &format!("{}; {last}", commands.replace(", ", "; ")));
+    advised(failing, code, &format!("`{commands}`"), &format!("{commands}; {last}"));
+}
+
+/// Runs `setup` and a `command` that fails. Then types what its hint suggests, whatever that is,
+/// and expects the command to succeed.
+#[track_caller]
+fn followed(flags: &[&str], setup: &str, command: &str, code: &str) {
+    let stderr = |script: String| text(&run(&script, flags).stderr);
+    let failed = stderr(format!("{setup}\n{command}"));
+    let (_, hint) = failed.rsplit_once("hint: run `").expect(&failed);
+    let (commands, _) = hint.split_once('`').expect(&failed);
+    assert_advises(&stderr(format!("{setup}\n{command}\n{commands}; {command}")), code, commands);
 }
 
 #[test]
@@ -90,7 +101,7 @@ fn e120_full_disks_take_writes_after_restart() {
 #[test]
 fn e121_failed_disks_take_writes_after_restart() {
     let failing = "config sync always; disk node1 failing; disk node2 failing; put a 1 --via node3";
-    retried(failing, "KV-E121", "heal disk; restart node2; restart node1");
+    retried(failing, "KV-E121", "heal disk; restart node1; restart node2");
 }
 
 #[test]
@@ -103,24 +114,22 @@ fn e131_higher_limit_admits_value() {
     assert_advises(
         &text(&run("put a 123", &["--max-value", "2"]).stderr),
         "KV-E131",
-        "raise --max-value",
+        "raise `--max-value`",
     );
     assert!(run("put a 123", &["--max-value", "3"]).status.success());
 }
 
 #[test]
 fn e132_valid_name_is_accepted() {
-    advised(
-        "addnode ../x",
-        "KV-E132",
-        "1 to 63 characters from A-Z a-z 0-9 . _ -",
-        &format!("addnode Az09._-{}", "x".repeat(56)),
-    );
+    let stderr = text(&run("addnode ../x", &[]).stderr);
+    assert!(stderr.contains("1 to 63 characters from A-Z a-z 0-9 . _ -"), "{stderr}");
+    let longest = format!("addnode Az09._-{}", "x".repeat(56));
+    advised("addnode ../x", "KV-E132", "choose another name", &longest);
 }
 
 #[test]
-fn e133_suggested_node_exists() {
-    advised("kill node9", "KV-E133", "did you mean node1?", "kill node1");
+fn e133_listed_node_exists() {
+    advised("kill node9", "KV-E133", "the nodes are node1, ", "kill node1");
 }
 
 #[test]
@@ -141,9 +150,12 @@ fn e141_spoiled_transaction_is_begun_again() {
         &[],
     );
     let stderr = text(&output.stderr);
-    assert!(stderr.contains("failed (KV-E401)\nhint: abort, then begin again\n"), "{stderr}");
     assert!(
-        stderr.contains("nothing was changed\nhint: begin again, and repeat all its steps\n"),
+        stderr.contains("failed (KV-E401)\nhint: run `abort`, then `begin` again\n"),
+        "{stderr}"
+    );
+    assert!(
+        stderr.contains("nothing was changed\nhint: run `begin`, and repeat all its steps\n"),
         "{stderr}"
     );
     assert!(text(&output.stdout).contains("[t3] COMMIT"));
@@ -158,7 +170,7 @@ fn e202_commit_is_never_to_be_begun_again() {
         let last_hint = stderr.lines().rfind(|line| line.starts_with("hint:"));
         assert_eq!(
             last_hint,
-            Some("hint: do not begin again: repeat it with commit t1"),
+            Some("hint: retry with `commit t1`, because `begin` could run it twice"),
             "{stderr}"
         );
     }
@@ -174,7 +186,8 @@ fn e202_commit_is_never_to_be_begun_again() {
 #[test]
 fn e201_update_needs_its_majority_back() {
     let failing = "kill node2; kill node3; advance 5s; incr a --consistency one";
-    advised(failing, "KV-E201", "a majority at every", "restart node2; advance 1s; incr a");
+    retried(failing, "KV-E201", "restart node2; restart node3");
+    assert!(!text(&run(failing, &[]).stderr).contains("--consistency"));
 }
 
 #[test]
@@ -184,7 +197,7 @@ fn e202_increment_is_settled_by_a_get() {
         assert_advises(
             &text(&[output.stdout, output.stderr].concat()),
             "KV-E202",
-            "resolve it by a get",
+            "`get` the key with `--consistency quorum`",
         );
     }
 }
@@ -197,7 +210,7 @@ fn e202_commit_can_be_repeated() {
     advised(
         failing,
         "KV-E202",
-        "repeat it with commit t1, which cannot apply it twice",
+        "repeat it with `commit t1`, which cannot apply it twice",
         "heal; commit t1",
     );
     advised(
@@ -228,7 +241,7 @@ fn e202_commit_can_be_repeated() {
 
 #[test]
 fn e134_another_name_is_free() {
-    advised("addnode NODE1", "KV-E134", "choose another name", "addnode node4");
+    advised("addnode NODE1", "KV-E134", "`nodes` lists the names", "nodes; addnode node4");
 }
 
 #[test]
@@ -249,10 +262,15 @@ fn e136_named_command_changes_node_state() {
     for (failing, command) in [
         ("kill node3; removenode node3", "removenode node3 --force"),
         ("kill node1; kill node2; removenode node1 --force", "removenode node1 node2 --force"),
-        ("removenode node2 node3 --force", "removenode node2"),
     ] {
         advised(failing, "KV-E136", command, &format!("{command}; put a 1"));
     }
+    advised(
+        "removenode node2 node3 --force",
+        "KV-E136",
+        "a command of its own",
+        "removenode node2",
+    );
 }
 
 #[test]
@@ -262,13 +280,17 @@ fn e136_resumed_node_shows_its_view() {
 
 #[test]
 fn e136_aborted_change_succeeds_later() {
-    retried("addnode node4; put a 1; kill node3; removenode node4", "KV-E136", "restart node3");
+    retried(
+        "addnode node4; put a 1; kill node3; removenode node4",
+        "KV-E136",
+        "restart node3; advance 10s",
+    );
     retried(
         "addnode node4; put a 1; partition node3 | node1,node2,node4; removenode node4",
         "KV-E136",
-        "heal",
+        "heal; advance 10s",
     );
-    retried("pause node3; removenode node3", "KV-E136", "heal");
+    retried("pause node3; removenode node3", "KV-E136", "heal; advance 10s");
     let full_disk = "addnode node4; put a 1; put b 1; disk node3 full; removenode node4";
     retried(full_disk, "KV-E136", "heal; restart node3; advance 10s");
 }
@@ -283,12 +305,7 @@ fn e136_hint_ends_slowness_anywhere() {
         ),
         ("slow node2 10000x", "clear --data --yes"),
     ] {
-        let stderr =
-            |script: String| text(&run(&script, &["--nodes", "4", "--vnodes", "8"]).stderr);
-        let failed = stderr(format!("{faults}\n{command}"));
-        let (_, hint) = failed.trim_end().rsplit_once("(at the prompt: ").expect(&failed);
-        let hint = hint.strip_suffix(')').expect(&failed);
-        assert_advises(&stderr(format!("{faults}\n{command}\n{hint}; {command}")), "KV-E136", hint);
+        followed(&["--nodes", "4", "--vnodes", "8"], faults, command, "KV-E136");
     }
 }
 
@@ -296,7 +313,7 @@ fn e136_hint_ends_slowness_anywhere() {
 fn e136_restart_unblocks_recovery() {
     let failing = "put a 1; kill node2 --power-loss; kill node3; advance 10s; restart node2; \
                    advance 5s; addnode node4";
-    assert!(text(&run(failing, &[]).stderr).contains("'node2' has lost data"));
+    assert!(text(&run(failing, &[]).stderr).contains("node2 has lost data"));
     retried(failing, "KV-E136", "restart node3");
 }
 
@@ -335,7 +352,7 @@ fn e201_lower_level_or_restart_succeeds() {
         "so lower the consistency level",
         "put a 1 --consistency 3",
     );
-    retried(failing, "KV-E201", "restart node2; restart node1");
+    retried(failing, "KV-E201", "restart node1; restart node2");
 }
 
 const COMMIT: &str = "begin; mput a 1 b 1; commit";
@@ -345,7 +362,7 @@ fn e201_partitioned_commit_succeeds_via_another_node() {
     for wait in ["1ms", "10s"] {
         let failing =
             format!("partition node1 | node2,node3; advance {wait}; {COMMIT} --via node1");
-        advised(&failing, "KV-E201", "(--via NODE)", &format!("{COMMIT} --via node2"));
+        advised(&failing, "KV-E201", "`--via NODE`", &format!("{COMMIT} --via node2"));
         advised(
             &failing,
             "KV-E201",
@@ -361,7 +378,7 @@ fn e201_slow_commit_succeeds_with_higher_timeout() {
     let stderr = text(&run(&slow, &[]).stderr).to_string();
     assert_advises(&stderr, "KV-E201", "config timeout 5s");
     assert!(run(&format!("config timeout 5s; {slow}"), &[]).status.success());
-    assert!(!stderr.contains("bring"), "{stderr}");
+    assert!(!stderr.contains("restart"), "{stderr}");
     assert!(run(&slow, &["--timeout", "2s"]).status.success());
 }
 
@@ -414,7 +431,7 @@ fn e202_put_can_be_written_again() {
     advised(
         "kill node2; put a 1 --consistency all",
         "KV-E202",
-        "restart node2), then write it again",
+        "`restart node2`, then write it again",
         again,
     );
     advised(
@@ -434,8 +451,8 @@ fn note_names_the_end_of_a_slow_commit() {
             .lines()
             .last()
             .unwrap()
-            .strip_prefix("note: node1 is still in a slow disk write: ");
-        let advance = note.and_then(|note| note.strip_suffix(" finishes it")).expect(&stdout);
+            .strip_prefix("note: node1 is still busy with a slow disk write; `");
+        let advance = note.and_then(|note| note.strip_suffix("` lets it finish")).expect(&stdout);
         let cured = run(
             &format!("{slow}; {cure}; {advance}; put a 2 --consistency all"),
             &["--sync", "always"],
@@ -449,7 +466,7 @@ fn e203_advance_finishes_running_clients() {
     advised(
         "clients 2 --for 1s; clients 2 --for 1s",
         "KV-E203",
-        "advance until",
+        "`advance` until",
         "advance 3s; clients 2 --for 1s",
     );
 }
@@ -457,16 +474,34 @@ fn e203_advance_finishes_running_clients() {
 #[test]
 fn e204_suggested_commands_elect_leader() {
     let majority_down = "kill node1; kill node2; advance 10s; repair";
-    retried(majority_down, "KV-E204", "restart node1");
+    retried(majority_down, "KV-E204", "restart node1; restart node2");
     retried(majority_down, "KV-E204", "removenode node1 node2 --force");
-    retried("pause node1; pause node2; advance 10s; repair", "KV-E204", "resume node1");
+    retried("pause node1; pause node2; advance 10s; repair", "KV-E204", "heal; advance 10s");
     retried("partition node1 | node2 | node3; advance 10s; repair", "KV-E204", "heal; advance 10s");
+}
+
+/// `heal` returns to the latency of the flag, and waiting alone elects nobody.
+#[test]
+fn e204_hint_ends_latency_of_flag() {
+    for latency in ["300ms", "2s", "uniform:400,600"] {
+        for setup in ["", "drop 5%"] {
+            followed(&["--latency", latency], setup, "addnode node4", "KV-E204");
+        }
+    }
+}
+
+#[test]
+fn e202_hint_ends_every_fault_of_a_replica() {
+    for setup in ["kill node2; partition node2", "disk node2 full; kill node2", "slow node1 9999x"]
+    {
+        followed(&[], setup, "put a 1 --consistency all --via node1", "KV-E202");
+    }
 }
 
 #[test]
 fn e301_change_without_a_leader_names_the_fault() {
     let stuck = "kill node2; partition node3; removenode node3; addnode node4";
-    assert!(text(&run(stuck, &[]).stderr).ends_with("(at the prompt: heal; advance 10s)\n"));
+    assert!(text(&run(stuck, &[]).stderr).ends_with("run `heal; advance 10s` to let it finish\n"));
 }
 
 #[test]
@@ -483,7 +518,7 @@ fn e301_restart_and_heal_unblock_change() {
 
 #[test]
 fn e301_restarted_node_unblocks_change() {
-    let advice = "restart the node to continue (at the prompt: restart node2)";
+    let advice = "run `restart node2`";
     advised(BLOCKED_CHANGE, "KV-E301", advice, "restart node2; advance 10s; addnode node5");
 }
 
@@ -500,13 +535,9 @@ fn e301_resumed_node_unblocks_change() {
     let failing = format!("{BLOCKED_CHANGE}; pause node1; restart node2; addnode node5");
     let stderr =
         text(&run(&format!("{failing}\nresume node1; advance 10s; addnode node5"), &[]).stderr);
-    let (_, after_first) = stderr.split_once("removenode node2 --force\n").unwrap();
-    assert_advises(
-        after_first,
-        "KV-E301",
-        "resume the node to continue (at the prompt: resume node1)",
-    );
-    assert!(after_first.starts_with("KV-E301 line 1:"), "{stderr}");
+    let (_, after_first) = stderr.split_once("removenode node2 --force`)\n").unwrap();
+    assert_advises(after_first, "KV-E301", "run `resume node1`");
+    assert!(after_first.starts_with("error[KV-E301]: line 1:"), "{stderr}");
 }
 
 #[test]

@@ -77,15 +77,15 @@ fn wrong_program_arguments_exit_with_2() {
 fn wrong_capacity_flags_name_their_range() {
     for (arguments, said) in [
         ("--capacity 0", "from 1 to 1M"),
-        ("--capacity 9 --service slow", "fixed or exp"),
-        ("--capacity 9 --bandwidth 0MB/s", "at least 1KB/s"),
-        ("--miss-cost 2s", "from 0ms to 1s"),
+        ("--capacity 9 --service slow", "`fixed` or `exp`"),
+        ("--capacity 9 --bandwidth 0MB/s", "at least `1KB/s`"),
+        ("--miss-cost 2s", "from `0ms` to `1s`"),
         ("--capacity 9 --queue 0", "from 1 to 1M"),
-        ("--capacity 9 --shed 0s", "from 1us to 1h"),
-        ("--hedge never", "or off"),
-        ("--shed 1s", "--shed requires --capacity"),
-        ("--capacity 9 node 8080", "node does not take --capacity"),
-        ("--capacity 9 --engine kvsim", "--engine does not take --capacity"),
+        ("--capacity 9 --shed 0s", "from `1us` to `1h`"),
+        ("--hedge never", "or `off`"),
+        ("--shed 1s", "`--shed` needs a capacity"),
+        ("--capacity 9 node 8080", "`node` does not take `--capacity`"),
+        ("--capacity 9 --engine kvsim", "`--engine` does not take `--capacity`"),
     ] {
         let output = kvsim(temporary().path()).args(arguments.split(' ')).output().unwrap();
         assert!(
@@ -147,7 +147,7 @@ fn piped_output_is_raw() {
     assert!(text(&output.stdout).ends_with("\n1\n(nil)\n"), "{}", text(&output.stdout));
     assert!(
         text(&output.stderr)
-            .starts_with("3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory\n")
+            .starts_with("Simulating 3 nodes in memory (3 replicas, quorum 2, seed 1).\n")
     );
     assert!(!text(&output.stdout).contains('\x1b'), "no colour in a pipe");
     let output = run(r#"put a "\x00\xff\x1b"; get a -q"#, &[]);
@@ -163,7 +163,7 @@ fn run_reads_file_or_stdin() {
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output.stdout).ends_with("\n1\n"));
     assert!(
-        text(&output.stderr).contains("\nKV-E401 line 3: a double quote"),
+        text(&output.stderr).contains("\nerror[KV-E401]: line 3: a double quote"),
         "{}",
         text(&output.stderr)
     );
@@ -175,10 +175,10 @@ fn run_reads_file_or_stdin() {
     assert_eq!((output.status.code(), text(&output.stdout).ends_with("\n1\n")), (Some(0), true));
     let missing = kvsim(folder.path()).args(["run", "missing"]).output().expect("the program");
     assert_eq!(missing.status.code(), Some(1));
-    assert!(text(&missing.stderr).contains("\nKV-E402 missing: "), "{}", text(&missing.stderr));
+    assert!(text(&missing.stderr).contains("\nerror[KV-E402]: missing: "), "{missing:?}");
     let directory = kvsim(folder.path()).args(["run", "."]).output().expect("the program");
     assert_eq!(directory.status.code(), Some(1));
-    assert!(text(&directory.stderr).contains("\nKV-E402 .: "), "{}", text(&directory.stderr));
+    assert!(text(&directory.stderr).contains("\nerror[KV-E402]: .: "), "{directory:?}");
     assert_eq!(
         fs::read_dir(folder.path()).expect("the folder").count(),
         1,
@@ -413,13 +413,13 @@ fn load_handles_bom_and_crlf() {
         .expect("a file");
     let loaded = on("load excel.tsv; get apple -q; get pear -q; keys");
     assert!(
-        loaded.contains("Windows formatting") && loaded.contains("\nred\ngreen\napple\npear\n"),
+        loaded.contains("Windows line endings") && loaded.contains("\nred\ngreen\napple\npear\n"),
         "{loaded:?}"
     );
     fs::write(folder.path().join("wide.tsv"), b"\xff\xfea\0\t\0b\0").expect("a file");
     assert_eq!(on("load wide.tsv; count"), "0 keys\n");
     let dumped = on("put \"\u{feff}a\" \"1\\r\"; put b \"2\\r\"; dump odd.tsv");
-    assert!(dumped.contains("dumped 2 keys"), "{dumped}");
+    assert!(dumped.contains("Dumped 2 keys"), "{dumped}");
     let again = on("load odd.tsv; get \"\u{feff}a\" -q; get b -q");
     assert!(!again.contains("Windows") && again.ends_with("1\r\n2\r\n"), "{again:?}");
 }
@@ -432,36 +432,38 @@ fn script_header_sets_cluster_flags() {
     fs::write(folder.path().join("wrong"), "# with: --data-dir x\nnodes\n").expect("a file");
     let run =
         |arguments: &[&str]| kvsim(folder.path()).args(arguments).output().expect("the program");
-    assert!(text(&run(&["run", "five"]).stderr).starts_with("5 nodes, "));
+    assert!(text(&run(&["run", "five"]).stderr).starts_with("Simulating 5 nodes "));
     assert!(
-        text(&run(&["run", "five", "--nodes", "2"]).stderr).starts_with("2 nodes, "),
+        text(&run(&["run", "five", "--nodes", "2"]).stderr).starts_with("Simulating 2 nodes "),
         "the command line wins"
     );
     let refused = run(&["run", "wrong"]);
     assert_eq!(refused.status.code(), Some(2));
-    assert!(text(&refused.stderr).contains("does not take --data-dir"), "{refused:?}");
+    assert!(text(&refused.stderr).contains("does not take '--data-dir'"), "{refused:?}");
 }
 
 #[test]
-fn unknown_node_gets_suggestion() {
-    let said = text(&run("kill nod2", &[]).stderr);
-    assert!(said.ends_with("unknown node 'nod2'\nhint: did you mean node2?\n"), "{said}");
-    let said = text(&run("kill zebra", &[]).stderr);
-    assert!(said.ends_with("'zebra'\nhint: the nodes are node1, node2, node3\n"), "{said}");
+fn unknown_node_gets_list_of_nodes() {
+    // A similar name is not suggested, because the command may be destructive.
+    for name in ["nod2", "zebra"] {
+        let said = text(&run(&format!("kill {name}"), &[]).stderr);
+        let end = format!("no node named '{name}'\nhint: the nodes are node1, node2 and node3\n");
+        assert!(said.ends_with(&end), "{said}");
+    }
 }
 
 #[test]
 fn timing_goes_to_stderr() {
     let output = run("timing on; count; kill zebra; timing OFF; count", &[]);
     let (out, said) = (text(&output.stdout), text(&output.stderr));
-    assert_eq!(said.matches(" wall clock\n").count(), 3, "{said}");
-    assert_eq!(out.lines().filter(|line| line.ends_with("s wall clock")).count(), 0, "{out}");
+    assert_eq!(said.matches(" (wall clock).\n").count(), 3, "{said}");
+    assert!(!out.contains("Took "), "{out}");
 }
 
 #[test]
 fn invalid_name_is_escaped_once() {
     let said = text(&run(r#"addnode "a\x1b[31m""#, &[]).stderr);
-    assert!(said.contains(r"KV-E132 line 1: 'a\x1b[31m' is not a valid node name"), "{said}");
+    assert!(said.contains(r"[KV-E132]: line 1: 'a\x1b[31m' is not a valid name"), "{said}");
 }
 
 #[test]
@@ -509,15 +511,15 @@ fn error_is_printed_once() {
 #[test]
 fn argument_error_has_message_and_hint() {
     for (arguments, hint) in [
-        ("put a 1", "echo 'put a 1' | kvsim"),
-        ("--data-dir d get a", "echo 'get a' | kvsim --data-dir d"),
-        ("get a --data-dir d", "echo 'get a' | kvsim --data-dir d"),
-        ("check h.edn", "kvsim -c 'help check'"),
-        ("put a", "kvsim -c 'help put'"),
-        ("Cargo.toml", "kvsim run Cargo.toml"),
-        ("run --demo x --data-dir d", "--help lists the arguments"),
+        ("put a 1", "`echo 'put a 1' | kvsim`"),
+        ("--data-dir d get a", "`echo 'get a' | kvsim --data-dir d`"),
+        ("get a --data-dir d", "`echo 'get a' | kvsim --data-dir d`"),
+        ("check h.edn", "`kvsim -c 'help check'`)"),
+        ("put a", "`kvsim -c 'help put'`)"),
+        ("Cargo.toml", "`kvsim run Cargo.toml`"),
+        ("run --demo x --data-dir d", "`--help` lists the arguments"),
         ("--node 5", "'--nodes'"),
-        ("--nodes many", "--help lists the arguments"),
+        ("--nodes many", "`--help` lists the arguments"),
     ] {
         let output = kvsim(env!("CARGO_MANIFEST_DIR").as_ref())
             .args(arguments.split(' '))
@@ -525,10 +527,8 @@ fn argument_error_has_message_and_hint() {
             .expect("the program");
         let said = text(&output.stderr);
         let [what, next] = said.lines().collect::<Vec<_>>()[..] else { panic!("{said}") };
-        assert!(
-            what.starts_with("KV-E401 ") && next.starts_with("hint: ") && next.ends_with(hint),
-            "{said}"
-        );
+        assert!(what.starts_with("error[KV-E401]: "), "{said}");
+        assert!(next.starts_with("hint: ") && next.ends_with(hint), "{said}");
         assert_eq!(output.status.code(), Some(2));
     }
 }
@@ -536,7 +536,7 @@ fn argument_error_has_message_and_hint() {
 #[test]
 fn only_failed_writes_say_nothing_changed() {
     let reads = "get k; exists k; mget k l; explain get k; keys; keys node1; count; where k; \
-                 nodes; leader; members --as node1; plan addnode x; plan removenode node1; \
+                 nodes; leader; members --as node1; plan addnode x; \
                  latency file:missing; dump .; get";
     for (nodes, trouble, write) in [
         ("1", "put k v", "removenode node1"),

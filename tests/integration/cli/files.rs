@@ -92,10 +92,8 @@ fn only_save_is_told_of_overwriting() {
     let home = Home::new();
     for (command, is_told) in [("save old.html", true), ("dump old.html", false)] {
         let output = home.run(&["run", SCRIPT], command);
-        assert!(
-            output.contains("choose another name") && output.contains("save --yes") == is_told,
-            "{output}"
-        );
+        assert!(output.contains("choose another name"), "{output}");
+        assert_eq!(output.contains("`save FILE --yes`"), is_told, "{output}");
     }
 }
 
@@ -167,7 +165,7 @@ fn all_script_sources_are_confined() {
     }
     home.run(&["--data-dir", "d", "-c", "count"], "");
     let output = home.run(&["run", "--demo", SCRIPT], "dump ../new; dump d/node1/REMOVED\n");
-    assert_eq!(output.matches("dump is not allowed in a chapter").count(), 2, "{output}");
+    assert_eq!(output.matches("`dump` is not allowed in a chapter").count(), 2, "{output}");
 }
 
 #[test]
@@ -250,7 +248,7 @@ fn killed_dump_leaves_no_file() {
 fn dump_refuses_without_a_read_quorum() {
     let output =
         crate::cli::run("kill node3; fill 5; kill node1; kill node2; restart node3; dump -", &[]);
-    assert!(text(&output.stderr).contains("too few replicas of some keys are up"), "{output:?}");
+    assert!(text(&output.stderr).contains("some keys have too few replicas"), "{output:?}");
     assert!(text(&output.stderr).contains("--consistency one"), "{output:?}");
 }
 
@@ -264,7 +262,7 @@ fn dump_refuses_when_all_replicas_of_a_range_are_down() {
     };
     let (code, said) = dump("1");
     assert!(
-        code == Some(1) && said.contains("too few replicas of some keys are up (down: node1)"),
+        code == Some(1) && said.contains("some keys have too few replicas without node1,"),
         "{said}"
     );
     assert!(!said.contains("--consistency"), "{said}");
@@ -272,7 +270,7 @@ fn dump_refuses_when_all_replicas_of_a_range_are_down() {
 
     let (code, said) = dump("3");
     assert!(
-        code == Some(0) && said.contains("dumped 20 keys") && said.contains("note: node1 is down"),
+        code == Some(0) && said.contains("Dumped 20 keys") && said.contains("note: node1 is down"),
         "{said}"
     );
 }
@@ -283,9 +281,9 @@ fn load_counts_a_repeated_key_once() {
     fs::write(home.path("work/in"), "\t\"a\"\t\"1\"\tttl=1s\nb\t2\r\na\t3\n").unwrap();
     let output = home.run(&["-c", "load in; advance 2s; get a -q"], "");
     for part in [
-        "loaded 2 keys",
-        "1 repeat in 3 lines",
-        "1 line with a TTL",
+        "Loaded 2 keys",
+        "1 of 3 lines repeated a key",
+        "The TTL of 1 line",
         "at the end of 1 value",
         "\n3\n",
     ] {
@@ -320,7 +318,7 @@ fn tilde_is_the_home_directory() {
     // The saved script keeps the names as they were typed.
     fs::remove_file(home.path("new.tsv")).unwrap();
     let replay = home.run(&["run", "../new.kvsim", "--trust"], "");
-    assert!(replay.contains("loaded 1 key") && !replay.contains("KV-E"), "{replay}");
+    assert!(replay.contains("Loaded 1 key") && !replay.contains("KV-E"), "{replay}");
     assert_eq!(refusals(&home.run(&["run", SCRIPT], "# with: --latency file:~/data")), 1);
 }
 
@@ -333,7 +331,7 @@ fn dump_can_be_piped_into_load() {
     home.run(&["--data-dir", "d", "-c", r#"put a "\x1b\xff"; put b 2"#], "");
     let dumped = kvsim(&work).args(["--data-dir", "d", "-c", "dump -"]).output().unwrap();
     assert_eq!(dumped.stdout, b"a\t\x1b\xff\nb\t2\n");
-    assert!(text(&dumped.stderr).contains("dumped 2 keys"), "{dumped:?}");
+    assert!(text(&dumped.stderr).contains("Dumped 2 keys"), "{dumped:?}");
 
     let loaded = kvsim(&work)
         .args(["-c", "load -; put c 3; back 2; redo 1; keys"])
@@ -349,7 +347,7 @@ fn dump_can_be_piped_into_load() {
 fn dash_is_refused_where_it_cannot_work() {
     let home = Home::new();
     let runs: [(&[&str], &str, &str); 6] = [
-        (&["--format", "json", "-c", "dump -"], "", "omit --format json"),
+        (&["--format", "json", "-c", "dump -"], "", "omit `--format json`"),
         (&["run", "-", "--trust"], "load -\na\t1", "pipe the data into"),
         (&["--engine", "sim,sim", "-c", "load -"], "a\t1", "pipe the data into"),
         (&["run", SCRIPT], "load -", "may not read standard input"),
@@ -369,7 +367,7 @@ fn dash_is_refused_where_it_cannot_work() {
 fn missing_latency_file_is_one_error() {
     let output = Home::new().run(&["--latency", "file:no", "-c", "count"], "");
     assert_eq!((output.matches("KV-E").count(), output.lines().count()), (1, 2), "{output}");
-    assert!(output.trim_end().ends_with("hint: check the name and the permissions"), "{output}");
+    assert!(output.trim_end().ends_with("hint: check the path"), "{output}");
 }
 
 #[test]
@@ -390,5 +388,6 @@ fn dump_with_the_name_of_a_csv_file_is_not_misread() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("old.csv"), "a\t1,2\nb\t3,4\n").unwrap();
     let output = kvsim(folder.path()).args(["-c", "load old.csv"]).output().unwrap();
-    assert!(text(&output.stderr).contains("line 1 has tabs: nothing was changed"), "{output:?}");
+    let error = text(&output.stderr);
+    assert!(error.contains("line 1 has tabs, so nothing was loaded"), "{error}");
 }

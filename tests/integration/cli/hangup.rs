@@ -22,7 +22,7 @@ fn closed_terminal_stops_a_node_gracefully() {
     kill_process(Pid::from_child(&node), Signal::HUP).unwrap();
     let output = node.wait_with_output().unwrap();
     assert!(
-        output.status.success() && text(&output.stderr).contains("the log is synced"),
+        output.status.success() && text(&output.stderr).contains("its log is synced"),
         "{output:?}"
     );
 }

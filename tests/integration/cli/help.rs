@@ -61,7 +61,7 @@ fn errors_of_the_grammar() {
         "help pt",
         "load \"\\xff\"",
         "put a \"1",
-        "put a it's",
+        "put a 'open",
         "put a \"1\"2",
         "partition node1 node2",
         "put a \"C:\\data\"",
@@ -132,7 +132,7 @@ fn help_covers_commands_and_terms() {
         kvsim(&std::env::temp_dir()).args(["help", "qorum"]).output().expect("the program");
     assert_eq!(
         text(&unknown.stderr),
-        "KV-E401 there is no help for 'qorum'\nhint: did you mean quorum?\n"
+        "error[KV-E401]: there is no help for 'qorum'\nhint: did you mean `quorum`?\n"
     );
 }
 
@@ -173,21 +173,21 @@ fn unsupported_shared_flags_are_rejected() {
             (Some(2), String::new()),
             "{arguments}"
         );
-        assert!(said.contains("does not take --bail"), "{said}");
+        assert!(said.contains("does not take `--bail`"), "{said}");
     }
     for (arguments, refused) in [
-        ("ui --bail", "ui does not take --bail"),
-        ("--format json ui", "ui does not take --format"),
-        ("ui --no-open --format text", "ui does not take --format"),
-        ("node 8081 --seed 2", "node does not take --seed"),
-        ("--seed=2 --bail node 8081", "node does not take --seed"),
-        ("--bail balance", "balance does not take --bail"),
-        ("--nodes 2 --demo", "--demo does not take --nodes"),
-        ("--nodes 2 run --demo x", "run --demo does not take --nodes"),
-        ("--vnodes 2 run x --connect etcd://a", "--connect does not take --vnodes"),
-        ("--save a.svg benchmark", "only with --curve"),
+        ("ui --bail", "`ui` does not take `--bail`"),
+        ("--format json ui", "`ui` does not take `--format`"),
+        ("ui --no-open --format text", "`ui` does not take `--format`"),
+        ("node 8081 --seed 2", "`node` does not take `--seed`"),
+        ("--seed=2 --bail node 8081", "`node` does not take `--seed`"),
+        ("--bail balance", "`balance` does not take `--bail`"),
+        ("--nodes 2 --demo", "`--demo` does not take `--nodes`"),
+        ("--nodes 2 run --demo x", "`run --demo` does not take `--nodes`"),
+        ("--vnodes 2 run x --connect etcd://a", "`--connect` does not take `--vnodes`"),
+        ("--save a.svg benchmark", "only with `--curve`"),
         ("--data-dir d run x --ephemeral", "cannot be used with '--ephemeral'"),
-        ("--seed 2 -c count run x", "-c cannot be used with a subcommand"),
+        ("--seed 2 -c count run x", "`-c` cannot be used with a subcommand"),
     ] {
         let output =
             kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
@@ -207,7 +207,7 @@ fn shared_flags_work_before_the_subcommand() {
     std::fs::write(folder.path().join("script"), "nodes\n").expect("a file");
     let arguments = ["--data-dir", "ui", "--bail", "--nodes=2", "run", "script", "--vnodes", "4"];
     let output = kvsim(folder.path()).args(arguments).output().expect("the program");
-    assert!(output.status.success() && text(&output.stderr).contains("2 nodes, "), "{output:?}");
+    assert!(output.status.success() && text(&output.stderr).contains("2 nodes in "), "{output:?}");
     assert!(folder.path().join("ui").is_dir());
 }
 
@@ -266,14 +266,15 @@ fn shared_flags_have_help_for_their_subcommand() {
     let help = |subcommand| {
         Vec::from_iter(printed(&format!("help {subcommand}")).split_whitespace()).join(" ")
     };
-    assert!(!help("benchmark").contains("0 for none"));
-    assert!(help("run").contains("0 for none") && help("run").contains(".kvsim"));
+    assert!(help("benchmark").contains("Number of nodes [default: 5]"));
+    let run = help("run");
+    assert!(run.contains("in a new cluster [default: 3]") && run.contains(".kvsim"), "{run}");
 }
 
 #[test]
 fn demo_flag_with_number_suggests_subcommand() {
     let refused = kvsim(&std::env::temp_dir()).args(["--demo", "3"]).output().expect("the program");
-    assert!(text(&refused.stderr).ends_with("kvsim demo 3\n"), "{}", text(&refused.stderr));
+    assert!(text(&refused.stderr).ends_with("`kvsim demo 3`\n"), "{}", text(&refused.stderr));
 }
 
 #[test]

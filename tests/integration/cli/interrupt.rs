@@ -35,12 +35,12 @@ fn interrupted_load_keeps_acknowledged_lines() {
         notes.lines().map_while(Result::ok).find(|line| line.starts_with('{')).expect("a report");
     let (code, said) = interrupt(child);
     assert_eq!(code, Some(130), "{said}");
-    assert!(said.ends_with("3 logs synced in d\n"), "{said}");
+    assert!(said.ends_with("The data is saved in d.\n"), "{said}");
     let stopped = said.lines().rfind(|line| line.starts_with('{')).map(parsed).expect("an error");
     let message = stopped["message"].as_str().expect("a message");
     let keys: u64 = message
-        .strip_prefix("load stopped: the first ")
-        .and_then(|rest| rest.strip_suffix(" lines are acknowledged")?.parse().ok())
+        .strip_prefix("`load` stopped after line ")
+        .and_then(|rest| rest.split_once(" (")?.0.replace(',', "").parse().ok())
         .unwrap_or_else(|| panic!("{message}"));
     assert!(
         keys >= parsed(&report)["lines"].as_u64().expect("a count") && keys < 200_000,
@@ -67,7 +67,7 @@ fn sigint_ends_script_waiting_for_input() {
     output.read_line(&mut String::new()).expect("an answer");
     let (code, said) = interrupt(child);
     assert_eq!(code, Some(130), "{said}");
-    assert!(said.contains("stopped before line 2: all earlier commands have run\n"), "{said}");
-    assert!(said.ends_with("3 logs synced in d\n"), "{said}");
+    assert!(said.contains("Stopped before line 2. All earlier commands have run.\n"), "{said}");
+    assert!(said.ends_with("The data is saved in d.\n"), "{said}");
     drop(input);
 }

@@ -53,11 +53,11 @@ fn first_start_is_atomic_under_sigkill() {
         child.wait().expect("an end");
         let (code, out, said) = on_directory(folder.path(), "nodes; put a 1; check", &[]);
         assert_eq!(code, Some(0), "killed after {}: {out}{said}", until.display());
-        assert!(said.contains("3 nodes, "), "{said}");
-        *(if said.contains("d (new)") { &mut anew } else { &mut whole }) += 1;
+        assert!(said.contains("Simulating 3 nodes"), "{said}");
+        *(if said.contains("3 nodes in d ") { &mut anew } else { &mut whole }) += 1;
         let (code, out, said) = on_directory(folder.path(), "get a -q", &[]);
         assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
-        assert!(said.contains("3 nodes, ") && said.contains("3 logs synced"), "{said}");
+        assert!(said.contains("3 nodes, restored") && said.contains("is saved in d.\n"), "{said}");
     }
     // Which of the two a kill leaves is the machine's choice; the tests of the directory end its
     // start at every step.

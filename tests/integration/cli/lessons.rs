@@ -143,10 +143,8 @@ fn exercises_accept_only_correct_solutions() {
             [(right, 0, all), (wrong, 1, 0), ("nodes; solution; next", 1, 0)]
         {
             let (ended, output) = mark(&number.to_string(), answer);
-            assert!(
-                ended == code && output.starts_with(&format!("{solved} of {all} exercise")),
-                "{answer}: {output}"
-            );
+            let score = format!("Solved {solved} of {all} exercise");
+            assert!(ended == code && output.starts_with(&score), "{answer}: {output}");
         }
     }
 }
@@ -174,7 +172,7 @@ fn builtin_solutions_complete_lessons() {
 fn exercises_reject_lazy_solutions() {
     for (number, answer) in LAZY_SOLUTIONS {
         let (code, output) = mark(&number.to_string(), answer);
-        assert!(code == 1 && output.starts_with("0 of "), "{number} {answer}: {output}");
+        assert!(code == 1 && output.starts_with("Solved 0 of "), "{number} {answer}: {output}");
     }
 }
 
@@ -288,7 +286,7 @@ fn exercise_corrects_hint_that_it_would_refuse() {
     fs::write(folder.path().join("own"), lesson).unwrap();
     let output = kvsim(folder.path()).args(["-c", "lesson own; oops; commit"]).output().unwrap();
     assert!(
-        text(&output.stderr).contains("t1 cannot commit: undo that step with back"),
+        text(&output.stderr).contains("t1 cannot commit; undo that step with `back`"),
         "{output:?}"
     );
     assert_eq!(
@@ -343,7 +341,7 @@ fn virtual_nodes_conclusion_needs_virtual_nodes() {
     );
     let output = played("lesson 2; a; config vnodes 64");
     assert!(
-        output.contains("5 nodes, 64 virtual nodes each") && !output.contains("0 commands"),
+        output.contains("5 nodes with 64 virtual nodes each") && !output.contains("0 commands"),
         "{output}"
     );
 }
@@ -358,23 +356,23 @@ fn hinted_weight_solves_ring_changes() {
 
 #[test]
 fn cache_lesson_names_an_eviction_before_its_workload() {
-    assert!(played("lesson 4; cache node1").contains("x is evicted next"));
+    assert!(played("lesson 4; cache node1").contains("x will be evicted next"));
     let output = played(&walkthrough(4));
-    let places =
-        ["a is evicted next", "c has evicted x", "kvsim> clients"].map(|part| output.find(part));
+    let places = ["a will be evicted next", "c has evicted x", "kvsim> clients"]
+        .map(|part| output.find(part));
     assert!(places[0].is_some() && places.is_sorted(), "{output}");
 }
 
 #[test]
 fn log_lesson_needs_a_loss_and_then_its_cure() {
     let (_, output) = mark("5", "kill node1 --power-loss; restart node1; config sync never");
-    assert!(output.starts_with("1 of 2 exercises solved"), "{output}");
+    assert!(output.starts_with("Solved 1 of 2 exercises."), "{output}");
 }
 
 #[test]
 fn cache_goal_is_a_plain_sentence() {
     let (_, output) = mark("# exercise: Read.\n# goal: cached a on node2 = yes\n", "put a 1");
-    assert!(output.contains("missing: a must be in the cache of node2\n"), "{output}");
+    assert!(output.contains("Missing: a must be in the cache of node2\n"), "{output}");
 }
 
 /// Time stands still at the prompt. A student who follows a hint without that step sees nothing
@@ -396,7 +394,7 @@ fn large_skew_does_not_solve_lost_write_exercise() {
     let output = played(
         "lesson 12; c; skew node1 +5s; put apple a --via node1; put apple b --via node2; get apple",
     );
-    assert!(output.contains("\nb\nread from") && !output.contains("Solved"), "{output}");
+    assert!(output.contains("\nb\nRead from") && !output.contains("Solved"), "{output}");
     // Both the lesson and the second put say why.
     assert_eq!(output.matches("Cassandra").count(), 2, "{output}");
 }
@@ -404,7 +402,8 @@ fn large_skew_does_not_solve_lost_write_exercise() {
 #[test]
 fn ring_omits_keys_of_earlier_lesson() {
     let output = played("lesson 14; lesson 2");
-    assert!(output.contains("share of the ring") && !output.contains("apple belongs"), "{output}");
+    let (_, second) = output.split_once("--- Lesson 2 ").unwrap();
+    assert!(second.contains("Shares of the ring") && !second.contains("apple"), "{output}");
 }
 
 #[test]
@@ -440,7 +439,7 @@ fn lesson_is_isolated_from_session() {
 #[test]
 fn lesson_setup_cannot_be_undone() {
     let output = played("lesson 8; kill node2; a; back; goto 0s; put apple 2; again; get apple");
-    for part in ["Your commands are undone", "began.\nred\nread from node2", "KV-E401", "KV-E142"] {
+    for part in ["Your commands are undone", "began.\nred\nRead from node2", "KV-E401", "KV-E142"] {
         assert!(output.contains(part), "{part}: {output}");
     }
 }
@@ -450,16 +449,16 @@ fn custom_exercises_are_graded_in_order() {
     let two = "kill node2; advance 5s; put a 2; restart node2; advance 2s";
     assert_eq!(
         mark(OWN, &format!("{two}\naddnode node3\nexit")),
-        (0, "3 of 3 exercises solved\n".to_owned())
+        (0, "Solved 3 of 3 exercises.\n".to_owned())
     );
     let (code, output) =
         mark(OWN, &format!("{two}; save a.html; dump a.tsv; source answer; lesson 1"));
     assert!(
         code == 1
             && output.starts_with(
-                "2 of 3 exercises solved\n\
-                 not solved: Spread it.\n\
-                 missing: the largest share of the ring must be at most 40% (now: 5"
+                "Solved 2 of 3 exercises.\n\
+                 Not solved: Spread it.\n\
+                 Missing: the largest share of the ring must be at most 40% (now: 5"
             ),
         "{output}"
     );
@@ -478,9 +477,9 @@ fn exercise_can_change_virtual_nodes() {
         "lesson own; config vnodes 2; back 2; again; config vnodes; get a -q; save a.html";
     let output =
         kvsim(folder.path()).args(["--data-dir", "data", "-c", commands]).output().unwrap();
-    assert!(text(&output.stderr).contains("only 1 change"), "{output:?}");
+    assert!(text(&output.stderr).contains("has made only 1"), "{output:?}");
     assert!(
-        text(&output.stdout).contains("vnodes 1\na node has 1 virtual node\n1\n"),
+        text(&output.stdout).contains("vnodes 1\nEach node has 1 virtual node.\n1\n"),
         "{output:?}"
     );
     let recording = fs::read_to_string(folder.path().join("a.html")).unwrap();
@@ -497,7 +496,7 @@ fn exercise_allows_looking_and_waiting() {
     let refused = output.lines().filter_map(|line| {
         line.strip_suffix(" is not allowed in this exercise")?.rsplit(' ').next()
     });
-    assert_eq!((code, Vec::from_iter(refused)), (0, vec!["get", "consistency"]), "{output}");
+    assert_eq!((code, Vec::from_iter(refused)), (0, vec!["`get`", "`consistency`"]), "{output}");
 }
 
 #[test]

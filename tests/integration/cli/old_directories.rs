@@ -65,18 +65,19 @@ fn with_data() -> TempDir {
 
 fn assert_refused_unchanged(root: &Path, expected: &str) {
     let before = image(root);
-    let assert_error = |error: String| {
-        assert!(error.starts_with("KV-E104 ") && error.contains(expected), "{error}")
+    let assert_error = |error: String, start: &str| {
+        assert!(error.starts_with(start) && error.contains(expected), "{error}")
     };
     for arguments in ["-c check", "-c check --recover prefix", &format!("node {}", free_port())] {
         let mut program = kvsim(root);
         program.env("RUST_LOG", "off").args(arguments.split(' ')).args(["--data-dir", "d"]);
         let output = program.output().unwrap();
-        assert_error(text(&output.stderr));
+        assert_error(text(&output.stderr), "error[KV-E104]: ");
         assert_eq!(output.status.code(), Some(1));
     }
     assert_error(
         KeyValueStore::builder().directory(root.join("d")).build().unwrap_err().to_string(),
+        "KV-E104 ",
     );
     assert_eq!(image(root), before);
 }

@@ -5,7 +5,7 @@ use crate::cli::{run, text};
 #[test]
 fn partition_lists_the_joiner_with_the_rest() {
     let output = text(&run("partition node3; addnode node4; heal", &[]).stdout);
-    assert!(output.contains("ended: partition node3 | node1,node2,node4"), "{output}");
+    assert!(output.contains("Ended `partition node3 | node1,node2,node4`"), "{output}");
     assert!(!output.contains("all sides"), "{output}");
 }
 

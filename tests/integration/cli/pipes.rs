@@ -77,7 +77,7 @@ fn closed_output_is_reported_unless_the_data_is_in_memory() {
         let output = command.stdout(closed_pipe()).output().unwrap();
         let notes = String::from_utf8(output.stderr).unwrap();
         assert!(output.status.success(), "{notes}");
-        notes.contains("standard output was closed: no further command has run")
+        notes.contains("standard output was closed. No further command has run")
     };
     assert!(!is_reported(&["--ephemeral"]));
     assert!(is_reported(&["--data-dir", "data"]));

@@ -87,7 +87,7 @@ fn every_reader_names_utf_16_and_directories() {
         }
     }
     let said = text(&kvsim(folder.path()).write_stdin(utf_16).output().unwrap().stderr);
-    assert!(said.contains("is UTF-16: nothing was run\nhint: save it as UTF-8"), "{said}");
+    assert!(said.contains("is UTF-16, so nothing was run\nhint: save it as UTF-8"), "{said}");
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn first_ring_change_is_explained_once() {
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("fill 100; addnode node4; removenode node2; exit\r").expect("keys");
     let (output, _) = rest_of(terminal);
-    assert_eq!(output.matches("tip: virtual nodes are").count(), 1, "{output}");
+    assert_eq!(output.matches("tip: `help vnode` explains").count(), 1, "{output}");
 }
 
 #[test]
@@ -116,13 +116,13 @@ fn tab_completes_commands_nodes_and_keys() {
     see(&mut terminal, "PUT banana = 1");
     see(&mut terminal, PROMPT);
     terminal.send("get b\t\r").expect("keys");
-    see(&mut terminal, "; quorum 2;");
+    see(&mut terminal, "Read from node1 (cache miss) and node2 in ");
     see(&mut terminal, PROMPT);
     terminal.send("addn\t\t\r").expect("keys");
     see(&mut terminal, "Node added: node4");
     see(&mut terminal, PROMPT);
     terminal.send("get banana --cons\tal\t\r").expect("keys");
-    see(&mut terminal, "; waited for 3;");
+    see(&mut terminal, "Read from node1 (cache hit), node3 and node2 in ");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
 }
@@ -137,7 +137,7 @@ fn long_advance_shows_progress() {
     let rest_of_bar = terminal.expect("\x1b[2K").expect("the next bar");
     assert!(rest_of_bar.before().ends_with(b"\r\r"), "{rest_of_bar:?}");
     terminal.send(CTRL_C).expect("a key");
-    see(&mut terminal, "advance stopped");
+    see(&mut terminal, "`advance` stopped");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
 }
@@ -184,7 +184,7 @@ fn ctrl_c_clears_line_ctrl_d_exits() {
     see(&mut terminal, "0 keys");
     see(&mut terminal, PROMPT);
     terminal.send(CTRL_D).expect("a key");
-    see(&mut terminal, "3 logs synced in d");
+    see(&mut terminal, "The data is saved in d.");
     assert_eq!(end_of(terminal), 0);
 }
 
@@ -198,7 +198,8 @@ fn ctrl_c_spoils_the_transaction() {
     terminal.send(CTRL_C).expect("a key");
     see(&mut terminal, "kvsim t1!> ");
     terminal.send("commit\r").expect("keys");
-    see(&mut terminal, "t1 is aborted: Ctrl-C stopped 'begin; incr ann");
+    see(&mut terminal, "t1 is aborted because Ctrl-C stopped");
+    see(&mut terminal, "`begin; incr ann");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
 }
@@ -213,12 +214,12 @@ fn ctrl_c_stops_running_command() {
     // The bar of progress: the load is under way.
     see(&mut terminal, " of ");
     terminal.send(CTRL_C).expect("a key");
-    see(&mut terminal, "load stopped: the first ");
-    see(&mut terminal, " lines are acknowledged");
+    see(&mut terminal, "`load` stopped after line ");
+    see(&mut terminal, " keys were loaded");
     see(&mut terminal, PROMPT);
     terminal.send("exists after; check\r").expect("keys");
     see(&mut terminal, "false");
-    see(&mut terminal, "every checked invariant holds");
+    see(&mut terminal, "Every checked invariant holds");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
 }
@@ -233,7 +234,7 @@ fn command_without_a_bar_shows_a_spinner() {
     terminal.send("load pipe\r").expect("keys");
     see(&mut terminal, " load: ");
     fs::write(pipe, "apple\tred\n").expect("a reader");
-    see(&mut terminal, "loaded 1 key");
+    see(&mut terminal, "Loaded 1 key");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
 }
@@ -282,7 +283,7 @@ fn unwritable_history_is_reported() {
     fs::create_dir_all(folder.path().join("kvsim/history")).expect("a directory in its place");
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("count\r").expect("keys");
-    see(&mut terminal, "the history is not saved");
+    see(&mut terminal, "the command history cannot be saved");
     see(&mut terminal, "0 keys");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
@@ -294,7 +295,7 @@ fn dump_to_the_terminal_is_escaped() {
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("put a \"\\x1b[2J\"; dump -\r").expect("keys");
     see(&mut terminal, "a\t\\x1b[2J");
-    see(&mut terminal, "dumped 1 key");
+    see(&mut terminal, "Dumped 1 key");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
 }
@@ -319,7 +320,7 @@ fn unbracketed_paste_runs_each_line() {
     terminal
         .send("put a 1\rput b \"two\rlines\"\rclear --data\ry\rput c 3\rcount\r")
         .expect("keys");
-    for answer in ["PUT a = 1", "PUT b = two\\nlines", "cleared 2 keys", "PUT c = 3", "1 key"] {
+    for answer in ["PUT a = 1", "PUT b = two\\nlines", "Deleted 2 keys", "PUT c = 3", "1 key"] {
         see(&mut terminal, answer);
     }
     see(&mut terminal, PROMPT);
@@ -330,8 +331,8 @@ fn unbracketed_paste_runs_each_line() {
 fn pasted_transcript_runs_only_commands() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
-    let session = "kvsim> put a 1\n[node2] PUT a = 1\nstored on node2's log\nkvsim> count\n1 key\n\
-                   kvsim> put b 2";
+    let session = "kvsim> put a 1\n[node2] PUT a = 1\na quote (\") is not closed\n\
+                   kvsim> count\n1 key\nkvsim> put b 2";
     terminal.send(format!("\x1b[200~{session}\x1b[201~\r")).expect("keys");
     see(&mut terminal, "PUT b = 2");
     see(&mut terminal, PROMPT);
@@ -346,7 +347,7 @@ fn typeahead_runs_after_command() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("demo 3\r").expect("keys");
-    see(&mut terminal, "--- 3 of 7: ");
+    see(&mut terminal, "--- 3 of 8: ");
     terminal.send("put a 1\rcount\r").expect("keys");
     see(&mut terminal, "PUT a = 1");
     see(&mut terminal, "1 key");
@@ -367,7 +368,8 @@ fn ctrl_c_discards_queued_lines() {
         see(&mut terminal, "event hash");
         terminal.send("put c 3\r").expect("keys");
         terminal.send(CTRL_C).expect("a key");
-        see(&mut terminal, "stopped ");
+        // "Stopped before ..." if `advance` has not begun yet, otherwise "`advance` stopped ...".
+        see(&mut terminal, "topped ");
         see(&mut terminal, PROMPT);
         terminal.send("count\r").expect("keys");
         see(&mut terminal, "0 keys");
@@ -377,7 +379,7 @@ fn ctrl_c_discards_queued_lines() {
     terminal.send("\x1b[200~clear --data\nput a 1\n\x1b[201~\r").expect("keys");
     see(&mut terminal, "[y/N] ");
     terminal.send(CTRL_C).expect("a key");
-    see(&mut terminal, "stopped before the rest of the line");
+    see(&mut terminal, "Stopped before the rest of the line");
     see(&mut terminal, PROMPT);
     terminal.send("history\r").expect("keys");
     see(&mut terminal, "  clock; advance 1000h");
@@ -396,9 +398,9 @@ fn clear_data_requires_confirmation() {
     see(&mut terminal, "PUT a = 1");
     see(&mut terminal, PROMPT);
     for (answer, told, left) in [
-        ("n\r", "nothing was changed", "1 key"),
-        (CTRL_C, "nothing was changed", "1 key"),
-        ("y\r", "cleared 1 key", "0 keys"),
+        ("n\r", "Nothing was changed", "1 key"),
+        (CTRL_C, "Nothing was changed", "1 key"),
+        ("y\r", "Deleted 1 key", "0 keys"),
     ] {
         terminal.send("clear --data\r").expect("keys");
         see(&mut terminal, "[y/N] ");
@@ -417,16 +419,16 @@ fn goto_and_reset_ask_in_a_data_directory() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &[]);
     for (typed, shown) in [
-        ("put a 1; put b 1; put c 1; advance 1s; goto 500ms", "exit makes this undo final"),
-        ("goto 7ms", "Undo 4 commands in ./kvsim-data? [y/N] "),
-        ("n", "nothing was changed"),
+        ("put a 1; put b 1; put c 1; advance 1s; goto 500ms", "this also changes the data in"),
+        ("goto 7ms", "Undo 4 commands? This also changes the data in ./kvsim-data. [y/N] "),
+        ("n", "Nothing was changed"),
         ("goto 7ms", "[y/N] "),
         ("y", "undone: put c 1"),
-        ("goto 1s", "instead of using redo? [y/N] "),
-        ("n", "nothing was changed"),
+        ("goto 1s", "which `redo` would bring back. Continue? [y/N] "),
+        ("n", "Nothing was changed"),
         ("redo; count", "3 keys"),
         ("reset", "cannot be undone. [y/N] "),
-        ("y", "started a new cluster"),
+        ("y", "Started a new cluster"),
         ("count", "0 keys"),
     ] {
         terminal.send(format!("{typed}\r")).expect("keys");
@@ -473,7 +475,7 @@ fn script_tables_fit_terminal_width() {
             let header = text.lines().find(|line| line.starts_with("op ")).unwrap_or_default();
             assert_eq!(header.trim_end().ends_with("max"), has_all, "{columns} columns: {text}");
             assert_eq!(
-                text.contains("a wider window shows"),
+                text.contains("A wider window also shows"),
                 !has_all,
                 "{columns} columns: {text}"
             );
@@ -486,23 +488,23 @@ fn demo_pauses_after_each_chapter() {
     let folder = temporary();
     let mut terminal = spawn(folder.path(), &["--demo"]);
     for (heading, answer) in [
-        ("--- 1 of 7", "\r"),
-        ("--- 2 of 7", "5\r"),
-        ("--- 5 of 7", "l\r"),
-        ("  6  A node leaves", "b\r"),
+        ("--- 1 of 8", "\r"),
+        ("--- 2 of 8", "7\r"),
+        ("--- 7 of 8", "l\r"),
+        ("  8  What the clients saw", "b\r"),
     ] {
         see(&mut terminal, heading);
         see(&mut terminal, MORE);
         terminal.send(answer).expect("keys");
     }
-    see(&mut terminal, "--- 4 of 7: ");
+    see(&mut terminal, "--- 6 of 8: ");
     see(&mut terminal, MORE);
     // Two answers at once.
     terminal.send("\rq\r").expect("keys");
-    see(&mut terminal, "--- 5 of 7: ");
+    see(&mut terminal, "--- 7 of 8: ");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 0);
-    assert!(rest.contains("Node added") && !rest.contains("6 of 7"), "{rest}");
+    assert!(rest.contains("Node added") && !rest.contains("8 of 8"), "{rest}");
 }
 
 #[test]
@@ -522,13 +524,13 @@ fn demo_returns_to_prompt() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("demo 5\r").expect("keys");
-    see(&mut terminal, "--- 5 of 7: ");
-    see(&mut terminal, "=> Only the new node");
+    see(&mut terminal, "--- 5 of 8: ");
+    see(&mut terminal, "=> Any two quorums");
     see(&mut terminal, PROMPT);
     terminal.send("demo; count\r").expect("keys");
     see(&mut terminal, MORE);
     terminal.send(CTRL_C).expect("a key");
-    see(&mut terminal, "stopped before the rest of the line");
+    see(&mut terminal, "Stopped before the rest of the line");
     see(&mut terminal, PROMPT);
     terminal.send("put a 1; count\r").expect("keys");
     see(&mut terminal, "1 key");
@@ -541,11 +543,13 @@ fn benchmark_uses_session_node_count() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral", "--nodes", "2"]);
     terminal.send("benchmark 100\r").expect("keys");
-    for part in
-        ["2 nodes, 2 replicas", "3/3 simulated mixed: ", "p99 us", "your data is unchanged", PROMPT]
-    {
+    for part in ["cluster of 2 nodes", "2 replicas", "3/3 simulated mixed: ", "p99 µs", PROMPT] {
         see(&mut terminal, part);
     }
+    // The benchmark has not written to the session's cluster.
+    terminal.send("count\r").expect("keys");
+    see(&mut terminal, "\n0 keys");
+    see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
 }
 
@@ -558,7 +562,7 @@ fn ctrl_c_stops_benchmark_at_prompt() {
     see(&mut terminal, "write: ");
     assert!(!has_scratch(folder.path()), "it runs in memory");
     terminal.send(CTRL_C).expect("a key");
-    see(&mut terminal, "benchmark stopped: your cluster is unchanged");
+    see(&mut terminal, "`benchmark` stopped; your cluster is unchanged");
     see(&mut terminal, PROMPT);
     terminal.send("put a 1; count\r").expect("keys");
     see(&mut terminal, "1 key");
@@ -575,6 +579,6 @@ fn ctrl_c_stops_kvsim_benchmark() {
     terminal.send(CTRL_C).expect("a key");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 1);
-    assert!(rest.contains("stopped after 0 of 4 workloads"), "{rest}");
+    assert!(rest.contains("Stopped after 0 of 4 workloads"), "{rest}");
     assert!(!has_scratch(folder.path()));
 }

@@ -70,7 +70,7 @@ fn check_page(path: &Path, make: impl FnOnce(&str) -> String) {
 #[test]
 fn docs_fit_size_limits() {
     assert!(text(&readme()).len() < 10_000);
-    assert_eq!(guide::PAGES.len() + 1, pages().len(), "each page is one of the guide's");
+    assert_eq!(guide::pages().count() + 1, pages().len(), "each page is one of the guide's");
     for path in pages().into_iter().filter(|path| *path != readme()) {
         let page = text(&path);
         // What kvsim prints itself has the width of an explanation.

@@ -190,11 +190,7 @@ fn leader(leader: Option<&str>) -> LeaderReport {
         lost_votes: labels("node5"),
         known_to: leader.map(|_| labels("node1 node5")).unwrap_or_default(),
         others: vec![belief(None), belief(Some("node3")), belief(Some("node4"))],
-        absence: leader.is_none().then(|| NoLeaderReason {
-            why: "of the voters (node1, node2, node3) node2, node3 cannot vote".to_owned(),
-            remedy: "bring them back until a majority is up (at the prompt: restart node2)"
-                .to_owned(),
-        }),
+        absence: leader.is_none().then(|| NoLeaderReason::new("node2 and node3 cannot vote")),
     }
 }
 
@@ -274,7 +270,7 @@ fn fault(fault: Fault, is_on: bool) -> FaultReport {
 
 /// Every answer there is, with the name of its command.
 fn answers() -> Vec<(&'static str, Response)> {
-    let no_nodes = || Err(Error::NoNodes);
+    let no_nodes = || Error::NoNodes.diagnostic().hint("add one with `addnode node1`");
     let hostile = b"\x1b[2J\xff\nx";
     vec![
         ("addnode", Response::Admin(AdminResult::Added(ring_change()))),
@@ -328,7 +324,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             "mput",
             Response::PutMany(vec![
                 KeyResult { key: b"apple".to_vec(), result: Ok(written(b"apple", b"1")) },
-                KeyResult { key: b"pear".to_vec(), result: no_nodes() },
+                KeyResult { key: b"pear".to_vec(), result: Err(no_nodes()) },
             ]),
         ),
         (
@@ -336,7 +332,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             Response::GetMany(vec![
                 KeyResult { key: b"apple".to_vec(), result: Ok(read(b"apple", Some(b"1"))) },
                 KeyResult { key: b"pear".to_vec(), result: Ok(read(b"pear", None)) },
-                KeyResult { key: hostile.to_vec(), result: Err(Error::NoNodes) },
+                KeyResult { key: hostile.to_vec(), result: Err(no_nodes()) },
             ]),
         ),
         (
@@ -379,15 +375,17 @@ fn answers() -> Vec<(&'static str, Response)> {
         ("nodes", Response::Nodes { nodes: vec![], change: None }),
         ("show", Response::Show(stats())),
         ("stats", Response::Stats(stats())),
-        ("leader", Response::Leader(leader(Some("node1")))),
-        ("leader", Response::Leader(leader(None))),
+        ("leader", Response::Leader { report: leader(Some("node1")), hint: None }),
         (
             "leader",
-            Response::Leader(LeaderReport {
-                is_ready: false,
-                others: vec![],
-                ..leader(Some("node1"))
-            }),
+            Response::Leader { report: leader(None), hint: Some("run `restart node2`".to_owned()) },
+        ),
+        (
+            "leader",
+            Response::Leader {
+                report: LeaderReport { is_ready: false, others: vec![], ..leader(Some("node1")) },
+                hint: None,
+            },
         ),
         ("members", Response::Members(members(None))),
         ("members", Response::Members(members(Some("node2")))),
@@ -448,7 +446,12 @@ fn answers() -> Vec<(&'static str, Response)> {
         ),
         (
             "advance",
-            Response::Advanced { now: Time(5_412_999), in_flight: Vec::new(), change: None },
+            Response::Advanced {
+                activity: Vec::new(),
+                now: Time(5_412_999),
+                in_flight: Vec::new(),
+                change: None,
+            },
         ),
         ("clock", Response::Clock { now: Time(5_412_999), event_hash: 0x1234_5678_9abc_def0 }),
         (
@@ -494,7 +497,6 @@ fn live_answers() -> Vec<(&'static str, Response)> {
     let repair = RepairReport {
         pairs: ring_change().pairs,
         left_out: labels("8083"),
-        remedy: None,
         compared: RepairStats { groups: 0, digests: 12, tombstones: 1, dropped: 0 },
         took: Duration::from_micros(12_345).into(),
     };
@@ -629,7 +631,7 @@ fn nodes_fit_40_columns() {
     for text in [NodeState::Up, NodeState::Recovering].map(listed) {
         assert!(text.lines().all(|line| line.chars().count() <= 40), "{text}");
     }
-    assert!(listed(NodeState::Up).contains("25.0 %"));
+    assert!(listed(NodeState::Up).contains("25.0%"));
 }
 
 /// Long lines are wrapped between words, or omit what does not fit.

@@ -303,12 +303,8 @@ fn outage_has_one_count() {
     assert_eq!(report["frequent_error"]["count"], failed.max(indeterminate));
 
     let (recording, output) = saved("a.html", &["-c", commands]);
-    assert!(
-        output.contains(&format!(
-            " per second), {failed} failed, {indeterminate} indeterminate\nmost"
-        )),
-        "{output}"
-    );
+    let counts = format!(" {failed} failed and {indeterminate} may or may not have worked.\nMost");
+    assert!(output.contains(&counts), "{output}");
     let events = page_events(&recording);
     let on_page = ["ok", "failed", "indeterminate"].map(|field| counted(&events, field));
     assert_eq!(
@@ -479,9 +475,9 @@ fn save_notes_missing_script_inputs() {
         &["--data-dir", "data", "--max-value", "99", "-c", "load a.tsv; save a.kvsim"],
     );
     for note in [
-        "lacks what the data directory held",
-        "run it with them: --max-value 99\n",
-        "'load a.tsv' needs its file",
+        "lacks the keys that the data directory held",
+        "run it with `--max-value 99`\n",
+        "`load a.tsv` needs its file",
     ] {
         assert!(output.contains(note), "{output}");
     }
@@ -553,7 +549,7 @@ fn svg_compares_only_with_enough_keys() {
     assert!(
         svg("fill 20; partition node3; put a 1 --via node3 --consistency one; kill node3; \
              advance 9s; removenode node3 --force")
-        .contains("Lost with node3")
+        .contains("was lost with node3")
     );
     let few = svg("fill 20; addnode node4");
     assert!(few.contains("<title>node4 joins") && !few.contains("hash mod N"));
@@ -606,7 +602,7 @@ fn each_chapter_gets_own_recording() {
     let path = folder.path().join("two.kvsim");
     fs::write(
         &path,
-        format!("{LECTURE}# chapter: Two\n# with: --nodes 5\nput a 1  # answers not shown\n"),
+        format!("{LECTURE}# chapter: Two\n# with: --nodes 5\nput a 1  # output hidden\n"),
     )
     .unwrap();
     let data = page_data(&saved("a.html", &["run", "--demo", path.to_str().unwrap()]).0);
@@ -614,9 +610,8 @@ fn each_chapter_gets_own_recording() {
     assert_eq!((recordings.len(), &recordings[1]["title"]), (2, &json!("Two")));
     let second = recordings[1]["events"].as_array().unwrap();
     assert_eq!(["node", "command", "answer"].map(|kind| of(second, kind).count()), [5, 1, 0]);
-    assert!(
-        run(folder.path(), &["run", "two.kvsim"]).1.contains("kvsim run --demo gives each its own")
-    );
+    let (_, output) = run(folder.path(), &["run", "two.kvsim"]);
+    assert!(output.contains("`kvsim run --demo` gives each its own"), "{output}");
     assert!(saved("a.kvsim", &["demo", "4"]).0.contains("\nget apple --consistency one "));
 }
 
@@ -633,8 +628,8 @@ fn source_runs_in_current_session() {
     for part in [
         "\n1\n",
         "\n2\n",
-        "KV-E402 line 4: a: scripts source each other in a cycle",
-        "KV-E402 line 1: none",
+        "error[KV-E402]: line 4: a: scripts source each other in a cycle",
+        "error[KV-E402]: line 1: none",
         "runs on this cluster",
     ] {
         assert!(code == 1 && output.contains(part), "{part}: {output}");
@@ -700,7 +695,7 @@ const CURVE: [&str; 5] = ["benchmark", "--curve", "nodes", "--nodes", "1"];
 #[test]
 fn curve_is_saved_as_picture_or_page() {
     let (svg, output) = saved("a.svg", &CURVE);
-    assert!(svg.contains("<polyline") && output.contains("saved a.svg"), "{output}");
+    assert!(svg.contains("<polyline") && output.contains("Saved a.svg"), "{output}");
     assert!(saved("a.html", &CURVE).0.contains(r#""command":"kvsim benchmark --curve nodes"#));
 }
 

@@ -94,7 +94,7 @@ fn power_loss_follows_the_sync_policy() {
             &["--sync", from, "--vnodes", "4"],
         );
         let found =
-            ["no confirmed write is lost", "was restored", "cannot know", "invariant holds"]
+            ["no acknowledged write is lost", "was restored", "cannot know", "invariant holds"]
                 .map(|it| output.contains(it));
         assert_eq!(
             found,
@@ -180,11 +180,12 @@ fn rates_agree_with_counts() {
         let rate =
             grouped((ok as f64 * 1e6 / report["total"]["to_us"].as_f64().unwrap()).round() as u64);
         let output = printed(&commands, &[]);
-        assert!(output.contains(&format!("{ok} ok ({rate} per second)")), "{output}");
-        assert!(
-            output.contains(&format!("{rate} offered, {rate} attempts, {rate} goodput")),
-            "{output}"
-        );
+        for part in [
+            format!("\n{ok} requests succeeded in 5.0 ms ({rate} per second)"),
+            format!("{rate} requests offered, {rate} attempts, {rate} successes"),
+        ] {
+            assert!(output.contains(&part), "{part}: {output}");
+        }
     }
 }
 
@@ -196,11 +197,8 @@ fn report_names_successes_of_draining_queue() {
             &["--nodes", "1", "--capacity", "100"],
         )
     };
-    assert!(
-        report(150).contains("after the load had ended; until then the goodput was 9"),
-        "{}",
-        report(150)
-    );
+    let overloaded = report(150);
+    assert!(overloaded.contains("after the load had ended. Until then, 9"), "{overloaded}");
     assert!(!report(50).contains("after the load"));
 }
 
@@ -215,10 +213,9 @@ fn goto_reaches_a_moment_inside_stop() {
 #[test]
 fn report_has_no_row_of_zeros() {
     let output = printed("clients 1 --mix 0/100; advance 5ms; clients stop; metrics", &[]);
-    assert!(
-        !["\nget ", "\ndel ", "0 failed", "stale"].iter().any(|zeros| output.contains(zeros)),
-        "{output}"
-    );
+    for zeros in ["\nget ", "\ndel ", "0 failed", "0 may or may not", "stale", "Stale"] {
+        assert!(!output.contains(zeros), "{zeros}: {output}");
+    }
 }
 
 #[test]
@@ -262,7 +259,7 @@ fn directory_stores_two_settings() {
     );
 
     // A flag wins even if it names the default, but only for its own session.
-    assert!(run("clock", &["--sync", "interval"]).contains("quorum 2, cache-entries 2, virtual"));
+    assert!(run("clock", &["--sync", "interval"]).contains("quorum 2, cache-entries 2, seed"));
     let second = run("config timeout; save a.kvsim", &[]);
     assert!(
         second.starts_with("timeout 1s") && second.contains(", sync always, cache-entries 2,"),
@@ -280,7 +277,7 @@ fn directory_stores_two_settings() {
 fn reset_needs_confirmation_and_trust() {
     let folder = tempfile::tempdir().unwrap();
     let run = |commands| on_directory(folder.path(), commands, &[]);
-    assert!(run("put a 1; addnode node4; config sync always; reset").contains("use reset --yes"));
+    assert!(run("put a 1; addnode node4; config sync always; reset").contains("`reset --yes`"));
     let script = |flags: &[&str]| {
         let mut program = kvsim(folder.path());
         text(
@@ -297,7 +294,8 @@ fn reset_needs_confirmation_and_trust() {
 
     assert!(script(&["--trust"]).contains("nothing to undo"));
     let after = run("count");
-    assert!(after.starts_with("0 keys\n3 nodes, 3 replicas, quorum 2, virtual"), "{after}");
+    assert!(after.starts_with("0 keys\nSimulating 3 nodes, "), "{after}");
+    assert!(after.contains("(3 replicas, quorum 2, seed 1)"), "{after}");
     // A later undo starts from the new cluster.
     run("put old 1");
     run("reset --yes; put a 1; put b 1; back");
@@ -309,7 +307,7 @@ fn goto_before_the_session_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     on_directory(folder.path(), "advance 10s", &[]);
     let output = on_directory(folder.path(), "put a 1; goto 2s; count; back", &[]);
-    for part in ["the earliest time", "\n1 key", "exit makes this undo final"] {
+    for part in ["the earliest time", "\n1 key", "cannot be redone after you exit"] {
         assert!(output.contains(part), "{output}");
     }
 }

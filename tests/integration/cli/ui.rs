@@ -195,7 +195,7 @@ fn browser_without_token_gets_a_sentence() {
     let answer =
         std::io::read_to_string(request(&ui.host, "GET /", &format!("Host: {}", ui.host), ""))
             .unwrap();
-    assert!(answer.contains("text/html") && answer.contains("open the whole address"), "{answer}");
+    assert!(answer.contains("text/html") && answer.contains("Open the full URL"), "{answer}");
     assert!(!answer.contains(&ui.query));
 }
 
@@ -210,7 +210,8 @@ fn streamed_updates_match_recording() {
     {
         ui.run(line);
     }
-    assert!(ui.run("put a 1")["keep"].as_u64() > Some(100) && ui.count("hidden by") == 2);
+    assert!(ui.run("put a 1")["keep"].as_u64() > Some(100));
+    assert_eq!([ui.count("hidden by"), ui.count("Hidden by")], [1, 1]);
     assert_eq!(page_events(&ui.end("a.html")), ui.events);
 }
 
@@ -289,7 +290,7 @@ fn fault_on_paused_page_hits_the_commit() {
     ui.run("begin; mput ann 90 bob 110; commit --via node1");
     ui.post("/continue", r#"{"commands": 3, "virtual_us": 12000, "line": "kill node1"}"#);
     ui.run("advance 3s; mget ann bob");
-    assert_eq!([ui.count("it was the coordinator of t1"), ui.count("it can still commit")], [1, 1]);
+    assert_eq!([ui.count("It was coordinating t1"), ui.count("do not `begin` again")], [1, 1]);
     assert_eq!(ui.count("[t1] COMMIT"), 0);
     assert!(replayable_script(&mut ui).contains("goto 12ms\nkill node1\n"));
 }
@@ -345,7 +346,7 @@ fn replay_names_a_different_result() {
     ui.post("/replay", r#"{"vnodes": 4, "replicas": 2}"#);
     let update = ui.wait(|update| update["notice"].is_string());
     assert!(
-        update["notice"].to_string().contains("three' has a different result"),
+        update["notice"].to_string().contains("three` has a different result"),
         "{}",
         update["notice"]
     );

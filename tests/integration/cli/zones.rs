@@ -48,8 +48,8 @@ fn bad_flag_creates_nothing() {
         (&["--zones", "27"], "from 1 to 26"),
         (&["--zones", "1,0,2"], "such as 1,4,4"),
         (&["--zones", "a,b"], "such as 1,4,4"),
-        (&["--zones", "2,2", "--nodes", "5"], "contradicts --nodes 5: try 4"),
-        (&["--zones", "4", "--nodes", "3"], "contradicts --nodes 3: try 4"),
+        (&["--zones", "2,2", "--nodes", "5"], "needs 4 nodes, not 5"),
+        (&["--zones", "4", "--nodes", "3"], "needs 4 nodes, not 3"),
         (&["--zones", "1000,1000"], "more than 1024 nodes"),
     ] {
         let folder = tempdir().unwrap();
@@ -85,7 +85,7 @@ fn flag_must_agree_with_the_directory() {
     session(folder.path(), "get a", &["--zones", "2"]);
 
     let (code, _, said) = on_directory(folder.path(), "put a 2", &["--zones", "3"]);
-    let message = "--zones 3 contradicts d, which has 1 node in zone a, 2 nodes in zone b";
+    let message = "`--zones 3` contradicts d, which has 1 node in zone a, 2 nodes in zone b";
     assert!(code != Some(0) && said.contains(message), "{said}");
     assert_eq!(session(folder.path(), "get a", &[])[0]["value"], "1");
 }

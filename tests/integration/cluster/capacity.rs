@@ -422,7 +422,7 @@ fn read_asks_further_replicas_at_its_hedge() {
     };
     assert_eq!([Some(5), Some(120)].map(took), [Ok(5), Ok(120)]);
     // The third replica was not asked, so it is not to blame.
-    assert!(took(None).unwrap_err().contains("(second: paused)"));
+    assert!(took(None).unwrap_err().contains("(second is paused)"));
 }
 
 fn puts(rate: usize, duration: Duration) -> ClientsOptions {

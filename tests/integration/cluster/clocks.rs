@@ -252,7 +252,8 @@ fn clear_needs_every_node() {
     cluster.partition(&[vec!["node1", "node2"], vec!["node3"]], false).unwrap();
     cluster.put(b"ahead", b"1", &via("node3", Level::One)).unwrap();
     let error = cluster.clear_data().unwrap_err();
-    assert!(error.to_string().contains("a clear needs every node: nothing was changed"), "{error}");
+    let reason = "needs every node, but node3 does not respond; nothing was changed";
+    assert!(error.to_string().ends_with(reason), "{error}");
     assert_eq!(cluster.inspect().count(), 11);
 
     cluster.heal(HealScope::Network);

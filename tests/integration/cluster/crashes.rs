@@ -13,7 +13,7 @@ use kvsim_sim::api::{DiskCorruption, NodeState, OpenReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::workload::{TestClients, assert_sound, none};
-use super::{assert_filled, at, cluster_on, fill, small};
+use super::{assert_filled, at, cluster_on, fill, run_line, small};
 
 const PLAIN: RequestOptions =
     RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
@@ -283,7 +283,7 @@ fn torn_tail_is_truncated_and_reported() {
     let (mut cluster, opened) = reopen(&config, &disk);
     assert_eq!(opened.notes.len(), 1);
     assert!(
-        opened.notes[0].starts_with("node2: dropped an incomplete last record ("),
+        opened.notes[0].starts_with("node2 dropped an incomplete last record from its log ("),
         "{:?}",
         opened.notes
     );
@@ -311,7 +311,7 @@ fn damaged_log_is_refused_or_restored() {
     let prefix = ClusterConfig { recover_prefix: true, ..config };
     let (mut cluster, opened) = Cluster::open(prefix, on(&disk)).unwrap();
     assert!(
-        opened.notes.iter().any(|note| note.contains("moved the damaged file")),
+        opened.notes.iter().any(|note| note.contains("so the file was moved to node2/")),
         "{:?}",
         opened.notes
     );
@@ -365,7 +365,7 @@ fn restart_detects_missing_log() {
             }
             Ok(report) => {
                 assert!(
-                    recover_prefix && report.notes[0].contains("its log is missing"),
+                    recover_prefix && report.notes[0].contains("log of node3 is missing"),
                     "{:?}",
                     report.notes
                 );
@@ -388,7 +388,7 @@ fn opening_notices_log_from_backup() {
     drop(cluster);
     disk.plant(&name, &backup);
     let (cluster, opened) = reopen(&config, &disk);
-    assert!(opened.notes[0].starts_with("node2: its log was rolled back"), "{:?}", opened.notes);
+    assert!(opened.notes[0].starts_with("the log of node2 was rolled back"), "{:?}", opened.notes);
     assert_eq!(cluster.inspect().keys(Some("node2")).unwrap().len(), 30);
     cluster.close().unwrap();
     assert_eq!(reopen(&config, &disk).1.notes, [""; 0]);
@@ -447,11 +447,11 @@ fn majority_vote_loss_requires_forced_removal() {
         cluster.restart(node).unwrap();
     }
     cluster.advance(Duration::from_secs(20));
-    let error = cluster.add_node("node4", 1.0).unwrap_err();
-    assert_eq!(error.code(), "KV-E204");
+    let error = run_line(&mut cluster, "addnode node4").unwrap_err();
+    assert_eq!(error.code.unwrap(), "KV-E204");
     let text = error.to_string();
     assert!(
-        text.contains("node1, node2 cannot vote") && text.contains("removenode node1 --force"),
+        text.contains("node1 and node2 cannot vote") && text.contains("removenode node1 --force"),
         "{text}"
     );
     for node in ["node1", "node2"] {
@@ -518,9 +518,9 @@ fn last_node_regains_vote_after_restart() {
     cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Duration::from_secs(20));
-    let error = cluster.add_node("node3", 1.0).unwrap_err();
-    assert_eq!(error.code(), "KV-E204");
-    assert!(error.to_string().contains("kill node2; restart node2"), "{error}");
+    let error = run_line(&mut cluster, "addnode node3").unwrap_err();
+    assert_eq!(error.code.unwrap(), "KV-E204");
+    assert!(error.to_string().contains("`kill node2; restart node2`"), "{error}");
     cluster.kill("node2").unwrap();
     cluster.restart("node2").unwrap();
     cluster.add_node("node3", 1.0).unwrap();

@@ -13,7 +13,7 @@ use kvsim_sim::api::{DiskCorruption, FaultInjection, Inspection, NodeState, Open
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::workload::assert_sound;
-use super::{assert_filled, at, cluster_of, cluster_on, fill, open_segmented, small};
+use super::{assert_filled, at, cluster_of, cluster_on, fill, hint_of, open_segmented, small};
 
 const PLAIN: RequestOptions =
     RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
@@ -34,8 +34,7 @@ fn full_disk_is_read_only_until_restart() {
     disk.set_room(Some(0));
     let error = cluster.put(b"new", b"1", &PLAIN).unwrap_err();
     let text = error.to_string();
-    assert!(text.starts_with("KV-E120 ") && !text.contains("timeout"), "{text}");
-    assert!(text.contains("; free some space, kill and restart node"), "{text}");
+    assert!(text.starts_with("KV-E120 ") && !text.contains("timed out"), "{text}");
     match error {
         Error::ReplicaDisks { acks, missing, .. } => {
             assert_eq!(acks, Vec::<String>::new());
@@ -49,6 +48,8 @@ fn full_disk_is_read_only_until_restart() {
     }
     cluster.advance(Duration::from_secs(3));
     assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::ReadOnly));
+    let hint = hint_of(&mut cluster, "put new 1");
+    assert!(hint.starts_with("free some space, then restart node"), "{hint}");
     assert_filled(&mut cluster, 10);
     disk.set_room(None);
     assert!(cluster.put(b"new", b"2", &PLAIN).is_err(), "a later success proves nothing");
@@ -255,7 +256,7 @@ fn full_disk_opens_read_only() {
         if opened
             .notes
             .iter()
-            .any(|note| note.starts_with("the disk is full: the cluster is read-only"))
+            .any(|note| note.starts_with("the disk is full, so the cluster is read-only"))
         {
             only_read += 1;
             let refused = [
@@ -266,12 +267,9 @@ fn full_disk_opens_read_only() {
                 cluster.clear_data().unwrap_err(),
             ];
             for error in refused {
-                assert!(
-                    error
-                        .to_string()
-                        .starts_with("KV-E120 the disk is full (read-only: node1, node2, node3"),
-                    "{error}"
-                );
+                let text = error.to_string();
+                assert!(text.starts_with("KV-E120 the disk is full on node1, node2"), "{text}");
+                assert!(text.contains(" node3"), "{text}");
             }
         }
         cluster.advance(Duration::from_secs(20));

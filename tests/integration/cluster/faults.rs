@@ -43,11 +43,8 @@ fn only_majority_side_serves_quorum() {
     assert!(report.is_on && report.bystanders.is_empty());
     cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
     let refused = text(cluster.put(b"key1", b"lost", &via("node1", Level::Quorum)));
-    assert!(
-        refused.starts_with("KV-E202 ") && refused.contains("node2: partitioned from node1"),
-        "{refused}"
-    );
-    assert!(refused.contains("node3: partitioned from node1"), "{refused}");
+    assert!(refused.starts_with("KV-E202 "), "{refused}");
+    assert!(refused.contains("(node2 and node3 are unreachable from node1)"), "{refused}");
     let stale = cluster.get(b"key1", &via("node1", Level::One)).unwrap();
     assert_ne!(stale.value.as_deref(), Some(&b"new"[..]), "the minority has not heard of it");
     let healed = cluster.heal_faults(HealScope::Network);
@@ -81,14 +78,10 @@ fn coordinator_fails_fast_without_quorum() {
     ];
     for told in refused {
         assert!(
-            told.starts_with("KV-E201 no quorum: 2 answers needed, 1 reachable (node"),
+            told.starts_with("KV-E201 no quorum: 2 replicas are needed, but only 1 is reachable"),
             "{told}"
         );
-        assert!(
-            told.contains("node2: partitioned from node1")
-                && told.contains("node3: partitioned from"),
-            "{told}"
-        );
+        assert!(told.contains("(node2 and node3 are unreachable from node1)"), "{told}");
     }
     assert_eq!(
         (cluster.now(), cluster.inspect().metrics().messages.sent),
@@ -101,7 +94,7 @@ fn coordinator_fails_fast_without_quorum() {
     cluster.heal(HealScope::Network);
     let told = text(cluster.put(b"key1", b"early", &usual));
     assert!(
-        told.contains("node2: node1 believes it is down"),
+        told.contains("(node2 and node3 are marked as dead by node1)"),
         "it has not heard them again: {told}"
     );
     cluster.advance(gossip.healing_bound(3));
@@ -137,7 +130,7 @@ fn unlisted_node_reaches_both_sides() {
     }
     cluster.put(b"apple", b"all", &via("node2", Level::All)).unwrap();
     let missing = text(cluster.put(b"apple", b"x", &via("node1", Level::All)));
-    assert!(missing.contains("(node3: partitioned from node1)"), "{missing}");
+    assert!(missing.contains("(node3 is unreachable from node1)"), "{missing}");
     assert_sound(&mut cluster);
 }
 
@@ -261,7 +254,7 @@ fn resumed_replica_processes_queued_messages() {
     assert_eq!(text(cluster.restart("node3").map(|_| ())).get(..7), Some("KV-E136"));
     cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
     let missing = text(cluster.put(b"apple", b"2", &via("node1", Level::All)));
-    assert!(missing.contains("(node3: paused)"), "{missing}");
+    assert!(missing.contains("(node3 is paused)"), "{missing}");
     assert_eq!(cluster.inspect().nodes()[2].state, NodeState::Paused);
     assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 0);
     assert_sound(&mut cluster);
@@ -285,7 +278,7 @@ fn requests_to_paused_coordinator_time_out() {
     let late = text(cluster.put(b"apple", b"2", &via("node1", Level::Quorum)));
     assert!(
         late.starts_with("KV-E202 ")
-            && late.contains("(node1: paused while coordinating this request)"),
+            && late.contains("(node1 was paused while coordinating the request)"),
         "{late}"
     );
     assert_eq!(cluster.now().since(asked), Duration::SECOND);
@@ -359,7 +352,7 @@ fn ring_change_waits_for_paused_nodes() {
     let blocked = text(cluster.repair());
     assert!(
         blocked.starts_with("KV-E301 ")
-            && blocked.contains("(node1: paused, node2: paused, node3: paused)"),
+            && blocked.contains("because node1, node2 and node3 are paused"),
         "{blocked}"
     );
     cluster.heal(HealScope::All);
@@ -416,7 +409,8 @@ fn disk_faults_need_heal_and_restart() {
     cluster.set_disk("node2", Some(DiskFault::Failing)).unwrap();
     let refused = text(cluster.put(b"apple", b"1", &via("node3", Level::Quorum)));
     assert!(
-        refused.contains("node1: KV-E120 disk full") && refused.contains("node2: stopped"),
+        refused.contains("node1 is out of disk space")
+            && refused.contains("node2 had a disk failure"),
         "{refused}"
     );
     let states = |cluster: &Cluster| {

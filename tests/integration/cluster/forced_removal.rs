@@ -9,6 +9,7 @@ use kvsim::Level;
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
+use kvsim_core::types::prose::list;
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Duration, NodeId};
 use kvsim_sim::api::{AdminCommand, DiskCorruption, FaultInjection, NodeState};
@@ -76,11 +77,12 @@ fn replaced_voter_is_not_started_again() {
     let mut cluster = without_its_voter();
     appoint_without(&mut cluster, "node1");
     let error = cluster.restart("node1").unwrap_err();
-    assert!(error.to_string().ends_with("finish its removal: removenode node1 --force"), "{error}");
+    assert!(matches!(error, Error::NodeGivenUp { .. }), "{error}");
     assert_eq!(cluster.add_node("node3", 1.0).unwrap_err().to_string(), error.to_string());
-    assert!(
-        cluster.inspect().leader().absence.unwrap().remedy.starts_with("finish the forced removal")
-    );
+    for command in ["restart node1", "leader"] {
+        let hint = hint_of(&mut cluster, command);
+        assert!(hint.ends_with("finish the removal with `removenode node1 --force`"), "{hint}");
+    }
     assert_eq!(cluster.heal_faults(HealScope::All).notes, [""; 0]);
 
     cluster.remove_node("node1", true).unwrap();
@@ -175,12 +177,10 @@ fn survivors_must_know_the_last_clear() {
     super::clear_unknown_to(&mut cluster, "node3");
     let dead = killed(&mut cluster, &[1, 2]);
     cluster.restart("node3").unwrap();
-    let error = cluster.remove_nodes(&dead, true).unwrap_err();
+    let hint = hint_of(&mut cluster, "removenode node1 node2 --force");
     assert!(
-        error
-            .to_string()
-            .ends_with("restart node1; restart node2; advance 5s; kill node1; kill node2)"),
-        "{error}"
+        hint.starts_with("run `restart node1; restart node2; advance 5s; kill node1; kill node2`"),
+        "{hint}"
     );
 
     dead.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
@@ -335,10 +335,10 @@ fn dead_nodes_are_removed_together() {
         );
         assert_eq!(report.lost_keys, Some(80 - left), "{dead:?}");
         assert_eq!(report.lost.len() as u64, (80 - left).min(10));
-        let note =
-            format!("lost with {}: the newest version of {} keys (", labels.join(", "), 80 - left);
+        let start = format!("the newest version of {} keys (", 80 - left);
+        let end = format!(") was lost with {}", list(&labels));
         assert_eq!(
-            report.notes.iter().any(|told| told.starts_with(&note)),
+            report.notes.iter().any(|told| told.starts_with(&start) && told.ends_with(&end)),
             left < 80,
             "{report:?}"
         );
@@ -357,15 +357,13 @@ fn error_names_other_dead_nodes() {
     let mut cluster = cluster_of(5, copies(3, 9));
     fill(&mut cluster, 60);
     let both = killed(&mut cluster, &[1, 2]);
-    let error = cluster.remove_node("node1", true).unwrap_err();
-    let way_out = "restart node2 first, or remove it too: removenode node1 node2 --force";
+    let error = run_line(&mut cluster, "removenode node1 --force").unwrap_err();
+    let way_out = "run `restart node2`, or remove it too with `removenode node1 node2 --force`";
     assert!(error.to_string().ends_with(way_out), "{error}");
-    assert_eq!(error.code(), "KV-E136");
-    let error = cluster.remove_node("node2", true).unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .ends_with("restart node1 first, or remove it too: removenode node1 node2 --force")
+    assert_eq!(error.code.unwrap(), "KV-E136");
+    assert_eq!(
+        hint_of(&mut cluster, "removenode node2 --force"),
+        "run `restart node1`, or remove it too with `removenode node1 node2 --force`"
     );
     assert_eq!(cluster.inspect().nodes().len(), 5);
     cluster.remove_nodes(&both, true).unwrap();
@@ -376,8 +374,8 @@ fn error_names_other_dead_nodes() {
 fn error_names_a_whole_lost_majority() {
     let mut cluster = cluster_of(5, copies(3, 9));
     killed(&mut cluster, &[1, 2, 3]);
-    let error = cluster.remove_node("node1", true).unwrap_err();
-    assert!(error.to_string().ends_with("removenode node1 node2 node3 --force"), "{error}");
+    let hint = hint_of(&mut cluster, "removenode node1 --force");
+    assert!(hint.ends_with("`removenode node1 node2 node3 --force`"), "{hint}");
 }
 
 /// Several nodes can be removed together only by force, and only if they are down. At least one
@@ -391,14 +389,14 @@ fn batch_removal_rejects_invalid_node_sets() {
     assert_eq!(code(cluster.remove_nodes(&labels, false)), "KV-E136");
     labels.push("node3".to_owned());
     let error = cluster.remove_nodes(&labels, true).unwrap_err();
-    assert!(error.to_string().contains("node 'node3' is up"), "{error}");
+    assert!(error.to_string().contains("node3 is up"), "{error}");
     assert!(
         cluster
             .inspect()
             .plan_remove_nodes(&labels)
             .unwrap_err()
             .to_string()
-            .contains("node 'node3' is up")
+            .contains("node3 is up")
     );
     assert_eq!(code(cluster.remove_nodes(&["node1", "node9"], true)), "KV-E133");
     labels.extend(["node4".to_owned()]);
@@ -567,8 +565,8 @@ fn only_node_that_has_lost_a_clear_needs_a_reopening() {
     fill(&mut cluster, 10);
     cluster.clear_data().unwrap();
     cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
-    let error = cluster.restart("node1").unwrap_err();
-    assert!(error.to_string().ends_with("reopen the directory with --recover prefix"), "{error}");
+    let hint = hint_of(&mut cluster, "restart node1");
+    assert!(hint.ends_with("open the directory again with `--recover prefix`"), "{hint}");
     drop(cluster);
 
     let mut cluster = open();

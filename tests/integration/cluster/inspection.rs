@@ -332,12 +332,15 @@ fn stats_name_uncounted_down_nodes() {
         (30, Vec::<String>::new())
     );
     cluster.kill("node2").unwrap();
-    assert_eq!(cluster.inspect().stats().notes, ["node2 is down: its copies are not counted"]);
+    assert_eq!(cluster.inspect().stats().notes, ["node2 is down, so its copies are not counted"]);
     assert!(cluster.inspect().stats().copies < 30);
-    assert_eq!(cluster.check().notes[0], "node2 is down: data that only it holds is not checked");
+    assert_eq!(
+        cluster.check().notes[0],
+        "node2 is down, so data that only it holds is not checked"
+    );
     cluster.kill("node4").unwrap();
     assert_eq!(
         cluster.inspect().stats().notes,
-        ["node2, node4 are down: their copies are not counted"]
+        ["node2 and node4 are down, so their copies are not counted"]
     );
 }

@@ -180,7 +180,7 @@ impl Prompt {
     }
 
     fn repeat_commit(&mut self, hint: &str) {
-        assert!(hint.contains("repeat it with commit t1"), "{hint}");
+        assert!(hint.contains("repeat it with `commit t1`"), "{hint}");
         if let Err(error) = self.run("commit t1 --via node2") {
             assert!(
                 error.is_indeterminate && error.message.contains("may have committed already"),
@@ -198,7 +198,8 @@ impl Prompt {
     fn repeat_increment(&mut self, hint: &str) {
         assert!(
             hint.contains(
-                "a get with --consistency quorum; repeat the incr only if it was not applied"
+                "`get` the key with `--consistency quorum`, and repeat the `incr` only if it was \
+                 not applied"
             ),
             "{hint}"
         );

@@ -9,7 +9,7 @@ use kvsim_core::types::Duration;
 use kvsim_sim::api::{FaultInjection, KillStage, NodeState};
 
 use super::workload::{TestClients, assert_sound, none};
-use super::{assert_filled, cluster_of, fill, kill_at, small};
+use super::{assert_filled, cluster_of, fill, kill_at, run_line, small};
 
 const KEYS: u64 = 30;
 
@@ -175,8 +175,8 @@ impl Scene {
         self.mend();
         self.cluster.advance(Duration::from_secs(5));
         let of_the_struck = |told: &String| {
-            let cut = struck.iter().any(|node| told.contains(&format!("partitioned from {node}")));
-            cut || told.contains("while coordinating this request")
+            let cut = struck.iter().any(|node| told.contains(&format!("unreachable from {node}")));
+            cut || told.contains("while coordinating the request")
         };
         self.clients.surprises.retain(|told| !of_the_struck(told));
         self.clients.judge();
@@ -460,9 +460,9 @@ fn leaderless_change_reports_blocked() {
     fill(&mut cluster, KEYS);
     cluster.inject(kill_at("node1", KillStage::Copying, false)).unwrap();
     cluster.inject(kill_at("node2", KillStage::Copying, true)).unwrap();
-    let error = cluster.add_node("node4", 1.0).unwrap_err();
-    assert_eq!(error.code(), "KV-E301", "{error}");
-    assert!(error.to_string().contains("restart node1"), "{error}");
+    let error = run_line(&mut cluster, "addnode node4").unwrap_err();
+    assert_eq!(error.code.unwrap(), "KV-E301", "{error}");
+    assert!(error.to_string().contains("run `restart node1; restart node2`"), "{error}");
     cluster.restart("node1").unwrap();
     cluster.advance(ELECTION_BOUND);
     cluster.restart("node2").unwrap();

@@ -66,7 +66,7 @@ fn check_reports_each_log_and_stops() {
     cluster.session().set_interrupt(Arc::clone(&interrupt));
     let (result, reports) =
         run(&mut cluster, command("check"), || interrupt.store(true, Ordering::Relaxed));
-    assert!(result.unwrap_err().to_string().contains("check stopped: it has no result"));
+    assert!(result.unwrap_err().to_string().contains("`check` stopped without a result"));
     assert_eq!(reports, [0]);
 }
 
@@ -124,7 +124,7 @@ fn stopped_restart_changes_nothing() {
     let interrupt = Arc::new(AtomicBool::new(true));
     cluster.session().set_interrupt(Arc::clone(&interrupt));
     let error = run(&mut cluster, command("restart node1"), || {}).0.unwrap_err();
-    assert!(error.to_string().contains("the command stopped: nothing was changed"), "{error}");
+    assert!(error.to_string().contains("the command stopped; nothing was changed"), "{error}");
     assert_eq!(
         (cluster.inspect().nodes()[0].state, cluster.inspect().event_hash()),
         (NodeState::Down, hash)

@@ -64,7 +64,7 @@ fn failure_names_the_last_line_sent() {
     let error = result.unwrap_err();
     let CommandError::Load { line, last_sent, .. } = error else { panic!("{error}") };
     assert!(
-        error.to_string().contains(&format!("up to line {last_sent} may be written too")),
+        error.to_string().contains(&format!("lines up to {last_sent} may have been loaded")),
         "{error}"
     );
 
@@ -82,7 +82,7 @@ fn lines_of_one_key_do_not_overlap() {
     let (mut cluster, took, result) = load(&(rest + "no tab\n"), u64::MAX);
     let error = result.unwrap_err().to_string();
     assert!(
-        error.contains("line 201 has no tab") && error.contains("first 200 lines are acknowledged"),
+        error.contains("line 201 has no tab") && error.contains("so only 1 key was loaded"),
         "{error}"
     );
     assert!(took > Duration::from_millis(100));

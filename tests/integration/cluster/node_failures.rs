@@ -8,7 +8,7 @@ use kvsim_core::types::{CacheMode, Duration};
 use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
 use super::workload::{TestClients, assert_sound};
-use super::{assert_filled, at, cluster_of, cluster_with, fill, small};
+use super::{assert_filled, at, cluster_of, cluster_with, fill, hint_of, small};
 
 const PLAIN: RequestOptions =
     RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
@@ -274,7 +274,7 @@ fn rejected_removal_keeps_pending_handoff_data() {
     let holds = |cluster: &Cluster| cluster.inspect().keys(Some("node1")).unwrap().len();
     assert_eq!(cluster.restart("node1").unwrap().notes.len(), 1);
     let report = cluster.restart("node3").unwrap();
-    let keeps = |note: &String| note.starts_with("node1 holds keys that it no longer owns");
+    let keeps = |note: &String| note.starts_with("node1 still holds keys that it no longer owns");
     assert!(report.notes.iter().any(keeps), "one heir of three is no majority: {report:?}");
     assert_eq!(holds(&cluster), 20);
     let error = cluster.remove_node("node2", true).unwrap_err();
@@ -306,7 +306,10 @@ fn removing_dead_node_requires_force() {
     assert_sound(&mut cluster);
     // What is up is removed as without force.
     let report = cluster.remove_node("node3", true).unwrap();
-    assert_eq!(report.notes, ["each key has only 2 replicas, not 3"]);
+    assert_eq!(
+        report.notes,
+        ["each key has only 2 replicas instead of 3, because too few nodes are left"]
+    );
     assert_filled(&mut cluster, 60);
     assert_sound(&mut cluster);
 }
@@ -319,8 +322,9 @@ fn forced_removal_reports_lost_keys() {
     assert!(!held.is_empty());
     cluster.kill("node2").unwrap();
     let report = cluster.remove_node("node2", true).unwrap();
-    let lost = format!("lost with node2: the newest version of {} keys (", held.len());
-    assert!(report.notes.iter().any(|note| note.starts_with(&lost)), "{report:?}");
+    let lost = format!("the newest version of {} keys (", held.len());
+    let tells = |note: &String| note.starts_with(&lost) && note.ends_with(") was lost with node2");
+    assert!(report.notes.iter().any(tells), "{report:?}");
     assert_eq!(cluster.inspect().count(), 30 - held.len() as u64);
     // It was reported; it is not a violation that nobody knows of.
     assert_sound(&mut cluster);
@@ -433,16 +437,15 @@ fn restart_reports_blocking_ring_change() {
         let before = cluster.now();
         let error = cluster.add_node("node5", 1.0).unwrap_err();
         assert!(
-            error.to_string().contains("(node1: down, node2: down, node3: down)"),
+            error.to_string().contains("because node1, node2 and node3 are down"),
             "{stage:?}: {error}"
         );
-        let percent = cluster.inspect().ring_change().unwrap().1;
-        let waits = format!(
-            "node3 is serving; its recovery waits for a ring change ({percent} %) that needs node1 \
-             and node2: restart node1; restart node2, or if they are permanently lost: removenode \
-             node1 node2 --force"
-        );
+        let waits = "node3 is serving, but its recovery waits for a ring change that is stuck \
+                     because node1 and node2 are down";
         assert_eq!(cluster.restart("node3").unwrap().notes, [waits], "{stage:?}");
+        let hint = hint_of(&mut cluster, "addnode node5");
+        assert!(hint.starts_with("run `restart node1; restart node2`"), "{stage:?}: {hint}");
+        assert!(hint.contains("`removenode node1 node2 --force`"), "{stage:?}: {hint}");
         assert!(
             cluster.now().since(before) < Duration::SECOND,
             "{stage:?}: nobody can help meanwhile"

@@ -206,13 +206,13 @@ fn recovering_node_serves_no_reads() {
     cluster.kill("node3").unwrap();
     cluster.power_loss("node1").unwrap();
     let report = cluster.restart("node1").unwrap();
-    assert!(report.notes.iter().any(|note| note.contains("until node3 answers")), "{report:?}");
+    assert!(report.notes.iter().any(|note| note.contains("until node3 responds")), "{report:?}");
     assert_eq!(state(&cluster, "node1"), NodeState::Recovering);
     // It counts for writes, and not for reads.
     assert_eq!(cluster.put(b"new", b"1", &PLAIN).unwrap().acks.len(), 2);
     for key in ["key1", "new"] {
         let error = cluster.get(key.as_bytes(), &PLAIN).unwrap_err();
-        assert!(error.to_string().contains("node1: recovering"), "{error}");
+        assert!(error.to_string().contains("node1 is recovering"), "{error}");
     }
     assert_eq!(cluster.get(b"key1", &at(Level::One)).unwrap().acks, ["node2".into()]);
     let report = cluster.restart("node3").unwrap();

@@ -12,7 +12,7 @@ use kvsim_sim::api::{Inspection, MembersReport, NodeState};
 use kvsim_sim::cluster::record::trace::EventKind;
 
 use super::workload::assert_sound;
-use super::{cluster_of, small};
+use super::{cluster_of, hint_of, small};
 
 fn names(names: &[&str]) -> Vec<String> {
     names.iter().map(|&name| name.to_owned()).collect()
@@ -59,7 +59,7 @@ fn leader_report_follows_failover() {
         (None, false, 0, 4)
     );
     assert!(
-        gap.absence.unwrap().remedy.contains("advance"),
+        hint_of(&mut cluster, "leader").starts_with("run `advance 10s`"),
         "the others are a majority: time is all it takes"
     );
     cluster.advance(ELECTION_BOUND);
@@ -80,9 +80,10 @@ fn lost_majority_reports_cause_and_remedy() {
     let report = cluster.inspect().leader();
     let absence = report.absence.unwrap();
     assert_eq!(report.leader, None);
-    assert!(absence.why.starts_with("node1, node2, node3 cannot vote"), "{}", absence.why);
-    assert!(absence.remedy.contains("restart node1"), "{}", absence.remedy);
-    assert!(absence.remedy.ends_with("removenode node1 node2 node3 --force"), "{}", absence.remedy);
+    assert!(absence.why.starts_with("node1, node2 and node3 cannot vote"), "{}", absence.why);
+    let hint = hint_of(&mut cluster, "leader");
+    assert!(hint.starts_with("run `restart node1; "), "{hint}");
+    assert!(hint.contains("`removenode node1 node2 node3 --force`"), "{hint}");
     cluster.remove_nodes(&["node1", "node2", "node3"], true).unwrap();
     cluster.advance(ELECTION_BOUND);
     assert!(cluster.inspect().leader().leader.is_some(), "what it said helps");
@@ -91,8 +92,10 @@ fn lost_majority_reports_cause_and_remedy() {
         cluster.pause(node).unwrap();
     }
     cluster.advance(ELECTION_BOUND);
-    let remedy = cluster.inspect().leader().absence.unwrap().remedy;
-    assert!(remedy.contains("resume node1") && !remedy.contains("--force"), "{remedy}");
+    assert_eq!(
+        hint_of(&mut cluster, "leader"),
+        "run `heal; advance 10s` to let the nodes elect one"
+    );
 }
 
 #[test]
@@ -146,7 +149,7 @@ fn views_come_only_from_running_nodes() {
     assert_eq!(observers.into_iter().collect::<Vec<_>>(), ["node1", "node4", "node5"]);
     assert_eq!(
         all.notes,
-        ["node2 is down: its view is not shown", "node3 is paused: its view is not shown"]
+        ["node2 is down, so its view is not shown", "node3 is paused, so its view is not shown"]
     );
     for (node, code) in [("node2", "KV-E136"), ("node3", "KV-E136"), ("node9", "KV-E133")] {
         assert_eq!(cluster.members_report(Some(node)).unwrap_err().code(), code);

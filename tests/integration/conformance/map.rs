@@ -14,7 +14,11 @@ impl Backend for MapBackend {
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
         if request.options.ttl.is_some() {
-            return Err(Error::Unsupported { what: "a TTL", on: "a map", instead: "omit it" });
+            return Err(Error::Unsupported {
+                what: "a TTL",
+                on: "a map",
+                instead: Some("omit it"),
+            });
         }
         let key = request.key.bytes().to_vec();
         Ok(match request.action {
@@ -26,7 +30,11 @@ impl Backend for MapBackend {
             KeyAction::Put(value) => written(&request.key, self.0.insert(key, value).is_some()),
             KeyAction::Delete => written(&request.key, self.0.remove(&key).is_some()),
             KeyAction::Change(_) | KeyAction::Transaction(_) => {
-                return Err(Error::Unsupported { what: "a change", on: "a map", instead: "put" });
+                return Err(Error::Unsupported {
+                    what: "a change",
+                    on: "a map",
+                    instead: Some("use `put`"),
+                });
             }
         })
     }

@@ -83,10 +83,15 @@ fn live_text_output_matches_simulation() {
     let words = |output: Output| {
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         // Only the simulator knows where a replica has found a value.
-        let text = text.replace(" (cache)", "").replace(" (disk)", "");
-        // The opening line names the clock, and durations stand behind a semicolon.
-        let lines = text.lines().filter(|line| !line.starts_with("1 node"));
-        lines.map(|line| line.split("; ").next().unwrap().to_owned()).collect::<Vec<_>>()
+        let text = text.replace(" (cache hit)", "").replace(" (cache miss)", "");
+        // The opening lines differ, and so do the durations.
+        let is_opening =
+            |line: &str| line.starts_with("Simulating ") || line.starts_with("Connected to ");
+        let without_duration = |line: &str| match line.rsplit_once(" in ") {
+            Some((start, end)) if end.starts_with(|c: char| c.is_ascii_digit()) => start.to_owned(),
+            _ => line.to_owned(),
+        };
+        text.lines().filter(|line| !is_opening(line)).map(without_duration).collect::<Vec<_>>()
     };
     let simulated = words(kvsim(&["--nodes", "1", "-c", commands]));
     assert!(simulated.len() > 20, "{simulated:?}");

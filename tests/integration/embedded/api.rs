@@ -222,7 +222,7 @@ fn last_server_is_removable_only_when_empty() {
     store.set("apple", "red").unwrap();
     let error = store.remove_server("node1").unwrap_err();
     assert_eq!(error.code(), "KV-E302");
-    assert!(error.to_string().contains("'node1' is the last server and holds 1 key:"), "{error}");
+    assert!(error.to_string().contains("node1 is the last server and holds keys;"), "{error}");
     assert_eq!(store.get("apple").unwrap().as_deref(), Some(&b"red"[..]));
     store.remove("apple").unwrap();
     assert!(store.remove_server("node1").unwrap());
@@ -304,7 +304,7 @@ fn key_placement_matches_ring() {
     let error = store.keys_for_server("node9").unwrap_err();
     assert_eq!(error.code(), "KV-E133");
     assert!(
-        error.to_string().contains("the servers are node1, node2, node3, node4, node5"),
+        error.to_string().contains("the store has node1, node2, node3, node4 and node5"),
         "{error}"
     );
 }

@@ -78,8 +78,8 @@ fn later_steps_name_the_first_failure() {
     for error in later.into_iter().chain([result.err()]) {
         assert_eq!(
             error.unwrap().to_string(),
-            "KV-E141 the transaction is aborted: its step 'increment text' failed (KV-E137): \
-             nothing was changed; the cause: the value of 'text' is not a 64-bit integer: nothing \
+            "KV-E141 the transaction is aborted: its step 'increment text' failed (KV-E137); \
+             nothing was changed; the cause: the value of 'text' is not a 64-bit integer; nothing \
              was changed; set it to an integer, or choose another key"
         );
     }

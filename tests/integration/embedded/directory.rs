@@ -104,7 +104,8 @@ fn open_store_locks_directory() {
     let error = second.unwrap_err();
     assert_eq!(error.code(), "KV-E110");
     if cfg!(unix) {
-        assert!(error.to_string().contains(&format!("pid {}", std::process::id())), "{error}");
+        let holder = format!("in use by process {};", std::process::id());
+        assert!(error.to_string().contains(&holder), "{error}");
     }
     let clone = store.clone();
     drop(store);
@@ -241,8 +242,8 @@ fn recover_prefix_restores_from_replicas() {
     let [aside, merged] = &store.recovery_notes()[..] else {
         panic!("{:?}", store.recovery_notes())
     };
-    assert!(aside.contains("node2: moved the damaged file"), "{aside}");
-    assert_eq!(merged, "note: node2: restored the lost writes from the other replicas.");
+    assert!(aside.contains("so the file was moved to node2/"), "{aside}");
+    assert_eq!(merged, "note: the lost writes of node2 were restored from the other replicas");
     assert_eq!(store.keys_for_server("node2").unwrap().len(), 100);
     assert_eq!(fs::read(node.join("00000000000000000001.wal.damaged-1")).unwrap(), bytes);
     drop(store);
@@ -265,10 +266,7 @@ fn damaged_log_of_only_server_is_kept() {
         let opened =
             KeyValueStore::builder().directory(directory.path()).recover_prefix(true).build();
         let error = opened.unwrap_err().to_string();
-        assert!(
-            error.starts_with("KV-E102") && error.contains("no other server is left"),
-            "{error}"
-        );
+        assert!(error.starts_with("KV-E102") && error.contains("no other log is left"), "{error}");
         assert_eq!(fs::read(&aside).unwrap(), bytes);
     }
 }
@@ -394,7 +392,7 @@ fn server_from_backup_is_rebuilt() {
     fs::write(&log, backup).unwrap();
     let store = open(directory.path());
     assert!(
-        store.recovery_notes().iter().any(|note| note.contains("b: its log was rolled back")),
+        store.recovery_notes().iter().any(|note| note.contains("log of b was rolled back")),
         "{:?}",
         store.recovery_notes()
     );
@@ -414,5 +412,5 @@ fn backup_of_open_store_is_detected() {
     drop(store);
     fs::write(&log, backup).unwrap();
     let notes = open(directory.path()).recovery_notes().to_vec();
-    assert!(notes.iter().any(|note| note.contains("b: its log was rolled back")), "{notes:?}");
+    assert!(notes.iter().any(|note| note.contains("log of b was rolled back")), "{notes:?}");
 }

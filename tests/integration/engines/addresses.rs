@@ -157,7 +157,7 @@ fn replica_leads_to_its_primary_and_says_so() {
     let notes = text(&output.stderr);
     assert!(output.status.success() && notes.contains("2 nodes"), "{output:?}");
     assert_eq!(
-        notes.matches("is a replica: writes and reads go to its primary").count(),
+        notes.matches("is a replica, so writes and reads go to its primary").count(),
         1,
         "{notes}"
     );

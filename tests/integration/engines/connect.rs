@@ -118,7 +118,7 @@ fn empty_history_is_not_called_linearizable() {
         .output()
         .unwrap();
     assert!(
-        text(&output.stdout).starts_with("undecided") && output.status.code() == Some(3),
+        text(&output.stdout).starts_with("Undecided") && output.status.code() == Some(3),
         "{output:?}"
     );
 }

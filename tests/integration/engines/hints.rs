@@ -43,14 +43,14 @@ fn own_engine_refuses_only_the_form() {
     assert_refused_as(
         "kvsim",
         "show a; addnode n --weight 2",
-        &["show KEY", "addnode with --weight, --zone or --via"],
+        &["`show KEY`", "`addnode` with `--weight`, `--zone` or `--via`"],
     );
 }
 
 #[test]
 #[ignore = "needs etcd: .ci/test-engines runs it"]
 fn etcd_refuses_only_the_form() {
-    let forms = ["show with a node or a key", "keys NODE", "removenode with several nodes"];
+    let forms = ["`show` with a node or a key", "`keys NODE`", "`removenode` with several nodes"];
     assert_refused_as("etcd", "show a; keys node1; removenode node1 node2 --force", &forms);
 }
 
@@ -87,7 +87,7 @@ fn assert_hints_work(run: &Run, example: &str) {
     let mut refused = BTreeSet::from_iter(
         run.errors.iter().filter(|error| error["code"] == "KV-E147").map(command),
     );
-    // Two of the commands are everyday words: "bring nodes back", "kvsim's ring".
+    // Two of the commands are everyday words: "bring the nodes back", "kvsim's ring".
     refused.retain(|name| {
         run.answers.iter().all(|answer| command(answer) != *name)
             && name != "back"
@@ -98,7 +98,7 @@ fn assert_hints_work(run: &Run, example: &str) {
     for answer in &run.answers {
         let denial = format!("{} is not available", command(answer));
         assert!(
-            run.errors.iter().all(|error| !error.to_string().contains(&denial)),
+            run.errors.iter().all(|error| !error.to_string().replace('`', "").contains(&denial)),
             "{denial}, but it has worked"
         );
     }
@@ -107,7 +107,7 @@ fn assert_hints_work(run: &Run, example: &str) {
         let (_, hint) = error["message"].as_str().unwrap().split_once("; ").unwrap_or_default();
         // A line of usage explains the syntax of the command that was typed.
         !hint.starts_with("usage: ")
-            && hint.split([' ', ',', ':', ';', '(', ')']).any(|word| refused.contains(word))
+            && hint.split([' ', ',', ':', ';', '(', ')', '`']).any(|word| refused.contains(word))
     };
     let wrong = Vec::from_iter(run.errors.iter().filter(names_refused));
     assert!(wrong.is_empty(), "{wrong:#?}");

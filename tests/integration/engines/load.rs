@@ -13,7 +13,8 @@ use super::{PATIENT, Run};
 #[ignore = "slow"]
 fn kvsim_processes_get_puts_at_once() {
     let flags = ["--engine", "kvsim", "--nodes", "1", "--timeout", "2s"];
-    Run::with(&flags, "pause node1; fill 5").assert_advises("those up to key5 may be written");
+    Run::with(&flags, "pause node1; fill 5")
+        .assert_advises("keys up to key5 may have been written");
 }
 
 #[test]
@@ -59,7 +60,7 @@ fn stops_at_a_foreign_value(server: &Server) {
     write_keys(server);
     server.run("put key270 theirs");
     let run = server.run("load keys.tsv; count; get key270; get key271");
-    run.assert_advises("(the first 269 lines are acknowledged)");
+    run.assert_advises("stopped at line 270 of keys.tsv (earlier lines were loaded)");
     assert_eq!(run.field("get", "value"), [json!("theirs"), json!(null)]);
     let run = server.run("load keys.tsv --overwrite; check");
     assert_eq!(
@@ -77,7 +78,7 @@ fn refused_line_names_the_later_ones() {
         .unwrap();
     let run = server.run_as("app", "load a.tsv --overwrite; save h.jsonl");
     run.assert_advises(
-        "(the first line is acknowledged; later ones up to line 3 may be written too)",
+        "line 2 of a.tsv (earlier lines were loaded, and lines up to 3 may have been loaded)",
     );
     let history = fs::read_to_string(server.folder.path().join("h.jsonl")).unwrap();
     assert_eq!(

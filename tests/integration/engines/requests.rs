@@ -101,14 +101,14 @@ fn benchmark_command_is_a_guest() {
 #[test]
 fn flags_without_an_effect_on_an_engine_are_refused() {
     for (arguments, problem) in [
-        ("benchmark --engine etcd --keys 5", "benchmark --engine does not take --keys"),
+        ("benchmark --engine etcd --keys 5", "`benchmark --engine` does not take `--keys`"),
         ("benchmark --engine etcd read", "does not take a WORKLOAD"),
-        ("--seed 1 benchmark --engine etcd", "does not take --seed"),
-        ("benchmark --connect etcd://a --nodes 1", "benchmark --connect does not take --nodes"),
-        ("benchmark --engine etcd --format csv", "use json"),
+        ("--seed 1 benchmark --engine etcd", "does not take `--seed`"),
+        ("benchmark --connect etcd://a --nodes 1", "`benchmark --connect` does not take `--nodes`"),
+        ("benchmark --engine etcd --format csv", "supports `--format json`"),
         ("benchmark --engine etcd,redis", "one real engine"),
-        ("benchmark --room 1MB", "--room requires --connect"),
-        ("--engine etcd --room 1MB", "does not take --room"),
+        ("benchmark --room 1MB", "`--room` requires `--connect`"),
+        ("--engine etcd --room 1MB", "does not take `--room`"),
     ] {
         let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().unwrap();
         assert!(

@@ -81,7 +81,7 @@ fn clients_stop_when_the_owner_fills_the_store() {
     server.cli("SETRANGE large 30000000 x");
     let report = answers.next().unwrap();
     assert!(
-        report["stopped_by"]["message"].as_str().unwrap().contains("more than 50 % full"),
+        report["stopped_by"]["message"].as_str().unwrap().contains("more than 50% full"),
         "{report}"
     );
     assert_eq!(session.wait().unwrap().code(), Some(1));
@@ -96,6 +96,7 @@ fn e124_flag_allows_the_load() {
     assert_eq!(refused.codes(), ["KV-E124"]);
     let (_, advised) =
         refused.errors[0]["message"].as_str().unwrap().rsplit_once("--room ").unwrap();
+    let advised = advised.trim_end_matches('`');
     assert_eq!(with_room(&server, advised, "fill 100").last("fill")["ok"], true);
 }
 

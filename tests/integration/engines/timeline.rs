@@ -93,7 +93,8 @@ fn replay_page_places_the_proof() {
         "faults and requests over time",
         "operations of the proof for key a",
         "client 0 to node3 at 0.",
-        "key a: no order of these",
+        "No order of these",
+        "operations on key a explains their results",
     ] {
         assert!(page.contains(text), "{text}");
     }

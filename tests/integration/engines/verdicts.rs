@@ -158,7 +158,7 @@ fn late_write_of_an_earlier_session_accuses_nobody() {
         run("kill node1; get a; restart node1; kill node3; get a; restart node3; check --history");
     let printed = cli::text(&output.stdout);
     assert!(
-        printed.contains("2 was written in an earlier session") && printed.contains("undecided"),
+        printed.contains("2 was written in an earlier session") && printed.contains("Undecided"),
         "{printed}"
     );
 }

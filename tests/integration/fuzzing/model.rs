@@ -226,7 +226,9 @@ impl Model {
         self.story += "exit\n";
         if self.options.directory.is_some() {
             let closing = outputs.concat().pop().unwrap().to_string();
-            assert!(closing.contains("3 logs synced"), "{closing}\n{}", self.story);
+            let is_synced = closing.contains("The data is saved in")
+                && !closing.contains("could not be synced");
+            assert!(is_synced, "{closing}\n{}", self.story);
         }
     }
 

@@ -58,9 +58,9 @@ pub fn judge_copies(bytes: &[u8]) {
     }
 }
 
-/// The bytes choose writes, and faults within the contract. Then a user types only the commands
-/// that the hints name, as `read` understands them. Every acknowledged write can be read, and new
-/// requests succeed.
+/// The bytes choose writes, and faults within the contract. Then a user types only the first thing
+/// that each hint has in backticks, as `read` understands it. Every acknowledged write can be read,
+/// and new requests succeed.
 pub fn judge_hints(bytes: &[u8], read: fn(&str) -> String) {
     #[rustfmt::skip]
     const FORMS: &[&str] = &[
@@ -158,10 +158,12 @@ fn follow_hints(
         let Some(error) = of_hinted.iter().chain(&answers).find(is_error) else { return answers };
 
         let message = error["message"].as_str().unwrap();
-        let Some((_, hint)) = message.split_once("(at the prompt: ") else {
+        // A usage error has a hint too, but means that the last hint could not be typed.
+        assert_ne!(error["code"], "KV-E401", "{message}\n{options:?}\n{script}");
+        let Some(commands) = message.split('`').nth(1) else {
             panic!("the hint names no command: {message}\n{options:?}\n{script}")
         };
-        hinted = read(hint.split([',', ')']).next().unwrap());
+        hinted = read(commands);
     }
     panic!("the hints do not lead out\n{options:?}\n{script}");
 }

@@ -234,14 +234,15 @@ fn requests_are_routed_to_primary() {
     let said = cli::text(&output.stdout);
     let lines: Vec<&str> = said.lines().collect();
     assert_eq!(lines[0], format!("[{node}] PUT username = Alice"));
+    // A quorum is two nodes, and the third may have responded by then.
     assert!(
-        lines[1].starts_with(&format!("stored on {node} ")) && lines[1].contains("; quorum 2; "),
+        lines[1].starts_with(&format!("Stored on {node}")) && lines[1].contains(" and "),
         "{said}"
     );
-    assert!(!said.contains("virtual") && !said.contains("not confirmed"), "{said}");
+    assert!(!said.contains("waited for only") && !said.contains("no confirmation"), "{said}");
     assert_eq!(lines[2], "Alice");
     assert!(
-        lines[3].starts_with(&format!("read from {node} ")) && lines[3].contains("; quorum 2; "),
+        lines[3].starts_with(&format!("Read from {node}")) && lines[3].contains(" and "),
         "{said}"
     );
     assert_eq!((lines[4], lines[6]), ("(nil)", "Alice"));
@@ -250,8 +251,8 @@ fn requests_are_routed_to_primary() {
     let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
     assert!(
         opening.starts_with(&format!(
-            "3 nodes ({}), 3 replicas, wall clock; leader ",
-            labels.join(", ")
+            "Connected to 3 nodes: {}, {} and {} (3 replicas, leader ",
+            labels[0], labels[1], labels[2]
         )),
         "{opening}"
     );
@@ -315,7 +316,8 @@ fn simulator_only_commands_suggest_alternatives() {
     );
     assert!(said.contains("kill -9") && said.contains("KV-E401"), "{said}");
     let answers = cli::text(&output.stdout);
-    assert!(answers.contains("Simulated only: kill the node's process: kill -9 PID"), "{answers}");
+    let instead = "needs a simulated cluster.\nhint: kill the node's process with `kill -9 PID`";
+    assert!(answers.contains(instead), "{answers}");
     assert!(answers.contains("Simulated only: cache, log, addnode, kill, restart, "), "{answers}");
     assert!(cli::text(&output.stdout).contains("] PUT a = "));
     assert_eq!(output.status.code(), Some(1));
@@ -339,7 +341,7 @@ fn url_connects_as_the_client_does() {
     let commands = "fill 2; load in.tsv; get key1; keys; clear --data --yes";
     let output = connect(&["--timeout", "10s", "--format", "json", "-c", commands]);
     assert!(
-        output.status.success() && cli::text(&output.stderr).starts_with("2 nodes ("),
+        output.status.success() && cli::text(&output.stderr).starts_with("Connected to 2 nodes: "),
         "{output:?}"
     );
     let answers = cli::objects(&output.stdout);
@@ -375,7 +377,8 @@ fn error_lists_unreachable_peers() {
     let output = run(&nobody, "get a", &[]);
     let said = cli::text(&output.stderr);
     assert!(
-        said.starts_with("KV-E145 ") && nobody.iter().all(|node| said.contains(&node.address())),
+        said.starts_with("error[KV-E145]: ")
+            && nobody.iter().all(|node| said.contains(&node.address())),
         "{said}"
     );
     assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
@@ -405,7 +408,7 @@ fn client_fails_over_from_killed_primary() {
     world.restart(victim);
     world.until("it is asked again", || (talk.ask("get username")["node"] == *node).then_some(()));
     let (said, code) = talk.end();
-    let named = format!("note: node {node} ({}) does not answer: asked ", victim.address());
+    let named = format!("note: node {node} at {} did not respond, so node ", victim.address());
     assert_eq!((said.matches(&named).count(), code), (1, Some(0)), "{said}");
 }
 
@@ -493,10 +496,12 @@ fn client_shards_over_independent_nodes() {
         &[],
     );
     let (answers, said) = (cli::text(&output.stdout), cli::text(&output.stderr));
-    assert_eq!(answers.matches("; quorum 1;").count(), 3, "{answers}");
+    let (first, third) = (nodes[0].port, nodes[2].port);
+    assert_eq!(answers.matches(&format!("Stored on {first} in ")).count(), 2, "{answers}");
+    assert_eq!(answers.matches(&format!("Read from {third} in ")).count(), 1, "{answers}");
     assert!(
         said.contains(&format!(
-            "KV-E145 line 1: node {} ({}) does not answer",
+            "error[KV-E145]: line 1: node {} at {} did not respond",
             nodes[1].port,
             nodes[1].address()
         )),
@@ -504,21 +509,20 @@ fn client_shards_over_independent_nodes() {
     );
     assert!(
         said.contains(&format!(
-            "2 of 3 nodes ({}, {}), 1 replica, wall clock",
-            nodes[0].port, nodes[2].port
+            "Connected to 2 of 3 nodes: {first} and {third} (1 replica, sharded by the client)."
         )),
         "{said}"
     );
-    let hint = format!("use one node alone: kvsim client --peers {}\n", nodes[0].address());
+    let hint = format!("use one node alone with `kvsim client --peers {}`\n", nodes[0].address());
     assert!(said.contains(&hint), "{said}");
     let alone = run(&nodes[..1], &format!("get {}", keys[1]), &[]);
     assert!(
-        alone.status.success() && cli::text(&alone.stderr).contains(" 1 replica,"),
+        alone.status.success() && cli::text(&alone.stderr).contains("(1 replica,"),
         "{alone:?}"
     );
     assert_eq!(output.status.code(), Some(1));
     let cleared = run(&[nodes[0], nodes[2]], "clear --data --yes; count", &[]);
-    assert_eq!(cli::text(&cleared.stdout), "cleared 2 keys\n0 keys\n");
+    assert_eq!(cli::text(&cleared.stdout), "Deleted 2 keys.\n0 keys\n");
 }
 
 #[test]
@@ -592,7 +596,7 @@ fn live_removal_output_matches_simulator() {
     let live = removal(run(&nodes, &commands, &[]));
     assert_eq!(live[0], format!("Node removed: {} (128 virtual nodes)", nodes[3].port));
     assert!(
-        live[1].contains(" of 360 copies (") && live[1].ends_with("fair share 25.0 %)"),
+        live[1].contains(" of 360 copies (") && live[1].ends_with("The ideal is 25.0%."),
         "{live:?}"
     );
     let joins: String = nodes.iter().map(|node| format!("addnode {}; ", node.port)).collect();
@@ -613,7 +617,7 @@ fn hung_node_does_not_block_client() {
     world.signal(hung, "STOP");
     assert_eq!(talk.ask("get username")["value"], "Alice");
     let (said, code) = talk.end();
-    assert!(said.contains("does not answer: asked ") && code == Some(0), "{said}");
+    assert!(said.contains("did not respond, so node ") && code == Some(0), "{said}");
     world.signal(hung, "CONT");
     // Ctrl-C does not wait for it.
     let flags = ["--timeout", "60s"];
@@ -624,7 +628,7 @@ fn hung_node_does_not_block_client() {
     interrupt_once_it_waits(&talk.child);
     let (said, code) = talk.end();
     assert!(
-        said.contains("get stopped") && !said.contains("changed") && code == Some(130),
+        said.contains("`get` stopped") && !said.contains("changed") && code == Some(130),
         "{code:?} {said}"
     );
 }
@@ -659,11 +663,11 @@ fn interactive_prompt_works_on_live_nodes() {
                 .unwrap_or_else(|error| panic!("{text:?} does not come: {error}"));
         }
     };
-    talk("", &["3 nodes (", "Try put apple red, get apple", "kvsim> "]);
+    talk("", &["Connected to 3 nodes: ", "Try `put apple red`, `get apple`", "kvsim> "]);
     talk("SET username Alice\r", &[&format!("[{node}] PUT username = Alice"), "kvsim> "]);
-    talk("ge\tuser\t\r", &["Alice", &format!("read from {node}"), "kvsim> "]);
-    talk("clear --data\r", &["Delete every key (1) on every node? [y/N] "]);
-    talk("n\r", &["nothing was changed", "kvsim> "]);
+    talk("ge\tuser\t\r", &["Alice", &format!("Read from {node}"), "kvsim> "]);
+    talk("clear --data\r", &["Delete all data (1 key) from every node? [y/N] "]);
+    talk("n\r", &["Nothing was changed.", "kvsim> "]);
     talk(&format!("keys {node}\t\r"), &["username", "1 key", "kvsim> "]);
     talk("EXIT\r", &[]);
     terminal.expect(Eof).expect("the end");
@@ -704,13 +708,14 @@ fn partial_repair_is_reported() {
         members["members"].as_array()?.iter().all(|member| member["voter"] == true).then_some(())
     });
     world.kill(nodes[2]);
-    let without = format!("skipped {} (not answering, or unable to write)", nodes[2].port);
+    let without = format!("{}, which did not respond or could not write", nodes[2].port);
     let repair = || world::Client::new().ask(nodes[1], "POST", "/repair", b"");
     let (status, body) =
         world.until("it has run", || repair().filter(|(_, body)| body.contains("left_out")));
-    assert!(status == 503 && body.contains(&without), "{status} {body}");
+    assert!(status == 503 && body.contains(&format!("skipped {without}")), "{status} {body}");
     world.until("the prompt shows the report", || {
-        cli::text(&run(&nodes[..1], "repair", &[]).stdout).contains(&without).then_some(())
+        let report = cli::text(&run(&nodes[..1], "repair", &[]).stdout);
+        report.contains(&format!("Skipped {without}")).then_some(())
     });
 }
 

@@ -423,12 +423,12 @@ impl<'a> Faults<'a> {
     fn bury(&mut self) {
         for (node, status, said) in self.world.take_ended() {
             assert!(
-                status.success() || said.contains("\nKV-E"),
+                status.success() || said.contains("\nerror[KV-E"),
                 "{} ended: {status}, {said}",
                 node.port
             );
             self.now_more(node, State::IsDown, "has ended: ", &format!("{status} {}", said.trim()));
-            if status.success() || said.contains("\nKV-E146") {
+            if status.success() || said.contains("\nerror[KV-E146") {
                 self.nodes.remove(&node);
             }
         }

@@ -34,10 +34,10 @@ fn recovering_nodes_name_the_missing_node() {
     let mut world = World::new();
     let nodes = crashed_cluster(&mut world);
     world.restart(nodes[0]);
-    world.says(nodes[0], &format!("start nodes {} and {}, which", nodes[1].port, nodes[2].port));
+    world.says(nodes[0], &format!("start {} and {} again", nodes[1].port, nodes[2].port));
     world.restart(nodes[1]);
 
-    let hint = format!("start node {}, which the restore waits for", nodes[2].port);
+    let hint = format!("start {} again (or, if it is lost for good", nodes[2].port);
     for node in &nodes[..2] {
         assert!(
             world.says(*node, &hint).contains("not serving: KV-E203 the node may have lost writes")

@@ -108,8 +108,7 @@ fn hints_after_stopped_coordinator_apply_once() {
     let values = ["ann", "bob", "visits"].map(|key| world::get(other, key).unwrap());
     assert_eq!(values, ["90", "110", "1"]);
     let (errors, _) = talk.end();
-    for hint in ["repeat it with commit t1", "wait as long as --timeout, then resolve it by a get"]
-    {
+    for hint in ["repeat it with `commit t1`", "wait as long as `--timeout`, then `get` the key"] {
         assert!(errors.contains(hint), "{errors}");
     }
 }

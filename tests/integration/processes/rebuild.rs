@@ -40,7 +40,7 @@ fn all_nodes_are_rebuilt_in_turn() {
 
     world.kill(nodes[2]);
     fs::remove_dir_all(world.directory(nodes[2].port)).unwrap();
-    assert!(world.refused(nodes[2].port, &["--recover", "prefix"]).contains("add --join"));
+    assert!(world.refused(nodes[2].port, &["--recover", "prefix"]).contains("add `--join"));
     world.start(nodes[2], &["--recover", "prefix", "--join", &nodes[0].address()]);
     await_rebuilt(&world, nodes[2], "apple");
 }
@@ -94,7 +94,7 @@ fn directory_marked_as_removed_is_moved_aside() {
     let (directory, label) = (world.directory(nodes[1].port), nodes[1].port.to_string());
     fs::write(directory.join(&label).join("REMOVED"), "").unwrap();
     world.start(nodes[1], &["--recover", "prefix"]);
-    world.says(nodes[1], "is marked as removed, and was moved to");
+    world.says(nodes[1], "is marked as removed, so it was moved to");
     await_rebuilt(&world, nodes[1], "apple");
     assert!(directory.join(format!("_ASIDE.{label}.1/00000000000000000001.wal")).exists());
 }

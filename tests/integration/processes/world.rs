@@ -555,8 +555,8 @@ pub(crate) fn done(node: Node, path: &str) -> Option<Json> {
     let message = answer["message"].as_str().unwrap_or_default();
     let is_deposed =
         message.contains("the leader has stepped down") || message.contains("the leader changed");
-    let is_unheard = message.contains("a clear needs every node")
-        || message.contains("has not confirmed the clear");
+    let is_unheard = message.contains("deleting all data needs every node")
+        || message.contains("did not confirm the deletion of all data");
     let may_retry =
         is_deposed || is_unheard || answer["code"] == "KV-E301" || answer["left_out"].is_array();
     assert!(answer["code"].is_null() || may_retry, "{answer}");

@@ -188,7 +188,6 @@ fn others() -> Vec<Error> {
             needed: 2,
             acks: Vec::new(),
             missing: vec![("ann".to_owned(), crate::error::Absence::NoAnswer)],
-            remedy: None,
         }
         .into(),
     ]

@@ -486,7 +486,7 @@ fn power_loss_triggers_merge_and_warning() {
     let store = reopen_with(Arc::new(image.clone()), in_boot(2)).unwrap();
     assert_eq!(holders(&store, "late"), ["a", "b", "c"]);
     let [note] = &store.recovery_notes()[..] else { panic!("{:?}", store.recovery_notes()) };
-    assert!(note.starts_with("note: a, b, c: the last writes may be lost"), "{note}");
+    assert!(note.starts_with("note: the last writes to a, b and c may be lost"), "{note}");
     drop(store);
     // The shutdown was clean, so a reboot needs no recovery.
     let store = reopen_with(Arc::new(image.after_kill()), in_boot(3)).unwrap();
@@ -613,7 +613,8 @@ fn store_on_full_disk_is_readable() {
         let store = reopen(Arc::new(disk), SyncPolicy::Interval).unwrap();
         assert_eq!(store.get("apple").unwrap().as_deref(), Some(&b"red"[..]));
         let refused = store.set("apple", "green").unwrap_err().to_string();
-        assert!(refused.contains("KV-E120 disk full"), "{refused}");
+        assert!(refused.starts_with("KV-E120 "), "{refused}");
+        assert!(refused.contains("out of disk space"), "{refused}");
         drop(store);
         let store = reopen(Arc::new(below), SyncPolicy::Interval).unwrap();
         assert_eq!(store.get("apple").unwrap().as_deref(), Some(&b"red"[..]));

@@ -98,8 +98,8 @@ impl Directory {
 
         let place = self.move_aside(label)?;
         let note = format!(
-            "the directory {label} {why}, and was moved to {place}. Delete it if you do not \
-             need it."
+            "the directory {label} {why}, so it was moved to {place}; delete it if you do not \
+             need it"
         );
         lock(&self.aside).notes.push(note);
         Ok(true)

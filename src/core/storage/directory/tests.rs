@@ -16,8 +16,8 @@ const FRESH: Manifest = Manifest {
 
 /// Returns an error's text without the names specific to this run.
 fn shown(error: &StorageError, path: &Path) -> String {
-    let pid = format!("pid {}", std::process::id());
-    error.to_string().replace(&path.display().to_string(), "DIR").replace(&pid, "pid PID")
+    let pid = format!("process {}", std::process::id());
+    error.to_string().replace(&path.display().to_string(), "DIR").replace(&pid, "process PID")
 }
 
 fn names(path: &Path) -> BTreeSet<String> {
@@ -115,8 +115,7 @@ fn lock_error_reports_holder_pid() {
     #[cfg(unix)]
     insta::assert_snapshot!(
         shown(&error, root.path()),
-        @"KV-E110 DIR is in use by another kvsim (pid PID); \
-          stop that process, or choose another --data-dir"
+        @"KV-E110 DIR is in use by process PID"
     );
     drop(directory);
     Directory::open(root.path(), &FRESH).unwrap();
@@ -143,7 +142,7 @@ fn clock_kind_mismatch_is_refused() {
     assert_eq!(error.code(), "KV-E106");
     insta::assert_snapshot!(
         shown(&error, root.path()),
-        @"KV-E106 DIR was created for virtual time, not wall-clock time; choose another --data-dir"
+        @"KV-E106 DIR holds a simulated cluster"
     );
     Directory::open(root.path(), &FRESH).unwrap();
 }
@@ -161,13 +160,11 @@ fn conflicting_flags_are_refused() {
     assert_eq!([copies.code(), vnodes.code()], ["KV-E140"; 2]);
     insta::assert_snapshot!(
         shown(&copies, root.path()),
-        @"KV-E140 --replicas 2 conflicts with DIR, which was created with 3; \
-          omit the flag, or choose another --data-dir"
+        @"KV-E140 DIR was created with replicas = 3, not 2"
     );
     insta::assert_snapshot!(
         shown(&vnodes, root.path()),
-        @"KV-E140 --vnodes 64 conflicts with DIR, which was created with 128; \
-          omit the flag, or choose another --data-dir"
+        @"KV-E140 DIR was created with vnodes = 128, not 64"
     );
 }
 
@@ -180,8 +177,7 @@ fn error_escapes_file_name() {
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
     insta::assert_snapshot!(
         shown(&error, root.path()),
-        @"KV-E103 'DIR/a\\nb' is not a kvsim log file; \
-          move it elsewhere, or choose another --data-dir"
+        @"KV-E103 'DIR/a\\nb' is not a kvsim log file"
     );
 }
 
@@ -227,9 +223,9 @@ fn missing_format_file_is_reported() {
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
     insta::assert_snapshot!(
         shown(&error, root.path()),
-        @"KV-E103 DIR holds node directories but no FORMAT file; \
-          restore FORMAT from a backup, or choose another --data-dir"
+        @"KV-E103 DIR holds logs but no FORMAT file"
     );
+    assert!(error.general_advice().starts_with("restore "), "{}", error.general_advice());
     assert_eq!(names(root.path()), BTreeSet::from(["a".to_owned(), "node1".to_owned()]));
 }
 
@@ -269,8 +265,7 @@ fn damaged_format_file_is_refused() {
         .unwrap();
     insta::assert_snapshot!(
         Directory::open(root.path(), &FRESH).unwrap_err(),
-        @"KV-E101 FORMAT is damaged: nothing was changed; \
-          restore it from a backup, or choose another --data-dir"
+        @"KV-E101 FORMAT is corrupt; nothing was changed"
     );
 }
 

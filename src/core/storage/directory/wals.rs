@@ -114,7 +114,9 @@ pub fn expect_empty_cluster(
 
 /// Returns the notice for a member that starts without its WAL.
 pub fn missing_wal_note(label: &str) -> String {
-    format!("{label}: its log is missing. The node recovers from the others.")
+    format!(
+        "the log of {label} is missing, so the node recovers from other replicas, if there are any"
+    )
 }
 
 impl Directory {

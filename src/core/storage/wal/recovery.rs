@@ -76,16 +76,19 @@ impl WalRecovery {
         let kept = format!("{} records kept", self.records);
         let rest = "the node recovers the rest from other replicas, if there are any";
         if let Some(file) = &self.set_aside {
-            return Some(format!("{label}: moved the damaged file to {file}. {kept}; {rest}."));
+            return Some(format!(
+                "the log of {label} was corrupt ({kept}), so the file was moved to {file}; {rest}"
+            ));
         }
         if self.lacks_end {
-            return Some(format!("{label}: its newest segment is missing. {kept}; {rest}."));
+            return Some(format!("the newest log segment of {label} is missing ({kept}); {rest}"));
         }
 
         let TornTail { bytes, after, is_one_record } = self.torn?;
         let what = if is_one_record { "last record" } else { "end" };
         Some(format!(
-            "{label}: dropped an incomplete {what} ({bytes} bytes after seq {after}). {kept}."
+            "{label} dropped an incomplete {what} from its log ({bytes} bytes after record \
+             {after}; {kept})"
         ))
     }
 }

@@ -506,18 +506,21 @@ fn recovery_note_reports_dropped_data() {
     recovered.torn = Some(TornTail { bytes: 37, after: 214, is_one_record: true });
     insta::assert_snapshot!(
         recovered.note("node1").unwrap(),
-        @"node1: dropped an incomplete last record (37 bytes after seq 214). 214 records kept."
+        @"node1 dropped an incomplete last record from its log (37 bytes after record 214; 214 \
+          records kept)"
     );
     recovered.torn = Some(TornTail { bytes: 109_777, after: 214, is_one_record: false });
     insta::assert_snapshot!(
         recovered.note("node1").unwrap(),
-        @"node1: dropped an incomplete end (109777 bytes after seq 214). 214 records kept."
+        @"node1 dropped an incomplete end from its log (109777 bytes after record 214; 214 \
+          records kept)"
     );
     recovered.set_aside = Some("node1/00000000000000000001.wal.damaged-1".to_owned());
     insta::assert_snapshot!(
         recovered.note("node1").unwrap(),
-        @"node1: moved the damaged file to node1/00000000000000000001.wal.damaged-1. 214 records \
-          kept; the node recovers the rest from other replicas, if there are any."
+        @"the log of node1 was corrupt (214 records kept), so the file was moved to \
+          node1/00000000000000000001.wal.damaged-1; the node recovers the rest from other \
+          replicas, if there are any"
     );
 }
 

@@ -55,12 +55,12 @@ fn malformed_request_names_its_problem() {
             "'a' has two conditions",
         ),
         (r#"{"put": [{"key": "a"}]}"#, "has no value"),
-        (r#"{"put": [{"key": "a", "value": "1", "exists": false}]}"#, "put has an extra field"),
+        (r#"{"put": [{"key": "a", "value": "1", "exists": false}]}"#, "`put` has an extra field"),
         (r#"{"put": [{"key": "a", "value": "1"}], "del": [{"key": "a"}]}"#, "'a' has two writes"),
         (r#"{"get": [{"key_base64": "?"}]}"#, "bad Base64"),
         (
             r#"{"put": [{"key": "a", "value": "1", "ttl_us": 1, "expires_us": 1}]}"#,
-            "both ttl_us and expires_us",
+            "both `ttl_us` and `expires_us`",
         ),
         (r#"{"del": [{}]}"#, "has no key"),
     ];

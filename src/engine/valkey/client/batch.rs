@@ -99,9 +99,7 @@ fn write(
             (Some(Reply::Error(why)), _) if is_redirection(why) => None,
             (Some(Reply::Error(why)), _) => Some(Err(connection.refusal(why))),
             // The reply is missing, or WAIT did not confirm the write.
-            (reply, Err(error)) if reply.is_none() || needed > 1 => {
-                Some(Err(Error::Relayed(error.diagnostic())))
-            }
+            (reply, Err(error)) if reply.is_none() || needed > 1 => Some(Err(error.clone())),
             (reply, _) => {
                 let was_kept = requests[index].only_if_absent && reply == Some(&Reply::Null);
                 let existed = was_kept || reply == Some(&Reply::Integer(1));

@@ -26,7 +26,7 @@ pub struct Dial {
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Arcs {
     pub svg: String,
-    /// The part of the ring for which each node is the primary, such as `21.0 %`.
+    /// The part of the ring for which each node is the primary, such as `21.0%`.
     shares: Vec<(Label, String)>,
 }
 

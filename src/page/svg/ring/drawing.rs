@@ -128,12 +128,4 @@ pub fn spread(places: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
     means.enumerate().map(|(nth, mean)| mean + gap * nth as f64).collect()
 }
 
-/// Lists names as in a sentence: `a, b and c`.
-pub fn listed(names: &[&str]) -> String {
-    match names {
-        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
-        _ => names.concat(),
-    }
-}
-
 pub const BEAD_RADIUS: f64 = 11.0;

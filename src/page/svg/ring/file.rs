@@ -1,13 +1,14 @@
 //! Standalone SVG files. Each has a white background, so it is legible wherever it is embedded.
 
 use kvsim_core::types::Key;
+use kvsim_core::types::prose::list;
 use kvsim_sim::api::recording::{KeySample, MarkKind, RecordedEvent, Recording, RingMember};
 use kvsim_sim::api::zone_layout::zone_sizes;
 use kvsim_sim::api::{NodeReport, NodeState};
 use kvsim_sim::cluster::Cluster;
 
 use super::dial::Dial;
-use super::drawing::{Drawing, hue_class, listed};
+use super::drawing::{Drawing, hue_class};
 use super::movement::panels;
 use super::walk::{self, ordinal};
 use crate::command::numbers::counted;
@@ -35,7 +36,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     };
     let (title, subtitle) = match &key {
         Some(key) => {
-            let names = listed(&Vec::from_iter(replicas.iter().map(|(name, _)| name.as_str())));
+            let names = list(&Vec::from_iter(replicas.iter().map(|(name, _)| name.as_str())));
             (format!("{} belongs on {names}", short(key.bytes(), 20)), format!("{size}. {rule}"))
         }
         None => (size, rule.to_owned()),

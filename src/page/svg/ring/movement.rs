@@ -7,13 +7,14 @@
 use std::collections::BTreeMap;
 
 use kvsim_core::types::NodeId;
+use kvsim_core::types::prose::list;
 use kvsim_sim::api::recording::{Movement, RingMember};
 use serde::Serialize;
 
 use super::dial::{
     Dial, MAX_ARCS, MAX_BEADS, RADIUS, WIDTH, bead_on_stalk, bead_places, dot, dot_legend, dot_size,
 };
-use super::drawing::{Drawing, arc, hue_class, listed, turn};
+use super::drawing::{Drawing, arc, hue_class, turn};
 use super::flow::{Card, Flow};
 use super::strip::{STRIP_SIZE, Strip};
 use crate::command::numbers::{counted, grouped, percent};
@@ -145,7 +146,7 @@ impl Change<'_> {
 
     fn on_ring(&self, flow: &Flow) -> Parts {
         let names = Vec::from_iter(self.changed.iter().map(|it| &*it.member.label));
-        let who = if names.len() <= 3 { listed(&names) } else { format!("{} nodes", names.len()) };
+        let who = if names.len() <= 3 { list(&names) } else { format!("{} nodes", names.len()) };
         let (verb, direction) = match (self.is_join, names.len()) {
             (true, _) => ("joins", "to"),
             (false, 1) => ("leaves", "from"),
@@ -170,7 +171,7 @@ impl Change<'_> {
         }
         if self.movement.lost_keys > 0 {
             subtitle = format!(
-                "Lost with {who}: the newest version of {}.",
+                "The newest version of {} was lost with {who}.",
                 counted(self.movement.lost_keys, "key")
             );
         }
@@ -197,7 +198,7 @@ impl Change<'_> {
             subtitle: format!(
                 "From mod {old} to mod {new}, keys also move between the other nodes."
             ),
-            reason: "The nodes take the hashes in turn, so most get another node.",
+            reason: "Changing N reassigns most keys.",
             strip: if self.is_large() { None } else { Strip::by_modulo([before, after]) },
             dial,
         }

@@ -229,7 +229,7 @@ pageTest("no replica is said to lack a write because the recording has dropped i
 
 pageTest("the cache and the log take the place of the ring on one node, and when they are asked for", async (page) => {
   await openAtEnd(page, save("--nodes", "1", "-c", "put a 1; get a; get a"));
-  await shows(page, ".inside", "Hit rate 50.0 %");
+  await shows(page, ".inside", "Hit rate 50.0%");
   await assertAccessible(page);
   await button(page, "Show the ring").click();
   await page.locator(".dial").waitFor();

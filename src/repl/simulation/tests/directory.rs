@@ -175,7 +175,7 @@ fn goto_asks_before_it_drops_several_commands() {
     world.back(1);
     assert_eq!(world.simulation.question_before_goto(future), None);
     world.back(1);
-    assert!(world.simulation.question_before_goto(future).unwrap().starts_with("Discard 2"));
+    assert!(world.simulation.question_before_goto(future).unwrap().starts_with("This discards 2"));
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn closing_message_counts_stopped_nodes() {
         let (mut world, _) = open(directory.path());
         world.run(line).unwrap();
         let message = world.simulation.close().unwrap().unwrap();
-        assert_eq!(message.ends_with("down or stopped)"), has_stopped_node, "{message}");
+        assert_eq!(message.ends_with("down or stopped)."), has_stopped_node, "{message}");
     }
 }
 

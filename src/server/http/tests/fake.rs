@@ -87,7 +87,6 @@ impl Service for Fake {
                             needed: 2,
                             reachable: 1,
                             missing: Vec::new(),
-                            remedy: None,
                         });
                     }
                     b"panic" => panic!("a bug of the node"),
@@ -113,7 +112,6 @@ impl Service for Fake {
                     needed: 2,
                     acks: vec!["b".to_owned()],
                     missing: Vec::new(),
-                    remedy: None,
                 });
             }
             KeyAction::Change(change) => {
@@ -209,7 +207,7 @@ impl Service for Fake {
         };
         let label = labels[0].clone();
         match label.as_str() {
-            "busy" => Err(Error::ChangeInProgress { percent: 3 }),
+            "busy" => Err(Error::ChangeInProgress { percent: 3, awaited: Vec::new() }),
             "node1" => Ok(RpcResponse::Removed(RemovalReply {
                 removed: label,
                 pairs: Vec::new(),

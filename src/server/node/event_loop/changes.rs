@@ -6,12 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim_core::error::leader::LostMajority;
 use kvsim_core::error::outcome::{self, NodeFacts, SilentNode};
+use kvsim_core::error::{LostMajority, NoLeaderReason};
 use kvsim_core::node::{Admitted, Rejection};
 use kvsim_core::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
 use kvsim_core::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
 use kvsim_core::protocol::wire::PeerAddr;
+use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, NodeId, Time};
 use kvsim_sim::api::{AdminCommand, Error, PairReport};
 use log::warn;
@@ -197,35 +198,25 @@ impl NodeLoop {
             without_vote: names(&mut missing.iter().filter(|node| self.is_alive(**node))),
             has_appointment: self.node.agent().election().appointment().is_some(),
         };
-        match lost.remedy().filter(|_| !missing.is_empty()) {
-            Some(remedy) => {
-                let missing = names(&mut missing.iter()).join(", ");
-                no_leader(
-                    &format!("{missing} cannot vote, and the other voters are not a majority"),
-                    &remedy,
-                )
-            }
-            None => self.rejected(Rejection::Electing),
+        if missing.is_empty() {
+            return self.rejected(Rejection::Electing);
         }
+        let missing = list(&names(&mut missing.iter()));
+        let why = format!("{missing} cannot vote, and an election needs a majority of the voters");
+        Error::NoLeader(NoLeaderReason { why, lost })
     }
 
     fn rejected(&self, rejection: Rejection) -> Error {
-        let is_busy = matches!(rejection, Rejection::ChangeInProgress { .. });
-        let error = outcome::rejected(rejection, &|node| self.name(node));
+        let Rejection::ChangeInProgress { percent } = rejection else {
+            return outcome::rejected(rejection, &|node| self.name(node));
+        };
 
-        let awaited =
-            self.node.agent().change().map(|(_, running)| running.waits_for()).unwrap_or_default();
-        let down: Vec<String> =
-            awaited.into_iter().filter(|id| !self.is_alive(*id)).map(|id| self.name(id)).collect();
-        if !is_busy || down.is_empty() {
-            return error;
+        let mut awaited = Vec::new();
+        if let Some((_, running)) = self.node.agent().change() {
+            let down = running.waits_for().into_iter().filter(|id| !self.is_alive(*id));
+            awaited.extend(down.map(|id| self.name(id)));
         }
-        Error::Relayed(error.diagnostic().hint(format!(
-            "it waits for {}: restart the nodes that are down, or remove nodes that are \
-             permanently lost: removenode {} --force",
-            down.join(", "),
-            down.join(" ")
-        )))
+        Error::ChangeInProgress { percent, awaited }
     }
 
     /// Responds to the RPCs that `event` completes.
@@ -276,9 +267,11 @@ impl NodeLoop {
                 Some((restore, node)),
             ) if *change == restore && moved.possible_loss => {
                 let loss = if self.topology().has_single_copies() {
-                    "no other node has a copy of its keys: writes that its log has lost are gone"
+                    "no other node has a copy of its keys, so the writes that its log has lost \
+                     are gone"
                 } else {
-                    "too few other replicas were intact: writes that none of them kept are gone"
+                    "too few other replicas were intact, so the writes that none of them kept are \
+                     gone"
                 };
                 warn!("{} is restored, but {loss}", self.name(node));
             }
@@ -402,15 +395,15 @@ impl NodeLoop {
 }
 
 /// Returns the error for an RPC that has not reached a leader.
-pub fn no_leader(why: &str, remedy: &str) -> Error {
-    Error::NoLeader { why: why.to_owned(), remedy: remedy.to_owned() }
+pub fn no_leader(why: &str) -> Error {
+    Error::NoLeader(NoLeaderReason::new(why))
 }
 
 /// The warnings in the answer to a forced removal.
 const FORCED_REMOVAL_NOTES: [&str; 2] = [
-    "writes that only a dead node still had are lost; no other node can list them",
-    "never start a removed node again: until it reaches a member, it may acknowledge writes that \
-     are then lost",
+    "any writes that only the removed nodes had are lost, and no other node can list them",
+    "never start a removed node again, because until it reaches a member, it may acknowledge \
+     writes that are then lost",
 ];
 /// How long an RPC may wait for an election or for the leader's own task.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,6 +1,5 @@
 //! Logs what happens to the node: ring changes, failure detection, elections and outages.
 
-use kvsim_core::error::first_names;
 use kvsim_core::error::outcome::NodeFacts;
 use kvsim_core::node::NodeOutage;
 use kvsim_core::protocol::agent::{AgentEvent, LeaderTask};
@@ -8,9 +7,11 @@ use kvsim_core::protocol::membership::MembershipEvent;
 use kvsim_core::protocol::ring_change::ChangeOutcome;
 use kvsim_core::ring::Member;
 use kvsim_core::types::NodeId;
+use kvsim_core::types::prose::first_names;
 use log::{debug, info, warn};
 
 use super::NodeLoop;
+use crate::command::Hints;
 
 /// The state that was last logged.
 #[derive(Default)]
@@ -61,7 +62,7 @@ impl NodeLoop {
             Some((node, term)) => {
                 info!("node {} was elected leader in term {term}", self.name(node))
             }
-            None => warn!("no leader is known; waiting for an election"),
+            None => warn!("waiting for an election, because no leader is known"),
         }
         self.logged.leader = leader;
     }
@@ -75,7 +76,7 @@ impl NodeLoop {
             None => info!("serving clients"),
             Some(NodeOutage::Joining) => info!("joining the ring"),
             Some(NodeOutage::ShuttingDown) => info!("shutting down"),
-            Some(outage) => warn!("not serving: {outage}"),
+            Some(outage) => warn!("not serving: {}", Hints::NODE.diagnose(&outage.clone().into())),
         }
         self.logged.outage = outage;
     }
@@ -88,7 +89,7 @@ impl NodeLoop {
                 info!("restoring node {}", self.name(node));
             }
             AgentEvent::ChangeEnded { ended: ChangeOutcome::Aborted { silent }, .. } => {
-                warn!("aborted a change that was waiting for node {}", self.name(silent));
+                warn!("aborted a ring change that was waiting for node {}", self.name(silent));
             }
             _ => {}
         }

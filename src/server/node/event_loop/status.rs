@@ -11,6 +11,7 @@ use kvsim_sim::api::summary::primary_shares;
 use kvsim_sim::api::{NodeState, OperationMetrics};
 
 use super::NodeLoop;
+use crate::command::Hints;
 use crate::engine::live::messages::{
     EndedOperations, GossipMember, MembersPage, RingMember, RingPage, StatusPage,
 };
@@ -27,7 +28,7 @@ impl NodeLoop {
             number: self.me(),
             address: self.address_of(self.me()),
             state: self.state(),
-            outage: self.outage().map(|outage| outage.diagnostic().without_code()),
+            outage: self.outage().map(|outage| Hints::NODE.diagnose(&outage.into()).without_code()),
             cluster: self.cluster(),
             epoch: topology.epoch(),
             copies: topology.record().copies,

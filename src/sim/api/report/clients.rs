@@ -1,5 +1,6 @@
 //! The settings and the report of `clients`.
 
+use kvsim_core::error::Error;
 use kvsim_core::types::{Diagnostic, Duration, Level, named_enum};
 use serde::Serialize;
 
@@ -198,6 +199,9 @@ pub struct FrequentError {
     /// The first error of this kind. The others have the same code, but their messages may differ.
     #[serde(flatten)]
     pub error: Diagnostic,
+    /// The facts of that error, from which the program chooses its hint.
+    #[serde(skip)]
+    pub cause: Error,
     /// The number of requests that ended with this kind of error.
     pub count: u64,
 }

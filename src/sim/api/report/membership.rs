@@ -1,5 +1,6 @@
 //! Reports on leader election and gossip membership.
 
+use kvsim_core::error::NoLeaderReason;
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::ring::Zone;
 use kvsim_core::types::Epoch;
@@ -55,16 +56,6 @@ pub struct LeaderView {
     pub leader: Option<String>,
     /// The newest term it knows.
     pub term: u64,
-}
-
-/// The reason why a cluster has no leader.
-#[derive(Clone, Debug, Serialize)]
-pub struct NoLeaderReason {
-    /// The cause, such as voters that are down.
-    pub why: String,
-    /// The steps that would bring a leader back.
-    #[serde(skip)]
-    pub remedy: String,
 }
 
 /// The membership as the nodes know it from gossip.

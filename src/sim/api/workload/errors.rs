@@ -23,25 +23,19 @@ impl ErrorTally {
         let kind = ErrorKind {
             variant: discriminant(error),
             code: error.code(),
-            absence: first_absence(error),
+            absence: error.missing().first().map(|(_, why)| discriminant(why)),
         };
         match self.0.iter_mut().find(|(known, _)| *known == kind) {
             Some((_, first)) => first.count += 1,
-            None => self.0.push((kind, FrequentError { error: error.diagnostic(), count: 1 })),
+            None => self.0.push((
+                kind,
+                FrequentError { error: error.diagnostic(), cause: error.clone(), count: 1 },
+            )),
         }
     }
 
     pub(super) fn most_frequent(&self) -> Option<FrequentError> {
         self.0.iter().map(|(_, first)| first).max_by_key(|first| first.count).cloned()
-    }
-}
-
-fn first_absence(error: &Error) -> Option<Discriminant<Absence>> {
-    match error {
-        Error::NoQuorum { missing, .. }
-        | Error::WriteTimeout { missing, .. }
-        | Error::ReadTimeout { missing, .. } => missing.first().map(|(_, why)| discriminant(why)),
-        _ => None,
     }
 }
 
@@ -51,18 +45,18 @@ mod tests {
     use crate::api::Diagnostic;
 
     #[test]
-    fn relayed_errors_count_by_code() {
+    fn external_errors_count_by_code() {
         let mut tally = ErrorTally::default();
         for key in ["a", "b", "c"] {
-            tally.add(&Error::Relayed(Diagnostic::new(
+            tally.add(&Error::External(Diagnostic::new(
                 ErrorCode::AccessDenied,
                 format!("no rights for {key}"),
             )));
         }
         for _ in 0..2 {
-            tally.add(&Error::Relayed(Diagnostic::new(ErrorCode::Unavailable, "LOADING")));
+            tally.add(&Error::External(Diagnostic::new(ErrorCode::Unavailable, "LOADING")));
         }
-        let FrequentError { error, count } = tally.most_frequent().unwrap();
+        let FrequentError { error, count, .. } = tally.most_frequent().unwrap();
         assert_eq!((&*error.message, count), ("no rights for a", 3));
     }
 }

@@ -195,8 +195,7 @@ fn retried_request_counts_once() {
     let options = ClientsOptions { reads: 0.0, retries: 1, ..open_loop() };
     let mut workload = Workload::new(options, Time(0));
     let rng = &mut Rng::from_seed(1);
-    let timeout =
-        Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), remedy: None };
+    let timeout = Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() };
     for second in [Ok(&success()), Err(&Error::NoNodes)] {
         let request = workload.begin(Duration::from_micros(100), rng);
         let (_, first_try) = workload.attempt(&request);

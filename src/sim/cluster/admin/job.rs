@@ -15,6 +15,7 @@ use std::task::{Poll, ready};
 
 use kvsim_core::protocol::ring_change::{Change, TransferStats};
 use kvsim_core::ring::Member;
+use kvsim_core::types::prose::list;
 use kvsim_core::types::{NodeId, Time};
 
 use super::settle::poll_settled;
@@ -188,7 +189,7 @@ impl AdminJob {
             if self.command.drop_removed(&cluster.world.topology) {
                 let notes = vec![format!(
                     "the change that was in progress has ended without {}",
-                    nodes.join(" and ")
+                    list(&nodes)
                 )];
                 let took = cluster.world.now.duration_since(self.started);
                 let epoch = cluster.world.topology.epoch();

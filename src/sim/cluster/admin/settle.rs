@@ -6,9 +6,11 @@
 
 use std::task::{Poll, ready};
 
+use kvsim_core::error::describe_absences;
 use kvsim_core::protocol::agent::{Agent, LeaderTask};
 use kvsim_core::protocol::ring_change::ChangeOutcome;
 use kvsim_core::types::NodeId;
+use kvsim_core::types::prose::list;
 
 use super::wait::{LEADER_TIMEOUT, WaitTimer, poll_change};
 use crate::api::Error;
@@ -37,34 +39,26 @@ pub(in crate::cluster) fn poll_settled(
         tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
 
     let unsettled = started.iter().copied().filter(|id| !world.is_settled(*id));
-    let blocker = match result {
+    match result {
         Ok(()) => {
             // A node for which a task has ended needs no second note.
-            let ignored = unsettled.clone().filter(|id| !tasks.keys().any(|task| task.is_for(*id)));
+            let ignored = unsettled.filter(|id| !tasks.keys().any(|task| task.is_for(*id)));
             notes.extend(ignored.map(|id| waiting_note(world, id)));
-            None
         }
-        Err(Error::NoLeader { .. } | Error::ChangeHasNoLeader { .. }) => {
+        Err(Error::NoLeader(_) | Error::ChangeHasNoLeader { .. }) => {
             notes.extend(started.iter().map(|id| waiting_note(world, *id)));
-            None
         }
-        Err(Error::ChangeBlocked { label, percent }) => {
-            Some((percent, format!("{label}: restart {label}")))
-        }
-        Err(Error::ChangePaused { label, percent }) => {
-            Some((percent, format!("{label}: resume {label}")))
-        }
-        Err(Error::ChangeNeeds { nodes, percent, remedy }) => {
-            let nodes: Vec<String> = nodes.into_iter().map(|(label, _)| label).collect();
-            Some((percent, format!("{}: {remedy}", nodes.join(" and "))))
+        Err(Error::ChangeBlocked { nodes, .. }) => {
+            let cause = describe_absences(&nodes);
+            notes.extend(unsettled.map(|id| {
+                format!(
+                    "{} is serving, but its recovery waits for a ring change that is stuck because \
+                     {cause}",
+                    world.label(id)
+                )
+            }));
         }
         Err(error) => return Poll::Ready(Err(error)),
-    };
-
-    if let Some((percent, needs)) = blocker {
-        let behind =
-            format!("its recovery waits for a ring change ({percent} %) that needs {needs}");
-        notes.extend(unsettled.map(|id| format!("{} is serving; {behind}", world.label(id))));
     }
     Poll::Ready(Ok(notes))
 }
@@ -123,19 +117,23 @@ pub(in crate::cluster) fn task_note(
         }
         ChangeOutcome::Aborted { silent } if silent == id => {
             if is_restore {
-                format!("{label} {limited}: it does not answer the leader")
+                format!("{label} {limited}, because it does not respond to the leader")
             } else {
                 format!(
-                    "{label} does not answer the leader: it has not received the current ring yet"
+                    "{label} does not respond to the leader, so it has not received the current \
+                     ring yet"
                 )
             }
         }
         ChangeOutcome::Aborted { silent } => {
             let other = world.label(silent);
             if is_restore {
-                format!("{label} {limited} until {other} answers: {NOBODY_KNOWS}")
+                format!("{label} {limited} until {other} responds, because {NOBODY_KNOWS}")
             } else {
-                format!("{label} holds keys that it no longer owns: {other} does not answer")
+                format!(
+                    "{label} still holds keys that it no longer owns, because {other} does not \
+                     respond"
+                )
             }
         }
     })
@@ -158,13 +156,13 @@ fn waiting_note(world: &World, id: NodeId) -> String {
     let (nodes, why) = if !awaited.is_empty() {
         (awaited, NOBODY_KNOWS)
     } else if !voters.is_empty() {
-        (voters, "without a majority there is no leader to restore it")
+        (voters, "only a leader can restore it, and an election needs a majority")
     } else {
         return format!("{label} {limited} until a leader hears from it and restores it");
     };
 
     let verb = if nodes.len() == 1 { "is" } else { "are" };
-    format!("{label} {limited} until {} {verb} up: {why}", nodes.join(" and "))
+    format!("{label} {limited} until {} {verb} up, because {why}", list(&nodes))
 }
 
 /// Says what a recovering node does not do.

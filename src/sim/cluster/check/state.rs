@@ -123,27 +123,29 @@ impl StateCheck<'_> {
         if let Some((stage, percent)) = self.ring_change {
             let stage = stage_name(stage);
             notes.push(format!(
-                "a ring change is in progress ({stage}, {percent} %): copies are not counted"
+                "a ring change is in progress ({stage}, {percent}%), so copies are not counted"
             ));
         }
         let in_flight = world.clients.counts().in_flight;
         if in_flight > 0 {
             notes.push(match in_flight {
-                1 => "1 operation is in flight: its write may or may not take effect".to_owned(),
+                1 => "1 operation is in flight, so its write may or may not take effect".to_owned(),
                 _ => format!(
-                    "{in_flight} operations are in flight: their writes may or may not take effect"
+                    "{in_flight} operations are in flight, so their writes may or may not take \
+                     effect"
                 ),
             });
         }
         let faults: Vec<String> = world.faults().iter().map(ToString::to_string).collect();
         if !faults.is_empty() {
-            notes.push(format!("active faults: {}; heal clears them", faults.join("; ")));
+            notes.push(format!("active faults: {} (`heal` ends them)", faults.join("; ")));
         }
 
         let acks = &self.checkers.acks;
         if acks.forgets_entries {
             notes.push(
-                "KV-4 is not checked: the session has too many writes to remember their values"
+                "KV-4 is not checked, because the session has too many writes to remember their \
+                 values"
                     .to_owned(),
             );
         }
@@ -324,7 +326,7 @@ fn unequal(
 }
 
 fn failed_log(label: &str) -> String {
-    format!("the log of {label} has failed: it is not checked until the node restarts")
+    format!("the log of {label} has failed, so it is not checked until the node restarts")
 }
 
 /// Invariants that only an observer of every event can check.

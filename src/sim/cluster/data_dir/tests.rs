@@ -48,7 +48,7 @@ fn open_fails_if_all_logs_are_missing() {
         let config = ClusterConfig { recover_prefix, ..config() };
         let error = Cluster::open(config, Backing::Disk(Arc::new(disk.clone()))).unwrap_err();
         assert!(
-            error.to_string().contains("KV-E102") && error.to_string().contains("all node logs in"),
+            error.to_string().contains("KV-E102") && error.to_string().contains("all logs in"),
             "{error}"
         );
         assert_eq!(disk.dump(), before, "nothing was changed");

@@ -540,7 +540,7 @@ impl Recorder {
             let key = ShortKey(hidden.key.clone());
             let loser = written(&write_summary(world, &hidden.loser));
             let winner = written(&write_summary(world, &hidden.winner));
-            format!("{what} {key}: {loser} is hidden by {winner}; {why}")
+            format!("{what} {key}: {loser} is hidden by {winner}, because {why}")
         };
         let versions = [Some(hidden.loser.version), Some(hidden.winner.version)];
         self.mark_operation(world, op, &hidden.key, sample, &versions, describe);

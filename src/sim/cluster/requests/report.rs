@@ -1,13 +1,13 @@
 //! Turns a coordinator's outcome into a report or an error, adding what only the simulator knows.
 
 use kvsim_core::error::outcome::NodeFacts;
+use kvsim_core::node::RestoreWait;
 use kvsim_core::node::{ClientAnswer, ClientOp};
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::operation::Outcome;
 use kvsim_core::types::{Entry, NodeId, Time};
 
 use crate::api::{Absence, Error, MissedWrite, OpReport, ReadReport, WriteReport};
-use crate::cluster::change::ChangeLog;
 use crate::cluster::check::ack_history::{AckHistory, loss_reports, write_summary};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
@@ -117,18 +117,15 @@ pub(super) fn timeout_error(world: &World, id: OperationId) -> Option<Error> {
         client.request.level.need(world.topology.replicas(client.request.key.token()).len());
     let missing = vec![(world.label(client.coordinator), why)];
     Some(match client.request.op {
-        ref op if !op.is_write() => {
-            Error::ReadTimeout { needed, acks: Vec::new(), missing, remedy: None }
-        }
+        ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing },
         ClientOp::Transaction(_) => Error::CommitUnknown { missing },
-        _ => Error::WriteTimeout { needed, acks: Vec::new(), missing, remedy: None },
+        _ => Error::WriteTimeout { needed, acks: Vec::new(), missing },
     })
 }
 
 /// Adds the simulator's knowledge of the nodes to the errors of one coordinator.
 pub(super) struct CoordinatorFacts<'a> {
     pub world: &'a World,
-    pub changes: &'a ChangeLog,
     pub coordinator: NodeId,
 }
 
@@ -158,8 +155,15 @@ impl NodeFacts for CoordinatorFacts<'_> {
         self.world.is_recovering(node)
     }
 
-    fn restore_remedy(&self, recovering: &[NodeId]) -> Option<String> {
-        Some(self.changes.restore_remedy(self.world, recovering, self.coordinator))
+    fn restore_wait(&self, node: NodeId) -> RestoreWait {
+        let world = self.world;
+        let health = |id| {
+            if !world.is_responsive(id) || world.are_partitioned(self.coordinator, id) {
+                return None;
+            }
+            Some(world.process(id)?.replica().condition())
+        };
+        RestoreWait::new(&world.topology, &[node], &health)
     }
 }
 

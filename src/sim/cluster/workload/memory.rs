@@ -16,7 +16,8 @@ pub(super) fn check_memory(
     if megabytes <= MAX_MEGABYTES {
         return Ok(());
     }
-    let setting = "the memory for this run in MB, which grows with --keys, --value-size and --for,";
+    let setting =
+        "the memory for this run in MB, which grows with `--keys`, `--value-size` and `--for`,";
     Err(Error::Setting { setting, given: megabytes, least: 1, most: MAX_MEGABYTES })
 }
 

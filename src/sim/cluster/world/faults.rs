@@ -362,8 +362,8 @@ impl World {
         let seconds = ahead.as_micros().div_ceil(Duration::SECOND.as_micros());
         (ahead > MAX_AHEAD).then(|| {
             format!(
-                "the skew has left versions up to {seconds} s in the future: until then, a put of \
-                 their keys takes two rounds, and twice the capacity"
+                "the skew has left versions up to {seconds} s in the future, so until then a \
+                 `put` of those keys takes two rounds and twice the capacity"
             )
         })
     }
@@ -751,12 +751,15 @@ impl World {
         let label = self.label(id);
         if self.wal_error(id).is_some() {
             return Some(format!(
-                "the log of {label} accepts no writes until a restart: restart {label}"
+                "the log of {label} accepts no writes until you run `restart {label}`"
             ));
         }
-        let seconds = self.disk_seconds_left([&id]);
+        let seconds = self.disk_busy_for(id).as_micros() / Duration::SECOND.as_micros();
         (seconds > 0).then(|| {
-            format!("{label} is still in a slow disk write: advance {}s finishes it", seconds + 1)
+            format!(
+                "{label} is still busy with a slow disk write; `advance {}s` lets it finish",
+                seconds + 1
+            )
         })
     }
 

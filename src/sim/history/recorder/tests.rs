@@ -54,7 +54,7 @@ fn timeout_is_indeterminate_and_retires_client() {
 fn read_that_timed_out_has_failed() {
     let mut recorder = unlimited();
     let timeout =
-        Error::Relayed(crate::api::Diagnostic::new(ErrorCode::Timeout, "no answer in time"));
+        Error::External(crate::api::Diagnostic::new(ErrorCode::Timeout, "no answer in time"));
     record(&mut recorder, "a", &KeyAction::Get, &Err(timeout));
     assert_eq!(recorder.history().operations[0].outcome, OpStatus::Failed);
 }

@@ -85,7 +85,7 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     match &campaign.failed {
         None if campaign.is_stopped => page.lead("stopped: no violation so far"),
         None if totals.is_undecided() => page.lead(&format!(
-            "undecided: {unchecked}; a campaign passes with at most {MAX_UNDECIDED_PERCENT} %"
+            "undecided: {unchecked}; a campaign passes with at most {MAX_UNDECIDED_PERCENT}%"
         )),
         None if totals.undecided > 0 => page.lead(&format!("no violation found; {unchecked}")),
         None => page.lead("no violation"),

@@ -363,9 +363,9 @@ fn undecided_seed_does_not_count_as_passed() {
     Clean, ok true, first null: no violation
     Clean, ok true, first 7: no violation found; 3 of 100 seeds unchecked
     Undecided, ok false, first 6: undecided: 4 of 100 seeds unchecked; \
-        a campaign passes with at most 3 %
+        a campaign passes with at most 3%
     Undecided, ok false, first 1: undecided: 1 of 1 seed unchecked; \
-        a campaign passes with at most 3 %
+        a campaign passes with at most 3%
     ");
 }
 
@@ -490,7 +490,7 @@ fn failure_report_matches_snapshot() {
     shrunk from 30 operations and 5 other steps to 2 operations and 1 other step: \
         3 nodes, 3 replicas, 8 vnodes per node, --sync never
 
-            0 us  put quorum1 7... --consistency quorum
+            0 µs  put quorum1 7... --consistency quorum
           1.5 ms  kill node2 --power-loss
           1.5 ms  get quorum1 --consistency quorum
           1.5 ms  (the steps have ended; the cluster must recover)
@@ -504,7 +504,7 @@ fn failure_report_matches_snapshot() {
     the last messages about quorum1:
 
                 node1   node3
-       900 us      ├──────►│     put (sent 10 us)
+       900 µs      ├──────►│     put (sent 10 µs)
 
     to play only these steps (add --save FILE.html to watch them):
       cargo simulate --seed 5 --profile network --ops 30 --story nodes=3,end=4,outage,0,2,3

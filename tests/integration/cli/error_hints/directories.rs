@@ -134,7 +134,7 @@ fn loss_of_only_replica_is_reported() {
     zero_sector(workspace.segment("node2"));
     let said = text(&workspace.run("count", &["--recover", "prefix"]).stderr);
     assert!(
-        said.contains("node2: moved the damaged file") && said.contains("no other node has a copy"),
+        said.contains("the log of node2 was corrupt") && said.contains("no other node has a copy"),
         "{said}"
     );
 }
@@ -229,7 +229,7 @@ fn e102_returned_segment_completes_log() {
 fn e102_returned_node_directories_open() {
     let (workspace, nodes) = (Workspace::new(), ["node1", "node2", "node3"]);
     nodes.iter().for_each(|node| workspace.rename(&format!("d/{node}"), node));
-    workspace.is_refused(&[], "KV-E102", "put the node directories back");
+    workspace.is_refused(&[], "KV-E102", "put the files back");
     nodes.iter().for_each(|node| workspace.rename(node, &format!("d/{node}")));
     workspace.is_whole(&[]);
 }
@@ -309,7 +309,7 @@ fn e105_own_log_replaces_copy() {
     workspace.is_refused(
         &[],
         "KV-E105",
-        "move node2 out of the data directory, then put back the original",
+        "move that log out of the data directory, then put back the original",
     );
     workspace.rename("d/node2", "aside");
     workspace.rename("own", "d/node2");
@@ -320,7 +320,7 @@ fn e105_own_log_replaces_copy() {
 fn e106_another_directory_opens() {
     let workspace = Workspace::new();
     drop(kvsim::KeyValueStore::builder().directory(workspace.path("library")).build().unwrap());
-    workspace.is_refused(&["--data-dir", "library"], "KV-E106", "choose another --data-dir");
+    workspace.is_refused(&["--data-dir", "library"], "KV-E106", "choose another `--data-dir`");
     workspace.succeeds("put a 1", &["--data-dir", "other"]);
 }
 
@@ -357,7 +357,7 @@ fn e120_freed_space_admits_directory() {
     let (workspace, directory) = (Workspace::new(), disk.directory());
     let flags = ["--data-dir", directory.to_str().unwrap()];
     disk.fill();
-    workspace.is_refused(&flags, "KV-E120", "free some space, or choose another --data-dir");
+    workspace.is_refused(&flags, "KV-E120", "free some space, or choose another `--data-dir`");
     disk.make_room();
     workspace.succeeds("put a 1", &flags);
 }
@@ -398,12 +398,12 @@ fn e122_another_directory_can_be_made() {
     workspace.is_refused(
         &["--data-dir", &"too long".repeat(100)],
         "KV-E122",
-        "choose another --data-dir",
+        "choose another `--data-dir`",
     );
     workspace.succeeds("put a 1", &["--data-dir", "other"]);
 }
 
-/// Wherever the descriptors run out, the log is neither called damaged nor cut.
+/// Wherever the descriptors run out, the log is neither called corrupt nor cut.
 #[test]
 fn e123_log_opens_with_more_descriptors() {
     let workspace = Workspace::new();
@@ -415,7 +415,9 @@ fn e123_log_opens_with_more_descriptors() {
         text(&shell.output().unwrap().stderr)
     };
     let refusals: Vec<String> = (4..16).map(with_limit).collect();
-    assert!(refusals.iter().all(|stderr| !stderr.contains("damaged")), "{refusals:#?}");
+    for word in ["corrupt", "damaged"] {
+        assert!(refusals.iter().all(|stderr| !stderr.contains(word)), "{refusals:#?}");
+    }
     assert_advises(
         refusals.iter().find(|stderr| stderr.contains("KV-E123")).unwrap(),
         "KV-E123",
@@ -427,7 +429,7 @@ fn e123_log_opens_with_more_descriptors() {
 #[test]
 fn e140_directory_opens_without_flag() {
     let workspace = Workspace::new();
-    workspace.is_refused(&["--replicas", "2"], "KV-E140", "omit the flag");
+    workspace.is_refused(&["--replicas", "2"], "KV-E140", "omit `--replicas`");
     workspace.is_whole(&[]);
 }
 
@@ -444,7 +446,7 @@ fn e142_large_load_is_undone_with_a_tmpdir() {
             .unwrap()
     };
     let refused = run("missing");
-    assert_advises(&text(&refused.stderr), "KV-E142", "set TMPDIR");
+    assert_advises(&text(&refused.stderr), "KV-E142", "set `TMPDIR`");
     assert!(text(&refused.stdout).ends_with("3 keys\n"), "{refused:?}");
     assert!(text(&run(".").stdout).ends_with("2 keys\n"));
 }
@@ -453,7 +455,7 @@ fn e142_large_load_is_undone_with_a_tmpdir() {
 fn e402_fixed_file_loads() {
     let workspace = Workspace::new();
     fs::write(workspace.path("in.tsv"), "a 1\n").unwrap();
-    workspace.rejects_file("load in.tsv", "fix the line and load again");
+    workspace.rejects_file("load in.tsv", "fix the line and load the file again");
     fs::write(workspace.path("in.tsv"), "a\t1\n").unwrap();
     workspace.succeeds("load in.tsv", &[]);
 }
@@ -462,7 +464,7 @@ fn e402_fixed_file_loads() {
 fn e402_converted_file_loads() {
     let workspace = Workspace::new();
     fs::write(workspace.path("in.tsv"), b"\xff\xfea\0\t\x001\0\n\0").unwrap();
-    workspace.rejects_file("load in.tsv", "save it as UTF-8 and load again");
+    workspace.rejects_file("load in.tsv", "save it as UTF-8 and load it again");
     fs::write(workspace.path("in.tsv"), "a\t1\n").unwrap();
     workspace.succeeds("load in.tsv", &[]);
 }
@@ -472,7 +474,7 @@ fn e402_corrected_path_is_read() {
     let workspace = Workspace::new();
     for (command, content) in [("load ", "a\t1\n"), ("latency file:", "5\n")] {
         fs::write(workspace.path("right"), content).unwrap();
-        workspace.rejects_file(&format!("{command}wrong"), "check the name");
+        workspace.rejects_file(&format!("{command}wrong"), "check the path");
         workspace.succeeds(&format!("{command}right"), &[]);
     }
 }
@@ -480,7 +482,7 @@ fn e402_corrected_path_is_read() {
 #[test]
 fn e402_dump_succeeds_with_another_name() {
     let workspace = Workspace::new();
-    workspace.rejects_file("dump missing/out.tsv", "check the name");
+    workspace.rejects_file("dump missing/out.tsv", "check the path");
     workspace.succeeds("dump out.tsv", &[]);
     workspace.rejects_file("dump out.tsv", "choose another name");
     workspace.succeeds("dump other.tsv", &[]);
@@ -490,7 +492,7 @@ fn e402_dump_succeeds_with_another_name() {
 fn e402_commented_heading_is_skipped() {
     let workspace = Workspace::new();
     fs::write(workspace.path("ms.txt"), "delay\n5\n").unwrap();
-    workspace.rejects_file("latency file:ms.txt", "start other lines with #");
+    workspace.rejects_file("latency file:ms.txt", "start comments with `#`");
     fs::write(workspace.path("ms.txt"), "# delay\n5\n").unwrap();
     workspace.succeeds("latency file:ms.txt", &[]);
 }

@@ -57,7 +57,7 @@ fn e102_node_without_identity_is_rebuilt() {
     let directory = world.directory(nodes[1].port);
     fs::remove_dir_all(directory.join(nodes[1].port.to_string())).unwrap();
     fs::remove_file(directory.join("PEERS")).unwrap();
-    let advice = "move it away, and start the node with --join HOST:PORT --recover prefix";
+    let advice = "move it away, and start the node with `--join HOST:PORT --recover prefix`";
     assert_advises(&world.refused(nodes[1].port, &["--recover", "prefix"]), "KV-E102", advice);
     fs::rename(&directory, world.directory(0)).unwrap();
     world.start(nodes[1], &["--join", &nodes[0].address(), "--recover", "prefix"]);
@@ -71,7 +71,7 @@ fn e102_node_without_recover_founds_cluster() {
     assert_advises(
         &world.refused(node.port, &["--recover", "prefix"]),
         "KV-E102",
-        "omit --recover",
+        "omit `--recover`",
     );
     world.restart(node);
 }
@@ -110,7 +110,7 @@ fn e140_node_starts_without_id() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
     world.kill(node);
-    assert_advises(&world.refused(node.port, &["--id", "other"]), "KV-E140", "omit the flag");
+    assert_advises(&world.refused(node.port, &["--id", "other"]), "KV-E140", "omit `--id`");
     world.restart(node);
 }
 
@@ -158,7 +158,7 @@ fn e145_started_contact_admits_node() {
 #[test]
 fn e145_node_without_join_founds_cluster() {
     let (mut world, node) = (World::new(), Node::new());
-    let advice = "give the address of a running node, or omit --join";
+    let advice = "give the address of a running node, or omit `--join`";
     assert_advises(&world.refused(node.port, &["--join", &node.address()]), "KV-E145", advice);
     world.restart(node);
 }
@@ -181,7 +181,7 @@ fn e147_joined_nodes_list_members() {
     let mut world = World::new();
     let [first, second] = [(); 2].map(|()| world.cluster(1)[0]);
     let members = || client(first, "members", &["--peers", &second.address()]);
-    let advice = format!("--join {} and a new --data-dir", first.address());
+    let advice = format!("`--join {}` and a new `--data-dir`", first.address());
     assert_advises(&text(&members().stderr), "KV-E147", &advice);
     world.kill(second);
     world.start(second, &["--join", &first.address(), "--data-dir", "new"]);
@@ -228,7 +228,7 @@ fn e204_only_voter_is_replaced() {
         world.until("it answers", || Client::new().ask(nodes[0], "GET", "/kv/apple", b""));
     assert!(reason.contains("has lost part of its log"), "{reason}");
     let removal = format!("removenode {} --force", nodes[0].port);
-    let advice = format!("kill {}; {removal}", nodes[0].port);
+    let advice = format!("stop it, remove it with `{removal}`");
     world.until("it advises a removal", || {
         text(&client(nodes[1], "repair", &[]).stderr).contains(&advice).then_some(())
     });

@@ -24,7 +24,7 @@ export function Cache({ node }: { node: Node }) {
       </h3>
       {hits + misses > 0 && (
         <p class="hit-rate" style={{ "--fill": hits / (hits + misses) }}>
-          Hit rate <b>{((100 * hits) / (hits + misses)).toFixed(1)} %</b>
+          Hit rate <b>{((100 * hits) / (hits + misses)).toFixed(1)}%</b>
         </p>
       )}
       {oldest !== undefined && (

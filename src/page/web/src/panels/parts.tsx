@@ -87,9 +87,9 @@ export function Prose({ text }: { text: string }) {
   );
 }
 
-/** Keeps a line from breaking inside a flag or a percentage. */
+/** Keeps a line from breaking inside a flag. */
 export const words = (text: string) =>
-  text.split(/(--[a-z-]+|\d %)/).map((part, i) => (i % 2 ? <span class="flag">{part}</span> : part));
+  text.split(/(--[a-z-]+)/).map((part, i) => (i % 2 ? <span class="flag">{part}</span> : part));
 
 export const MarkSymbol = ({ kind }: Pick<Entry<"mark">, "kind">) => (
   <span class={`symbol ${kind}`} data-symbol={MARKS[kind].symbol} aria-hidden="true" />

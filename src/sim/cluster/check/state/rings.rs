@@ -38,7 +38,7 @@ impl StateCheck<'_> {
             let own = topology.epoch().0;
             if own < newest && self.ring_change.is_none() {
                 let note = format!(
-                    "{label} is at epoch {own}, the cluster at {newest}: it has not caught up yet"
+                    "{label} has not caught up yet (it is at epoch {own}, the cluster at {newest})"
                 );
                 report.notes.push(note);
             }

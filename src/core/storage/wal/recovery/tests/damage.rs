@@ -43,9 +43,8 @@ fn mid_log_damage_reports_file_and_offset() {
     let shown = error(&with_file(&disk, &name, &bytes), one_segment());
     insta::assert_snapshot!(
         shown,
-        @"KV-E101 node1/00000000000000000001.wal is damaged at byte 385 (the record's checksum \
-          does not match; a record 206 bytes later shows that it was synced); \
-          use --recover prefix to keep the intact part and restore the rest from the other replicas"
+        @"KV-E101 node1/00000000000000000001.wal is corrupt at byte 385 (the record's checksum \
+          does not match; a record 206 bytes later shows that it was synced)"
     );
 }
 
@@ -57,8 +56,7 @@ fn missing_segment_reports_sequence_number() {
     }
     insta::assert_snapshot!(
         error(&without_file(&disk, &segment(&disk, 1)), one_segment()),
-        @"KV-E102 the log of node1 is missing a segment after sequence number 5: nothing was \
-          changed; put the file back, or get its data from the other replicas with --recover prefix"
+        @"KV-E102 the log of node1 is missing a segment after record 5; nothing was changed"
     );
     let empty = without_file(&written(5, 1 << 20, &[]), "node1/00000000000000000001.wal");
     assert_eq!(
@@ -180,7 +178,7 @@ fn newer_format_is_refused() {
     insta::assert_snapshot!(
         error(&disk, one_segment()),
         @"KV-E104 node1/00000000000000000001.wal has format version 6, but this kvsim supports \
-          only up to 5; use a newer kvsim"
+          only up to 5"
     );
 }
 
@@ -194,9 +192,8 @@ fn log_of_other_node_is_refused() {
     assert_eq!(disk.dump(), before);
     insta::assert_snapshot!(
         error,
-        @"KV-E105 node1/00000000000000000001.wal is the log of another node or of another cluster \
-          (uid 0123456789abcdef, expected 0000000000000007); \
-          move it out of the data directory, and put back the file that belongs there"
+        @"KV-E105 node1/00000000000000000001.wal belongs to another log (its id is \
+          0123456789abcdef, not 0000000000000007)"
     );
 }
 
@@ -272,9 +269,8 @@ fn damaged_compacted_segment_is_refused() {
     is_refused("nothing is torn off a compacted segment", &alone, "KV-E107");
     insta::assert_snapshot!(
         error(&alone, one_segment()),
-        @"KV-E107 the compacted segment node1/00000000000000000001.wal is damaged at byte 126 (the \
-          record's checksum does not match): nothing was changed; use --recover prefix to keep the \
-          intact part and restore the rest from the other replicas"
+        @"KV-E107 the compacted segment node1/00000000000000000001.wal is corrupt at byte 126 (the \
+          record's checksum does not match); nothing was changed"
     );
 }
 
@@ -308,9 +304,8 @@ fn compacted_segment_cut_anywhere_is_damage() {
     }
     insta::assert_snapshot!(
         error(&cut_at(ends[0]), one_segment()),
-        @"KV-E107 the compacted segment node1/00000000000000000001.wal is damaged at byte 126 (the \
-          file is truncated): nothing was changed; use --recover prefix to keep the intact part \
-          and restore the rest from the other replicas"
+        @"KV-E107 the compacted segment node1/00000000000000000001.wal is corrupt at byte 126 (the \
+          file is truncated); nothing was changed"
     );
 }
 
@@ -397,7 +392,9 @@ fn missing_newest_segment_is_refused() {
 
     let (_, recovered, replayed) = open(&shortened, recover_prefix()).unwrap();
     assert!(
-        recovered.note("node1").is_some_and(|note| note.contains("its newest segment is missing"))
+        recovered
+            .note("node1")
+            .is_some_and(|note| note.contains("log segment of node1 is missing"))
     );
     assert!(bodies(&replayed).contains(&crate::storage::record::RecordBody::Recovering {
         lost: record::LostData::Synced

@@ -1,0 +1,391 @@
+//! Chooses the hint for an error of the cluster.
+//!
+//! An [`Error`] holds only facts. What the user can do about it depends on the backend: a real node
+//! has to be started again and waited for, while a simulated one needs `restart` and `advance`.
+//! Every command that a hint suggests is in backticks, and works when it is typed.
+//!
+//! Tests: `tests/integration/cli/error_hints.rs` follows the hints on a simulated cluster, and
+//! `tests/integration/engines/hints.rs` on real stores.
+
+mod requests;
+mod simulated;
+
+use kvsim_core::node::{NodeOutage, RestoreWait};
+use kvsim_core::types::prose::{first_names, is_or_are, list};
+use kvsim_core::types::{KeyChange, LimitError};
+use kvsim_sim::Cluster;
+use kvsim_sim::api::{Backend, Diagnostic, Error, LostMajority, Obstacles, StorageError};
+
+/// The circumstances of an error.
+#[derive(Debug)]
+pub(crate) struct Hints<'a> {
+    target: Target,
+    /// The conditional write or the increment that has failed. Neither can be retried blindly.
+    change: Option<&'a KeyChange>,
+}
+
+/// The place where the user reads a hint.
+#[derive(Debug)]
+enum Target {
+    /// The prompt of a simulated cluster.
+    Simulator(Obstacles),
+    /// The prompt of a real store that kvsim has started, or the shell.
+    Prompt,
+    /// The prompt of a real store whose processes kvsim cannot restart.
+    Client,
+    /// The log or the HTTP API of `kvsim node`.
+    Node,
+}
+
+impl<'a> Hints<'a> {
+    /// The hints for a real store, and for a cluster that is not open.
+    pub(crate) const PROMPT: Hints<'a> = Hints { target: Target::Prompt, change: None };
+    /// The hints of `kvsim node`.
+    pub(crate) const NODE: Hints<'a> = Hints { target: Target::Node, change: None };
+
+    /// Returns the hints for `backend` in its present state.
+    pub(crate) fn new(backend: &mut impl Backend) -> Hints<'a> {
+        let target = if let Some(cluster) = Cluster::downcast(backend) {
+            Target::Simulator(cluster.inspect().obstacles())
+        } else if backend.faults().is_ok() {
+            Target::Prompt
+        } else {
+            Target::Client
+        };
+        Hints { target, change: None }
+    }
+
+    /// Makes the hints safe to follow for a conditional write or an increment.
+    pub(crate) fn for_change(self, change: Option<&'a KeyChange>) -> Hints<'a> {
+        Hints { change, ..self }
+    }
+
+    /// Describes an error with its hint.
+    pub(crate) fn diagnose(&self, error: &Error) -> Diagnostic {
+        Diagnostic { hint: self.hint(error), ..error.diagnostic() }
+    }
+
+    /// Returns the hint. Only an external error may lack one.
+    #[expect(clippy::too_many_lines, reason = "one arm for each variant")]
+    pub(crate) fn hint(&self, error: &Error) -> Option<String> {
+        Some(match error {
+            Error::External(diagnostic) => return diagnostic.hint.clone(),
+            Error::Limit(error) => limit(error).to_owned(),
+            Error::Storage(error) => self.storage(error),
+            Error::Outage(outage) => self.outage(outage),
+
+            // A similar name is not suggested, because the command may be destructive.
+            Error::UnknownNode { known, .. } if !known.is_empty() => existing("node", known),
+            Error::UnknownNode { .. } | Error::NoNodes => "add one with `addnode node1`".to_owned(),
+            Error::UnknownZone { known, .. } => existing("zone", known),
+            Error::NoZones => {
+                "name the nodes instead, or start a cluster with `kvsim --ephemeral --zones 3`"
+                    .to_owned()
+            }
+            Error::NodeExists { .. } => "`nodes` lists the names that are taken".to_owned(),
+            Error::NodeDown { label } => self.restart(&[label.clone()]),
+            Error::NodeUp { label } => format!("to crash it first, run `kill {label}`"),
+            Error::NodePaused { label } => format!("run `resume {label}`"),
+            Error::NotPaused { label } => format!("to pause it, run `pause {label}`"),
+            Error::ZoneDown { zone } => format!("run `restart zone:{zone}`"),
+            Error::ZoneUp { zone } => format!("to crash them first, run `kill zone:{zone}`"),
+            Error::TwoSides { .. } => {
+                "name it once, or leave it out to let it reach both sides".to_owned()
+            }
+            Error::NodeGivenUp { label, leavers } if leavers.is_empty() => {
+                format!("add it again with `advance 20s; addnode {label}`")
+            }
+            Error::NodeGivenUp { leavers, .. } => {
+                format!("finish the removal with {}", self.forced_removal(leavers))
+            }
+
+            Error::NoQuorum { .. }
+            | Error::NoMajority { .. }
+            | Error::WriteTimeout { .. }
+            | Error::ReadTimeout { .. }
+            | Error::ReplicaDisks { .. }
+            | Error::WriteUnanswered { .. }
+            | Error::DiskFull { .. }
+            | Error::Contended { .. } => self.failed_request(error),
+            Error::NoNodeAnswered { advice, .. } => advice.clone(),
+            Error::CommitUnknown { .. } => {
+                "send it again with the same conditions; if they fail, the first attempt may be \
+                 the cause"
+                    .to_owned()
+            }
+            Error::NotANumber { .. } => "set it to an integer, or choose another key".to_owned(),
+            Error::Overflow { .. } => "set it to another number first".to_owned(),
+            Error::ConditionFailed { .. } => {
+                "if you still want the write, retry with a condition on the current value"
+                    .to_owned()
+            }
+            Error::NotServing { .. } => "try again in a moment, or use another node".to_owned(),
+            Error::Busy { .. } => format!("{}, then try again", self.wait(&[])),
+            Error::ClientsRunning { .. } => {
+                "`advance` until they have finished, or run `clients stop`".to_owned()
+            }
+
+            Error::LeavingNodeDown { label } => self.restart_or_remove(&[label.clone()]),
+            Error::LeavingNodeUp { .. } => "name it in a command of its own".to_owned(),
+            Error::LeavingNodeUnheard { label } => format!(
+                "{}, or give up the keys that only it holds with `kill {label}; removenode {label} \
+                 --force`",
+                self.wait(&[])
+            ),
+            Error::LeavingNodeSuspect { .. } => format!("{}, then try again", self.wait(&[])),
+            Error::LastCopy { .. } => "add another node first, or delete the keys".to_owned(),
+            Error::NoVoterStays { .. } => "add a node first".to_owned(),
+            Error::NoLeader(reason) | Error::ChangeHasNoLeader { reason, .. } => {
+                self.elect(&reason.lost)
+            }
+            Error::RemovalBegun(_) => {
+                "start any other node that is down, then repeat the removal with all lost nodes"
+                    .to_owned()
+            }
+            Error::ChangeForgotten { gone } => self.forgotten_change(gone),
+            Error::LeaderSteppedDown => "check the ring with `GET /ring`".to_owned(),
+            Error::ChangeInProgress { awaited, .. } if !awaited.is_empty() => {
+                self.restart_or_remove(awaited)
+            }
+            Error::ChangeInProgress { .. } | Error::ChangeUnfinished { .. } => self.finish_change(),
+            Error::ChangeBlocked { nodes, .. } => {
+                let names: Vec<String> = nodes.iter().map(|(name, _)| name.clone()).collect();
+                self.restart_or_remove(&names)
+            }
+            Error::ChangeLost { .. } => "a new leader is elected, so try again".to_owned(),
+            Error::ChangeOverloaded { .. } => {
+                "lower the load, run `config capacity off`, or start kvsim with more `--bandwidth`"
+                    .to_owned()
+            }
+            Error::ChangeAborted { label }
+            | Error::ReceiverNotRestored { label }
+            | Error::ClearNeedsNode { label }
+            | Error::ClearUnconfirmed { label } => self.reach_silent_node(error, label),
+            Error::ReceiverRecovering { awaited, .. } => {
+                format!("{}, then try again", self.restart(awaited))
+            }
+            Error::ReceiverDown { label, leavers } => format!(
+                "{}, or remove it too with {}",
+                self.restart(&[label.clone()]),
+                self.forced_removal(leavers)
+            ),
+
+            Error::Unsupported { instead, .. } => match (instead, &self.target) {
+                (Some(instead), _) => (*instead).to_owned(),
+                (None, Target::Node) => "start the process again with `kvsim node`".to_owned(),
+                (None, _) => USE_SIMULATOR.to_owned(),
+            },
+            Error::Setting { .. } => "choose another value".to_owned(),
+            Error::Forked => "open the store after the fork".to_owned(),
+            Error::EmptyPath => "specify a directory".to_owned(),
+            Error::NoNodeAddress => "use the form 127.0.0.1:PORT".to_owned(),
+        })
+    }
+
+    /// Says how to get a leader.
+    pub(crate) fn elect(&self, lost: &LostMajority) -> String {
+        if let Target::Simulator(obstacles) = &self.target
+            && let Some(advice) = simulated::regain_votes(obstacles)
+        {
+            return advice;
+        }
+
+        if lost.has_appointment && !lost.down.is_empty() {
+            let removal = self.forced_removal(&lost.down);
+            return format!(
+                "start the nodes that should remain, or finish the removal with {removal}"
+            );
+        }
+        match (&lost.down[..], &lost.without_vote[..], &self.target) {
+            // A live node may not have heard of an appointment that another has made.
+            ([_, ..], _, Target::Prompt | Target::Client | Target::Node) => format!(
+                "{}, but never start a node that a forced removal has named",
+                self.restart_or_remove(&lost.down)
+            ),
+            ([_, ..], _, Target::Simulator(_)) => self.restart_or_remove(&lost.down),
+            ([], [voter, ..], Target::Client | Target::Node) => format!(
+                "no leader can restore the vote of {voter}, so stop it, remove it with {}, and let \
+                 it join with a new directory",
+                self.forced_removal(&[voter.clone()])
+            ),
+            ([], [voter, ..], _) => format!(
+                "no leader can restore the vote of {voter}, so give up on it with `kill {voter}; \
+                 removenode {voter} --force`"
+            ),
+            ([], [], Target::Simulator(obstacles)) => simulated::await_election(obstacles),
+            ([], [], _) => "try again in a few seconds".to_owned(),
+        }
+    }
+
+    /// Says how to bring nodes back.
+    fn restart(&self, nodes: &[String]) -> String {
+        match &self.target {
+            Target::Simulator(obstacles) => match &simulated::reach(obstacles, nodes)[..] {
+                [] => self.wait(nodes),
+                commands => run(commands),
+            },
+            Target::Prompt => {
+                let commands: Vec<String> =
+                    nodes.iter().map(|node| format!("restart {node}")).collect();
+                run(&commands)
+            }
+            Target::Client | Target::Node => format!("start {} again", list(nodes)),
+        }
+    }
+
+    /// Like [`Hints::restart`], but also offers to remove the nodes if they are all down.
+    fn restart_or_remove(&self, nodes: &[String]) -> String {
+        format!("{}{}", self.restart(nodes), self.or_remove(nodes))
+    }
+
+    fn or_remove(&self, nodes: &[String]) -> String {
+        if let Target::Simulator(obstacles) = &self.target
+            && !simulated::can_remove(obstacles, nodes)
+        {
+            return String::new();
+        }
+        let they = if nodes.len() == 1 { "it" } else { "they" };
+        let are = is_or_are(nodes.len());
+        format!(" (or, if {they} {are} lost for good, {})", self.forced_removal(nodes))
+    }
+
+    fn forced_removal(&self, nodes: &[String]) -> String {
+        let place = if matches!(self.target, Target::Node) { " in `kvsim client`" } else { "" };
+        format!("`removenode {} --force`{place}", nodes.join(" "))
+    }
+
+    /// Says how to let the cluster catch up. In the simulator, that includes the `nodes`.
+    fn wait(&self, nodes: &[String]) -> String {
+        match &self.target {
+            Target::Simulator(obstacles) => run(&simulated::settle(obstacles, nodes)),
+            Target::Prompt | Target::Client | Target::Node => "wait a few seconds".to_owned(),
+        }
+    }
+
+    fn finish_change(&self) -> String {
+        // Without a majority of the voters, time alone does not help.
+        if let Target::Simulator(obstacles) = &self.target {
+            let voters = simulated::missing_voters(obstacles);
+            if !voters.is_empty() {
+                return self.restart_or_remove(&voters);
+            }
+        }
+        format!("{} to let it finish", self.wait(&[]))
+    }
+
+    /// Returns the hint for a ring change that the node `label` has not responded to.
+    fn reach_silent_node(&self, error: &Error, label: &str) -> String {
+        let nodes = [label.to_owned()];
+        // The fault may be elsewhere: a slow leader makes every node look silent.
+        let remedy = match (&self.target, error) {
+            (Target::Simulator(_), _) | (_, Error::ReceiverNotRestored { .. }) => self.wait(&nodes),
+            _ => format!("wait until {label} responds, or start it again"),
+        };
+        // A clear cannot go around a node.
+        let needs_node =
+            matches!(error, Error::ClearNeedsNode { .. } | Error::ClearUnconfirmed { .. });
+        let removal = if needs_node { self.or_remove(&nodes) } else { String::new() };
+        format!("{remedy}{removal}, then try again")
+    }
+
+    fn forgotten_change(&self, gone: &[String]) -> String {
+        if gone.is_empty() {
+            return "exit, and open the directory again with `--recover prefix`".to_owned();
+        }
+        let restarts = gone.iter().map(|node| format!("restart {node}"));
+        let kills = gone.iter().map(|node| format!("kill {node}"));
+        let commands: Vec<String> =
+            restarts.chain(["advance 5s".to_owned()]).chain(kills).collect();
+        format!("{} so that the others learn of it, then try again", run(&commands))
+    }
+
+    fn storage(&self, error: &StorageError) -> String {
+        let has_disk_fault = matches!(&self.target, Target::Simulator(obstacles)
+            if obstacles.nodes.iter().any(|node| node.has_disk_fault));
+        let hint = match error {
+            StorageError::DiskFull { .. }
+            | StorageError::NoRoom { .. }
+            | StorageError::FlushFailed { .. }
+                if has_disk_fault =>
+            {
+                "run `heal disk`, then try again"
+            }
+            StorageError::DiskFull { .. } => "free some space, then restart the node",
+            StorageError::FlushFailed { .. } => "check the disk, then restart the node",
+            StorageError::Damaged { .. } | StorageError::BadCompaction { .. } => {
+                "use `--recover prefix` to keep the intact part and restore the rest from the \
+                 other replicas"
+            }
+            StorageError::MissingSegment { .. } => {
+                "put the file back, or get its data from the other replicas with `--recover prefix`"
+            }
+            StorageError::FromCopy { .. } => {
+                "move that log out of the data directory, then put back the original, or rebuild \
+                 the node with `--recover prefix`"
+            }
+            StorageError::OtherClock { is_simulated: false, .. } => {
+                "open it with the library or with `kvsim node`, or choose another directory"
+            }
+            StorageError::Contradiction { setting, .. } => {
+                return format!("omit `--{setting}`, or choose another `--data-dir`");
+            }
+            other => other.general_advice(),
+        };
+        hint.replace("another directory", "another `--data-dir`")
+    }
+
+    fn outage(&self, outage: &NodeOutage) -> String {
+        match outage {
+            NodeOutage::Wal(error) => self.storage(error),
+            NodeOutage::Joining => "wait until it has joined, or ask another node".to_owned(),
+            // The WAL may have lost the ring too, and with it the other members' names.
+            NodeOutage::RolledBack(wait) if wait.nodes.is_empty() => {
+                "start the nodes that are down, remove lost ones with `removenode --force`, or use \
+                 `--recover alone` if this is the only member (if all are up, `POST /repair` on \
+                 another node shows what is missing)"
+                    .to_owned()
+            }
+            NodeOutage::Recovering(wait) | NodeOutage::RolledBack(wait) => self.restore(wait),
+            NodeOutage::Removed | NodeOutage::ShuttingDown => "ask another node".to_owned(),
+        }
+    }
+
+    /// Says how to unblock the restore of a node.
+    fn restore(&self, wait: &RestoreWait) -> String {
+        if wait.nodes.is_empty() {
+            "wait until the leader has restored it (if it does not, `POST /repair` shows why)"
+                .to_owned()
+        } else if wait.can_remove {
+            self.restart_or_remove(&wait.nodes)
+        } else {
+            self.restart(&wait.nodes)
+        }
+    }
+}
+
+fn limit(error: &LimitError) -> &'static str {
+    match error {
+        LimitError::Key { .. } => "choose another key",
+        LimitError::Value { .. } => "raise `--max-value` (up to 16MiB), or split the value",
+        LimitError::Transaction { .. } => "split it into smaller transactions",
+        LimitError::Label { .. } | LimitError::UnportableLabel { .. } => "choose another name",
+    }
+}
+
+/// Returns a phrase such as `the nodes are a, b and c`.
+fn existing(noun: &str, names: &[String]) -> String {
+    match names {
+        [only] => format!("the only {noun} is {only}"),
+        _ => format!("the {noun}s are {}", first_names(names, MAX_LISTED)),
+    }
+}
+
+/// Suggests commands as one line that can be pasted.
+fn run(commands: &[String]) -> String {
+    format!("run `{}`", commands.join("; "))
+}
+
+/// The fallback hint for an unsupported command.
+pub(super) const USE_SIMULATOR: &str = "run `kvsim` in your shell to use it on a simulated cluster";
+/// The maximum number of names that a hint lists.
+const MAX_LISTED: usize = 16;

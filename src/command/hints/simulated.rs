@@ -1,0 +1,138 @@
+//! The commands that remove the [`Obstacles`] of a simulated cluster.
+//!
+//! Virtual time stands still at the prompt and the disks are simulated, so the advice for real
+//! nodes ("wait", "check the disk") would not help.
+
+use kvsim_core::types::Duration;
+use kvsim_sim::api::{NodeObstacles, Obstacles};
+
+use super::run;
+
+/// Returns the commands that end the faults of the named nodes. There may be none.
+pub(super) fn reach(obstacles: &Obstacles, names: &[String]) -> Vec<String> {
+    let nodes = named(obstacles, names);
+    let mut commands = Vec::new();
+
+    // These come first: a restart needs its disk, and waits for the other nodes.
+    if nodes.iter().any(|node| node.has_disk_fault) {
+        commands.push("heal disk".to_owned());
+    }
+    if nodes.iter().any(|node| node.is_partitioned) {
+        commands.push("heal network".to_owned());
+    }
+
+    for node in &nodes {
+        let name = &node.name;
+        if node.is_slow {
+            commands.push(format!("slow {name} 1x"));
+        }
+        if node.is_paused {
+            commands.push(format!("resume {name}"));
+        }
+        if (node.is_down || node.has_failed_wal) && !node.is_given_up {
+            commands.push(format!("restart {name}"));
+        }
+    }
+
+    if nodes.iter().any(|node| node.is_given_up) {
+        let leavers = names_where(obstacles, |node| node.is_given_up);
+        commands.push(format!("removenode {} --force", leavers.join(" ")));
+    }
+    let busy = seconds_of_disk_io(nodes);
+    if busy > 0 {
+        commands.push(format!("advance {}s", busy + 1));
+    }
+    commands
+}
+
+/// Returns the commands for when no single node is to blame. They end everything that can delay the
+/// running nodes, restart the named ones, and give all of them time to catch up.
+pub(super) fn settle(obstacles: &Obstacles, names: &[String]) -> Vec<String> {
+    let mut commands = Vec::new();
+    if obstacles.has_faults {
+        commands.push("heal".to_owned());
+    }
+    // `heal` returns to the latency of `--latency`.
+    if obstacles.has_slow_network {
+        commands.push("latency 1ms".to_owned());
+    }
+    if obstacles.is_overloaded {
+        commands.push("config capacity off".to_owned());
+    }
+
+    for node in obstacles.nodes.iter().filter(|node| !node.is_given_up) {
+        // A node whose WAL has failed still gossips, but stores nothing before a restart.
+        if node.has_failed_wal || (node.is_down && names.contains(&node.name)) {
+            commands.push(format!("restart {}", node.name));
+        }
+    }
+    commands.push(format!("advance {}s", seconds_of_disk_io(&obstacles.nodes) + 10));
+    commands
+}
+
+/// Says how to get a leader if no member has a vote left. Returns `None` if one has.
+pub(super) fn regain_votes(obstacles: &Obstacles) -> Option<String> {
+    let members: Vec<_> = obstacles.nodes.iter().filter(|node| node.is_member).collect();
+    if members.is_empty() || members.iter().any(|node| !node.has_lost_vote) {
+        return None;
+    }
+    Some(match members[..] {
+        [NodeObstacles { name, .. }] => {
+            format!("run `kill {name}; restart {name}`, so that the only member votes again")
+        }
+        _ => "exit and reopen the directory, because all members have lost their votes and must \
+              start together"
+            .to_owned(),
+    })
+}
+
+/// Says how to get a leader if no voter is down.
+pub(super) fn await_election(obstacles: &Obstacles) -> String {
+    let commands = run(&settle(obstacles, &[]));
+    if obstacles.nodes.iter().any(|node| node.has_real_disk_failure) {
+        format!("check the disk and its free space, then {commands}")
+    } else {
+        format!("{commands} to let the nodes elect one")
+    }
+}
+
+pub(super) fn raise_timeout(obstacles: &Obstacles) -> String {
+    let seconds = whole_seconds(obstacles.timeout).max(1);
+    format!("raise the timeout with `config timeout {}s`", 5 * seconds)
+}
+
+/// Returns true if a forced removal of the named nodes is possible, and is not under way already.
+pub(super) fn can_remove(obstacles: &Obstacles, names: &[String]) -> bool {
+    let has_survivor = obstacles.nodes.iter().any(|node| !node.is_down);
+    has_survivor && named(obstacles, names).iter().all(|node| node.is_down && !node.is_given_up)
+}
+
+pub(super) fn has_real_disk_failure(obstacles: &Obstacles, names: &[String]) -> bool {
+    named(obstacles, names).iter().any(|node| node.has_real_disk_failure)
+}
+
+/// Returns the nodes that are slow, or still busy with I/O from when they were.
+pub(super) fn slow_nodes(obstacles: &Obstacles) -> Vec<String> {
+    names_where(obstacles, |node| node.is_slow || whole_seconds(node.disk_busy_for) > 0)
+}
+
+pub(super) fn missing_voters(obstacles: &Obstacles) -> Vec<String> {
+    names_where(obstacles, |node| node.is_missing_voter)
+}
+
+fn named<'a>(obstacles: &'a Obstacles, names: &[String]) -> Vec<&'a NodeObstacles> {
+    obstacles.nodes.iter().filter(|node| names.contains(&node.name)).collect()
+}
+
+fn names_where(obstacles: &Obstacles, is_wanted: fn(&NodeObstacles) -> bool) -> Vec<String> {
+    obstacles.nodes.iter().filter(|node| is_wanted(node)).map(|node| node.name.clone()).collect()
+}
+
+/// Returns the whole seconds until all `nodes` have finished their disk I/O.
+fn seconds_of_disk_io<'a>(nodes: impl IntoIterator<Item = &'a NodeObstacles>) -> u64 {
+    nodes.into_iter().map(|node| whole_seconds(node.disk_busy_for)).max().unwrap_or(0)
+}
+
+fn whole_seconds(duration: Duration) -> u64 {
+    duration.as_micros() / Duration::SECOND.as_micros()
+}

@@ -1,0 +1,173 @@
+//! Summarises failure detection, elections, hinted handoff and repair for `advance`.
+//!
+//! Events of one kind are merged as they arrive, so the summary has a few lines however large the
+//! cluster is, and however long it is watched.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvsim_core::node::NodeEvent;
+use kvsim_core::protocol::agent::AgentEvent;
+use kvsim_core::protocol::hints::HintOutcome;
+use kvsim_core::protocol::membership::MembershipEvent;
+use kvsim_core::protocol::ring_change::ChangeOutcome;
+use kvsim_core::types::{NodeId, Time};
+
+use crate::api::{Activity, ActivityKind, Belief, Detectors};
+use crate::cluster::world::World;
+use crate::cluster::world::observation::Observation;
+
+/// The events so far.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct ActivityLog {
+    /// For each belief and each node, the observers that came to hold it, and when.
+    beliefs: BTreeMap<Belief, Subjects>,
+    elections: u64,
+    /// The last winner of an election.
+    elected: Option<(Time, NodeId)>,
+    /// The last leader that stepped down.
+    deposed: Option<(Time, NodeId)>,
+    hints: BTreeMap<HintOutcome, Tally>,
+    repairs: Tally,
+}
+
+type Subjects = BTreeMap<NodeId, BTreeMap<NodeId, Time>>;
+
+/// A number of events, the nodes that they concern, and the time of the last one.
+#[derive(Debug, Default)]
+struct Tally {
+    count: u64,
+    nodes: BTreeSet<NodeId>,
+    last: Time,
+}
+
+impl ActivityLog {
+    pub(in crate::cluster) fn observe(&mut self, world: &World, observation: Observation) {
+        let now = world.now;
+        match observation {
+            Observation::Reported { node, event: NodeEvent::Agent(event) } => match event {
+                AgentEvent::Membership(event) => self.on_gossip(now, node, event),
+                AgentEvent::Elected { .. } => {
+                    self.elections += 1;
+                    self.elected = Some((now, node));
+                }
+                AgentEvent::Deposed { .. } => self.deposed = Some((now, node)),
+                _ => {}
+            },
+            Observation::Reported { event: &NodeEvent::Hint { target, end, .. }, .. } => {
+                if let Some(outcome @ (HintOutcome::Delivered | HintOutcome::Expired)) = end {
+                    self.hints.entry(outcome).or_default().add(now, target, 1);
+                }
+            }
+            Observation::ChangeEnded {
+                origin, outcome: ChangeOutcome::Complete(moved), ..
+            } if origin.is_repair() => {
+                for (&(_, receiver), pair) in &moved.pairs {
+                    if pair.keys > 0 {
+                        self.repairs.add(now, receiver, pair.keys);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the summary in the order of time.
+    pub(in crate::cluster) fn summary(&self, world: &World) -> Vec<Activity> {
+        let mut lines = Vec::new();
+        for (belief, subjects) in &self.beliefs {
+            lines.extend(detections(world, *belief, subjects));
+        }
+
+        if let Some((at, leader)) = self.elected {
+            let leader = world.label(leader);
+            let kind = ActivityKind::Elected { leader, elections: self.elections };
+            lines.push(Activity { at, kind });
+        }
+        // A leader that only made way for its successor is not worth a line.
+        if let Some((at, leader)) = self.deposed
+            && world.ready_leader().is_none()
+            && self.elected.is_none_or(|(elected_at, _)| elected_at < at)
+        {
+            let kind = ActivityKind::SteppedDown { leader: world.label(leader) };
+            lines.push(Activity { at, kind });
+        }
+
+        for (&outcome, hints) in &self.hints {
+            let targets = world.labels_of(&hints.nodes);
+            let kind = ActivityKind::Hints { outcome, count: hints.count, targets };
+            lines.push(Activity { at: hints.last, kind });
+        }
+        if self.repairs.count > 0 {
+            let targets = world.labels_of(&self.repairs.nodes);
+            let kind = ActivityKind::Repaired { versions: self.repairs.count, targets };
+            lines.push(Activity { at: self.repairs.last, kind });
+        }
+
+        lines.sort_by_key(|line| line.at);
+        lines
+    }
+
+    fn on_gossip(&mut self, now: Time, observer: NodeId, event: &MembershipEvent) {
+        let (belief, node) = match *event {
+            MembershipEvent::Suspected { node, .. } => (Belief::Suspect, node),
+            MembershipEvent::Died { node } => (Belief::Dead, node),
+            MembershipEvent::Refuted { node, .. } | MembershipEvent::Returned { node, .. } => {
+                (Belief::Up, node)
+            }
+            _ => return,
+        };
+        self.beliefs.entry(belief).or_default().entry(node).or_default().insert(observer, now);
+
+        // Only the last verdict of an observer is kept, so that the summary agrees with `members`.
+        let overruled = if belief == Belief::Up { Belief::Dead } else { Belief::Up };
+        if let Some(observers) = self.beliefs.get_mut(&overruled).and_then(|it| it.get_mut(&node)) {
+            observers.remove(&observer);
+        }
+    }
+}
+
+impl Tally {
+    fn add(&mut self, now: Time, node: NodeId, count: u64) {
+        self.count += count;
+        self.nodes.insert(node);
+        self.last = now;
+    }
+}
+
+/// Returns a line for each group of `subjects` that have the same observers, such as the two sides
+/// of a partition. More groups share one line.
+fn detections(world: &World, belief: Belief, subjects: &Subjects) -> Vec<Activity> {
+    let mut groups: BTreeMap<BTreeSet<NodeId>, Vec<NodeId>> = BTreeMap::new();
+    for (node, observers) in subjects.iter().filter(|(_, observers)| !observers.is_empty()) {
+        groups.entry(observers.keys().copied().collect()).or_default().push(*node);
+    }
+
+    let line = |observers, nodes: &[NodeId]| Activity {
+        at: nodes.iter().flat_map(|node| subjects[node].values()).copied().fold(Time(0), Time::max),
+        kind: ActivityKind::Detected { belief, observers, nodes: world.labels_of(nodes) },
+    };
+    if groups.len() > MAX_GROUPS {
+        let mut nodes: Vec<NodeId> = groups.into_values().flatten().collect();
+        nodes.sort();
+        return vec![line(Detectors::Various, &nodes)];
+    }
+
+    let mut lines = Vec::new();
+    for (observers, nodes) in groups {
+        let is_silent = |id: &NodeId| !observers.contains(id) && !nodes.contains(id);
+        let has_silent_node =
+            world.nodes.keys().any(|id| world.is_responsive(*id) && is_silent(id));
+        let observers = if has_silent_node || observers.len() <= MAX_NAMED {
+            Detectors::Named(world.labels_of(&observers))
+        } else {
+            Detectors::All
+        };
+        lines.push(line(observers, &nodes));
+    }
+    lines
+}
+
+/// The maximum number of lines for one belief.
+const MAX_GROUPS: usize = 2;
+/// This many observers are named even if they are all that there are.
+const MAX_NAMED: usize = 2;
