@@ -2,9 +2,10 @@
 //!
 //! Double quotes support redis-cli's escapes: `\n \r \t \b \a \\ \"` and `\xHH`. Any other is an
 //! error. Single quotes hold anything but a single quote, as in the shell. Outside quotes a
-//! backslash is an ordinary byte. A quote may begin inside a word, but must end the word. Outside
-//! quotes, `;` and newlines separate statements, and `#` at the start of a word begins a comment
-//! that runs to the end of the line. Words need not be UTF-8.
+//! backslash is an ordinary byte. A double quote may begin inside a word, but must end the word.
+//! An apostrophe inside a word is an ordinary byte too, unless it follows the `=` of a flag.
+//! Outside quotes, `;` and newlines separate statements, and `#` at the start of a word begins a
+//! comment that runs to the end of the line. Words need not be UTF-8.
 //!
 //! Text pasted from a web page also works: no-break spaces count as spaces, and a leading prompt is
 //! skipped.
@@ -145,6 +146,11 @@ impl<'a> Statements<'a> {
         let ends_word = |rest: &[u8]| rest.is_empty() || separator_length(rest) > 0;
         let ends_plain_part = |rest: &[u8]| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..]);
         let mut bytes = self.take_until(ends_plain_part).to_vec();
+        let opens_quote = bytes.is_empty() || (bytes.starts_with(b"--") && bytes.ends_with(b"="));
+        if !opens_quote {
+            let ends_text = |rest: &[u8]| ends_word(rest) || rest.starts_with(b"\"");
+            bytes.extend(self.take_until(ends_text));
+        }
         let [quote @ (b'"' | b'\''), inner @ ..] = self.rest else {
             return Ok(Word { bytes, quoted: false });
         };

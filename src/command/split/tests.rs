@@ -43,6 +43,17 @@ fn long_word_ends_at_any_position() {
 }
 
 #[test]
+fn apostrophe_inside_word_is_ordinary() {
+    assert_eq!(cut("put q it's; get q"), "[put][q][it's] ; [get][q]");
+    assert_eq!(cut("put it's o'clock"), "[put][it's][o'clock]");
+    assert_eq!(cut("put dogs' rock'n'roll"), "[put][dogs'][rock'n'roll]");
+    assert!(!is_open(b"put q it's"));
+
+    // The value of a flag can still be quoted.
+    assert_eq!(cut("load f --key='a b'"), "[load][f][--key=a b]");
+}
+
+#[test]
 fn comments_begin_at_word_start() {
     assert_eq!(cut("# put a 1"), "");
     assert_eq!(cut("put a 1 # ; get a"), "[put][a][1]");
