@@ -635,9 +635,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Runs the next event, or the next N. Advances virtual time by at most 10 seconds.")
         .example("kill node2; step 3")
         .build(|args| {
-            Ok(Command::Time(TimeCommand::Step {
-                count: args.optional(whole_number).unwrap_or(1).max(1),
-            }))
+            Ok(Command::Time(TimeCommand::Step { count: args.optional(whole_number).unwrap_or(1) }))
         }),
     command(Time, "back", Need::Session, Waits, &[OPTIONAL_COUNT])
         .brief("undo the last change")
@@ -651,9 +649,7 @@ pub static SPECS: &[Spec] = &[
         )
         .example("removenode node3; back")
         .build(|args| {
-            Ok(Command::Session(SessionCommand::Back {
-                count: args.optional(count).unwrap_or(1).max(1),
-            }))
+            Ok(Command::Session(SessionCommand::Back { count: args.optional(count).unwrap_or(1) }))
         }),
     command(Time, "redo", Need::Session, Waits, &[OPTIONAL_COUNT])
         .brief("restore what `back` or `goto` undid")

@@ -19,6 +19,9 @@ use crate::repl::progress::{NoProgress, Progress};
 impl Simulation {
     /// Undoes the last `count` changes, and everything after them.
     pub(super) fn back(&mut self, count: usize, progress: &mut dyn Progress) -> CommandResult {
+        if count == 0 {
+            return Ok(self.travelled(Direction::Back, Vec::new()));
+        }
         let past = self.past().map_err(cannot_go_back)?;
         let changes = changes(&past, self.journal.checkpoint());
         let first = changes.iter().nth_back(count - 1);
@@ -51,6 +54,9 @@ impl Simulation {
     /// Replays the next `count` undone changes, or all that was undone.
     pub fn redo(&mut self, count: Option<usize>, progress: &mut dyn Progress) -> CommandResult {
         self.stop_time();
+        if count == Some(0) {
+            return Ok(self.travelled(Direction::Forward, Vec::new()));
+        }
         let undone = self.journal.undone();
         let changes = changes(undone, 0);
         // `goto` may have undone only reads.

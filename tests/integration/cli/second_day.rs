@@ -41,3 +41,15 @@ fn unknown_node_gets_no_substitute() {
         assert!(errors.ends_with("hint: the nodes are node1, node2 and node3\n"), "{errors}");
     }
 }
+
+#[test]
+fn count_of_zero_does_nothing() {
+    let output = run("put apple red; back 0; get apple -q", &[]);
+    assert!(text(&output.stdout).ends_with("\nred\n"));
+
+    let output = run("put apple red; back; redo 0; get apple -q", &[]);
+    assert!(text(&output.stdout).ends_with("\n(nil)\n"));
+
+    let output = run("step 0", &[]);
+    assert!(text(&output.stdout).starts_with("0 events\n"));
+}
