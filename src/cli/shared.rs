@@ -251,13 +251,14 @@ impl SharedFlags {
 
     pub(super) fn session(&self, input: LineSource, format: OutputFormat) -> SessionOptions {
         // Only the prompt has a default directory. A script must name its own.
-        let default = if matches!(input, LineSource::Standard | LineSource::Prompt) {
-            let from_environment =
-                std::env::var_os("KVSIM_DATA_DIR").filter(|name| !name.is_empty());
-            Some(from_environment.map_or("./kvsim-data".into(), |name| expanded(name.into())))
-        } else {
-            None
-        };
+        let is_prompt = matches!(input, LineSource::Standard | LineSource::Prompt);
+        let from_environment = std::env::var_os("KVSIM_DATA_DIR")
+            .filter(|name| !name.is_empty())
+            .map(|name| expanded(name.into()));
+        let ignores_environment = !is_prompt
+            && from_environment.is_some()
+            && self.directory(None) != self.directory(from_environment.clone());
+        let default = is_prompt.then(|| from_environment.unwrap_or("./kvsim-data".into()));
 
         let sync = self.storage.sync.value.map(|_| SettingName::Sync);
         let cache_entries = self.storage.cache_entries.value.map(|_| SettingName::CacheEntries);
@@ -270,6 +271,7 @@ impl SharedFlags {
             nodes: self.cluster.nodes.value.map(usize::from),
             zones: self.cluster.zones.clone(),
             directory: self.directory(default),
+            ignores_environment,
             format,
             bail: self.bail.value,
             input,

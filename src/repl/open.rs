@@ -38,7 +38,7 @@ pub fn simulated(
         .map(|path| DataDir::new(path, LockedDir::lock(path)?))
         .transpose()
         .map_err(Error::from)?;
-    let (simulation, opened) =
+    let (simulation, mut opened) =
         Simulation::open(options, data_dir, records, output.interrupt.clone())?;
     drop(spinner);
 
@@ -52,6 +52,12 @@ pub fn simulated(
         return Err(ReplError::Members(format!("`{flag}` contradicts {path}, which has {actual}")));
     }
 
+    if options.ignores_environment {
+        opened.notes.push(
+            "KVSIM_DATA_DIR applies only to the prompt; pass `--data-dir` to keep this data"
+                .to_owned(),
+        );
+    }
     if options.is_interactive() {
         let banner = banner(cluster, &ids, &opened, directory);
         output.greet(&banner, &opened.notes, Some(suggestions(&ids)));

@@ -27,6 +27,8 @@ pub struct SessionOptions {
     pub set_by_flags: Vec<SettingName>,
     /// The data directory; `None` keeps the data in memory.
     pub directory: Option<PathBuf>,
+    /// True if `KVSIM_DATA_DIR` is set, but does not apply because the session is a script.
+    pub ignores_environment: bool,
     /// Text or JSON.
     pub format: OutputFormat,
     /// True to stop a script at its first error.

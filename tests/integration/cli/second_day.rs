@@ -53,3 +53,17 @@ fn count_of_zero_does_nothing() {
     let output = run("step 0", &[]);
     assert!(text(&output.stdout).starts_with("0 events\n"));
 }
+
+#[test]
+fn script_says_that_it_ignores_data_dir_variable() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let notes = |flags: &[&str]| {
+        let mut command = kvsim(directory.path());
+        command.env("KVSIM_DATA_DIR", "course").args(["-c", "put a 1"]).args(flags);
+        text(&command.output().expect("the program").stderr)
+    };
+
+    assert!(notes(&[]).contains("note: KVSIM_DATA_DIR applies only to the prompt"));
+    assert!(!notes(&["--ephemeral"]).contains("KVSIM_DATA_DIR"));
+    assert!(!notes(&["--data-dir", "other"]).contains("KVSIM_DATA_DIR"));
+}
