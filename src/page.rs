@@ -42,8 +42,8 @@ pub enum PageData<'a> {
     },
     /// The page shows a session of `kvsim ui`, and sends commands to it.
     Live {
-        /// The titles of the lessons.
-        lessons: &'a [String],
+        /// The built-in lessons.
+        lessons: &'a [ListedLesson],
         /// The command that opens a new session. The page offers scenarios until another command
         /// runs.
         opening: &'a str,
@@ -62,6 +62,14 @@ impl PageData<'_> {
             layers: recordings.iter().flat_map(layers::for_saved_page).collect(),
         }
     }
+}
+
+/// An entry in the list of lessons.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct ListedLesson {
+    pub title: String,
+    pub group: String,
 }
 
 /// A result with a table and plots, ready for display.
@@ -159,6 +167,12 @@ pub struct Controls {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>"))]
     pub allowed: Vec<Vec<String>>,
+    /// The text of each goal of an open exercise, and whether it is met.
+    pub goals: Vec<(String, bool)>,
+    /// True if another lesson follows the open one.
+    pub has_next_lesson: bool,
+    /// The numbers of the built-in lessons that are solved.
+    pub solved: Vec<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settings: Option<RingSettings>,
     /// True if the cluster on the page is in a data directory, which sliders and scenarios must not

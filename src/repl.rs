@@ -51,6 +51,7 @@ mod tracked_disk;
 mod ui;
 mod verdict;
 
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
@@ -87,6 +88,8 @@ struct Repl {
     session: Session,
     /// The open lesson. It has its own session, and takes all commands until it is left.
     lesson: Option<Lesson>,
+    /// The numbers of the built-in lessons that were solved in this session.
+    solved_lessons: BTreeSet<usize>,
     /// The file of `--save`.
     save_at_end: Option<SaveTarget>,
     /// True if scripts and lessons may use any file.
@@ -110,13 +113,14 @@ impl Repl {
             let flow = self
                 .route(input, driver)
                 .or_else(|error| self.console.fail(Some("lesson"), error, driver))?;
+            self.record_solved_lesson();
             self.lesson.take_if(|lesson| lesson.is_over);
             if flow != Flow::Continue {
                 return Ok(flow);
             }
         }
         if let Some(lesson) = &mut self.lesson {
-            lesson.report_attempt(&mut self.console)?;
+            lesson.show_changed_goals(&mut self.console)?;
         }
         Ok(Flow::Continue)
     }
@@ -161,11 +165,8 @@ impl Repl {
                     Some(Flow::Continue)
                 }
                 (SessionCommand::Lesson { name: None }, Some(_)) => {
-                    let list = self.current().answer(
-                        text.to_owned().into(),
-                        None,
-                        Ok(lessons::list_lessons()),
-                    );
+                    let list = lessons::list_lessons(&self.solved_lessons);
+                    let list = self.current().answer(text.to_owned().into(), None, Ok(list));
                     driver.show(&mut self.console.output, Some("lesson"), &list)?;
                     Some(Flow::Continue)
                 }
@@ -216,7 +217,15 @@ impl Repl {
     ) -> Repl {
         let console = Console::new(output, options);
         let trusts_scripts = options.trusts_scripts;
-        Repl { console, session, lesson: None, save_at_end, trusts_scripts, sourcing: Vec::new() }
+        Repl {
+            console,
+            session,
+            lesson: None,
+            solved_lessons: BTreeSet::new(),
+            save_at_end,
+            trusts_scripts,
+            sourcing: Vec::new(),
+        }
     }
 
     /// Runs the prompt or the script of `options`, and closes the cluster.
@@ -325,6 +334,11 @@ impl Repl {
         self.lesson = None;
         self.lesson = Some(Lesson::open(chapters, chapter, records, &mut self.console)?);
         Ok(())
+    }
+
+    /// Adds the open lesson to the solved ones, if all its exercises are solved.
+    fn record_solved_lesson(&mut self) {
+        self.solved_lessons.extend(self.lesson.as_ref().and_then(Lesson::solved_number));
     }
 
     /// Reports lost input to the session, spoiling any affected transaction.

@@ -12,17 +12,20 @@ mod goal;
 mod player;
 mod unattended;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 pub use self::chapters::{Chapter, ChapterStep, Exercise, lessons, read};
 pub(crate) use self::chapters::{first_on_cluster, is_lesson, tour};
 pub(crate) use self::goal::ExerciseGoal;
+pub use self::goal::GoalStatus;
 pub(super) use self::player::Lesson;
 pub(super) use self::unattended::{export, grade, play_demo, skip_to_exercise};
 use kvsim_sim::api::Error;
 
 use super::check_range;
 use super::lines::{file_name, unreadable};
+use crate::command::wrap::widest;
 use crate::command::{CommandError, FileAccess, Response, files};
 
 /// Loads the chapters for `lesson N` or `lesson FILE`. For `N`, returns all built-in lessons and
@@ -52,11 +55,29 @@ pub(crate) fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter
         .map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))
 }
 
-/// Returns the list of the built-in lessons.
-pub(crate) fn list_lessons() -> Response {
-    let mut lines: Vec<String> = titles(&lessons()).collect();
-    lines.push("Type `lesson 1` to start the first.".to_owned());
+/// Lists the built-in lessons by group, and marks those whose numbers are in `solved`.
+pub(crate) fn list_lessons(solved: &BTreeSet<usize>) -> Response {
+    let lessons = lessons();
+    let width = widest(lessons.iter().map(|lesson| &lesson.group));
+    let mut lines = Vec::new();
+    let mut last_group = "";
+    for (number, Chapter { title, group, .. }) in (1..).zip(&lessons) {
+        let heading = if group == last_group { "" } else { group };
+        let mark = checkbox(solved.contains(&number));
+        lines.push(format!("{heading:width$}  {mark} {number:>2}  {title}"));
+        last_group = group;
+    }
+
+    lines.push(match (1..=lessons.len()).find(|number| !solved.contains(number)) {
+        Some(1) => "Start with `lesson 1`.".to_owned(),
+        Some(number) => format!("Continue with `lesson {number}`."),
+        None => "You have solved every lesson.".to_owned(),
+    });
     Response::Demonstrated(lines)
+}
+
+fn checkbox(is_checked: bool) -> &'static str {
+    if is_checked { "[x]" } else { "[ ]" }
 }
 
 /// Checks that the selected chapter number, if any, is in range.

@@ -1,6 +1,7 @@
 //! Subcommands that run on clusters of their own, and never touch the user's data: `kvsim demo`,
 //! `kvsim lesson`, and `--save` of a campaign's seed.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
@@ -55,7 +56,9 @@ pub(crate) fn lesson(
     answer: Option<&Path>,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
-    let Some(name) = name else { return print("lesson", &lessons::list_lessons(), options) };
+    let Some(name) = name else {
+        return print("lesson", &lessons::list_lessons(&BTreeSet::new()), options);
+    };
     let (chapters, index) = lessons::find_lesson(name, options.trusts_scripts)?;
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, index), path, options);

@@ -10,7 +10,7 @@ use kvsim_core::types::{Duration, Time};
 use super::complete::{self, KnownNames};
 use super::driver::{Driver, USE_TERMINAL, not_here};
 use super::input::LostStep;
-use super::lessons::{self, read_chapters};
+use super::lessons::{self, Lesson, read_chapters};
 use super::progress::NoProgress;
 use super::script::{self, Batch};
 use super::{
@@ -19,7 +19,7 @@ use super::{
 use crate::command::grammar::SessionCommand;
 use crate::command::{Command, CommandError, ParsedCommand, files};
 use crate::page::layers::{self, RingSettings};
-use crate::page::{self, Controls, LiveState, PageData};
+use crate::page::{self, Controls, ListedLesson, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free port), and runs its commands until
@@ -61,7 +61,10 @@ fn serve(
         let candidates = word.candidates(&known.lock().unwrap_or_else(PoisonError::into_inner));
         Completion { word: text[word.start..].to_owned(), candidates, hint: word.hint() }
     };
-    let lessons: Vec<String> = lessons::lessons().into_iter().map(|lesson| lesson.title).collect();
+    let lessons: Vec<ListedLesson> = lessons::lessons()
+        .into_iter()
+        .map(|lesson| ListedLesson { title: lesson.title, group: lesson.group })
+        .collect();
     let html = page::html(&PageData::Live { lessons: &lessons, opening: OPENING });
     let server = UiServer::start(port, html, repl.console.interrupt.flag(), Box::new(complete));
     let server = server.map_err(|error| ReplError::Port(port, error))?;
@@ -164,6 +167,10 @@ impl Driver for Panel {
 fn live_state(repl: &mut Repl, Panel { speed, notice }: &Panel) -> LiveState {
     let lesson = repl.lesson.as_ref().map(|lesson| lesson.waits_for());
     let allowed = repl.lesson.as_ref().map(|lesson| lesson.allowed()).unwrap_or_default();
+    let goals = repl.lesson.iter().flat_map(Lesson::goals);
+    let goals = goals.map(|goal| (goal.text, goal.is_met)).collect();
+    let has_next_lesson = repl.lesson.as_ref().is_some_and(Lesson::has_next_chapter);
+    let solved = repl.solved_lessons.iter().copied().collect();
     let keeps_data = repl.current().keeps_data();
     let Some(simulation) = repl.current().simulation() else { return LiveState::default() };
     let config = simulation.cluster().config();
@@ -174,6 +181,9 @@ fn live_state(repl: &mut Repl, Panel { speed, notice }: &Panel) -> LiveState {
         speed: *speed,
         lesson,
         allowed,
+        goals,
+        has_next_lesson,
+        solved,
         settings,
         keeps_data,
         notice: notice.clone(),
@@ -283,6 +293,7 @@ fn run_time(
 
     // The only expected error is an interrupted lesson, which the page already shows.
     repl.lesson.take_if(|lesson| lesson.check_exercise(&mut repl.console).is_err());
+    repl.record_solved_lesson();
     Ok(())
 }
 

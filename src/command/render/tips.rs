@@ -130,7 +130,7 @@ fn of_fault(fault: &Fault) -> Option<Tip> {
             ("slow", "try `put apple red` with and without `--consistency all`".to_owned())
         }
         Fault::Skew { us, .. } if us.unsigned_abs() <= MAX_AHEAD.as_micros() => {
-            ("skew", "`lesson 12` shows how a wrong clock can lose writes".to_owned())
+            ("skew", "`lesson 15` shows how a wrong clock can lose writes".to_owned())
         }
         Fault::Skew { node, .. } => {
             ("large skew", format!("try `put apple red --via {node}; show apple --verbose`"))

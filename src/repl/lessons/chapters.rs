@@ -17,6 +17,10 @@ use crate::command::{FileAccess, grammar};
 pub struct Chapter {
     /// The title.
     pub title: String,
+    /// The heading under which the lesson is listed; may be empty.
+    pub group: String,
+    /// The number of a built-in lesson, counted from 1.
+    pub number: Option<usize>,
     header: ScriptHeader,
     /// True if the chapter reuses the previous chapter's cluster.
     pub continues: bool,
@@ -99,11 +103,9 @@ impl AllowedCommand {
         [self.name.to_owned()].into_iter().chain(self.arguments.iter().cloned()).collect()
     }
 
+    /// Returns the command between backticks.
     fn text(&self) -> String {
-        if self.arguments.is_empty() {
-            return self.name.to_owned();
-        }
-        format!("`{} {}`", self.name, self.arguments.join(" "))
+        format!("`{}`", self.words().join(" "))
     }
 }
 
@@ -116,22 +118,20 @@ impl Exercise {
 
     /// Returns the allowed commands, separated by commas.
     pub(crate) fn allowed_commands(&self) -> String {
-        // Omit specific forms if the bare name is allowed. They exist only as buttons for the page.
+        // Omit specific forms if the bare name is allowed. They are only suggestions.
         let needed =
             self.allowed.iter().filter(|it| it.arguments.is_empty() || !self.allows(it.name, &[]));
         needed.map(AllowedCommand::text).collect::<Vec<_>>().join(", ")
     }
 
-    /// Returns the task with the commands that it allows.
-    pub(crate) fn task(&self) -> String {
-        if self.allowed.is_empty() {
-            return self.text.clone();
-        }
-        format!(
-            "{} (Commands: {}; show, advance and back always work.)",
-            self.text,
-            self.allowed_commands()
-        )
+    /// Returns the commands to suggest with the task: the spelled-out forms of each allowed
+    /// command, or its name if it has none.
+    pub fn suggested_commands(&self) -> Vec<String> {
+        let is_spelled_out =
+            |name| self.allowed.iter().any(|it| it.name == name && !it.arguments.is_empty());
+        let suggested =
+            self.allowed.iter().filter(|it| !it.arguments.is_empty() || !is_spelled_out(it.name));
+        suggested.map(AllowedCommand::text).collect()
     }
 }
 
@@ -153,7 +153,7 @@ impl ChapterStep {
             ChapterStep::Conclude(text) => RecordedEvent::Say { text, conclusion: true },
             ChapterStep::Question(question) => RecordedEvent::Question(question),
             ChapterStep::Exercise(exercise) => RecordedEvent::Exercise {
-                text: exercise.task(),
+                text: exercise.text,
                 hint: exercise.hint,
                 solution: exercise.solution,
             },
@@ -177,7 +177,7 @@ impl ChapterStep {
                     .collect()
             }
             ChapterStep::Exercise(exercise) => {
-                vec![String::new(), format!("Exercise: {}", exercise.task())]
+                vec![String::new(), format!("Exercise: {}", exercise.text)]
             }
         }
     }
@@ -195,6 +195,11 @@ pub(crate) fn verdict(question: &QuizQuestion, choice: Option<usize>) -> Chapter
 }
 
 impl Chapter {
+    /// Counts the exercises.
+    pub fn exercises(&self) -> usize {
+        self.steps.iter().filter(|step| matches!(step, ChapterStep::Exercise(_))).count()
+    }
+
     /// Returns the chapter's cluster configuration. `seed` applies unless the chapter sets its own.
     pub(crate) fn config(&self, seed: u64) -> ClusterConfig {
         self.header.config(ClusterConfig { nodes: DEFAULT_NODES, seed, ..ClusterConfig::default() })
@@ -238,7 +243,7 @@ impl Chapter {
                 question.choices.push(text);
             }
             ("# right:", Some(Step::Question(_))) => {
-                return Err("a question has only one right answer".to_owned());
+                return Err("a question can have only one right answer".to_owned());
             }
             ("# why:", Some(Step::Question(question))) => append(&mut question.why),
             ("# goal:", Some(Step::Exercise(exercise))) => {
@@ -250,9 +255,9 @@ impl Chapter {
                 exercise.allowed.extend(AllowedCommand::parse_all(&text)?);
             }
             ("# wrong:" | "# right:" | "# why:", _) => {
-                return Err(format!("`{mark}` has to follow `# question:`"));
+                return Err(format!("`{mark}` must follow `# question:`"));
             }
-            _ => return Err(format!("`{mark}` has to follow `# exercise:`")),
+            _ => return Err(format!("`{mark}` must follow `# exercise:`")),
         }
         Ok(())
     }
@@ -266,7 +271,11 @@ pub(crate) fn tour() -> Vec<Chapter> {
 
 /// Returns the lessons of `kvsim lesson`.
 pub fn lessons() -> Vec<Chapter> {
-    read(include_str!("lessons.kvsim"), "", &FileAccess::Any).unwrap_or_default()
+    let mut lessons = read(include_str!("lessons.kvsim"), "", &FileAccess::Any).unwrap_or_default();
+    for (number, lesson) in (1..).zip(&mut lessons) {
+        lesson.number = Some(number);
+    }
+    lessons
 }
 
 /// Returns the index of the chapter that creates the cluster used by chapter `index`.
@@ -305,13 +314,15 @@ fn misspelt_mark(comment: &str) -> Option<&'static str> {
 /// # Errors
 /// Returns a description of the first error, with its line number.
 pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter>, String> {
-    let new = |title: &str| Chapter {
+    let new = |title: &str, group: &str| Chapter {
         title: title.to_owned(),
+        group: group.to_owned(),
         access: access.clone(),
         ..Chapter::default()
     };
     let mut chapters = Vec::new();
-    let mut chapter = new(name);
+    let mut group = "";
+    let mut chapter = new(name, group);
     let mut last_mark = None;
     let is_lesson = is_lesson(script);
 
@@ -320,21 +331,23 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
         let marked = MARKS.iter().find_map(|mark| Some((*mark, line.strip_prefix(mark)?.trim())));
         let located = |problem| format!("line {number}: {problem}");
         match marked {
+            Some(("# group:", name)) => group = name,
             Some(("# chapter:", title)) if chapter.steps.is_empty() => {
                 // Retitle an empty chapter, such as the implicit first one.
                 chapter.title = title.to_owned();
+                chapter.group = group.to_owned();
                 chapter.continues = false;
             }
             Some(("# chapter:", title)) => {
-                chapters.push(std::mem::replace(&mut chapter, new(title)))
+                chapters.push(std::mem::replace(&mut chapter, new(title, group)))
             }
             Some(("# continue:", _)) if chapter.steps.is_empty() => {
-                return Err(located("`# continue:` has to follow a chapter".to_owned()));
+                return Err(located("`# continue:` must follow a chapter".to_owned()));
             }
             Some(("# continue:", title)) => {
                 chapters.push(std::mem::replace(
                     &mut chapter,
-                    Chapter { continues: true, ..new(title) },
+                    Chapter { continues: true, ..new(title, group) },
                 ));
             }
             Some((mark, text)) => {
@@ -342,7 +355,7 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
             }
             None if is_lesson && let Some(mark) = misspelt_mark(line) => {
                 return Err(located(format!(
-                    "this comment looks like `{mark}`, which has to be written exactly so"
+                    "this comment looks like `{mark}`, but is spelled differently"
                 )));
             }
             None if line.is_empty() || line.starts_with('#') => {}
@@ -352,7 +365,7 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
     }
 
     if chapters.is_empty() && chapter.steps.is_empty() && chapter.title == name {
-        return Err("there is no command in it".to_owned());
+        return Err("it contains no commands".to_owned());
     }
     chapters.push(chapter);
 
@@ -377,9 +390,9 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
 }
 
 #[rustfmt::skip]
-const MARKS: [&str; 14] = [
-    "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:", "# wrong:",
-    "# why:", "# exercise:", "# allowed:", "# goal:", "# hint:", "# solution:",
+const MARKS: [&str; 15] = [
+    "# group:", "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:",
+    "# wrong:", "# why:", "# exercise:", "# allowed:", "# goal:", "# hint:", "# solution:",
 ];
 /// Placeholder until `# right:` is parsed.
 const NOT_GIVEN: usize = usize::MAX;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use kvsim_core::protocol::hints::HintOutcome;
 use kvsim_core::types::Time;
-use kvsim_sim::api::{InFlightReport, OperationKind};
+use kvsim_sim::api::{InFlightReport, MemberState, OperationKind};
 use kvsim_sim::cluster::Cluster;
 
 use crate::command::escape;
@@ -13,11 +13,20 @@ use crate::command::escape;
 /// A condition that compares a cluster property with a number or a word.
 #[derive(Clone, Debug)]
 pub struct ExerciseGoal {
-    /// The goal in words, such as "the number of stale reads must be at least 1".
+    /// The goal as a checklist item, such as "node2 is down".
     text: String,
     measure: Measure,
     accepts: fn(Ordering) -> bool,
     wanted: String,
+}
+
+/// An item of an exercise's checklist.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GoalStatus {
+    /// The goal in words. An unmet goal ends with the current value, if that adds information.
+    pub text: String,
+    /// True if the cluster meets the goal now.
+    pub is_met: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -30,6 +39,10 @@ enum Measure {
     Moved,
     LargestShare,
     Goodput,
+    /// The number of running nodes that believe this node dead.
+    DeclaredDead(String),
+    /// Whether a node is up or down.
+    State(String),
     Leader,
     /// The primary of a key.
     Primary(String),
@@ -103,92 +116,40 @@ impl Baseline {
 }
 
 impl ExerciseGoal {
-    /// Parses `MEASURE COMPARISON VALUE`. Returns an error message if the goal is invalid.
-    pub(super) fn parse(text: &str) -> Result<ExerciseGoal, String> {
-        let words: Vec<&str> = text.split_whitespace().collect();
+    /// Parses `MEASURE COMPARISON VALUE`, optionally followed by the goal's text in double quotes.
+    /// Returns an error message if the goal is invalid.
+    pub(super) fn parse(line: &str) -> Result<ExerciseGoal, String> {
+        let (condition, own_text) = match line.split_once(" \"") {
+            Some((condition, rest)) => (condition, Some(rest.strip_suffix('"').ok_or(FORM)?)),
+            None => (line, None),
+        };
+        let words: Vec<&str> = condition.split_whitespace().collect();
         let [measure @ .., comparison, wanted] = words.as_slice() else {
             return Err(FORM.to_owned());
         };
-        let (accepts, must): (fn(Ordering) -> bool, _) = match *comparison {
-            "=" => (Ordering::is_eq, "must be"),
-            "!=" => (Ordering::is_ne, "must not be"),
-            "<" => (Ordering::is_lt, "must be below"),
-            "<=" => (Ordering::is_le, "must be at most"),
-            ">" => (Ordering::is_gt, "must be above"),
-            ">=" => (Ordering::is_ge, "must be at least"),
+        let (accepts, bound): (fn(Ordering) -> bool, _) = match *comparison {
+            "=" => (Ordering::is_eq, "exactly"),
+            "!=" => (Ordering::is_ne, "not"),
+            "<" => (Ordering::is_lt, "below"),
+            "<=" => (Ordering::is_le, "at most"),
+            ">" => (Ordering::is_gt, "above"),
+            ">=" => (Ordering::is_ge, "at least"),
             _ => return Err(FORM.to_owned()),
         };
 
-        let gauge = |things: &str, count: fn(&Cluster) -> usize| {
-            (Measure::Gauge(count), format!("number of {things}"))
+        let (measure, text) = match Measure::parse_number(measure) {
+            Some(_) if number(wanted).is_none() => {
+                return Err(format!("'{wanted}' is not a number"));
+            }
+            Some((measure, subject)) => (measure, format!("{subject}: {bound} {wanted}")),
+            None => Measure::parse_word(measure, comparison, wanted)?,
         };
-        let (measure, subject) = match *measure {
-            [name] if let Some(at) = COUNTERS.iter().position(|(known, ..)| *known == name) => {
-                (Measure::Counter(at), format!("number of {}", COUNTERS[at].1))
-            }
-            ["nodes"] => gauge("nodes", |cluster| cluster.inspect().ring().owners.len()),
-            ["nodes_down"] => {
-                gauge("nodes that are down", |cluster| cluster.world_view().down_nodes().len())
-            }
-            ["no_quorum"] => gauge("keys without a quorum", |cluster| {
-                cluster.inspect().keys_without_quorum() as usize
-            }),
-            ["faults"] => gauge("active faults", |cluster| cluster.inspect().faults().len()),
-            ["orphaned_commits"] => {
-                gauge("commits that have an intent and a dead coordinator", orphaned_commits)
-            }
-            ["seconds"] => {
-                (Measure::Seconds, "number of virtual seconds that have passed".to_owned())
-            }
-            ["sync"] => (Measure::Sync, "sync policy".to_owned()),
-            ["cached", key, "on", node] => {
-                return ExerciseGoal::cached(key, node, comparison, wanted);
-            }
-            ["moved"] => (Measure::Moved, "share of moved copies".to_owned()),
-            ["largest_share"] => (Measure::LargestShare, "largest share of the ring".to_owned()),
-            ["goodput"] => {
-                (Measure::Goodput, "successes per second of the last clients".to_owned())
-            }
-            ["leader"] => (Measure::Leader, "leader".to_owned()),
-            ["primary", "of", key] => (Measure::Primary(key.to_owned()), measure.join(" ")),
-            ["value", "of", key, "on", node] => {
-                (Measure::Value(key.to_owned(), node.to_owned()), measure.join(" "))
-            }
-            _ => return Err(format!("there is no measure '{}'", measure.join(" "))),
-        };
-
-        if measure.is_number() && number(wanted).is_none() {
-            return Err(format!("'{wanted}' is not a number"));
-        }
-        Ok(ExerciseGoal {
-            text: format!("the {subject} {must} {wanted}"),
-            measure,
-            accepts,
-            wanted: (*wanted).to_owned(),
-        })
+        let text = own_text.map_or(text, str::to_owned);
+        Ok(ExerciseGoal { text, measure, accepts, wanted: (*wanted).to_owned() })
     }
 
-    fn cached(
-        key: &str,
-        node: &str,
-        comparison: &str,
-        wanted: &str,
-    ) -> Result<ExerciseGoal, String> {
-        let must = match (comparison, wanted) {
-            ("=", "yes") => "must",
-            ("=", "no") => "must not",
-            _ => return Err("a goal on a cache ends with = yes or = no".to_owned()),
-        };
-        Ok(ExerciseGoal {
-            text: format!("{key} {must} be in the cache of {node}"),
-            measure: Measure::Cached(key.to_owned(), node.to_owned()),
-            accepts: Ordering::is_eq,
-            wanted: wanted.to_owned(),
-        })
-    }
-
-    /// Describes the goal and the cluster's actual value, or returns `None` if the goal is met.
-    pub(crate) fn unmet(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
+    /// Checks the goal against the cluster.
+    pub(crate) fn status(&self, cluster: &Cluster, baseline: &Baseline) -> GoalStatus {
         let value = self.measure.value(cluster, baseline);
         let ordering = value.as_ref().and_then(|value| {
             if self.measure.is_number() {
@@ -198,27 +159,106 @@ impl ExerciseGoal {
             }
         });
         // A measure without a value meets no goal, not even one with `!=`.
-        if ordering.is_some_and(self.accepts) {
-            return None;
-        }
+        let is_met = ordering.is_some_and(self.accepts);
 
-        let now = match (&self.measure, value.as_deref()) {
-            // The goal is boolean, so the current value is implied.
-            (Measure::Cached(..), Some(_)) => return Some(self.text.clone()),
-            (_, Some(value)) => value,
-            (Measure::Value(..), None) => "the node is down, or still writing",
-            (Measure::Cached(..), None) => "the node is down",
-            (_, None) => "none",
+        let detail = match (&self.measure, value.as_deref()) {
+            _ if is_met => None,
+            // The empty box already says this much.
+            (Measure::Cached(..) | Measure::State(_), Some(_)) | (_, Some("0")) => None,
+            (_, Some(value)) => Some(format!("now {value}")),
+            (Measure::Value(_, node) | Measure::Cached(_, node), None) => {
+                is_down(cluster, node).then(|| format!("{node} is down"))
+            }
+            (Measure::Leader, None) => Some("no leader now".to_owned()),
+            (_, None) => None,
         };
-        Some(format!("{} (now: {now})", self.text))
+        let text = match detail {
+            Some(detail) => format!("{} ({detail})", self.text),
+            None => self.text.clone(),
+        };
+        GoalStatus { text, is_met }
     }
 }
 
 impl Measure {
+    /// Parses a measure whose value is a number. Also returns the name of the quantity.
+    fn parse_number(words: &[&str]) -> Option<(Measure, String)> {
+        let (measure, subject) = match *words {
+            [name] if let Some(at) = COUNTERS.iter().position(|(known, ..)| *known == name) => {
+                (Measure::Counter(at), COUNTERS[at].1)
+            }
+            ["nodes"] => (Measure::Gauge(|cluster| cluster.inspect().ring().owners.len()), "nodes"),
+            ["nodes_down"] => {
+                (Measure::Gauge(|cluster| cluster.world_view().down_nodes().len()), "nodes down")
+            }
+            ["no_quorum"] => (
+                Measure::Gauge(|cluster| cluster.inspect().keys_without_quorum() as usize),
+                "keys without a quorum",
+            ),
+            ["faults"] => {
+                (Measure::Gauge(|cluster| cluster.inspect().faults().len()), "active faults")
+            }
+            ["orphaned_commits"] => {
+                (Measure::Gauge(orphaned_commits), "commits that lost their coordinator")
+            }
+            ["seconds"] => (Measure::Seconds, "seconds used"),
+            ["moved"] => (Measure::Moved, "copies moved"),
+            ["largest_share"] => (Measure::LargestShare, "largest share of the ring"),
+            ["goodput"] => (Measure::Goodput, "successful requests per second"),
+            ["declared", node, "dead"] => {
+                let subject = format!("nodes that believe {node} dead");
+                return Some((Measure::DeclaredDead(node.to_owned()), subject));
+            }
+            _ => return None,
+        };
+        Some((measure, subject.to_owned()))
+    }
+
+    /// Parses a measure whose value is a word. Also returns the whole goal as a sentence.
+    fn parse_word(
+        words: &[&str],
+        comparison: &str,
+        wanted: &str,
+    ) -> Result<(Measure, String), String> {
+        let is = if comparison == "=" { "is" } else { "is not" };
+        let parsed = match *words {
+            ["sync"] => (Measure::Sync, format!("the sync policy {is} {wanted}")),
+            ["leader"] => (Measure::Leader, format!("the leader {is} {wanted}")),
+            ["primary", "of", key] => {
+                (Measure::Primary(key.to_owned()), format!("{wanted} {is} the primary of {key}"))
+            }
+            ["value", "of", key, "on", node] => (
+                Measure::Value(key.to_owned(), node.to_owned()),
+                format!("{key} {is} {wanted} on {node}"),
+            ),
+            ["state", "of", node] => {
+                if !matches!(wanted, "up" | "down") {
+                    return Err("the state of a node is `up` or `down`".to_owned());
+                }
+                (Measure::State(node.to_owned()), format!("{node} {is} {wanted}"))
+            }
+            ["cached", key, "on", node] => {
+                let is = match (comparison, wanted) {
+                    ("=", "yes") => "is",
+                    ("=", "no") => "is not",
+                    _ => return Err("a goal on a cache ends with `= yes` or `= no`".to_owned()),
+                };
+                let text = format!("{key} {is} in the cache of {node}");
+                (Measure::Cached(key.to_owned(), node.to_owned()), text)
+            }
+            _ => return Err(format!("there is no measure '{}'", words.join(" "))),
+        };
+        if !matches!(comparison, "=" | "!=") {
+            return Err(format!("'{}' is a word, so compare it with `=` or `!=`", words.join(" ")));
+        }
+        Ok(parsed)
+    }
+
     fn is_number(&self) -> bool {
         !matches!(
             self,
             Measure::Sync
+                | Measure::State(_)
                 | Measure::Leader
                 | Measure::Primary(_)
                 | Measure::Value(..)
@@ -261,6 +301,12 @@ impl Measure {
             Measure::Goodput => {
                 format!("{:.0}", cluster.inspect().workload().goodput_after(baseline.client_runs)?)
             }
+            Measure::DeclaredDead(node) => declared_dead(cluster, node).to_string(),
+            Measure::State(node) => {
+                let is_known = cluster.world_view().ring_labels().contains(&node.as_str());
+                let state = if is_down(cluster, node) { "down" } else { "up" };
+                is_known.then_some(state)?.to_owned()
+            }
             Measure::Leader => cluster.inspect().leader().leader?,
             Measure::Primary(key) => {
                 cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?
@@ -274,6 +320,17 @@ impl Measure {
 
 fn number(text: &str) -> Option<f64> {
     text.strip_suffix('%').unwrap_or(text).parse().ok().filter(|number: &f64| number.is_finite())
+}
+
+fn is_down(cluster: &Cluster, node: &str) -> bool {
+    cluster.world_view().down_nodes().iter().any(|down| down == node)
+}
+
+/// Counts the running nodes whose own view has `node` as dead.
+fn declared_dead(cluster: &Cluster, node: &str) -> usize {
+    let world = cluster.world_view();
+    let views = world.agents().flat_map(|(_, agent)| agent.view(world.monotonic()));
+    views.filter(|view| view.state == MemberState::Down && world.label(view.node) == node).count()
 }
 
 fn succeeded(cluster: &Cluster, kinds: &[OperationKind]) -> u64 {
@@ -311,7 +368,7 @@ fn copies(cluster: &Cluster) -> BTreeSet<(Vec<u8>, String)> {
     keys.iter().map(|key| key.bytes().to_vec()).flat_map(with_replicas).collect()
 }
 
-const FORM: &str = "a goal is a measure, a comparison and a value, such as: stale_reads >= 1";
+const FORM: &str = "a goal is a measure, a comparison and a value, such as `stale_reads >= 1`";
 
 #[cfg(test)]
 mod tests {
@@ -330,6 +387,6 @@ mod tests {
         cluster.add_node("node2", 1.0).unwrap();
 
         cluster.session().set_interrupt(Arc::new(true.into()));
-        assert!(ExerciseGoal::parse("moved < 20%").unwrap().unmet(&cluster, &baseline).is_some());
+        assert!(!ExerciseGoal::parse("moved < 20%").unwrap().status(&cluster, &baseline).is_met);
     }
 }

@@ -4,16 +4,16 @@
 //! as usual. It therefore works the same way at the prompt, in a pipe and in the browser. The demo
 //! is a lesson that never waits within a chapter.
 
+use std::io;
 use std::rc::Rc;
-use std::{io, mem};
 
 use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 
 use super::chapters::{self, AllowedCommand, Chapter, ChapterStep as Step, Exercise};
-use super::goal::Baseline;
-use super::{LESSON_SEED, MAX_WIDTH};
+use super::goal::{Baseline, GoalStatus};
+use super::{ExerciseGoal, LESSON_SEED, MAX_WIDTH, checkbox};
 use crate::command::grammar::{self, HelpSubject, SessionCommand, TimeCommand, TransactionCommand};
-use crate::command::wrap::fold;
+use crate::command::wrap::{flow, fold};
 use crate::command::{
     Command, CommandError, CommandResult, Effect, FileAccess, ParsedCommand, Response, UsageError,
 };
@@ -35,7 +35,10 @@ pub struct Lesson {
     /// chapter.
     pub(super) step: usize,
     baseline: Baseline,
-    attempt: Attempt,
+    /// The checklist as it was last printed.
+    shown_goals: Vec<GoalStatus>,
+    /// The number of this chapter's exercises that were solved rather than skipped.
+    solved_exercises: usize,
 }
 
 /// A list of chapters, with the options for running them.
@@ -45,17 +48,6 @@ pub(super) struct Course {
     pub seed: u64,
     pub is_demo: bool,
     pub records: bool,
-}
-
-/// Tracks when to remind the student of unmet goals.
-#[derive(Default)]
-struct Attempt {
-    /// The unmet goals at the start, or at the last report.
-    known_goals: Vec<String>,
-    /// True if the current line ran a command other than an inspection.
-    has_acted: bool,
-    /// The number of such lines since the last report.
-    silent_lines: usize,
 }
 
 /// A statement that is meant for the lesson and not for its cluster.
@@ -84,9 +76,16 @@ impl Course {
 
         let baseline = Baseline::of(simulation.cluster());
         let session = Session::Simulated(Box::new(simulation));
-        let attempt = Attempt::default();
-        let mut lesson =
-            Lesson { session, is_over: false, course: self, chapter, step: 0, baseline, attempt };
+        let mut lesson = Lesson {
+            session,
+            is_over: false,
+            course: self,
+            chapter,
+            step: 0,
+            baseline,
+            shown_goals: Vec::new(),
+            solved_exercises: 0,
+        };
         // The chapter needs the state that the earlier chapters on its cluster leave behind.
         for line in chapters[first..chapter]
             .iter()
@@ -121,9 +120,7 @@ impl Lesson {
     ) -> Result<Ran, CommandError> {
         input.check(|parsed, text| {
             driver.allow(parsed)?;
-            self.allow(parsed, text)?;
-            self.attempt.has_acted |= parsed.effect != Effect::Looks;
-            Ok(())
+            Ok(self.allow(parsed, text)?)
         });
         let asks_for_help = matches!(
             input.command(),
@@ -142,10 +139,7 @@ impl Lesson {
             && let Some(name) =
                 hint.split([' ', ',', ';', ':', '`']).find(|word| self.refuses(word))
         {
-            self.say(
-                &format!("This exercise does not allow {name}. To start over, type again."),
-                console,
-            )?;
+            self.say(&format!("This exercise does not allow `{name}`."), console)?;
         }
         if ran.flow == Flow::Continue {
             self.check_exercise(console)?;
@@ -167,27 +161,22 @@ impl Lesson {
                 self.reveal(&question, None, console)?
             }
             (Hint, Some(Step::Exercise(Exercise { hint, .. }))) => {
-                let missing = self.unmet_goals().join(", and ");
-                self.reset_attempt();
-                self.say(
-                    format!("{hint} To solve it, {missing}. To start over, type again.")
-                        .trim_start(),
-                    console,
-                )?;
+                self.say(format!("{hint} Type `again` to start over.").trim_start(), console)?;
+                self.show_goals(console)?;
             }
             (Hint, Some(Step::Question(_))) => {
                 self.say(
-                    "A question has no hint. Type a letter, or next for the answer.",
+                    "Questions have no hints. Type a letter, or `next` to see the answer.",
                     console,
                 )?;
             }
             (Again, Some(Step::Exercise(_))) => {
                 self.simulation().return_to_checkpoint()?;
-                self.reset_attempt();
-                self.say("The cluster is as it was when the exercise began.", console)?;
+                self.say("The cluster is back at the start of the exercise.", console)?;
+                self.show_goals(console)?;
             }
             (Solution, Some(Step::Exercise(exercise))) if exercise.solution.is_empty() => {
-                self.say("This exercise has no solution text.", console)?;
+                self.say("This exercise comes without a solution.", console)?;
             }
             (Solution, Some(Step::Exercise(exercise))) => {
                 // The solution was written for the cluster as it was when the exercise began.
@@ -209,29 +198,22 @@ impl Lesson {
         Ok(true)
     }
 
-    /// Reports the unmet goals after a student's line, if their values changed or several lines
-    /// have left them unchanged.
-    pub fn report_attempt(&mut self, console: &mut Console) -> io::Result<()> {
-        if !mem::take(&mut self.attempt.has_acted) {
-            return Ok(());
-        }
-        let missing = self.unmet_goals();
-        self.attempt.silent_lines += 1;
-        if missing.is_empty()
-            || (missing == self.attempt.known_goals
-                && self.attempt.silent_lines <= MAX_SILENT_LINES)
-        {
-            return Ok(());
-        }
+    /// Returns the checklist of the current exercise, or an empty list if there is no exercise.
+    pub fn goals(&self) -> Vec<GoalStatus> {
+        let (Some(exercise), Session::Simulated(simulation)) = (self.exercise(), &self.session)
+        else {
+            return Vec::new();
+        };
+        let status = |goal: &ExerciseGoal| goal.status(simulation.cluster(), &self.baseline);
+        exercise.goals.iter().map(status).collect()
+    }
 
-        self.reset_attempt();
-        let missing = missing.join(", and ");
-        let back =
-            if self.simulation().can_go_back() { "back to undo the last change, or " } else { "" };
-        self.say(
-            &format!("Not solved yet: {missing}. If you are stuck, use {back}again to start over."),
-            console,
-        )
+    /// Prints the checklist if it has changed since it was last printed.
+    pub fn show_changed_goals(&mut self, console: &mut Console) -> io::Result<()> {
+        if self.goals() == self.shown_goals {
+            return Ok(());
+        }
+        self.show_goals(console)
     }
 
     /// Continues the lesson if its exercise is solved.
@@ -239,8 +221,17 @@ impl Lesson {
         if self.exercise().is_none() || !self.unmet_goals().is_empty() {
             return Ok(());
         }
-        self.show(&Step::Conclude("Solved.".to_owned()), console)?;
+        self.solved_exercises += 1;
+        self.show_goals(console)?;
+        self.record_solved();
+        print("=> Solved.", console)?;
         self.play_from(self.step + 1, console)
+    }
+
+    /// Returns the number of this lesson if it is built in and all its exercises are solved.
+    pub fn solved_number(&self) -> Option<usize> {
+        let chapter = &self.course.chapters[self.chapter];
+        chapter.number.filter(|_| self.solved_exercises == chapter.exercises())
     }
 
     /// Returns true if the current exercise rejects the command `name` regardless of its arguments.
@@ -297,6 +288,7 @@ impl Lesson {
             self.simulation().narrate(RecordedEvent::Chapter { text: title.clone() });
         }
         self.chapter = chapter;
+        self.solved_exercises = 0;
         self.play_from(0, console)
     }
 
@@ -317,13 +309,12 @@ impl Lesson {
             match step {
                 Step::Type(line, is_quiet) => self.run_own_line(&line, is_quiet, console)?,
                 Step::Question(_) | Step::Exercise(_) if self.course.is_demo => {
-                    self.say("[kvsim lesson FILE waits for your answer here]", console)?;
+                    self.say("[`kvsim lesson FILE` waits for your answer here]", console)?;
                 }
                 Step::Exercise(_) if self.unmet_goals().is_empty() => {
-                    self.show(
-                        &Step::Conclude("Solved: its goals were already met.".to_owned()),
-                        console,
-                    )?;
+                    self.solved_exercises += 1;
+                    self.record_solved();
+                    print("=> Solved, because the goals were already met.", console)?;
                 }
                 Step::Question(_) | Step::Exercise(_) => break,
                 Step::Say(_) | Step::Conclude(_) => {}
@@ -333,7 +324,8 @@ impl Lesson {
 
         // The user must not undo the lesson's own commands: the following steps depend on them.
         self.simulation().set_checkpoint();
-        self.reset_attempt();
+        self.show_goals(console)?;
+        self.show_commands(console)?;
         Ok(print(self.help(), console)?)
     }
 
@@ -391,9 +383,14 @@ impl Lesson {
     ) -> Result<(), CommandError> {
         // The following steps were written for the cluster as it was.
         if self.simulation().return_to_checkpoint()? {
-            self.say("Your commands are undone, so that the lesson can continue.", console)?;
+            self.say("Your commands were undone so that the lesson can continue.", console)?;
         }
-        self.show(&chapters::verdict(question, choice), console)?;
+        if let Some(choice) = choice {
+            self.simulation().narrate(RecordedEvent::Choice { choice });
+        }
+        for paragraph in chapters::verdict(question, choice).paragraphs() {
+            print(&paragraph, console)?;
+        }
         self.play_from(self.step + 1, console)
     }
 
@@ -434,7 +431,7 @@ impl Lesson {
     ) -> Result<(), UsageError> {
         if let Command::Session(SessionCommand::Reset { .. }) = command {
             let instead =
-                "type again to start over, or leave to return to your own cluster".to_owned();
+                "type `again` to start over, or `leave` to return to your own cluster".to_owned();
             return Err(UsageError::NotHere { command: "reset", place: "a lesson", instead });
         }
         let Some(exercise) = self.exercise() else { return Ok(()) };
@@ -451,7 +448,7 @@ impl Lesson {
         }
 
         let instead =
-            format!("use only {}, or type again to start over", exercise.allowed_commands());
+            format!("use only {}, or type `again` to start over", exercise.allowed_commands());
         let has_other_form = exercise.allowed.iter().any(|allowed| allowed.name == name);
         let place = if has_other_form { "this form in this exercise" } else { "this exercise" };
         Err(UsageError::NotHere { command: name, place, instead })
@@ -472,40 +469,57 @@ impl Lesson {
         if let Step::Exercise(exercise) = self.step()? { Some(exercise) } else { None }
     }
 
-    pub(super) fn has_next_chapter(&self) -> bool {
+    /// Returns true unless this is the last chapter.
+    pub fn has_next_chapter(&self) -> bool {
         self.chapter + 1 < self.course.chapters.len()
     }
 
     pub(super) fn unmet_goals(&self) -> Vec<String> {
-        let (Some(exercise), Session::Simulated(simulation)) = (self.exercise(), &self.session)
-        else {
-            return Vec::new();
-        };
-        exercise
-            .goals
-            .iter()
-            .filter_map(|goal| goal.unmet(simulation.cluster(), &self.baseline))
-            .collect()
+        self.goals().into_iter().filter(|goal| !goal.is_met).map(|goal| goal.text).collect()
     }
 
-    fn reset_attempt(&mut self) {
-        self.attempt = Attempt { known_goals: self.unmet_goals(), ..Attempt::default() };
+    /// Prints the checklist. It is not recorded, because the page draws its own.
+    fn show_goals(&mut self, console: &mut Console) -> io::Result<()> {
+        self.shown_goals = self.goals();
+        self.shown_goals.iter().try_for_each(|GoalStatus { text, is_met }| {
+            print_indented(&format!("  {} {text}", checkbox(*is_met)), "  [x] ".len(), console)
+        })
+    }
+
+    /// Prints the commands to choose from. A line breaks within a command only if it must.
+    fn show_commands(&self, console: &mut Console) -> io::Result<()> {
+        let commands = self.exercise().map(Exercise::suggested_commands).unwrap_or_default();
+        if commands.is_empty() {
+            return Ok(());
+        }
+        let label = "Commands: ";
+        flow(label, commands, ", ", width(console))
+            .iter()
+            .try_for_each(|line| print_indented(line, label.len() + 2, console))
     }
 
     fn help(&self) -> &'static str {
         match self.step() {
             _ if self.course.is_demo => "",
-            Some(Step::Question(_)) => "[type a letter; or next, leave]",
-            Some(_) => "[type commands; or hint, back, again, solution, next, leave]",
+            Some(Step::Question(_)) => "[type a letter, `next` or `leave`]",
+            Some(_) => "[type a command, `hint`, `back`, `again`, `solution`, `next` or `leave`]",
             None if self.has_next_chapter() => {
-                "[end of the lesson: try more commands; or next, again, leave]"
+                "[end of the lesson: type `next`, `again`, `leave` or any command]"
             }
-            None => "[end of the last lesson: try more commands; or again, leave]",
+            None => "[end of the last lesson: type `again`, `leave` or any command]",
         }
     }
 
+    /// Records and prints a reply to the student.
     pub(super) fn say(&mut self, text: &str, console: &mut Console) -> io::Result<()> {
-        self.show(&Step::Say(text.to_owned()), console)
+        self.simulation().narrate(RecordedEvent::Feedback { text: text.to_owned() });
+        print(text, console)
+    }
+
+    /// Records the end of the exercise, so that the page keeps its checklist.
+    pub(super) fn record_solved(&mut self) {
+        let goals = self.goals().into_iter().map(|goal| goal.text).collect();
+        self.simulation().narrate(RecordedEvent::Solved { goals });
     }
 
     /// Records and prints a step.
@@ -513,13 +527,26 @@ impl Lesson {
         if let Some(event) = step.event() {
             self.simulation().narrate(event);
         }
-        step.paragraphs().iter().try_for_each(|paragraph| print(paragraph, console))
+        step.paragraphs().iter().try_for_each(|paragraph| {
+            // Only the choices of a question begin with a space.
+            let indent = if paragraph.starts_with(' ') { "  a) ".len() } else { 0 };
+            print_indented(paragraph, indent, console)
+        })
     }
 }
 
-pub(super) fn print(paragraph: &str, Console { output, .. }: &mut Console) -> io::Result<()> {
-    let lines = fold(paragraph, output.style().width.min(MAX_WIDTH), 0);
-    output.answer("lesson", &Response::Demonstrated(lines))
+pub(super) fn print(paragraph: &str, console: &mut Console) -> io::Result<()> {
+    print_indented(paragraph, 0, console)
+}
+
+/// Prints a paragraph, and indents its lines after the first.
+fn print_indented(paragraph: &str, indent: usize, console: &mut Console) -> io::Result<()> {
+    let lines = fold(paragraph, width(console), indent);
+    console.output.answer("lesson", &Response::Demonstrated(lines))
+}
+
+fn width(console: &Console) -> usize {
+    console.output.style().width.min(MAX_WIDTH)
 }
 
 /// Drives a lesson's scripted lines. Some fail on purpose, so errors print as normal output.
@@ -568,9 +595,6 @@ impl Driver for Teacher {
 /// lines.
 pub(super) const TYPED_BY_LESSON: &str = "  # typed by the lesson";
 pub(super) const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
-const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and hint and solution \
-                               help with an exercise. Also: again starts over, next skips ahead, \
-                               and leave returns to your own cluster.";
-/// The number of lines without progress allowed before a reminder, since solutions take several
-/// steps.
-const MAX_SILENT_LINES: usize = 2;
+const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and `hint` and `solution` \
+                               help with an exercise. `again` starts over, `next` skips ahead, \
+                               and `leave` returns to your own cluster.";

@@ -62,6 +62,7 @@ pub fn export(
                 }
                 lesson.say("Pause here to think. A solution follows.", console)?;
                 lesson.play_solution(&solution, console)?;
+                lesson.record_solved();
                 warnings.extend(
                     lesson.unmet_goals().iter().map(|goal| format!("{MISSES_GOAL}: {goal}")),
                 );
@@ -122,8 +123,7 @@ pub fn grade(
     let count = |steps: &[ChapterStep]| {
         steps.iter().filter(|step| matches!(step, ChapterStep::Exercise(_))).count()
     };
-    let total =
-        |chapters: &[Chapter]| chapters.iter().map(|chapter| count(&chapter.steps)).sum::<usize>();
+    let total = |chapters: &[Chapter]| chapters.iter().map(Chapter::exercises).sum::<usize>();
     let solved =
         total(&chapters[..lesson.chapter]) + count(&chapters[lesson.chapter].steps[..lesson.step]);
     let unsolved = lesson.exercise().map(|exercise| exercise.text.clone());

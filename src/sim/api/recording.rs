@@ -105,6 +105,12 @@ pub enum RecordedEvent {
     Question(QuizQuestion),
     /// An exercise.
     Exercise { text: String, hint: String, solution: Vec<String> },
+    /// The student answers the last question.
+    Choice { choice: usize },
+    /// All goals of the last exercise are met.
+    Solved { goals: Vec<String> },
+    /// A lesson replies to the student, for example with a hint.
+    Feedback { text: String },
     /// A command asks for the place of a key, or for the ring.
     Focus {
         #[serde(skip_serializing_if = "Option::is_none")]

@@ -100,9 +100,9 @@ fn custom_script_runs_as_demo() {
                     --- 2 of 3: B ---\nkvsim> get a -q\n1\n\n--- 3 of 3: C ---\nkvsim> count\n\
                     0 keys\n\n";
     assert_eq!(story, expected);
-    assert!(shown("# nothing\n").contains("there is no command in it"));
+    assert!(shown("# nothing\n").contains("it contains no commands"));
     assert!(
-        shown("# continue: A\ncount\n").contains("line 1: `# continue:` has to follow a chapter")
+        shown("# continue: A\ncount\n").contains("line 1: `# continue:` must follow a chapter")
     );
     assert!(
         shown("count\n# continue: A\n# with: --nodes 2\n")

@@ -1,4 +1,4 @@
-//! Lessons in the terminal, and marking. `ui.rs` plays the same solutions through the browser's
+//! Lessons in the terminal, and grading. `ui.rs` plays the same solutions through the browser's
 //! server.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -6,48 +6,41 @@
 use std::{fs, slice};
 
 use kvsim::command::grammar::{SPECS, find as find_spec};
-use kvsim::repl::lessons::{ChapterStep, lessons};
+use kvsim::repl::lessons::{ChapterStep, Exercise, lessons};
 
 use crate::cli::{kvsim, run, text};
 
 /// For each lesson a right solution that is not its own, and a wrong one that comes close.
 pub(crate) const SOLUTIONS: [(&str, &str); 20] = [
-    ("removenode node5; removenode node1", "removenode node2; removenode node5; removenode node1"),
+    ("removenode node3; back; removenode node1", "removenode node3; removenode node1"),
     ("config vnodes 32", "config vnodes 4"),
     ("addnode small --weight 0.1", "addnode node4"),
-    ("mget c a; get d", "get d; get a"),
+    ("get c; get a; get d", "get d; get a"),
     (
-        "get apple; kill node1 --power-loss; restart node1; config sync never; config sync always",
+        "kill node1 --power-loss; restart node1; config sync never; config sync always",
         "kill node1; restart node1",
     ),
-    ("consistency one; put pear 1", "restart node1; put apple green"),
-    ("kill node4; kill node3", "kill node4; kill node1"),
+    ("kill node3; kill node2", "kill node2; kill node4"),
+    ("put pear 1 --consistency 1", "put apple green --consistency quorum"),
     (
-        "partition node2 | node1,node3; put apple 2 --via node1; \
-         get apple --via node2 --consistency one",
+        "kill node3; put apple 2; restart node3; get apple --via node3 --consistency one",
         "kill node2; put apple 2; restart node2; get apple --via node2",
     ),
+    ("repair", "get apple --via node2 --consistency one; advance 1s"),
     (
-        "partition node3 | node1,node2; put cart 1 --via node3 --consistency one; \
-         put cart 2 --via node1",
-        "partition node3 | node1,node2; put cart 1 --via node3; put cart 2 --via node1",
+        "get apple --consistency one; get apple --consistency all; advance 1s",
+        "repair; get apple --consistency one",
     ),
+    ("slow node5 2x; pause node5; advance 9s", "kill node5; advance 5s"),
+    ("partition node1; advance 9s", "partition node1,node2,node3 | node4,node5; advance 9s"),
     (
-        "repair",
-        "put apple green --consistency all; explain put apple green --consistency all; advance 1s",
+        "put cart milk,eggs --via node1; put cart milk,eggs --via node1 --consistency one",
+        "put cart milk,eggs --via node1",
     ),
-    ("get apple --consistency one; repair", "repair; get apple --consistency one"),
+    ("addnode x --zone west; kill zone:b", "addnode x --zone b; kill zone:a"),
     ("skew node4 -100ms; put apple 2 --via node4", "skew node5 -100ms; put apple 2 --via node5"),
-    (
-        "partition node1,node2 | node3,node4,node5; advance 9s",
-        "partition node1,node2,node3 | node4,node5; advance 9s",
-    ),
-    (
-        "partition node3; put apple minority --consistency all",
-        "partition node1; put apple minority --via node1 --consistency one",
-    ),
-    ("explain incr visits", "get visits"),
-    ("explain commit; goto 10293ms; kill node2", "commit; goto 10288889us; kill node1"),
+    ("put visits 8 --if 7", "put visits 8 --if 6"),
+    ("explain commit; goto 20.8s; kill node2", "commit; goto 20.1s; kill node2"),
     (
         "addnode a; addnode b --weight 1.1; addnode c; addnode d; clients 60 --mix 0/100 --for 2s; \
          advance 3s",
@@ -55,41 +48,37 @@ pub(crate) const SOLUTIONS: [(&str, &str); 20] = [
     ),
     (
         "clients 60 --mix 0/100 --for 2s --keys 50; advance 3s",
-        "addnode a; addnode b; clients 60 --mix 0/100 --for 2s --keys 1; advance 3s",
+        "clients 60 --mix 0/100 --for 2s --keys 2; advance 3s",
     ),
-    ("kill node1; advance 2s; restart node1; advance 5s", "heal; advance 20s"),
-    ("addnode x --zone west; kill zone:b", "addnode x --zone b; kill zone:a"),
+    ("kill node1; advance 2s; restart node1; advance 5s", "config shed 30s; advance 20s"),
 ];
 
 /// Attempts that avoid the idea of a lesson, each with the number of that lesson.
-const LAZY_SOLUTIONS: [(usize, &str); 23] = [
-    (1, "kill node1; kill node5"),
+const LAZY_SOLUTIONS: [(usize, &str); 24] = [
+    (1, "kill node1"),
     (2, "addnode c; addnode d; addnode e; addnode f; addnode g"),
     (3, "config vnodes 1; addnode node4"),
     (4, "config cache-entries 9; get d"),
-    (4, "mget a b c d; mget a d"),
+    (4, "get d; get a; get d"),
     (5, "put apple red"),
     (5, "config sync always"),
-    (6, "put apple green"),
+    (7, "restart node1; put apple green"),
     (8, "skew node2 -1s; get apple --via node2 --consistency one"),
-    (
-        9,
-        "put apple 1 --via node1 --consistency one; put apple 2 --via node3 --consistency one; \
-         advance 1s",
-    ),
-    (10, "advance 2m"),
-    (11, "get apple --via node2 --consistency one; advance 9s; advance 2m"),
-    (12, "put apple 1 --via node3; put apple 2 --via node4"),
-    (13, "kill node1; advance 9s"),
-    (14, "put apple minority --if nothing"),
-    (15, "put visits 8"),
-    (16, "commit; kill node2"),
-    (16, "commit; goto 10284ms; kill node2"),
-    (17, "clients 60 --mix 100/0 --consistency one --for 2s; advance 3s"),
-    (18, "clients 60; advance 3s"),
-    (19, "advance 6m"),
-    (19, "clients stop; clients 1 --mix 100/0; advance 20s"),
-    (20, "addnode node7 --zone c; kill node1; kill node2; kill node7"),
+    (9, "put apple green --consistency all; explain put apple green --consistency all"),
+    (9, "advance 2m"),
+    (10, "get apple --via node2 --consistency one; advance 9s; advance 2m"),
+    (11, "pause node5; advance 2500ms"),
+    (12, "kill node1; advance 9s"),
+    (13, "heal; put cart milk,eggs --via node1"),
+    (14, "addnode node7 --zone c; kill node1; kill node2; kill node7"),
+    (15, "put apple 1 --via node3; put apple 2 --via node4"),
+    (16, "put visits 8"),
+    (17, "commit; kill node2"),
+    (17, "kill node2; commit"),
+    (18, "addnode a; clients 60 --mix 100/0 --consistency one --for 2s; advance 3s"),
+    (19, "clients 60; advance 3s"),
+    (20, "advance 6m"),
+    (20, "clients stop; clients 1 --mix 100/0; advance 20s"),
 ];
 
 const OWN: &str = "# chapter: One\nput a 1\n# question: Why?\n# wrong: no\n# right: yes\n\
@@ -113,13 +102,38 @@ fn played(commands: &str) -> String {
     text(&output.stdout) + &text(&output.stderr)
 }
 
+/// Plays a lesson of one's own, with one line of input at a time.
+fn typed(lesson: &str, lines: &str) -> String {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("own"), lesson).unwrap();
+    fs::write(directory.path().join("typed"), format!("lesson own\n{lines}")).unwrap();
+    let arguments = ["--ephemeral", "run", "--trust", "typed"];
+    text(&kvsim(directory.path()).args(arguments).output().unwrap().stdout)
+}
+
 /// Returns the number of exercises in a lesson.
 pub(crate) fn exercises(number: usize) -> usize {
-    lessons()[number - 1]
-        .steps
-        .iter()
-        .filter(|step| matches!(step, ChapterStep::Exercise(_)))
-        .count()
+    lessons()[number - 1].exercises()
+}
+
+/// Returns the line that answers the questions before a lesson's first exercise.
+pub(crate) fn opening_answers(number: usize) -> String {
+    let steps = &lessons()[number - 1].steps;
+    let opening = steps.iter().take_while(|step| !matches!(step, ChapterStep::Exercise(_)));
+    let questions = opening.filter(|step| matches!(step, ChapterStep::Question(_)));
+    vec!["a"; questions.count()].join("; ")
+}
+
+fn builtin_exercises() -> impl Iterator<Item = Exercise> {
+    lessons().into_iter().flat_map(|lesson| lesson.steps).filter_map(|step| match step {
+        ChapterStep::Exercise(exercise) => Some(exercise),
+        _ => None,
+    })
+}
+
+/// Returns the commands of an exercise's own solution.
+fn solution_commands(exercise: &Exercise) -> impl Iterator<Item = &str> {
+    exercise.solution.iter().flat_map(|line| line.trim_end_matches("  # output hidden").split("; "))
 }
 
 /// Returns the line that plays a lesson to its end, with the right answers and its own solutions.
@@ -143,8 +157,10 @@ fn exercises_accept_only_correct_solutions() {
             [(right, 0, all), (wrong, 1, 0), ("nodes; solution; next", 1, 0)]
         {
             let (ended, output) = mark(&number.to_string(), answer);
-            let score = format!("Solved {solved} of {all} exercise");
-            assert!(ended == code && output.starts_with(&score), "{answer}: {output}");
+            assert!(
+                ended == code && output.starts_with(&format!("Solved {solved} of {all} ")),
+                "{answer}: {output}"
+            );
         }
     }
 }
@@ -159,7 +175,7 @@ fn builtin_solutions_complete_lessons() {
             1,
         ));
         let places =
-            ["=> Right.", "(now:", "=> Solved.", "[end of the"].map(|part| output.find(part));
+            ["=> Right.", "  [ ] ", "=> Solved.", "[end of the"].map(|part| output.find(part));
         assert!(
             places[0].is_some() && places.is_sorted() && !output.contains("warning:"),
             "{output}"
@@ -200,33 +216,105 @@ fn lessons_wait_after_each_screen() {
 }
 
 #[test]
-fn unsolved_exercise_reports_its_goals() {
-    let reports = |lines: &str| {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("own"), "# exercise: Write once.\n# goal: writes = 1\n")
-            .unwrap();
-        fs::write(folder.path().join("typed"), format!("lesson own\n{lines}")).unwrap();
-        let output =
-            kvsim(folder.path()).args(["--ephemeral", "run", "--trust", "typed"]).output().unwrap();
-        text(&output.stdout).replace('\n', " ")
-    };
-    let overshot = reports("mput a 1 b 2\n");
-    let ways_out = "If you are stuck, use back to undo the last change, or again to start over.";
-    assert!(overshot.contains(&format!("must be 1 (now: 2). {ways_out}")), "{overshot}");
-    let only_read = reports("get a\nget a\nget a\n");
-    assert!(
-        only_read.contains("use again to start over"),
-        "back does not undo a read: {only_read}"
-    );
+fn checklist_fills_in_as_student_works() {
+    let lesson = "# exercise: Do both.\n# goal: state of node2 = down\n\
+                  # goal: writes = 2 \"two writes are acknowledged\"\n";
+    let output = typed(lesson, "nodes\nget a\nget a\nget a\nkill node2\nput a 1\nput a 2\n");
+    let items: Vec<_> = output.lines().filter(|line| line.starts_with("  [")).collect();
+    // The lines that change no goal print no checklist.
+    let expected = [
+        ["  [ ] node2 is down", "  [ ] two writes are acknowledged"],
+        ["  [x] node2 is down", "  [ ] two writes are acknowledged"],
+        ["  [x] node2 is down", "  [ ] two writes are acknowledged (now 1)"],
+        ["  [x] node2 is down", "  [x] two writes are acknowledged"],
+    ];
+    assert_eq!(items, expected.concat(), "{output}");
+    assert!(output.contains("=> Solved.") && !output.contains("start over"), "{output}");
+}
 
-    for (lines, count) in [
-        ("nodes\nring\nshow\nstats\n", 0),
-        ("get a\nget a\nput a 1\n", 0),
-        ("kill node1\nkill node2\nkill node3\n", 1),
-        ("mput a 1 b 2\nagain\nget a\n", 1),
-    ] {
-        assert_eq!(reports(lines).matches("Not solved yet").count(), count, "{lines}");
+#[test]
+fn checklist_follows_back_and_again() {
+    let lesson = "# exercise: Kill two.\n# goal: state of node2 = down\n# goal: nodes_down = 2\n";
+    for undo in ["back", "again"] {
+        let output = typed(lesson, &format!("kill node2\n{undo}\n"));
+        let (_, end) = output.split_once("[x] node2 is down").unwrap();
+        assert!(end.contains("[ ] node2 is down"), "{output}");
     }
+}
+
+#[test]
+fn list_marks_solved_lessons() {
+    let marked = |commands: &str| {
+        let output = played(&format!("{commands}; lesson"));
+        let (_, list) = output.split_once("Placement").unwrap();
+        let numbers = list.split("[x]").skip(1).filter_map(|rest| rest.split_whitespace().next());
+        numbers.collect::<Vec<_>>().join(" ")
+    };
+    // `next` opens lesson 2 without a `lesson` command.
+    assert_eq!(marked("lesson 1; b; removenode node1; next; b; config vnodes 32; leave"), "1 2");
+    assert_eq!(marked("lesson 1; b; removenode node1; again"), "1");
+    assert_eq!(marked("lesson 1; b; next"), "");
+    assert_eq!(marked("lesson 5; b; next; config sync always"), "");
+    assert!(played("lesson 1; b; solution; lesson").contains("Continue with `lesson 2`."));
+
+    let own = typed("# exercise: Write.\n# goal: writes = 1\n", "put a 1\nlesson\n");
+    assert!(own.contains("=> Solved.") && own.contains("[ ]  1  The ring"), "{own}");
+}
+
+#[test]
+fn list_groups_the_lessons() {
+    let list = text(&run("lesson", &[]).stdout);
+    let headings = list.lines().filter_map(|line| Some(line.split_once("[ ]")?.0.trim()));
+    let groups: Vec<_> = headings.filter(|heading| !heading.is_empty()).collect();
+    assert_eq!(groups, ["Placement", "Storage", "Replication", "Failures", "Concurrency", "Load"]);
+    assert!(lessons().len() <= 20 && list.lines().all(|line| line.len() <= 40), "{list}");
+}
+
+#[test]
+fn course_starts_with_the_simplest_ring() {
+    let output = played("lesson 1");
+    assert!(output.contains("1 virtual node each") && output.contains("1 replica "), "{output}");
+}
+
+/// The page has a button only for a command that is spelled out.
+#[test]
+fn exercises_spell_out_their_solutions() {
+    for exercise in builtin_exercises() {
+        let offered = exercise.suggested_commands();
+        for command in solution_commands(&exercise) {
+            assert!(offered.contains(&format!("`{command}`")), "{command}: {offered:?}");
+            let mut numbers = command.split(|letter: char| !letter.is_ascii_digit());
+            assert!(numbers.all(|number| number.len() <= 3), "a magic number: {command}");
+        }
+    }
+}
+
+#[test]
+fn questions_come_before_their_answers() {
+    for (number, giveaway) in
+        [(4, "evict"), (4, "recently"), (5, "could lose"), (7, "Read from"), (20, "storm")]
+    {
+        let before = played(&format!("lesson {number}"));
+        let after = played(&format!("lesson {number}; next"));
+        assert!(!before.contains(giveaway) && after.contains(giveaway), "{giveaway}: {after}");
+    }
+}
+
+/// The paragraphs name the nodes that hear the news in each step.
+#[test]
+fn gossip_lesson_spreads_news_in_steps() {
+    let output = played("lesson 11; c");
+    let steps = output.split("kvsim> advance 50ms\n").skip(1);
+    let news: Vec<_> = steps.filter_map(|step| step.lines().next()?.split_once(" s  ")).collect();
+    let nodes: Vec<_> =
+        news.iter().map(|(_, it)| it.trim_end_matches(" suspected node4")).collect();
+    assert_eq!(nodes, ["node1 and node6", "node3", "node2 and node5"], "{output}");
+}
+
+#[test]
+fn partition_lesson_overrules_a_quorum() {
+    let output = played(&walkthrough(13));
+    assert!(output.contains("kvsim> get cart --consistency all\nmilk,eggs\n"), "{output}");
 }
 
 #[test]
@@ -243,7 +331,7 @@ fn exercise_can_fix_the_arguments_of_a_command() {
         let (ended, output) = mark(lesson, answer);
         assert_eq!(ended, code, "{answer}: {output}");
         assert_eq!(
-            output.contains("use only get, `put a VALUE`, `kill node3`"),
+            output.contains("use only `get`, `put a VALUE`, `kill node3`"),
             code == 1,
             "{output}"
         );
@@ -253,30 +341,24 @@ fn exercise_can_fix_the_arguments_of_a_command() {
 /// The student's `goto` may stop in any phase that has intents, before the decision or after it.
 #[test]
 fn transfer_keeps_its_sum_wherever_the_coordinator_dies() {
-    for (moment, balances) in
-        [("10289ms", "ann = 100\nbob = 100"), ("10293ms", "ann = 90\nbob = 110")]
+    for (moment, balances) in [("20.5s", "ann = 100\nbob = 100"), ("20.8s", "ann = 90\nbob = 110")]
     {
-        let output = played(&format!("lesson 16; c; commit; goto {moment}; kill node2"));
+        let output = played(&format!("lesson 17; c; commit; goto {moment}; kill node2"));
         let (_, end) = output.split_once("=> Solved.").unwrap();
         assert!(end.contains(balances), "{output}");
     }
 }
 
-/// After each slip the student tries the right solution. It must work, or the lesson must have
-/// named a way out.
 #[test]
-fn slip_in_transfer_is_no_silent_dead_end() {
-    const RIGHT: &str = "explain commit; goto 10288889us; kill node2";
-    for slip in ["commit; kill node1", "kill node2", "put ann 50", "comit", "abort", "advance 1s"] {
-        let output = played(&format!("lesson 16; c; {slip}; {RIGHT}")).replace('\n', " ");
-        let (_, reaction) = output.split_once("[type commands;").unwrap();
-        assert!(
-            reaction.contains("=> Solved.") || reaction.contains("again to start over"),
-            "{slip}: {reaction}"
-        );
+fn slip_in_transfer_is_no_dead_end() {
+    const RIGHT: &str = "commit; goto 20.5s; kill node2";
+    for slip in ["commit; kill node2", "kill node2", "put ann 50", "comit", "abort", "advance 1s"] {
+        let output = played(&format!("lesson 17; c; {slip}; hint; again; {RIGHT}"));
+        let output = output.replace('\n', " ");
+        assert!(output.contains("Type `again` to start over"), "{slip}: {output}");
+        assert!(output.contains("=> Solved."), "{slip}: {output}");
     }
-    assert!(played(&format!("lesson 16; c; comit; commit; again; {RIGHT}")).contains("=> Solved."));
-    assert!(played(&format!("lesson 16; c; comit; back; {RIGHT}")).contains("=> Solved."));
+    assert!(played(&format!("lesson 17; c; comit; back; {RIGHT}")).contains("=> Solved."));
 }
 
 #[test]
@@ -285,15 +367,10 @@ fn exercise_corrects_hint_that_it_would_refuse() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("own"), lesson).unwrap();
     let output = kvsim(folder.path()).args(["-c", "lesson own; oops; commit"]).output().unwrap();
-    assert!(
-        text(&output.stderr).contains("t1 cannot commit; undo that step with `back`"),
-        "{output:?}"
-    );
-    assert_eq!(
-        text(&output.stdout).matches("does not allow begin. To start over").count(),
-        1,
-        "{output:?}"
-    );
+    let notes = text(&output.stderr);
+    let note = notes.lines().find(|line| line.contains("undo that step")).unwrap();
+    assert!(!note.contains("abort"), "{output:?}");
+    assert_eq!(text(&output.stdout).matches("does not allow `begin`").count(), 1, "{output:?}");
 }
 
 /// A lesson once recommended a command line that kvsim refused.
@@ -340,49 +417,52 @@ fn virtual_nodes_conclusion_needs_virtual_nodes() {
         "{output}"
     );
     let output = played("lesson 2; a; config vnodes 64");
-    assert!(
-        output.contains("5 nodes with 64 virtual nodes each") && !output.contains("0 commands"),
-        "{output}"
-    );
+    assert!(output.contains("64 virtual nodes") && output.contains("=> Solved."), "{output}");
 }
 
 #[test]
 fn hinted_weight_solves_ring_changes() {
     let output = played("lesson 3; a; hint").replace('\n', " ");
-    assert!(output.contains("(Commands: addnode; "), "buttons are not listed: {output}");
     let hinted = output.split('`').rfind(|part| part.starts_with("addnode")).unwrap();
     assert_eq!(mark("3", hinted).0, 0, "{hinted}");
 }
 
 #[test]
 fn cache_lesson_names_an_eviction_before_its_workload() {
-    assert!(played("lesson 4; cache node1").contains("x will be evicted next"));
     let output = played(&walkthrough(4));
-    let places = ["a will be evicted next", "c has evicted x", "kvsim> clients"]
-        .map(|part| output.find(part));
+    let places = ["c evicts x", "a = 1  least", "kvsim> clients"].map(|part| output.find(part));
     assert!(places[0].is_some() && places.is_sorted(), "{output}");
+    assert!(played("lesson 4; cache node1").contains("x = 5  least"));
 }
 
 #[test]
 fn log_lesson_needs_a_loss_and_then_its_cure() {
     let (_, output) = mark("5", "kill node1 --power-loss; restart node1; config sync never");
-    assert!(output.starts_with("Solved 1 of 2 exercises."), "{output}");
+    assert!(output.starts_with("Solved 1 of 2 "), "{output}");
 }
 
 #[test]
-fn cache_goal_is_a_plain_sentence() {
-    let (_, output) = mark("# exercise: Read.\n# goal: cached a on node2 = yes\n", "put a 1");
-    assert!(output.contains("Missing: a must be in the cache of node2\n"), "{output}");
+fn goals_are_plain_phrases() {
+    for (goal, phrase) in [
+        ("cached a on node2 = yes", "a is in the cache of node2"),
+        ("stale_reads >= 1", "stale reads: at least 1"),
+        ("nodes < 3", "nodes: below 3 (now 3)"),
+        ("leader != node1", "the leader is not node1 (now node1)"),
+        ("value of a on node1 = 2", "a is 2 on node1 (now 1)"),
+        ("value of a on node3 = 1", "a is 1 on node3 (node3 is down)"),
+        ("state of node9 = up", "node9 is up"),
+    ] {
+        let output = typed(&format!("put a 1; kill node3\n# exercise: x\n# goal: {goal}\n"), "");
+        assert!(output.contains(&format!("  [ ] {phrase}\n")), "{output}");
+    }
 }
 
 /// Time stands still at the prompt. A student who follows a hint without that step sees nothing
 /// happen.
 #[test]
 fn hints_name_the_advance_of_their_solution() {
-    for step in lessons().iter().flat_map(|lesson| &lesson.steps) {
-        if let ChapterStep::Exercise(exercise) = step
-            && exercise.solution.iter().any(|line| line.contains("advance"))
-        {
+    for exercise in builtin_exercises() {
+        if solution_commands(&exercise).any(|command| command.starts_with("advance")) {
             assert!(exercise.hint.contains("advance"), "{}", exercise.hint);
         }
     }
@@ -392,18 +472,18 @@ fn hints_name_the_advance_of_their_solution() {
 #[test]
 fn large_skew_does_not_solve_lost_write_exercise() {
     let output = played(
-        "lesson 12; c; skew node1 +5s; put apple a --via node1; put apple b --via node2; get apple",
+        "lesson 15; c; skew node1 +5s; put apple a --via node1; put apple b --via node2; next",
     );
-    assert!(output.contains("\nb\nRead from") && !output.contains("Solved"), "{output}");
+    assert!(output.contains("get apple\nb\n") && !output.contains("Solved"), "{output}");
     // Both the lesson and the second put say why.
     assert_eq!(output.matches("Cassandra").count(), 2, "{output}");
 }
 
 #[test]
 fn ring_omits_keys_of_earlier_lesson() {
-    let output = played("lesson 14; lesson 2");
-    let (_, second) = output.split_once("--- Lesson 2 ").unwrap();
-    assert!(second.contains("Shares of the ring") && !second.contains("apple"), "{output}");
+    let output = played("lesson 7; lesson 2");
+    let (_, ring) = output.split_once("kvsim> ring\n").unwrap();
+    assert!(ring.contains("node5") && !ring.contains("apple"), "{output}");
 }
 
 #[test]
@@ -418,7 +498,7 @@ fn failing_builtin_solution_warns() {
     {
         let output = kvsim(folder.path()).args(arguments).output().unwrap();
         let said = (text(&output.stdout) + &text(&output.stderr)).replace('\n', " ");
-        let goal = "the number of nodes that are down must be 2 (now: 1)";
+        let goal = "nodes down: exactly 2 (now 1)";
         assert!(
             said.contains(&format!("warning: the lesson's own solution misses its goal: {goal}")),
             "{said}"
@@ -428,9 +508,9 @@ fn failing_builtin_solution_warns() {
 
 #[test]
 fn lesson_is_isolated_from_session() {
-    let output = played("put apple mine; lesson 8; 1; none; lesson 6; leave; get apple; hint");
+    let output = played("put apple mine; lesson 7; 1; all three; lesson 6; leave; get apple; hint");
     assert!(
-        output.contains("No, the answer is a.") && output.contains("own cluster.\nmine\n"),
+        output.contains("No, the answer is b.") && output.contains("own cluster.\nmine\n"),
         "{output}"
     );
     assert!(output.contains("unknown command 'hint'"), "{output}");
@@ -439,7 +519,9 @@ fn lesson_is_isolated_from_session() {
 #[test]
 fn lesson_setup_cannot_be_undone() {
     let output = played("lesson 8; kill node2; a; back; goto 0s; put apple 2; again; get apple");
-    for part in ["Your commands are undone", "began.\nred\nRead from node2", "KV-E401", "KV-E142"] {
+    for part in
+        ["Your commands were undone", "old value\nred\nRead from node2", "KV-E401", "KV-E142"]
+    {
         assert!(output.contains(part), "{part}: {output}");
     }
 }
@@ -458,7 +540,7 @@ fn custom_exercises_are_graded_in_order() {
             && output.starts_with(
                 "Solved 2 of 3 exercises.\n\
                  Not solved: Spread it.\n\
-                 Missing: the largest share of the ring must be at most 40% (now: 5"
+                 Missing: largest share of the ring: at most 40% (now 5"
             ),
         "{output}"
     );
@@ -478,10 +560,7 @@ fn exercise_can_change_virtual_nodes() {
     let output =
         kvsim(folder.path()).args(["--data-dir", "data", "-c", commands]).output().unwrap();
     assert!(text(&output.stderr).contains("has made only 1"), "{output:?}");
-    assert!(
-        text(&output.stdout).contains("vnodes 1\nEach node has 1 virtual node.\n1\n"),
-        "{output:?}"
-    );
+    assert!(text(&output.stdout).contains("has 1 virtual node.\n1\n"), "{output:?}");
     let recording = fs::read_to_string(folder.path().join("a.html")).unwrap();
     assert!(recording.contains("Uneven.") && recording.contains("Make it even."));
 }
@@ -494,9 +573,10 @@ fn exercise_allows_looking_and_waiting() {
                   consistency one; kill node1";
     let (code, output) = mark(lesson, answer);
     let refused = output.lines().filter_map(|line| {
-        line.strip_suffix(" is not allowed in this exercise")?.rsplit(' ').next()
+        let command = line.strip_suffix(" is not allowed in this exercise")?.rsplit(' ').next()?;
+        Some(command.trim_matches('`'))
     });
-    assert_eq!((code, Vec::from_iter(refused)), (0, vec!["`get`", "`consistency`"]), "{output}");
+    assert_eq!((code, Vec::from_iter(refused)), (0, vec!["get", "consistency"]), "{output}");
 }
 
 #[test]
@@ -510,6 +590,12 @@ fn goal_measures_track_cluster_state() {
         ("cached apple on node2 = yes", "put apple 1; get apple"),
         ("sync = never", "config sync never"),
         ("terms >= 1", "kill node1; advance 9s"),
+        ("state of node2 = down", "kill node2"),
+        ("declared node2 dead = 2", "kill node2; advance 9s"),
+        (
+            "conflicts = 1",
+            "partition node1; put a 1 --via node1 --consistency 1; put a 2 --via node2",
+        ),
         ("faults = 2", "drop 1%; slow node1 2x"),
     ] {
         let lesson = format!("advance 1s; get a\n# exercise: Do it.\n# goal: {goal}\n");
@@ -530,12 +616,15 @@ fn invalid_lesson_reports_its_error() {
         ("# exercise: x\n", "needs a `# goal:`"),
         ("# exercise: x\n# goal: luck > 1\n", "line 2: there is no measure 'luck'"),
         ("# exercise: x\n# goal: nodes = many\n", "'many' is not a number"),
-        ("# exercise: x\n# goal: cached a on node1 > 1\n", "ends with = yes or = no"),
+        ("# exercise: x\n# goal: cached a on node1 > 1\n", "ends with `= yes` or `= no`"),
+        ("# exercise: x\n# goal: state of node1 = ill\n", "is `up` or `down`"),
+        ("# exercise: x\n# goal: leader > node1\n", "compare it with `=` or `!=`"),
+        ("# exercise: x\n# goal: nodes = 4 \"four\n", "a goal is a measure"),
         ("# exercise: x\n# goal: nodes\n", "a goal is a measure"),
         ("# exercise: x\n# allowed: fly\n", "there is no command 'fly'"),
         ("# question: x\n# wrong: a\n# wrong: b\n", "needs one `# right:`"),
         ("# question: x\n# right: a\n# right: b\n", "only one right answer"),
-        ("put a 1\n# hint: x\n", "has to follow `# exercise:`"),
+        ("put a 1\n# hint: x\n", "must follow `# exercise:`"),
     ] {
         let (code, output) = mark(lesson, "");
         assert!(code == 1 && output.contains(problem), "{output}");
@@ -548,8 +637,9 @@ fn grading_counts_only_students_commands() {
     for (number, (right, _)) in (1..).zip(SOLUTIONS) {
         for (work, code) in [(right, 0), ("solution", 1)] {
             let folder = tempfile::tempdir().unwrap();
+            let answers = opening_answers(number);
             kvsim(folder.path())
-                .args(["-c", &format!("lesson {number}; a; {work}; save a.kvsim")])
+                .args(["-c", &format!("lesson {number}; {answers}; {work}; save a.kvsim")])
                 .output()
                 .unwrap();
             let (ended, output) = mark(
@@ -564,11 +654,9 @@ fn grading_counts_only_students_commands() {
 
 #[test]
 fn help_and_hint_work_in_lessons() {
-    let said = played("help; lesson 6; help; hint; next; hint").replace('\n', " ");
-    assert_eq!(said.matches("leave returns to your own cluster").count(), 1, "{said}");
-    for part in
-        ["A question has no hint", "the number of acknowledged writes must be at least 1 (now: 0)"]
-    {
+    let said = played("help; lesson 7; help; hint; next; hint").replace('\n', " ");
+    assert_eq!(said.matches("`leave` returns to your own cluster").count(), 1, "{said}");
+    for part in ["Questions have no hints", "start over.   [ ] a write is acknowledged"] {
         assert!(said.contains(part), "{part}: {said}");
     }
 }

@@ -465,6 +465,15 @@ fn answers_fit_40_columns() {
 }
 
 #[test]
+fn lesson_lists_wrap_with_an_indent() {
+    let (text, _) = in_columns(temporary().path(), "40", &["-c", "lesson 2; b"]);
+    let text = text.replace('\r', "");
+    for wrapped in ["so are\n     the gaps", "26% of\n      the ring"] {
+        assert!(text.contains(wrapped), "{text}");
+    }
+}
+
+#[test]
 fn script_tables_fit_terminal_width() {
     let folder = temporary();
     fs::write(folder.path().join("script"), "put a 1; metrics").expect("a file");

@@ -495,7 +495,7 @@ fn save_rejects_existing_or_invalid_paths() {
         (&["-c", "save a.png"], "unknown file extension"),
         (&["-c", "put a 1", "--save", "no/a.html"], "its directory cannot be written"),
         (&["--data-dir", "data", "-c", "save data/a.html"], "inside the data directory"),
-        (&["--data-dir", "data", "-c", "lesson 13; save data/a.html"], "inside the data directory"),
+        (&["--data-dir", "data", "-c", "lesson 12; save data/a.html"], "inside the data directory"),
         (&["--data-dir", "data", "-c", "dump data/a.tsv"], "inside the data directory"),
     ] {
         let (code, output) = run(folder.path(), arguments);
@@ -662,15 +662,15 @@ fn recording_keeps_final_value_despite_sampling() {
 
 #[test]
 fn save_prefers_session_over_open_lesson() {
-    assert!(saved("a.kvsim", &["-c", "put mine 1; lesson 6"]).0.contains("\nput mine 1\n#"));
-    assert!(saved("a.kvsim", &["-c", "lesson 6"]).0.contains("\nput apple red"));
+    assert!(saved("a.kvsim", &["-c", "put mine 1; lesson 7"]).0.contains("\nput mine 1\n#"));
+    assert!(saved("a.kvsim", &["-c", "lesson 7"]).0.contains("\nput apple red"));
 }
 
 #[test]
 fn saved_lesson_includes_solution_with_note() {
-    let (page, output) = saved("a.html", &["lesson", "9"]);
+    let (page, output) = saved("a.html", &["lesson", "13"]);
     assert!(
-        page.contains("milk,eggs is hidden by milk,tea")
+        page.contains("milk,tea is hidden by milk,eggs")
             && output.contains("the page has the solutions"),
         "{output}"
     );

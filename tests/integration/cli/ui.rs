@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::lessons::{SOLUTIONS, exercises};
+use super::lessons::{SOLUTIONS, exercises, opening_answers};
 use super::save::page_events;
 use crate::cli::{kvsim, parsed};
 
@@ -355,10 +355,27 @@ fn replay_names_a_different_result() {
 #[test]
 fn continuing_keeps_the_commands_of_a_lesson() {
     let mut ui = Ui::start(&[]);
-    ui.run("lesson 7; kill node1");
+    ui.run("lesson 11; kill node1");
     ui.post("/continue", r#"{"commands": 0, "virtual_us": 0}"#);
     assert_eq!(ui.wait(|update| update["can_undo"] == true)["lesson"], "question");
-    assert_eq!([ui.count("kill node2"), ui.count("kill node1")], [1, 0]);
+    assert_eq!([ui.count("kill node4"), ui.count("kill node1")], [1, 0]);
+}
+
+#[test]
+fn lesson_reports_choice_goals_and_progress() {
+    let mut ui = Ui::start(&[]);
+    let open = ui.run("lesson 1; b");
+    assert!(ui.events.iter().any(|event| event["type"] == "choice" && event["choice"] == 1));
+    assert_eq!(open["goals"][0][1], false);
+    assert_eq!(open["solved"], serde_json::json!([]));
+
+    // A hint must not become a step of the lesson.
+    let paragraphs = |ui: &Ui| ui.events.iter().filter(|event| event["type"] == "say").count();
+    let before = paragraphs(&ui);
+    ui.run("hint");
+    assert_eq!(paragraphs(&ui), before);
+
+    assert_eq!(ui.run("solution")["solved"], serde_json::json!([1]));
 }
 
 #[test]
@@ -380,10 +397,12 @@ fn lessons_accept_only_correct_solutions() {
     let mut ui = Ui::start(&[]);
     for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {
         assert_eq!(ui.run(&format!("lesson {number}"))["lesson"], "question");
-        assert_eq!(ui.run(&format!("a; {wrong}"))["lesson"], "exercise", "{wrong}");
+        let answers = opening_answers(number);
+        assert_eq!(ui.run(&format!("{answers}; {wrong}"))["lesson"], "exercise", "{wrong}");
         // The letter answers a closing question, if there is one.
         assert_eq!(ui.run(&format!("again; {right}; a"))["lesson"], "end", "{right}");
-        assert_eq!(ui.count("Solved."), exercises(number));
+        let solved = ui.events.iter().filter(|event| event["type"] == "solved");
+        assert_eq!(solved.count(), exercises(number));
     }
     assert_eq!(ui.run("leave")["lesson"], Value::Null);
 }

@@ -28,6 +28,9 @@ export type TimedEvent = { virtual_us: number } & ({ "type": "command", text: st
   | { "type": "say", text: string, conclusion: boolean }
   | { "type": "question" } & QuizQuestion
   | { "type": "exercise", text: string, hint: string, solution: Array<string> }
+  | { "type": "choice", choice: number }
+  | { "type": "solved", goals: Array<string> }
+  | { "type": "feedback", text: string }
   | { "type": "focus", key?: string }
   | { "type": "ring", id: string, epoch: number, replicas: number, members: Array<RingMember>, next?: Array<RingMember>, stage?: string }
   | { "type": "keys", id: string }

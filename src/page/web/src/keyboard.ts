@@ -1,6 +1,6 @@
-import { changeRate, cluster, seek, step, stepCommand, stepMark, toEnd } from "./player";
+import { changeRate, cluster, currentStep, seek, step, stepCommand, stepMark, toEnd } from "./player";
 import { togglePlay } from "./server";
-import { explain, panel, resetView } from "./view";
+import { explain, isUnfolded, panel, resetView } from "./view";
 
 /** Each row has the keys as the help shows them, their meaning, and their actions. */
 export const SHORTCUTS: [string, string, Record<string, () => unknown>][] = [
@@ -21,9 +21,15 @@ export const SHORTCUTS: [string, string, Record<string, () => unknown>][] = [
   ],
   ["M", "show the messages of the key", { m: () => (panel.value = {}) }],
   ["K", "find a key", { k: () => document.getElementById("key")?.focus() }],
-  ["/", "go to the prompt of kvsim ui", { "/": () => document.getElementById("prompt")?.focus() }],
+  ["/", "go to the prompt of kvsim ui", { "/": focusPrompt }],
   ["Esc", "close the panel, end a preview", { Escape: resetView }],
 ];
+
+function focusPrompt() {
+  if (currentStep.value) isUnfolded.value = true;
+  // The prompt of a lesson appears with the next render.
+  setTimeout(() => document.getElementById("prompt")?.focus());
+}
 
 export function onKey(event: KeyboardEvent) {
   const target = event.target as HTMLElement;

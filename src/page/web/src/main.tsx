@@ -2,20 +2,22 @@
 import { effect } from "@preact/signals";
 import { render } from "preact";
 import { onKey } from "./keyboard";
-import { Actions, LessonButtons } from "./panels/Actions";
+import type { Step } from "./model/steps";
+import { Actions } from "./panels/Actions";
 import { Caption } from "./panels/Caption";
 import { Diagram } from "./panels/Diagram";
 import { Findings } from "./panels/Findings";
 import { Header } from "./panels/Header";
+import { Lesson } from "./panels/Lesson";
 import { NodeDetails, NodeList } from "./panels/NodeDetails";
 import { Prompt } from "./panels/Prompt";
 import { Sliders } from "./panels/Sliders";
 import { Notice, Timeline } from "./panels/Timeline";
 import { LastEntry, Transcript } from "./panels/Transcript";
 import { Picture } from "./picture/Picture";
-import { data, heading } from "./player";
-import { connect, lesson } from "./server";
-import { chapters, openChapter, panel } from "./view";
+import { currentStep, data, heading } from "./player";
+import { connect } from "./server";
+import { chapters, isUnfolded, openChapter, openNode, panel } from "./view";
 import "../../svg/ring/ring.css";
 import "./styles/page.css";
 import "./styles/stage.css";
@@ -23,10 +25,12 @@ import "./styles/picture.css";
 import "./styles/load.css";
 import "./styles/commit.css";
 import "./styles/inside.css";
+import "./styles/gossip.css";
 import "./styles/panels.css";
 import "./styles/timeline.css";
 import "./styles/findings.css";
 import "./styles/layout.css";
+import "./styles/lesson.css";
 
 const recorded = data.mode !== "watch";
 
@@ -35,39 +39,61 @@ function OpenPanel() {
   return "node" in panel.value ? <NodeDetails name={panel.value.node} /> : <Diagram {...panel.value} />;
 }
 
-function Page() {
-  // The controls of an exercise are in the dock, which a phone keeps in sight.
-  const isFreePlay = data.mode === "live" && (!lesson.value || lesson.value === "end");
-  return (
-    <>
-      <Header />
-      <main class={data.mode}>
-        <section class="stage" aria-label="Cluster">
-          <LastEntry />
-          <Caption />
-          <Picture />
-          {isFreePlay && <Sliders />}
-        </section>
-        <div class="side">
-          <OpenPanel />
-          {recorded ? <Transcript /> : <NodeList />}
-        </div>
-        {isFreePlay && <Actions />}
-        <div class="dock">
-          {recorded && <Timeline />}
-          {lesson.value === "exercise" && <Actions />}
-          {data.mode === "live" && (
-            <section class="console" aria-label="Prompt">
-              <LessonButtons />
-              <Notice />
-              <Prompt />
-            </section>
-          )}
-        </div>
-      </main>
-    </>
-  );
-}
+const Console = () =>
+  data.mode === "live" ? (
+    <section class="console" aria-label="Prompt">
+      <Notice />
+      <Prompt />
+    </section>
+  ) : null;
+
+const Stage = () => (
+  <section class="stage" aria-label="Cluster">
+    <LastEntry />
+    <Caption />
+    <Picture />
+    {data.mode === "live" && !currentStep.value && <Sliders />}
+  </section>
+);
+
+const Session = () => (
+  <main class={data.mode}>
+    <Stage />
+    <div class="side">
+      <OpenPanel />
+      {recorded ? <Transcript /> : <NodeList />}
+    </div>
+    {data.mode === "live" && <Actions />}
+    <div class="dock">
+      {recorded && <Timeline />}
+      <Console />
+    </div>
+  </main>
+);
+
+/** A lesson has one paragraph and one picture. A clicked node opens only in the picture, so the task stays in sight. */
+const Course = ({ step }: { step: Step }) => (
+  <main class="course">
+    <Lesson step={step} />
+    <Stage />
+    <div class="extras">
+      {!openNode.value && <OpenPanel />}
+      <button class="link fold" aria-expanded={isUnfolded.value} onClick={() => (isUnfolded.value = !isUnfolded.value)}>
+        {data.mode === "live" ? "Transcript, timeline and prompt" : "Transcript and timeline"}
+      </button>
+      {isUnfolded.value && <Transcript />}
+      {isUnfolded.value && <Console />}
+    </div>
+    {isUnfolded.value && <Timeline />}
+  </main>
+);
+
+const Page = () => (
+  <>
+    <Header />
+    {currentStep.value ? <Course step={currentStep.value} /> : <Session />}
+  </>
+);
 
 const root = document.getElementById("page")!;
 if (data.mode === "findings") {

@@ -15,12 +15,14 @@ export type FindingsPage = { command: string, headline: string, columns: Array<C
 
 export type Layer = Arcs | Dots | Walk | Moved;
 
+export type ListedLesson = { title: string, group: string };
+
 export type Moved = { panels: Array<Panel> };
 
 export type OtherRing = { vnodes: number, replicas: number, key?: string };
 
 export type PageData = { "mode": "saved", recordings: Array<Recording>, layers: { [key in string]: Layer } }
-  | { "mode": "live", lessons: Array<string>, opening: string }
+  | { "mode": "live", lessons: Array<ListedLesson>, opening: string }
   | { "mode": "watch" }
   | { "mode": "findings" } & FindingsPage;
 
@@ -32,6 +34,6 @@ export type Preview = { settings: RingSettings, arcs: Arcs, dots: string, walk: 
 
 export type RingSettings = { vnodes: number, replicas: number, read: number, write: number };
 
-export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'end', allowed?: Array<Array<string>>, settings?: RingSettings, keeps_data: boolean, notice?: string, can_undo: boolean, can_go_back: boolean };
+export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'end', allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, has_next_lesson: boolean, solved: Array<number>, settings?: RingSettings, keeps_data: boolean, notice?: string, can_undo: boolean, can_go_back: boolean };
 
 export type Walk = { svg: string, hash: string, replicas: Array<[string, number]>, skipped: Array<string> };

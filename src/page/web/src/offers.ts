@@ -1,13 +1,17 @@
 // The commands that get a control. A lesson hides those that it would refuse or undo.
 import { computed } from "@preact/signals";
-import { controls, lesson } from "./server";
+import { lesson } from "./player";
+import { controls } from "./server";
+
+/** The commands that need no argument. */
+const COMPLETE = ["heal", "repair", "commit"];
 
 const isPlaceholder = (word: string) => /^[A-Z]+$/.test(word);
 
 /** The commands that the open exercise spells out. */
 export const spelledOut = computed(() =>
   (controls.value.allowed ?? [])
-    .filter((form) => form.length > 1 && !form.some(isPlaceholder))
+    .filter((form) => (form.length > 1 ? !form.some(isPlaceholder) : COMPLETE.includes(form[0])))
     .map((form) => form.join(" ")),
 );
 

@@ -1,9 +1,10 @@
 // The recording that is shown, and the position in it.
 import { batch, computed, effect, signal } from "@preact/signals";
 import { clusterAt } from "./model/cluster";
-import { clamp } from "./model/numbers";
+import { clamp, countWhile } from "./model/numbers";
 import { MOVE, Pace } from "./model/pace";
 import { type Entry, Run } from "./model/run";
+import { lastOf, type Step, stepsOf } from "./model/steps";
 import type { PageData, Recording, Update } from "./recording";
 
 export const data: PageData = JSON.parse(document.getElementById("data")!.textContent!);
@@ -18,28 +19,60 @@ export const rate = signal(1);
 export const playing = signal(false);
 /** The speed of the live cluster's time. */
 export const speed = signal(0);
-/** The choices that the viewer of a saved file has made. */
+/** The choices that the viewer of a saved file has made. An exercise has one once its solution is shown. */
 export const answers = signal(new Map<Entry, number>());
+/** The kind of step at which the live lesson waits. */
+export const lesson = signal<Update["lesson"]>();
+export const stepNumber = signal(0);
 
 export const run = computed(() => pace.value.run);
 export const index = computed(() => pace.value.indexAt(position.value));
-export const atEnd = computed(() => position.value >= pace.value.end);
+/** The steps of a live lesson, or of a saved script that has paragraphs. */
+export const steps = computed(() =>
+  (data.mode === "saved" ? commands.value.length : lesson.value) ? stepsOf(pace.value) : [],
+);
+export const currentStep = computed((): Step | undefined => steps.value[stepNumber.value]);
+/** True while the question or the exercise on screen waits for the reader. */
+export const isStepOpen = computed(() => {
+  const paragraph = currentStep.value?.paragraph;
+  if (!paragraph || paragraph.type === "say") return false;
+  if (data.mode === "saved") return !answers.value.has(paragraph);
+  return lesson.value === paragraph.type && stepNumber.value === steps.value.length - 1;
+});
+/** The position at which playback stops. A saved file must not play the answer to an open step. */
+export const limit = computed(() => {
+  if (!currentStep.value) return pace.value.end;
+  const { paragraph, end } = currentStep.value;
+  return data.mode === "saved" && isStepOpen.value ? pace.value.at[paragraph.index] : end;
+});
+export const atEnd = computed(() => position.value >= limit.value);
 /** True while anything moves: the playback, or the live cluster's time. */
 export const moving = computed(() => speed.value > 0 || (playing.value && !atEnd.value));
 export const commands = computed(() => run.value.all("command"));
 export const cluster = computed(() => clusterAt(pace.value, index.value, !playing.value));
 export const heading = computed(() => cluster.value.chapter ?? run.value.recording.title);
 export const marks = computed(() => run.value.all("mark"));
-const questions = computed(() => (data.mode === "saved" ? run.value.all("question") : []));
 
 export function load(recording: Recording) {
   batch(() => {
     pace.value = new Pace(new Run(recording));
-    seek(0);
+    if (steps.value.length) openStep(0);
+    else seek(0);
   });
 }
 
-/** Takes an update from the server. The first one is shown at its end, and a new lesson from its start. */
+/** Shows a step of the lesson, and plays its picture from the start or shows it finished. */
+export function openStep(number: number, plays = true) {
+  batch(() => {
+    stepNumber.value = number;
+    position.value = plays ? Math.min(steps.value[number].start, limit.value) : limit.value;
+    playing.value = true;
+  });
+}
+
+const progressOf = ({ run }: Pace) => run.all("say", "question", "exercise", "choice", "solved").length;
+
+/** Takes an update from the server. The first one is shown at its end, and a new lesson at its first step. */
 export function receive(update: Update) {
   const old = pace.value;
   const next = new Pace(new Run({ ...update, events: [...old.run.events.slice(0, update.keep), ...update.events] }));
@@ -47,18 +80,25 @@ export function receive(update: Update) {
   batch(() => {
     pace.value = next;
     speed.value = update.speed;
-    if (renamed && update.lesson && (old.run.events.length || update.lesson === "question")) {
-      position.value = 0;
-      playing.value = true;
+    lesson.value = update.lesson;
+    if (steps.value.length && (renamed || !currentStep.value || progressOf(next) < progressOf(old))) {
+      // A reloaded page continues after the student's last answer.
+      const done = steps.value.findLastIndex((step) => lastOf(step, "choice") ?? lastOf(step, "solved"));
+      openStep(Math.max(0, done), done < 0);
     } else if (data.mode === "watch" || !old.run.events.length || renamed) toEnd();
-    else position.value = next.translate(old, position.value);
+    else position.value = clamp(next.translate(old, position.value), currentStep.value?.start, limit.value);
   });
 }
 
 export function seek(to: number) {
   batch(() => {
     playing.value = false;
-    position.value = clamp(to, 0, pace.value.end);
+    const step = currentStep.value;
+    if (step && (to < step.start || to > step.end)) {
+      const passed = countWhile(steps.value, ({ end }) => end < to);
+      stepNumber.value = Math.min(passed, steps.value.length - 1);
+    }
+    position.value = clamp(to, 0, limit.value);
   });
 }
 
@@ -98,13 +138,12 @@ export function changeRate(direction: Direction) {
 }
 
 function advance(seconds: number) {
-  const { at, end } = pace.value;
-  // A live page speeds up when it is far behind, and sooner while the cluster's time runs.
-  const catchUp = data.mode === "live" ? Math.max(1, (end - position.value) / (speed.value ? 4 : 40)) : 1;
+  const end = limit.value;
+  // A live page speeds up when it is far behind, and sooner in a lesson or while the cluster's time runs.
+  const maxLag = speed.value || currentStep.value ? 5 : data.mode === "live" ? 40 : Infinity;
+  const catchUp = Math.max(1, (end - position.value) / maxLag);
   const next = Math.min(end, position.value + seconds * rate.value * catchUp);
-  const question = questions.value.find((event) => event.index > index.value && !answers.value.has(event));
-  if (question && at[question.index] <= next) seekEvent(question);
-  else if (next === end && data.mode === "saved") seek(end);
+  if (next === end && data.mode === "saved") seek(end);
   else position.value = next;
 }
 

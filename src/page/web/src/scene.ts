@@ -3,9 +3,9 @@ import { computed } from "@preact/signals";
 import { layer, LOADING } from "./layers";
 import type { Operation } from "./model/run";
 import { Load } from "./model/load";
-import { cluster, data, run } from "./player";
+import { cluster, currentStep, data, index, run } from "./player";
 import type { Layers } from "./recording";
-import { chosenKey, closedScene, draft, preview, stable } from "./view";
+import { chosenKey, closedScene, draft, openNode, preview, stable } from "./view";
 
 /** A computed signal that keeps its value while the next one is loading, so that nothing flickers. */
 export function loaded<T>(compute: () => T | undefined | typeof LOADING) {
@@ -82,7 +82,10 @@ export const hueOf = (node: string) =>
 /** The join or the removal that fills the picture. */
 export const movement = computed(() => {
   const event = cluster.value.moved;
-  if (!event || event.id === closedScene.value || chosenKey.value || draft.value) return undefined;
+  if (!event || event.id === closedScene.value || chosenKey.value || draft.value || openNode.value) return undefined;
+  // The numbers of an earlier ring change would seem to be the student's result.
+  const paragraph = currentStep.value?.paragraph;
+  if (paragraph?.type === "exercise" && event.index < paragraph.index) return undefined;
   const drawn = layer("moved", event.id);
   return drawn && drawn !== LOADING ? { event, ...drawn } : undefined;
 });
@@ -100,17 +103,22 @@ export const inspected = computed(() => {
 });
 
 /** The node whose cache and log take the place of the ring. */
-export const inside = computed(() =>
-  ["inside", "clients", "commit"].includes(closedScene.value ?? "") ? undefined : inspected.value,
-);
+export const inside = computed(() => {
+  const clicked = hasLogs.value && !draft.value && cluster.value.nodes.find(({ name }) => name === openNode.value);
+  if (clicked) return clicked;
+  return ["inside", "clients", "commit"].includes(closedScene.value ?? "") ? undefined : inspected.value;
+});
 
 const clients = computed(() => cluster.value.clients);
 const wholeLoad = computed(() => clients.value && new Load(run.value, clients.value));
 
 /** The clients that fill the picture. They give way to whatever the viewer asks for. */
 export const load = computed(() => {
-  const { start, asked } = cluster.value;
-  const isCovered = (start && !start.sample) || asked || chosenKey.value || draft.value || movement.value;
+  const { start, asked, nodes, areClientsRunning } = cluster.value;
+  // In a lesson, one request to the only node says less than the curve.
+  const keepsCurve = currentStep.value && areClientsRunning && nodes.length === 1;
+  const isCovered =
+    (start && !start.sample && !keepsCurve) || asked || chosenKey.value || draft.value || movement.value;
   return isCovered || inside.value || closedScene.value === "clients" ? undefined : wholeLoad.value;
 });
 
@@ -118,6 +126,33 @@ export const load = computed(() => {
 export const commit = computed(() => {
   const isCovered = cluster.value.asked || chosenKey.value || draft.value || movement.value || load.value;
   return isCovered || inside.value || closedScene.value === "commit" ? undefined : cluster.value.commit;
+});
+
+const hasPlacement = computed(() => run.value.all("focus").length > 0);
+
+/** True if the present step of a lesson is about requests or faults, and not about the ring. */
+export const isAboutNodes = computed(() => {
+  if (!currentStep.value || chosenKey.value || draft.value) return false;
+  if (movement.value || inside.value || load.value || commit.value) return false;
+  // With one replica, a request needs no messages between the nodes.
+  if (cluster.value.ring?.replicas === 1) return false;
+  return (cluster.value.subject ?? (hasPlacement.value ? "ring" : "nodes")) === "nodes";
+});
+
+/** The nodes and their messages then get the whole stage. */
+export const hidesRing = computed(() => isAboutNodes.value && !closedScene.value);
+
+/** The node that has fallen silent, and since when. A lesson that has no keys shows what the others think of it. */
+export const silent = stable(() => {
+  if (!hidesRing.value || cluster.value.key || cluster.value.asked) return undefined;
+  const silenced = run.value.all("node", "network").flatMap((event) => {
+    if (event.index > index.value) return [];
+    if (event.type === "node") return ["down", "paused"].includes(event.state) ? { ...event, name: event.node } : [];
+    const alone = event.partitions[0]?.sides.find((side) => side.length === 1);
+    return alone ? { ...event, name: alone[0] } : [];
+  });
+  const last = silenced.at(-1);
+  return last && { name: last.name, since: last.virtual_us, index: last.index };
 });
 
 /** The stale read, conflict or lost write that the title names. A later request takes its place. */

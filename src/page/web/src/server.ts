@@ -5,9 +5,13 @@ import {
   atEnd,
   cluster,
   commands,
+  currentStep,
   data,
   index,
+  isStepOpen,
+  lesson,
   moving,
+  openStep,
   pace,
   playing,
   position,
@@ -16,10 +20,12 @@ import {
   run,
   seek,
   speed,
+  stepNumber,
+  steps,
   toEnd,
 } from "./player";
 import type { Completion, ErrorReply, OtherRing, PastMoment, Preview, Update } from "./recording";
-import { chosenKey, closedScene, draft, preview, resetView, side } from "./view";
+import { chosenKey, closedScene, draft, openNode, panel, preview, resetView, side } from "./view";
 
 export const gone = signal(false);
 /** True while kvsim is busy with a long command. */
@@ -27,7 +33,6 @@ export const running = signal(false);
 /** The reason why the server refused the last request. */
 export const refusal = signal("");
 export const controls = signal<Partial<Update>>({});
-export const lesson = computed(() => controls.value.lesson);
 /** The step that follows the next update, while kvsim is changing the past. */
 const afterUpdate = signal<() => void>();
 /** The lines that were sent from this page, by keyboard or by mouse. */
@@ -115,11 +120,15 @@ export const past = computed(() => {
 function prepare(line: string) {
   history.push(line);
   chosenKey.value = "";
+  // A diagram is about an earlier request, but an open node shows the effect of this one.
+  if (lesson.value && !openNode.value) panel.value = undefined;
   side.value = draft.value = preview.value = closedScene.value = undefined;
 }
 
 /** Runs a line at the moment that the page shows. In the past, that drops everything after it. */
 export function send(line: string) {
+  // kvsim is ahead of the reader, and would skip a question that they have not seen.
+  if (lesson.value && /^\s*next\s*$/i.test(line)) return nextStep();
   if (!past.value || /^\s*help\b[^;]*$/i.test(line)) return sendInPresent(line);
   prepare(line);
   continueHere(line);
@@ -130,6 +139,17 @@ export function sendInPresent(line: string) {
   prepare(line);
   if (!afterUpdate.value) toEnd();
   enqueue("/command", line);
+}
+
+/** Goes to the next step. From the last one that kvsim has sent, it skips the task or begins the next lesson. */
+export function nextStep() {
+  const [number, { title }] = [stepNumber.value + 1, run.value.recording];
+  resetView();
+  closedScene.value = undefined;
+  if (steps.value[number]) return openStep(number);
+  if (afterUpdate.value) return;
+  sendInPresent("next");
+  afterUpdate.value = () => run.value.recording.title === title && steps.value[number] && openStep(number);
 }
 
 export function continueHere(line?: string) {
@@ -170,9 +190,11 @@ export async function updatePreview(key?: string) {
   isPreviewing = false;
 }
 
-/** Plays the recording. At its end a saved page begins again, and a live cluster's time runs on. */
+/** Plays the recording. At its end a step or a saved page begins again, and a live cluster's time runs on. */
 export function togglePlay() {
+  const isTask = data.mode === "live" && isStepOpen.value;
   if (moving.value) playing.value = false;
+  else if (atEnd.value && currentStep.value && !isTask) openStep(stepNumber.value);
   else {
     if (atEnd.value && data.mode === "saved") seek(0);
     else if (atEnd.value) enqueue("/speed", rate.value);

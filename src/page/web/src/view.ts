@@ -1,7 +1,7 @@
 // The viewer's choices: the chapter, the key in focus, the open panel and the colours.
 import { batch, computed, effect, signal } from "@preact/signals";
 import type { Entry } from "./model/run";
-import { data, load, run, seekEvent } from "./player";
+import { atEnd, currentStep, data, limit, load, playing, position, run, seekEvent } from "./player";
 import type { Preview, RingSettings } from "./recording";
 
 /** A message diagram shows the key in focus, unless it is about one operation or the reason for a mark. */
@@ -15,6 +15,9 @@ export const openNode = computed(() => (panel.value && "node" in panel.value ? p
 export const chosenKey = signal("");
 /** The nodes on one side of a partition that is being made by mouse. */
 export const side = signal<string[]>();
+
+/** True if a lesson shows its transcript, its timeline and the prompt. */
+export const isUnfolded = signal(false);
 
 /** The node that the mouse points at. */
 export const pointed = signal<string>();
@@ -32,6 +35,10 @@ function media(query: string) {
 }
 
 export const reducedMotion = media("(prefers-reduced-motion: reduce)");
+// With reduced motion, a step shows its finished picture at once.
+effect(() => {
+  if (reducedMotion.value && currentStep.value && playing.value && !atEnd.value) position.value = limit.value;
+});
 /** The width below which layout.css puts the transcript under the picture. */
 export const narrow = media("(width <= 700px)");
 export const dark = media("(prefers-color-scheme: dark)");
@@ -68,8 +75,10 @@ export function openChapter(number: number) {
 export function explain(mark: Entry<"mark">) {
   const ends = run.value.operationsOf(mark).map(({ start, end }) => end ?? start);
   batch(() => {
-    chosenKey.value = mark.key ?? "";
     panel.value = { mark };
+    // A lesson stays at its step.
+    if (currentStep.value) return;
+    chosenKey.value = mark.key ?? "";
     seekEvent(ends.sort((a, b) => b.index - a.index)[0] ?? mark);
   });
 }

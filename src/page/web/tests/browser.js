@@ -95,6 +95,10 @@ export function pageTest(name, body) {
 export const button = (page, name) => page.getByRole("button", { name, exact: true }).first();
 export const node = (page, name) => page.locator(`.node[title^="${name},"]`);
 
+/** Returns the contents of a layer in the picture of a node's inside. */
+export const layer = (page, name) =>
+  page.getByRole("group", { name, exact: true }).getByRole("img").getAttribute("aria-label");
+
 export const timeLine = (page) => page.getByLabel("Position");
 
 export async function openAtEnd(page, url) {

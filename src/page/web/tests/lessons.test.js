@@ -1,115 +1,202 @@
-// The first five lessons, played with the mouse alone.
+// The lessons as a course: each step, each exercise by mouse, and the first lesson by keyboard.
 import assert from "node:assert/strict";
-import { assertAccessible, button, node, openUi, pageTest, shows } from "./browser.js";
+import { readFileSync } from "node:fs";
+import { assertAccessible, button, layer, node, openUi, pageTest, serve, shows, type, write } from "./browser.js";
 
-const CONTROLS = ":is(.actions, .panel) .send, .scenarios button, .settings input";
-const controls = (page) => page.locator(CONTROLS).evaluateAll((all) => all.map((it) => it.ariaLabel ?? it.textContent));
+/** The title of each lesson, with the commands that solve each of its exercises. */
+const LESSONS = readFileSync(new URL("../../../repl/lessons/lessons.kvsim", import.meta.url), "utf8")
+  .split(/^# chapter: /m)
+  .slice(1)
+  .map((text) => ({
+    title: text.split("\n")[0],
+    solutions: (text.match(/(^# solution: .*\n)+/gm) ?? []).map((lines) =>
+      lines
+        .replace(/# solution: | +# output hidden/g, "")
+        .trim()
+        .split(/; |\n/),
+    ),
+  }));
 
-async function says(page, hasText) {
-  const { y } = await page.locator(".say", { hasText }).last().boundingBox();
-  assert.ok(y > 0, `"${hasText}" is out of sight`);
-}
+const kindOfStep = (page) => page.textContent(".step-text h2");
+const goals = (page) => page.locator(".goals .box").evaluateAll((all) => all.map((it) => it.ariaLabel));
+const verdict = (page) => page.locator(".verdict b").waitFor();
 
-async function answer(page, text) {
-  await shows(page, ".question", text);
-  assert.deepEqual(await controls(page), []);
-  await page.locator(".question .choice", { hasText: text }).click();
-}
-
-/** Waits for an exercise, and checks that it has exactly these controls, all in sight. */
-async function exercise(page, text, expected) {
-  await shows(page, ".exercise", text);
-  assert.deepEqual(await controls(page), expected);
-  for (const control of await page.locator(CONTROLS).all()) {
-    const { y, height } = await control.boundingBox();
-    assert.ok(y > 0 && y + height < page.viewportSize().height);
-  }
-}
-
-async function click(page, ...lines) {
-  for (const line of lines) await button(page, line).click();
-}
-
-async function slideTo(page, share) {
-  const slider = page.getByLabel("virtual nodes", { exact: true });
-  const { width, height } = await slider.boundingBox();
-  await slider.click({ position: { x: width * share, y: height / 2 } });
-}
-
-const LESSONS = {
-  async "The ring"(page) {
-    await answer(page, "Nothing");
-    await exercise(page, "Make node4", ["get apple", ...[1, 2, 3, 4, 5].map((n) => `removenode node${n}`)]);
-    await click(page, "removenode node1", "removenode node5");
-    await says(page, "No other key moves");
-  },
-  async "Virtual nodes"(page) {
-    await answer(page, "The positions are random");
-    await exercise(page, "Make each", ["virtual nodes"]);
-    await node(page, "node5").scrollIntoViewIfNeeded();
-    await slideTo(page, 0.35);
-    await says(page, "Not solved yet");
-    await slideTo(page, 0.88);
-    await says(page, "chance matters less");
-  },
-  async "Ring changes"(page) {
-    await answer(page, "A quarter");
-    const joins = [2, 1, 0.5].map((weight) => `addnode node4 --weight ${weight}`);
-    await exercise(page, "Add a fourth", joins);
-    await click(page, joins[1]);
-    await says(page, "Not solved yet");
-    assert.deepEqual(await controls(page), []);
-    await click(page, "back", joins[2]);
-    await says(page, "takes fewer keys");
-  },
-  async "The cache"(page) {
-    await answer(page, "It replaces x");
-    await exercise(page, "Bring d", ["get a", "get b", "get c", "get d"]);
-    await click(page, "get d");
-    await says(page, "a must be in the cache");
-    assert.ok(await button(page, "back").isDisabled(), "back does not undo a read");
-    await click(page, "again", "get a", "get d");
-    await answer(page, "More than half");
-    await says(page, "answers most reads");
-  },
-  async "The log"(page) {
-    await answer(page, "A power loss");
-    await exercise(page, "Lose green", ["kill node1", "kill node1 --power-loss", "get apple"]);
-    await click(page, "kill node1 --power-loss");
-    await says(page, "Not solved yet");
-    assert.deepEqual(await controls(page), ["get apple", "restart node1"]);
-    await click(page, "restart node1");
-    await exercise(page, "Set up node1", ["config sync never", "config sync interval", "config sync always"]);
-    await click(page, "config sync always");
-    await says(page, "A write is safe");
-  },
-};
-
-for (const viewport of [
-  { width: 1440, height: 900 },
-  { width: 390, height: 844 },
-]) {
-  for (const [i, [title, solve]] of Object.entries(LESSONS).entries()) {
-    pageTest(`lesson ${i + 1} is solved without typing at ${viewport.width} pixels`, async (page, t) => {
-      await page.setViewportSize(viewport);
-      await openUi(page, t);
-      await click(page, "Lessons", `lesson ${i + 1} ${title}`);
-      await solve(page);
-      assert.deepEqual(await page.locator(".answer.error").allTextContents(), []);
-    });
-  }
-}
-
-pageTest("a node's panel has only the commands of the exercise", async (page, t) => {
+/** Starts `kvsim ui` with reduced motion, so that no step has to be waited for. */
+async function openCourse(page, t) {
+  await page.emulateMedia({ reducedMotion: "reduce" });
   await openUi(page, t);
-  await click(page, "Lessons", "lesson 1 The ring");
-  await answer(page, "Nothing");
-  await shows(page, ".exercise", "Make node4");
-  await node(page, "node2").click();
-  await shows(page, ".panel", "node2");
-  assert.deepEqual(await page.locator(".panel .send").allTextContents(), [
-    "removenode node2",
-    "get apple --via node2 --consistency one",
-  ]);
+}
+
+async function start(page, title) {
+  await button(page, "Lessons").click();
+  await page.locator(".lessons .choice").getByText(title, { exact: true }).click();
+  await shows(page, "h1", title);
+}
+
+/** Continues to the next step of a kind, and answers the questions on the way. */
+async function continueTo(page, wanted) {
+  for (let kind; (kind = await kindOfStep(page)) !== wanted; await button(page, "Continue").click()) {
+    if (kind !== "Question") continue;
+    await page.locator(".step-text .choice").first().click();
+    await verdict(page);
+  }
+}
+
+/** Plays the open lesson to its end with the mouse. */
+async function solve(page, solutions) {
+  for (const solution of solutions) {
+    await continueTo(page, "Exercise");
+    assert.ok((await goals(page)).includes("not met"));
+    for (const line of solution) await button(page.locator(".step-text"), line).click();
+    await shows(page, ".verdict", "Solved");
+    assert.ok(!(await goals(page)).includes("not met"));
+    await button(page, "Continue").click();
+  }
+  while (await button(page, "Continue").count()) {
+    if ((await kindOfStep(page)) === "Question") await page.locator(".step-text .choice").last().click();
+    await button(page, "Continue").click();
+  }
+}
+
+pageTest("every lesson is solved without typing, and the list shows it", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, LESSONS[0].title);
+  for (const [i, { title, solutions }] of LESSONS.entries()) {
+    await shows(page, "h1", title);
+    await solve(page, solutions);
+    assert.equal(await page.locator(".lessons small").count(), i + 1, title);
+    await button(page, i + 1 < LESSONS.length ? "Next lesson" : "Finish").click();
+  }
+  await page.locator("#prompt").waitFor();
+  await button(page, "Lessons").click();
   await assertAccessible(page);
+});
+
+pageTest("the first lesson is solved by keyboard alone", async (page, t) => {
+  await openUi(page, t);
+  const focused = () =>
+    page.evaluate(() => document.activeElement.matches("button") && document.activeElement.innerText);
+  async function press(text) {
+    for (let tabs = 0; !String(await focused()).includes(text); tabs++) {
+      assert.ok(tabs < 60, `Tab does not reach ${text}`);
+      await page.keyboard.press("Tab");
+    }
+    await page.keyboard.press("Enter");
+  }
+  await press("Lessons");
+  await press(LESSONS[0].title);
+  await shows(page, "h1", LESSONS[0].title);
+  while ((await focused()) !== "Next lesson") {
+    const kind = await kindOfStep(page);
+    if (kind === "Question") await press(await page.locator(".step-text .choice span").first().innerText());
+    if (kind === "Exercise") for (const line of LESSONS[0].solutions[0]) await press(line);
+    if (kind === "Question" || kind === "Exercise") await verdict(page);
+    assert.equal(await focused(), "Continue");
+    await page.keyboard.press("Enter");
+  }
+  assert.equal(await page.locator(".lessons small").count(), 1);
+});
+
+const PACED = `# chapter: Paced
+#: One.
+put a 1
+#: Two.
+# question: Which?
+# wrong: This
+# right: That
+# why: Because.
+kill node3
+# exercise: Kill another.
+# allowed: \`kill node1\` \`put a 2\`
+# goal: nodes_down = 2
+# goal: writes >= 1
+# hint: Write first.
+# solution: put a 2; kill node1
+#= Three.
+`;
+
+pageTest("the reader sets the pace, and nothing gives a question away", async (page, t) => {
+  await page.goto((await serve(t, "ui", "--no-open", write("paced.kvsim", PACED))).url);
+  // The picture plays to its end, and the step stays.
+  await shows(page, ".caption h2", "every replica has it");
+  assert.equal(await page.textContent(".paragraph"), "One.");
+  assert.equal(await page.locator(".transcript, .timeline, #prompt, .dial").count(), 0);
+
+  await button(page, "Transcript, timeline and prompt").click();
+  for (const text of ["Two.", "Which?"]) {
+    await type(page, "next");
+    await shows(page, ".paragraph", text);
+  }
+  assert.ok(await button(page, "Continue").isDisabled());
+  assert.doesNotMatch(await page.innerText("body"), /Because|kill/);
+  await assertAccessible(page);
+
+  await page.locator(".step-text .choice").first().click();
+  await shows(page, ".chosen:not(.right)", "your answer");
+  await button(page, "Back").click();
+  await shows(page, ".paragraph", "Two.");
+  assert.equal(await page.locator(".node.down").count(), 0);
+  await page.reload();
+  await shows(page, ".chosen", "This");
+  await shows(page, ".right", "That");
+});
+
+pageTest("goals fill in, and a clicked node does not cover them", async (page, t) => {
+  await page.emulateMedia({ reducedMotion: "reduce" });
+  await page.goto((await serve(t, "ui", "--no-open", write("paced.kvsim", PACED))).url);
+  await continueTo(page, "Exercise");
+  await node(page, "node1").click();
+  await button(page, "put a 2").click();
+  await page.locator(".goals .met").waitFor();
+  assert.deepEqual(await goals(page), ["not met", "met"]);
+  assert.match(await layer(page, "Operating system's buffer"), /a 2$/);
+  assert.equal(await page.locator(".panel").count(), 0);
+  await button(page, "Hint").click();
+  await shows(page, ".step-text", "Write first.");
+  await assertAccessible(page);
+
+  await button(page, "Start over").click();
+  await page.locator(".goals .met").waitFor({ state: "detached" });
+  await button(page, "Show the solution").click();
+  await shows(page, ".verdict", "put a 2; kill node1");
+});
+
+pageTest("on a phone, the first exercise has its buttons and its whole ring in sight", async (page, t) => {
+  await page.setViewportSize({ width: 390, height: 844 });
+  await openCourse(page, t);
+  await start(page, LESSONS[0].title);
+  await continueTo(page, "Exercise");
+  await page.locator(".walk text").first().waitFor();
+  const [step, ring, buttons] = await Promise.all(
+    [".step-text", ".dial", ".lesson nav"].map((selector) => page.locator(selector).boundingBox()),
+  );
+  assert.ok(step.y > 0 && step.y + step.height < ring.y && ring.y + ring.height < buttons.y);
+});
+
+pageTest("the news of a failure spreads from node to node", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "Gossip");
+  const counts = new Set();
+  while ((await kindOfStep(page)) !== "Exercise") {
+    counts.add(await page.locator(".gossip .suspect").count());
+    if ((await kindOfStep(page)) === "Question") await page.locator(".step-text .choice").first().click();
+    await button(page, "Continue").click();
+  }
+  assert.ok(counts.size > 2, [...counts].join());
+  assert.equal(await page.locator(".gossip .dead").count(), await page.locator(".node:not(.down)").count());
+  await assertAccessible(page);
+});
+
+pageTest("with reduced motion, a step shows its finished picture at once", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "The cache");
+  assert.equal(await layer(page, "Memory"), "empty");
+  await button(page, "Continue").click();
+  assert.equal((await layer(page, "Memory")).split(", ").length, 3);
+  assert.equal(await page.evaluate(() => document.getAnimations().length), 0);
+
+  await page.emulateMedia({ reducedMotion: "no-preference" });
+  await page.evaluate(() => new Promise(requestAnimationFrame));
+  await button(page, "Replay").click();
+  await page.waitForFunction(() => document.getAnimations().some(({ effect }) => effect.target.matches(".tile.row0")));
 });

@@ -6,12 +6,10 @@ import { pathToFileURL } from "node:url";
 import {
   assertAccessible,
   button,
-  eventsOf,
   node,
   openAtEnd,
   openUi,
   pageTest,
-  save,
   serve,
   shows,
   skipTo,
@@ -172,33 +170,6 @@ pageTest("seven tabs all work", async (page, t) => {
     await tab.bringToFront();
     await shows(tab, ".node.down", "node2");
     assert.equal(await tab.locator("[role=alert]").count(), 0);
-  }
-});
-
-pageTest("every lesson judges its questions and its exercises", async (page, t) => {
-  await openUi(page, t);
-  const { lessons } = JSON.parse(await page.textContent("#data"));
-  assert.ok(lessons.length >= 10);
-  for (const [i, title] of lessons.entries()) {
-    await button(page, "Lessons").click();
-    await button(page, `lesson ${i + 1} ${title}`).click();
-    await shows(page, "h1", title);
-    const events = eventsOf(save("lesson", `${i + 1}`));
-    await timeLine(page).press("Home");
-    assert.equal(await page.textContent(".transcript .current"), events.find(({ type }) => type === "say").text);
-    for (const event of events) {
-      if (event.type === "question") {
-        await skipTo(page, ".question", event.text);
-        await page.locator(".question .choice:enabled").nth(event.correct).click();
-        await skipTo(page, ".conclusion", `Right. ${event.why.replaceAll("`", "")}`);
-      } else if (event.type === "exercise") {
-        await button(page, "hint").click();
-        await skipTo(page, ".transcript", event.hint.replaceAll("`", ""));
-        for (const line of event.solution) await type(page, line);
-        await skipTo(page, ".conclusion", /^Solved/);
-      }
-    }
-    await skipTo(page, ".conclusion", events.findLast(({ type }) => type === "say").text.replaceAll("`", ""));
   }
 });
 

@@ -219,7 +219,7 @@ pageTest("the title is true at each moment, and an error is shown once", async (
       "node3 is down",
       "The write is acknowledged; node3 does not have it",
       "A partition cuts node1 off from node2 and node3; node3 is down",
-      "The write is not acknowledged: it has 1 of the 2 answers needed Why?",
+      "The write is not acknowledged: it has 1 of the 2 responses needed Why?",
     ],
   );
   assert.equal((await page.innerText("body")).match(/KV-E/g).length, 1);
@@ -295,10 +295,8 @@ pageTest("a saved page has no sliders, and says which keys it knows", async (pag
 });
 
 pageTest("each window has the ring, the play button and the prompt, and cuts no word", async (page, t) => {
-  await openUi(page, t, "--nodes", "5");
-  await type(page, "lesson 14");
-  await skipTo(page, ".question", "Now a client");
-  await type(page, "next; partition node1; put apple minority --via node1");
+  await openUi(page, t);
+  await type(page, "partition node1; put apple minority --via node1");
   await skipTo(page, ".caption", "not acknowledged");
   for (const [width, height, leastRing] of [
     [1440, 900, 320],
@@ -327,38 +325,15 @@ pageTest("each window has the ring, the play button and the prompt, and cuts no 
   }
 });
 
-pageTest("a question has its text above it, and a phone shows the cards too", async (page, t) => {
-  await openUi(page, t);
-  await type(page, "lesson 15");
-  await skipTo(page, ".question", "two visits");
-  for (const width of [1440, 390]) {
-    await page.setViewportSize({ width, height: 844 });
-    await page.evaluate(async () => {
-      for (let i = 0; i < 3; i++) await new Promise(requestAnimationFrame);
-      scrollTo(0, 0);
-    });
-    const [text, question, card, prompt] = await Promise.all(
-      [".say", ".question", ".node", "#prompt"].map((selector) => page.locator(selector).first().boundingBox()),
-    );
-    assert.ok(text.y > 30 && text.y + text.height <= question.y, `at ${width}`);
-    assert.ok(card.y + card.height < prompt.y - 120, `at ${width}`);
-  }
-});
-
-pageTest("on a phone, a question and an error stay in sight while one types", async (page, t) => {
+pageTest("on a phone, an error stays in sight while one types", async (page, t) => {
   await page.setViewportSize({ width: 390, height: 844 });
   await openUi(page, t);
-  for (const [line, text] of [
-    ["lesson 1", "What happens to apple"],
-    ["leave; kill node9", "KV-E"],
-  ]) {
-    await page.locator("#prompt").pressSequentially(line);
-    await page.keyboard.press("Enter");
-    await skipTo(page, ".last-entry", text);
-    const box = await page.locator(".last-entry").boundingBox();
-    assert.ok(box.y > 0 && box.y + box.height < (await page.locator(".dock").boundingBox()).y, line);
-    assert.equal((await page.innerText("body")).split(text).length, 2, "the text is shown once");
-  }
+  await page.locator("#prompt").pressSequentially("kill node9");
+  await page.keyboard.press("Enter");
+  await skipTo(page, ".last-entry", "KV-E");
+  const box = await page.locator(".last-entry").boundingBox();
+  assert.ok(box.y > 0 && box.y + box.height < (await page.locator(".dock").boundingBox()).y);
+  assert.equal((await page.innerText("body")).split("KV-E").length, 2, "the error is shown once");
 });
 
 pageTest("cards show zones, and the nodes that a walk skips", async (page) => {

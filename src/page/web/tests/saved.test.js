@@ -7,6 +7,7 @@ import {
   button,
   eventsOf,
   json,
+  layer,
   node,
   openAtEnd,
   pageTest,
@@ -117,7 +118,7 @@ pageTest("an unfinished commit stays in the picture while faults and reads deal 
   await page.locator(".dial").waitFor();
 });
 
-pageTest("a stale read is explained, and a node shows its log and beliefs", async (page) => {
+pageTest("a stale read is explained, and a node shows its writes and beliefs", async (page) => {
   await openAtEnd(
     page,
     save(
@@ -137,31 +138,33 @@ pageTest("a stale read is explained, and a node shows its log and beliefs", asyn
   await assertAccessible(page);
 });
 
-pageTest("a node shows its write-ahead log at the slider's time", async (page) => {
-  const commands = `${"put a 1; ".repeat(40)} del b --consistency all; drop 1%; kill node1 --power-loss`;
-  await page.goto(save("--sync", "never", "-c", commands));
-  await node(page, "node1").click();
-  await shows(page, ".wal", "epoch 1");
-  await button(page, "drop 1%").click();
-  await shows(page, ".details h3", /last 20 of 4\d records/);
-  await shows(page, ".wal tr", /^4\ddeleteb/);
+const LAYERS = ["Memory", "Operating system's buffer", "Disk"];
+const inside = (page) => Promise.all(LAYERS.map((name) => layer(page, name)));
+
+pageTest("a hit moves its entry to the front, and a miss evicts the last", async (page) => {
+  const commands = "mput a 1 b 2 c 3; advance 1s; mget a b; drop 1%; get a; heal; get c";
+  await page.goto(save("--nodes", "1", "--cache-entries", "2", "-c", commands));
+  await seekCommand(page, "drop 1%");
+  assert.deepEqual(await inside(page), ["b 2, a 1", "empty", "a 1, b 2, c 3"]);
+  await seekCommand(page, "heal");
+  assert.equal(await layer(page, "Memory"), "a 1, b 2");
+  await shows(page, ".news", "Hit: a");
   await page.keyboard.press("End");
-  assert.doesNotMatch(await page.textContent(".wal"), /delete/);
-  await shows(page, ".lost-records tr", /^4\ddeleteb.*lost$/);
+  assert.equal(await layer(page, "Memory"), "c 3, a 1, b 2 (evicted)");
+  await assertAccessible(page);
 });
 
-pageTest("a node shows its cache, and which records are obsolete or not synced", async (page) => {
-  const commands = "advance 1s; mput a 1 b 2 c 3; mget a b; drop 1%; get c; put a 4";
-  await page.goto(save("--nodes", "1", "--cache-entries", "2", "-c", commands));
-  await node(page, "node1").click();
-  await button(page, "drop 1%").click();
-  await shows(page, ".cache", /^Latest firstbaEvicted nexta$/);
-  await page.keyboard.press("End");
-  await shows(page, ".details h3", /^Cache at 1\.\d{6} s: 2 of 2 values, 0 hits, 3 misses/);
-  await shows(page, ".cache", /^Latest firstcbEvicted nextb$/);
-  await shows(page, ".wal tr", /puta 1obsolete, not synced$/);
-  await shows(page, ".wal tr", /puta 4not synced$/);
-  await assertAccessible(page);
+pageTest("fsync moves records to disk, a crash clears memory, and a power loss the buffer too", async (page) => {
+  const writes = "put a 1; advance 1s; get a; put b 2";
+  for (const [commands, expected] of [
+    ["advance 1ms", ["a 1", "b 2", "a 1"]],
+    ["advance 1s", ["a 1", "empty", "a 1, b 2"]],
+    ["kill node1", ["empty", "b 2", "a 1"]],
+    ["kill node1 --power-loss", ["empty", "b 2 (lost)", "a 1"]],
+  ]) {
+    await openAtEnd(page, save("--nodes", "1", "-c", `${writes}; ${commands}`));
+    assert.deepEqual(await inside(page), expected, commands);
+  }
 });
 
 const repeated = (count, text) => Array.from({ length: count }, (_, n) => text(n)).join(" ");
@@ -227,21 +230,14 @@ pageTest("no replica is said to lack a write because the recording has dropped i
   assert.equal((await page.textContent(".caption h2")).trim(), "The write is acknowledged");
 });
 
-pageTest("the cache and the log take the place of the ring on one node, and when they are asked for", async (page) => {
-  await openAtEnd(page, save("--nodes", "1", "-c", "put a 1; get a; get a"));
-  await shows(page, ".inside", "Hit rate 50.0%");
-  await assertAccessible(page);
+pageTest("a click or the log command shows the inside of a node, without internal records", async (page) => {
+  await openAtEnd(page, save("-c", "put a 1; del a; incr n; advance 1s; log node2"));
+  await shows(page, ".caption h2", "Inside node2");
+  assert.match(await layer(page, "Disk"), /^a 1 \(replaced\), a tombstone, n 1$/);
   await button(page, "Show the ring").click();
   await page.locator(".dial").waitFor();
-  await openAtEnd(page, save("-c", "put a 1; log node2"));
-  await shows(page, ".caption h2", "The cache and the log of node2");
-  await shows(page, ".inside .wal tr", /puta 1/);
-});
-
-pageTest("the picture of a log hides internal records, as the log command does", async (page) => {
-  await openAtEnd(page, save("-c", "put a 1; del a; incr n; log node2"));
-  await shows(page, ".inside h3", "recent writes only");
-  assert.deepEqual(await page.locator(".inside .wal td:nth-child(2)").allTextContents(), ["put", "delete", "put"]);
+  await node(page, "node3").click();
+  await page.getByRole("figure", { name: "Inside node3" }).waitFor();
 });
 
 pageTest("a power loss takes the dots and the values that it has lost", async (page) => {
@@ -382,24 +378,22 @@ pageTest("keys, values and names are only text", async (page) => {
   await assertAccessible(page);
 });
 
-pageTest("a saved lesson stops at its question, and says that exercises need kvsim", async (page) => {
-  await page.goto(save("lesson", "6"));
+pageTest("a saved lesson judges its question, and plays its solution on request", async (page) => {
+  await page.emulateMedia({ reducedMotion: "reduce" });
+  await page.goto(save("lesson", "1"));
   const events = eventsOf(page.url());
   const [question, exercise] = ["question", "exercise"].map((type) => events.find((event) => event.type === type));
-  while (!(await page.locator(".question").count())) await page.keyboard.press("PageDown");
-  for (const key of ["ArrowLeft", "+", "+", "Space"]) await page.keyboard.press(key);
-  await button(page, "Play").waitFor();
+  while (await button(page, "Continue").isEnabled()) await button(page, "Continue").click();
   await page
-    .locator(".current .choice")
+    .locator(".choice")
     .nth(question.correct ? 0 : 1)
     .click();
-  await shows(page, ".verdict", `No, the answer is ${"abcdef"[question.correct]}. ${question.why}`);
-  await button(page, "Go on").click();
-  await page.keyboard.press("End");
-  await shows(page, ".exercise", "Exercises need kvsim");
-  assert.equal(await page.locator(".exercise pre").first().isVisible(), false);
-  await page.getByText("Solution", { exact: true }).first().click();
-  await shows(page, ".exercise pre", exercise.solution[0]);
+  await shows(page, ".verdict", `The answer is ${"abcdef"[question.correct]}. ${question.why}`);
+  while ((await page.textContent(".step-text h2")) !== "Exercise") await button(page, "Continue").click();
+  await shows(page, ".step-text", "only plays a recording");
+  assert.ok(!(await page.innerText("body")).includes(exercise.solution[0]));
+  await button(page, "Show the solution").click();
+  await shows(page, ".caption", exercise.solution[0]);
   await assertAccessible(page);
 });
 
@@ -475,16 +469,17 @@ pageTest("a page has a chapter for each cluster", async (page) => {
 
 pageTest("the heading follows the chapters on one cluster", async (page) => {
   await page.goto(save("demo"));
-  await shows(page, "h1", "Put and get");
+  const [{ title, events }] = JSON.parse(await page.textContent("#data")).recordings;
+  await shows(page, "h1", title);
   await page.keyboard.press("End");
-  await shows(page, "h1", "Where to go next");
+  await shows(page, "h1", events.findLast(({ type }) => type === "chapter").text);
 });
 
 pageTest("a lesson has code, bold words and links", async (page) => {
   const text = "Type `get a` **now**: [Dynamo](https://example.org/d), https://example.org. [no](javascript:alert(1))";
   await page.goto(save("lesson", write("markup.kvsim", `# chapter: Markup\n#: ${text}\nput a 1\n`)));
   const parts = await page
-    .locator(".say > *")
+    .locator(".paragraph > *")
     .evaluateAll((all) => all.map((it) => [it.tagName, it.textContent, it.href]));
   assert.deepEqual(parts, [
     ["CODE", "get a", undefined],

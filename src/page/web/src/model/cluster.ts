@@ -38,6 +38,8 @@ export interface Cluster {
   key?: Text;
   /** Set if the command has asked for the place of that key, for the ring, or for the leader. */
   asked?: "key" | "ring" | "leader";
+  /** The ring after a command about placement, and the nodes after a request or a fault. */
+  subject?: "ring" | "nodes";
   /** The last join or removal, until a request or a fault takes its place in the picture. */
   moved?: Entry<"moved">;
   /** The last commit of several keys. It stays until a request names another key. */
@@ -56,6 +58,9 @@ interface Playback {
 }
 
 export const isDown = (node: Node) => node.state === "down" || node.state === "stopped";
+/** Returns what a node with these beliefs thinks of another node. */
+export const opinionOf = (beliefs: Entry<"beliefs"> | undefined, name: string) =>
+  beliefs?.dead.includes(name) ? "dead" : beliefs?.suspects.includes(name) ? "suspect" : "alive";
 export const hidesWrite = (mark?: Entry<"mark">) => mark?.kind === "conflict" || mark?.kind === "lost";
 export const isProblem = (mark: Entry<"mark">) => ["stale", "conflict", "lost", "failed"].includes(mark.kind);
 
@@ -93,6 +98,7 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
         break;
       case "keys":
         cluster.samples.push(event.id);
+        if (/^fill\s/i.test(cluster.command?.text ?? "")) cluster.subject = "ring";
         break;
       case "start":
         // A command with many requests is no longer about its first ones.
@@ -154,6 +160,8 @@ function commitAfter(run: Run, shown: Operation | undefined, event: Entry<"start
 /** Updates the parts that say what the session is about. */
 function follow(run: Run, cluster: Cluster, event: Entry) {
   if (event.type !== "answer") cluster.latest = event;
+  if (event.type === "focus" || (event.type === "mark" && event.kind === "ring")) cluster.subject = "ring";
+  if (event.type === "start" || (event.type === "mark" && event.kind === "fault")) cluster.subject = "nodes";
   if (event.type === "moved") Object.assign(cluster, { moved: event, commit: undefined });
   else if (event.type === "mark" ? event.kind !== "election" : ["start", "focus"].includes(event.type)) {
     cluster.moved = undefined;

@@ -67,6 +67,11 @@ export class Pace {
     return countWhile(this.at, (at) => at <= position) - 1;
   }
 
+  /** Returns the last position at which the event `index` has not yet happened. */
+  before(index: number): number {
+    return index < this.at.length ? this.at[index] - TICK / 2 : this.end;
+  }
+
   /** Returns the virtual time at a position. It stands still during the pause after an event. */
   timeAt(position: number): number {
     const { events, recording } = this.run;
@@ -92,16 +97,14 @@ export class Pace {
     const time = old.run.events[index].virtual_us;
     const earlier = ({ run }: Pace, limit: number) => countWhile(run.events, (event) => event.virtual_us < limit);
     const same = Math.min(earlier(this, time) + index - earlier(old, time), earlier(this, time + 1) - 1);
-    const limit = same + 1 < this.at.length ? this.at[same + 1] - TICK / 2 : this.end;
-    return clamp((this.at[same] ?? 0) + (position - old.at[index]), 0, limit);
+    return clamp((this.at[same] ?? 0) + (position - old.at[index]), 0, this.before(same + 1));
   }
 }
 
 const PAUSES: Partial<Record<Entry["type"], number>> = {
   command: 0.7,
   answer: 0.7,
-  question: 0.5,
-  exercise: 2,
+  beliefs: 0.5,
   start: CLIENT_ARROW + 0.1,
   end: CLIENT_ARROW + 0.4,
   moved: MOVE + 2,
@@ -113,10 +116,11 @@ const PAUSES: Partial<Record<Entry["type"], number>> = {
 
 function pauseAfter(event: Entry): number {
   if (isBulk(event)) return 0.2;
-  if (event.type === "say") return 1 + event.text.length / 30;
   if (event.type === "mark") return isProblem(event) ? 2 : 0.8;
   return PAUSES[event.type] ?? 0;
 }
+
+const MAX_FEATURED_VIEWS = 50;
 
 const keysOf = ({ start, commit, records }: Operation) =>
   [...(commit?.keys ?? [start]), ...records].map(({ key }) => key);
@@ -147,6 +151,11 @@ function chooseFeatured(run: Run): Set<Entry> {
       for (const { start } of run.operationsOf(event)) featured.add(start);
     }
   }
+
+  // A lesson without requests is about the nodes themselves, so it shows how their views change.
+  const firstRequest = run.all("start").at(0)?.index ?? Infinity;
+  const views = run.all("say").length ? run.all("beliefs").filter(({ index }) => index < firstRequest) : [];
+  for (const view of views.slice(1, MAX_FEATURED_VIEWS)) featured.add(view);
 
   let keys: (string | undefined)[] = [];
   let phase: string | undefined;

@@ -4,18 +4,13 @@ import { layer, LOADING } from "../layers";
 import { isDown } from "../model/cluster";
 import { quoted } from "../model/text";
 import { isOffered, spelledOut } from "../offers";
-import { cluster, data, run } from "../player";
-import { controls, gone, lesson, past, send, sendInPresent } from "../server";
+import { cluster, data, lesson, run } from "../player";
+import { controls, gone, past, send } from "../server";
 import { focus, loaded } from "../scene";
 import { side, stable } from "../view";
 import { CommandButton, words } from "./parts";
 import { Sliders } from "./Sliders";
 
-const LESSON_COMMANDS = {
-  question: ["next", "again", "leave"],
-  exercise: ["hint", "back", "again", "solution", "next", "leave"],
-  end: ["next", "again", "leave"],
-};
 const LATENCIES_MS = [1, 10, 50, 200, 1000];
 
 const names = stable(() => cluster.value.nodes.map((node) => node.name));
@@ -77,22 +72,13 @@ function unusedName(): string {
   return `node${number}`;
 }
 
-export const LessonButtons = () =>
-  lesson.value ? (
-    <div class="buttons lesson">
-      <b>Lesson</b>
-      {LESSON_COMMANDS[lesson.value].map((line) => (
-        <CommandButton line={line} run={sendInPresent} />
-      ))}
-    </div>
-  ) : null;
-
-/** A node cannot join twice, or die twice. */
+/** A node cannot join twice, die twice, or restart while it is up. */
 function isPossible(line: string): boolean {
   const [command, name] = line.split(" ");
   const node = cluster.value.nodes.find((node) => node.name === name);
   if (!node) return true;
-  return command === "kill" ? !isDown(node) : command !== "addnode";
+  if (command === "kill" || command === "restart") return isDown(node) === (command === "restart");
+  return command !== "addnode";
 }
 
 /** Returns the commands that need only one click. */
@@ -107,32 +93,31 @@ function commandLines(): string[] {
       lines.push(`${isDown(node) ? "restart" : "kill"} ${node.name}`, `removenode ${node.name}`);
   }
 
-  const nameOf = (line: string) => line.split(" ")[0];
-  const replaced = spelledOut.value.map(nameOf);
-  return [
-    ...spelledOut.value.filter(isPossible),
-    ...lines.filter((line) => isOffered(line) && !replaced.includes(nameOf(line))),
-  ];
+  return [...spelledOut.value, ...lines.filter(isGeneric)];
 }
+
+/** An exercise that spells out its commands gets no other buttons. */
+const isGeneric = (line: string) => isOffered(line) && !spelledOut.value.some((form) => form.includes(" "));
 
 export function Actions() {
   const latency = useSignal(false);
-  const buttons = (lines: string[]) => lines.map((line) => <CommandButton key={line} line={line} />);
+  const buttons = (lines: string[]) =>
+    lines.map((line) => <CommandButton key={line} line={line} disabled={!isPossible(line)} />);
   return (
     <section class="actions" aria-label="Commands">
       <div class="buttons">
         {buttons(commandLines())}
-        {isOffered("partition") && (
+        {isGeneric("partition") && (
           <button class="send" aria-expanded={!!side.value} onClick={() => (side.value = side.value ? undefined : [])}>
             partition…
           </button>
         )}
-        {isOffered("latency") && (
+        {isGeneric("latency") && (
           <button class="send" aria-expanded={latency.value} onClick={() => (latency.value = !latency.value)}>
             latency…
           </button>
         )}
-        {isOffered("heal") && <CommandButton line="heal" />}
+        {!controls.value.allowed && <CommandButton line="heal" />}
       </div>
       {side.value && (
         <div class="buttons options">

@@ -2,9 +2,21 @@
 import { describe, operationName, outcome } from "../model/describe";
 import { acknowledgements, isRefused, type Operation, roundTrips } from "../model/run";
 import { counted, shorten } from "../model/text";
-import { cluster, data, index, playing, run } from "../player";
-import { arcs, batch, commit, focus, inside, inspected, load, movement, titleMark } from "../scene";
-import { chosenKey, closedScene, draft, panel } from "../view";
+import { cluster, currentStep, data, index, playing, run } from "../player";
+import {
+  arcs,
+  batch,
+  commit,
+  focus,
+  hidesRing,
+  inside,
+  inspected,
+  isAboutNodes,
+  load,
+  movement,
+  titleMark,
+} from "../scene";
+import { chosenKey, closedScene, draft, openNode, panel, resetView } from "../view";
 import { isUntouched } from "./Actions";
 import { classes, WhyButton, words } from "./parts";
 import { DraftCommand } from "./Sliders";
@@ -49,6 +61,15 @@ function Details() {
     );
   }
   if (chosenKey.value && !(panel.value && "mark" in panel.value)) return <KeyDetails />;
+  if (inside.value && openNode.value)
+    return (
+      <>
+        {command && <code>{words(command.text)}</code>}{" "}
+        <button class="link" onClick={resetView}>
+          Close {openNode.value}
+        </button>
+      </>
+    );
   if (isUntouched.value) return <>Choose a scenario or a lesson, click a node, or type a command.</>;
   // The title and the transcript have said what went wrong.
   const isEcho = latest?.type === "mark" && latest.text.split(" ")[0] === command?.text.split(" ")[0];
@@ -57,7 +78,11 @@ function Details() {
     <>
       {command && <code>{words(command.text)}</code>} <span>{isNews && describe(run.value, latest)}</span>
       {cluster.value.asked === "ring" && shares()}
-      {!latest && data.mode === "live" && "Type a command, click a node, or choose a lesson."} <SceneLink />
+      {!latest &&
+        data.mode === "live" &&
+        !currentStep.value &&
+        "Type a command, click a node, or choose a lesson."}{" "}
+      <SceneLink />
     </>
   );
 }
@@ -78,7 +103,9 @@ function SceneLink() {
   const hidden = cluster.value.clients ? "clients" : cluster.value.commit ? "commit" : "ring";
   if (inside.value) return <Show name={hidden} closes="inside" />;
   if (load.value || commit.value) return <Show name="ring" closes={load.value ? "clients" : "commit"} />;
-  if (inspected.value) return <Show name="cache and the log" />;
+  if (inspected.value) return <Show name={`inside of ${inspected.value.name}`} />;
+  if (hidesRing.value) return <Show name="ring" closes="nodes" />;
+  if (closedScene.value === "nodes" && isAboutNodes.value) return <Show name="nodes only" />;
   const closed = closedScene.value;
   return (closed === "clients" || closed === "commit") && cluster.value[closed] ? <Show name={closed} /> : null;
 }
@@ -111,6 +138,8 @@ function Quorum({ operation }: { operation: Operation }) {
   const ended = end && end.index <= index.value;
   // Each step of a commit has a quorum of its own.
   const isCommit = start.what === "commit";
+  // A single replica is no quorum.
+  if (currentStep.value && start.replicas.length === 1) return null;
   // The replicas have answered, so a count of answers would point to the wrong cause.
   if (ended && !isCommit && isRefused(end)) return null;
   return (

@@ -1,8 +1,9 @@
 import { useRef } from "preact/hooks";
 import { SHORTCUTS } from "../keyboard";
 import { MARKS } from "../model/describe";
-import { data, heading, run } from "../player";
-import { gone, refusal, save, sendInPresent } from "../server";
+import { currentStep, data, heading, lesson, openStep, run } from "../player";
+import type { ListedLesson } from "../recording";
+import { controls, gone, refusal, save, sendInPresent } from "../server";
 import { chapter, chapters, dark, openChapter } from "../view";
 import { KeyFinder } from "./KeyFinder";
 import { IconButton, MarkSymbol } from "./parts";
@@ -15,13 +16,14 @@ export function Header() {
   return (
     <header>
       <h1>
-        <span class="brand">kvsim</span> {heading.value.replace(/^kvsim\b/, "")}
+        <span class="brand">kvsim</span> {lessonNumber()}
+        {heading.value.replace(/^kvsim\b/, "")}
       </h1>
       <span class="origin">
         {data.mode === "watch" && "read-only"}
         {data.mode === "saved" && `seed ${seed}`}
       </span>
-      <KeyFinder />
+      {!currentStep.value && <KeyFinder />}
       {chapters.length > 1 && (
         <select
           aria-label="Chapter"
@@ -35,7 +37,7 @@ export function Header() {
           ))}
         </select>
       )}
-      {data.mode === "live" && <Lessons titles={data.lessons} />}
+      {data.mode === "live" && <Lessons lessons={data.lessons} />}
       {data.mode === "live" && (
         <button title="Save this run as a page that plays it without kvsim" disabled={gone.value} onClick={save}>
           Save
@@ -56,20 +58,49 @@ export const ThemeButton = () => (
   />
 );
 
-function Lessons({ titles }: { titles: string[] }) {
+function lessonNumber(): string {
+  const lessons = data.mode === "live" && lesson.value ? data.lessons : [];
+  const at = lessons.findIndex(({ title }) => title === heading.value);
+  return at < 0 ? "" : `Lesson ${at + 1} of ${lessons.length}: `;
+}
+
+function Lessons({ lessons }: { lessons: ListedLesson[] }) {
   const dialog = useRef<HTMLDialogElement>(null);
+  const numbered = lessons.map((lesson, i) => ({ ...lesson, number: i + 1 }));
+  const start = (number: number) => {
+    sendInPresent(`lesson ${number}`);
+    // The open lesson may be chosen again, and then the update looks like any other.
+    if (currentStep.value) openStep(0);
+  };
   return (
     <>
       <button onClick={() => dialog.current!.showModal()}>Lessons</button>
-      <dialog ref={dialog} aria-label="Lessons">
+      <dialog ref={dialog} class="lessons" aria-label="Lessons">
         <form method="dialog">
           <h2>Lessons</h2>
-          {titles.map((title, i) => (
-            <button class="choice" onClick={() => sendInPresent(`lesson ${i + 1}`)}>
-              <code>lesson {i + 1}</code> {title}
-            </button>
-          ))}
-          <button>Close</button>
+          <div>
+            {[...new Set(lessons.map(({ group }) => group))].map((name) => (
+              <div role="group" aria-label={name}>
+                <h3>{name}</h3>
+                {numbered
+                  .filter(({ group }) => group === name)
+                  .map(({ title, number }) => (
+                    <button
+                      class="choice"
+                      aria-current={!!lesson.value && title === heading.value}
+                      onClick={() => start(number)}
+                    >
+                      <code>{number}</code> <span>{title}</span>{" "}
+                      {controls.value.solved?.includes(number) && <small>✓ solved</small>}
+                    </button>
+                  ))}
+              </div>
+            ))}
+          </div>
+          <div class="buttons">
+            <button>Close</button>
+            {lesson.value && <button onClick={() => sendInPresent("leave")}>Leave the lesson</button>}
+          </div>
         </form>
       </dialog>
     </>
@@ -85,17 +116,17 @@ function Help() {
         <form method="dialog">
           <h2>The picture</h2>
           <p>
-            A hue stands for a node. A bead is one of its virtual nodes, and the arc before the bead is the range for
+            A colour stands for a node. A bead is one of its virtual nodes, and the arc before the bead is the range for
             which the node is the primary. A dot is a key. To find its replicas, walk clockwise, and skip the nodes that
             you have met.
           </p>
           <p>
-            A card is a node: its bar counts its copies, and its pill is its value of the key. Click a card to open it.
-            Grey dots on the wires are gossip and other messages. Red means a fault.
+            A card is a node: its bar counts its copies, and its pill is its value of the key. Click a card to look
+            inside. Grey dots on the wires are gossip and other messages. Red means a fault.
           </p>
           <p>While clients run, the curve is their goodput, and a card's bar is its queue if nodes have a capacity.</p>
           <p>The recording has only a sample of the simulated clients' writes. A node shows its last recorded value.</p>
-          <h2>The time line</h2>
+          <h2>The timeline</h2>
           <p>
             It stretches operations and shortens waits. The clock shows the true virtual time.
             {data.mode === "live" &&

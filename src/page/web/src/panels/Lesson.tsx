@@ -1,91 +1,182 @@
-// Questions and exercises. kvsim judges them on a live page; a saved file judges its questions itself.
-import { computed } from "@preact/signals";
+// One step of a lesson, with its buttons. kvsim judges a live lesson; a saved file judges its questions itself.
+import { useSignal } from "@preact/signals";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import type { Entry } from "../model/run";
-import { answers, data, index, playing, run } from "../player";
-import { lesson, sendInPresent } from "../server";
-import { classes, Prose } from "./parts";
+import { lastOf, type Step } from "../model/steps";
+import { answers, data, index, isStepOpen, openStep, playing, run, stepNumber, steps } from "../player";
+import { operation } from "../scene";
+import { controls, gone, nextStep, sendInPresent } from "../server";
+import { chapter, chapters, closedScene, openChapter, resetView } from "../view";
+import { Actions } from "./Actions";
+import { Answer } from "./Answer";
+import { classes, Prose, words } from "./parts";
+
+export function Lesson({ step }: { step: Step }) {
+  const { paragraph } = step;
+  const text = useRef<HTMLDivElement>(null);
+  const onwards = useRef<HTMLButtonElement>(null);
+  const id = `${run.value.recording.title} ${stepNumber.value}`;
+  // The keyboard follows the lesson: to a task when it appears, and to Continue when it is done.
+  useLayoutEffect(() => {
+    if (document.activeElement?.id !== "prompt")
+      (isStepOpen.value ? text : onwards).current!.focus({ preventScroll: true });
+  }, [id, isStepOpen.value]);
+  useLayoutEffect(() => scrollTo(0, 0), [id]);
+
+  const goTo = (number: number, plays: boolean) => {
+    resetView();
+    closedScene.value = undefined;
+    openStep(number, plays);
+  };
+  const [label, goOn] = nextAction();
+  return (
+    <section class="lesson" aria-label="Lesson">
+      <div class="step-text" ref={text} tabIndex={-1} aria-live="polite">
+        <h2>{{ say: `Step ${stepNumber.value + 1}`, question: "Question", exercise: "Exercise" }[paragraph.type]}</h2>
+        <p class={classes({ paragraph: true, conclusion: paragraph.type === "say" && paragraph.conclusion })}>
+          <Prose text={paragraph.text} />
+        </p>
+        {paragraph.type === "question" && <Choices question={paragraph} step={step} />}
+        {paragraph.type === "exercise" && <Exercise key={id} exercise={paragraph} step={step} />}
+      </div>
+      <nav aria-label="Steps">
+        <button disabled={!stepNumber.value} onClick={() => goTo(stepNumber.value - 1, false)}>
+          Back
+        </button>
+        <button class="primary" ref={onwards} disabled={!goOn} onClick={goOn}>
+          {label}
+        </button>
+        {lastOf(step, "command") && !isStepOpen.value && (
+          <button class="link" onClick={() => goTo(stepNumber.value, true)}>
+            Replay
+          </button>
+        )}
+      </nav>
+      <Output step={step} />
+    </section>
+  );
+}
+
+/** Returns the label of the button that leads on, and its action unless the reader cannot go on. */
+function nextAction(): [string, (() => void) | undefined] {
+  const { paragraph } = steps.value[stepNumber.value];
+  // An exercise cannot be solved in a saved file.
+  if (isStepOpen.value && (data.mode === "live" || paragraph.type === "question")) return ["Continue", undefined];
+  if (stepNumber.value + 1 < steps.value.length) return ["Continue", nextStep];
+  if (data.mode === "live")
+    return [controls.value.has_next_lesson ? "Next lesson" : "Finish", gone.value ? undefined : nextStep];
+  return chapter.value + 1 < chapters.length
+    ? ["Next chapter", () => openChapter(chapter.value + 1)]
+    : ["The end", undefined];
+}
+
+/** Closes a step of a saved file, and plays the commands that it has held back. */
+function reveal(paragraph: Entry, choice: number) {
+  answers.value = new Map(answers.value).set(paragraph, choice);
+  playing.value = true;
+}
 
 const letter = (choice: number) => String.fromCharCode("a".charCodeAt(0) + choice);
-const reveal = (element: HTMLElement | null) => element?.focus();
-/** The event at which playback has stopped. */
-const waiting = computed(() => !playing.value && run.value.events[index.value]);
 
-export function Question({ event }: { event: Entry<"question"> }) {
-  const chosen = answers.value.get(event);
-  const answered = chosen !== undefined;
-  const open =
-    data.mode === "saved" ? !answered : lesson.value === "question" && event === run.value.all("question").at(-1);
-  const choose = (choice: number) => {
-    if (data.mode === "saved") answers.value = new Map(answers.value).set(event, choice);
-    else sendInPresent(letter(choice));
-  };
+function Choices({ question, step }: { question: Entry<"question">; step: Step }) {
+  const isOpen = isStepOpen.value;
+  const chosen = data.mode === "saved" ? answers.value.get(question) : lastOf(step, "choice")?.choice;
+  const choose = (choice: number) => (data.mode === "saved" ? reveal(question, choice) : sendInPresent(letter(choice)));
   return (
-    <div class="card question" role="group" aria-label="Question">
-      <h2>Question</h2>
-      <p>
-        <Prose text={event.text} />
-      </p>
-      {event.choices.map((text, i) => (
+    <>
+      {question.choices.map((text, i) => (
         <button
-          class={classes({
-            choice: true,
-            right: answered && i === event.correct,
-            wrong: i === chosen && i !== event.correct,
-          })}
-          disabled={!open}
+          class={classes({ choice: true, right: !isOpen && i === question.correct, chosen: i === chosen })}
+          disabled={!isOpen || gone.value}
           onClick={() => choose(i)}
         >
           <code>{letter(i)}</code>{" "}
           <span>
             <Prose text={text} />
-          </span>
+          </span>{" "}
+          {i === chosen && <small>{i === question.correct ? "✓" : "✕"} your answer</small>}
         </button>
       ))}
-      {answered && (
-        <>
-          <p class="verdict">
-            <b>{chosen === event.correct ? "Right." : `No, the answer is ${letter(event.correct)}.`}</b>{" "}
-            <Prose text={event.why} />
-          </p>
-          {waiting.value === event && (
-            <button class="primary" ref={reveal} onClick={() => (playing.value = true)}>
-              Go on
-            </button>
-          )}
-        </>
+      {!isOpen && (
+        <p class="verdict">
+          <b>{chosen === question.correct ? "Right." : `The answer is ${letter(question.correct)}.`}</b>{" "}
+          <Prose text={question.why} />
+        </p>
       )}
-    </div>
+    </>
   );
 }
 
-export function Exercise({ event }: { event: Entry<"exercise"> }) {
+function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step }) {
+  const showsHint = useSignal(false);
+  const isOpen = isStepOpen.value;
+  const isLive = data.mode === "live";
+  const solved = isOpen ? undefined : lastOf(step, "solved");
+  const goals = solved?.goals.map((text) => [text, true] as const) ?? (isOpen ? controls.value.goals : []) ?? [];
+  const link = (label: string, onClick: () => void, isEnabled = true) => (
+    <button class="link" disabled={!isEnabled || gone.value} onClick={onClick}>
+      {label}
+    </button>
+  );
   return (
-    <div class="card exercise" role="group" aria-label="Exercise">
-      <h2>Exercise</h2>
-      <p>
-        <Prose text={event.text} />
-      </p>
-      {data.mode === "saved" && (
-        <>
-          <p class="note">
-            Exercises need kvsim: this file only plays a recording. Run <code>kvsim ui</code> to try it.
-          </p>
-          {event.hint && (
-            <details>
-              <summary>Hint</summary>
-              <p>
-                <Prose text={event.hint} />
-              </p>
-            </details>
-          )}
-          {event.solution.length > 0 && (
-            <details>
-              <summary>Solution</summary>
-              <pre>{event.solution.join("\n")}</pre>
-            </details>
-          )}
-        </>
+    <>
+      {goals.length > 0 && (
+        <ul class="goals" aria-label="Goals">
+          {goals.map(([text, isMet]) => (
+            <li class={classes({ met: isMet })}>
+              <span class="box" role="img" aria-label={isMet ? "met" : "not met"} />
+              <span>
+                <Prose text={text} />
+              </span>
+            </li>
+          ))}
+        </ul>
       )}
+      {isOpen && isLive && <Actions />}
+      {isOpen && !isLive && (
+        <p class="note">
+          This file only plays a recording. Run <code>kvsim ui</code> to try the exercise.
+        </p>
+      )}
+      {isOpen && (
+        <div class="buttons aids">
+          {exercise.hint && link("Hint", () => (showsHint.value = !showsHint.value))}
+          {isLive && link("Undo", () => sendInPresent("back"), controls.value.can_go_back)}
+          {isLive && link("Start over", () => sendInPresent("again"))}
+          {exercise.solution.length > 0
+            ? link("Show the solution", () => (isLive ? sendInPresent("solution") : reveal(exercise, 0)))
+            : isLive && link("Skip", nextStep)}
+        </div>
+      )}
+      {isOpen && showsHint.value && (
+        <p class="verdict">
+          <Prose text={exercise.hint} />
+        </p>
+      )}
+      {solved && (
+        <p class="verdict">
+          <b>{isLive ? "Solved" : "A solution"}:</b> <code>{words(commandsOf(step).join("; "))}</code>
+        </p>
+      )}
+    </>
+  );
+}
+
+const commandsOf = ({ events, paragraph }: Step) =>
+  events.flatMap((event) => (event.type === "command" && event.index > paragraph.index ? event.text : []));
+
+/** The commands whose result the picture shows. */
+const PICTURED =
+  /^(m?put|set|m?get|del|incr|explain|begin|commit|ring|where|fill|addnode|removenode|cache|log|kill|restart|pause|resume|partition|heal|leader|nodes|clients|advance|goto|step|back|config vnodes)\b/i;
+
+/** The output of the step's last command, unless the picture says the same. */
+function Output({ step }: { step: Step }) {
+  const [command, answer] = [lastOf(step, "command"), lastOf(step, "answer")];
+  if (!command || !answer || answer.index < command.index || answer.index > index.value) return null;
+  if (answer.ok ? PICTURED.test(command.text) : operation.value) return null;
+  return (
+    <div class="output current" role="status">
+      <Answer {...answer} />
     </div>
   );
 }

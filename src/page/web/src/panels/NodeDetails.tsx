@@ -6,7 +6,6 @@ import { arcs, focus } from "../scene";
 import { panel } from "../view";
 import { partitionCommand } from "./Actions";
 import { Chip, CommandButton, KeyButton, Panel } from "./parts";
-import { Cache, Log } from "./Storage";
 
 const MAX_CHANGE_ROWS = 30;
 
@@ -28,8 +27,6 @@ export function NodeDetails({ name }: { name: string }) {
           </div>
         )}
         {node && <Figures node={node} />}
-        {node && <Cache node={node} />}
-        <Log name={name} all />
         {node && !isDown(node) && <Beliefs node={node} />}
         <Changes name={name} />
       </div>

@@ -69,7 +69,7 @@ export function PlotCaption() {
       <Totals />
       {!!only_counted && (
         <p class="sampled" title={`The messages of ${counted(only_counted, "such operation")} were not kept`}>
-          The time line marks only a sample of what went wrong.
+          The timeline marks only a sample of what went wrong.
         </p>
       )}
     </div>

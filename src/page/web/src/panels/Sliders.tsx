@@ -1,10 +1,10 @@
 // The settings that can be dragged. The picture answers at once; kvsim gets them when the slider is let go.
 import { signal } from "@preact/signals";
-import { isOffered } from "../offers";
-import { cluster } from "../player";
+import { isOffered, spelledOut } from "../offers";
+import { cluster, lesson } from "../player";
 import type { RingSettings } from "../recording";
 import { isQuorumDraft, wantedKey } from "../scene";
-import { controls, gone, lesson, replay, send, updatePreview } from "../server";
+import { controls, gone, replay, send, updatePreview } from "../server";
 import { draft, preview, resetView } from "../view";
 import { words } from "./parts";
 
@@ -24,7 +24,7 @@ export function Sliders() {
   const shown = { ...(draft.value ?? actual), read, write };
   const count = holders(shown);
   const hasVnodes = isOffered("config vnodes N");
-  const hasQuorums = isOffered("consistency");
+  const hasQuorums = isOffered("consistency") && !spelledOut.value.length;
   if (!hasVnodes && !hasQuorums) return null;
   return (
     <div class="settings" role="group" aria-label="Settings">

@@ -6,6 +6,7 @@ import { seconds } from "../model/text";
 import {
   atEnd,
   commands,
+  currentStep,
   data,
   marks,
   moving,
@@ -88,7 +89,7 @@ function Onwards() {
         Continue from here
       </button>
     );
-  return chapter.value + 1 < chapters.length ? (
+  return !currentStep.value && chapter.value + 1 < chapters.length ? (
     <button class="primary" onClick={nextChapter}>
       Next chapter
     </button>

@@ -5,7 +5,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { MARKS } from "../model/describe";
 import type { Entry, Value } from "../model/run";
 import { initials } from "../model/text";
-import { controls, gone, send } from "../server";
+import { gone, send } from "../server";
 import { chosenKey, explain, resetView } from "../view";
 
 export const classes = (flags: Record<string, unknown>) =>
@@ -29,9 +29,7 @@ export function useFollow(changes: unknown[]) {
   const follow = () => {
     const item = list.current?.querySelector<HTMLElement>(".current");
     if (!list.current || !item) return;
-    const pinned = list.current.querySelector<HTMLElement>(".pinned");
-    const covered = pinned && getComputedStyle(pinned).position === "sticky" ? pinned.offsetHeight : 0;
-    list.current.scrollTop = item.offsetTop - Math.max(covered, list.current.clientHeight - item.offsetHeight - 48);
+    list.current.scrollTop = item.offsetTop - Math.max(0, list.current.clientHeight - item.offsetHeight - 48);
   };
   useLayoutEffect(follow, changes);
   useLayoutEffect(() => {
@@ -109,13 +107,9 @@ export const WhyButton = ({ mark }: { mark: Entry<"mark"> }) =>
   ) : null;
 
 /** A button whose label is the command that it sends. */
-export const CommandButton = ({ line, run = send }: { line: string; run?: (line: string) => void }) => (
-  <button
-    class="send"
-    disabled={gone.value || (line === "back" && !controls.value.can_go_back)}
-    onClick={() => run(line)}
-  >
-    {line}
+export const CommandButton = ({ line, disabled }: { line: string; disabled?: boolean }) => (
+  <button class="send" disabled={disabled || gone.value} onClick={() => send(line)}>
+    {words(line)}
   </button>
 );
 

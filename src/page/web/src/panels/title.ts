@@ -1,27 +1,47 @@
 // The title of the picture: one sentence that is true at the moment that it shows.
-import { type Cluster, isDown, type Node } from "../model/cluster";
+import { type Cluster, isDown, type Node, opinionOf } from "../model/cluster";
 import { progressOf } from "../model/commit";
 import type { Load } from "../model/load";
 import { acknowledgements, isRefused, type Operation, roundTrips } from "../model/run";
 import { copies, counted, listed, number, shorten } from "../model/text";
-import { cluster, index, pace, run } from "../player";
-import { batch, commit, focus, inside, isQuorumDraft, load, movement, operation, titleMark } from "../scene";
-import { chosenKey, draft, preview, side } from "../view";
+import { cluster, currentStep, index, pace, run } from "../player";
+import {
+  batch,
+  commit,
+  focus,
+  hidesRing,
+  inside,
+  isQuorumDraft,
+  load,
+  movement,
+  operation,
+  silent,
+  titleMark,
+} from "../scene";
+import { chosenKey, draft, openNode, preview, side } from "../view";
 
 export function title(): string {
   if (side.value) return "Click the nodes of one side of the partition";
   if (draft.value) return isQuorumDraft.value ? ofQuorums() : ofPreview();
   if (movement.value) return movement.value.panels[0].title;
+  if (inside.value && openNode.value) return `Inside ${inside.value.name}`;
+  // A lesson may go on to ask which write wins.
+  if (titleMark.value?.kind === "conflict" && currentStep.value)
+    return `Conflict on ${titleMark.value.key}: neither write saw the other`;
   if (titleMark.value) return titleMark.value.text.replace(/^./, (first) => first.toUpperCase());
   if (load.value) return ofLoad(load.value);
   if (operation.value) return ofBatch() ?? ofRequest(operation.value);
   if (chosenKey.value) return ofKey() ?? `This page does not know where ${shorten(chosenKey.value, 24)} belongs`;
   if (commit.value) return [ofTrouble(cluster.value), ofCommit(commit.value)].filter(Boolean).join(". ");
-  if (inside.value)
-    return [ofTrouble(cluster.value), `The cache and the log of ${inside.value.name}`].filter(Boolean).join(". ");
+  if (inside.value) return [ofTrouble(cluster.value), `Inside ${inside.value.name}`].filter(Boolean).join(". ");
+  if (silent.value) return ofGossip(silent.value.name);
   const { asked, ring } = cluster.value;
   if (asked === "leader") return ofLeader(cluster.value);
   const members = ring?.members.length ?? 0;
+  if (hidesRing.value) {
+    const values = focus.value && `The value of ${shorten(focus.value.key, 24)} on each replica`;
+    return ofTrouble(cluster.value) ?? values ?? `All ${counted(members, "node")} are up`;
+  }
   const size = members
     ? `${counted(members, "node")} ${members === 1 ? "has" : "share"} the ring`
     : "There are no nodes";
@@ -34,6 +54,16 @@ function ofLeader({ nodes }: Cluster): string {
   const leaders = nodes.filter(({ leader }) => leader).map(({ name }) => name);
   if (leaders.length > 1) return `${listed(leaders)} each believe that they are the leader`;
   return leaders.length ? `${leaders[0]} is the leader` : "No running node is the leader";
+}
+
+function ofGossip(name: string): string {
+  const observers = cluster.value.nodes.filter((node) => node.name !== name && !isDown(node));
+  for (const opinion of ["dead", "suspect"]) {
+    const count = observers.filter(({ beliefs }) => opinionOf(beliefs, name) === opinion).length;
+    if (count)
+      return `${count} of ${counted(observers.length, "node")} ${count === 1 ? "has" : "have"} marked ${name} as ${opinion}`;
+  }
+  return `Every other node believes that ${name} is alive`;
 }
 
 function ofKey(): string | undefined {
@@ -136,7 +166,7 @@ function ofRequest(request: Operation): string {
     const answers = acknowledgements(request, index.value).length;
     if (end.error === "KV-E201") return `The ${what} ${result}: too few of its replicas can be reached`;
     if (end.error !== "KV-E202" || answers >= start.needed) return `The ${what} ${result}`;
-    return `The ${what} ${result}: it has ${answers} of the ${counted(start.needed, "answer")} needed`;
+    return `The ${what} ${result}: it has ${answers} of the ${counted(start.needed, "response")} needed`;
   }
   if (start.what === "get")
     return `The ${what} ${end.value === undefined ? "finds no value" : `returns ${shorten(end.value, 24)}`}`;
@@ -147,7 +177,7 @@ function ofRequest(request: Operation): string {
     request.messages.some(({ send }) => send.from === node && send.what === "stored" && send.index <= index.value);
   const isUnknown = (node: string) =>
     !held(node) && (start.sample || hasStored(node) || run.value.gap(start.key, node, index.value));
-  if (start.replicas.some(isUnknown)) return `The ${what} is acknowledged`;
+  if (start.replicas.length === 1 || start.replicas.some(isUnknown)) return `The ${what} is acknowledged`;
   const lacking = start.replicas.filter((node) => held(node)?.version !== end.version);
   if (lacking.length)
     return `The ${what} is acknowledged; ${listed(lacking)} ${lacking.length === 1 ? "does" : "do"} not have it`;

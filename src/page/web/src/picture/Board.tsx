@@ -1,10 +1,10 @@
 // The nodes beside the ring: their cards, the lines of partitions, and the wires.
-import { useComputed } from "@preact/signals";
+import { computed, useComputed } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import type { Load } from "../model/load";
 import { useSize } from "../panels/parts";
-import { cluster } from "../player";
-import { focus, load, operation } from "../scene";
+import { cluster, currentStep } from "../player";
+import { commit, focus, hidesRing, inside, load, operation } from "../scene";
 import { openNode, stable } from "../view";
 import { Cards } from "./Cards";
 import { BAR_PITCH, Layout, MAX_CARDS, rem } from "./layout";
@@ -12,8 +12,13 @@ import { Wires } from "./Wires";
 
 const names = stable(() => cluster.value.nodes.map((node) => node.name));
 const partitions = stable(() => cluster.value.network?.partitions ?? []);
+/** A step that is only about the ring gives the room of the wires to the cards. */
+const hasWires = computed(() => {
+  const isAboutRing = currentStep.value && !hidesRing.value && !inside.value && !commit.value && !operation.value;
+  return !load.value && !isAboutRing;
+});
 /** The height of the line below the wires that explains their dots. */
-const legend = () => (load.value ? 0 : 16);
+const legend = () => (hasWires.value ? 16 : 0);
 const MAX_BUSIEST = 5;
 const busiest = (load: Load) =>
   [...load.peaks()]
@@ -42,7 +47,7 @@ export function Board() {
       partitions.value,
       width / unit,
       Math.floor(height / unit) - legend(),
-      !load.value,
+      hasWires.value,
     );
   });
   const { height, borders, cardWidth } = layout.value;
@@ -64,7 +69,7 @@ export function Board() {
           </p>
         ))}
         <Cards layout={layout} />
-        {!load.value && <Wires layout={layout} />}
+        {hasWires.value && <Wires layout={layout} />}
       </div>
     </div>
   );

@@ -1,11 +1,22 @@
 // The nodes. They are buttons, so that a keyboard reaches them.
 import { computed, type ReadonlySignal } from "@preact/signals";
-import { atMost, isDown, type Node } from "../model/cluster";
+import { atMost, isDown, type Node, opinionOf } from "../model/cluster";
 import { isRefused } from "../model/run";
 import { copies, counted, number } from "../model/text";
 import { Badge, Chip, classes } from "../panels/parts";
-import { cluster, index, run } from "../player";
-import { arcs, commit, focus, hueOf, inside, isQuorumDraft, load as clients, operation } from "../scene";
+import { cluster, commands, currentStep, index, run } from "../player";
+import {
+  arcs,
+  commit,
+  focus,
+  hidesRing,
+  hueOf,
+  inside,
+  isQuorumDraft,
+  load as clients,
+  operation,
+  silent,
+} from "../scene";
 import { draft, openNode, panel, pointed, preview, side, stable } from "../view";
 import { type Layout, rem } from "./layout";
 
@@ -13,6 +24,10 @@ const RANKS = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
 
 /** False while the picture is not about one key. */
 const showsKey = computed(() => !clients.value && !commit.value && (!inside.value || !!operation.value));
+/** A lesson keeps the leader out of its pictures, until it asks for it. */
+const showsLeader = computed(
+  () => !currentStep.value || commands.value.some((it) => it.index <= index.value && /^leader$/i.test(it.text)),
+);
 const peaks = computed(() => clients.value?.peaks(index.value));
 /** The longest queue of the whole run, so that the bars keep their scale while it plays. */
 const longestQueue = computed(() => Math.max(1, ...(clients.value?.peaks().values() ?? [])));
@@ -63,6 +78,7 @@ const dated = ({ isUncounted, figures }: Node, count: string) =>
 /** Returns a node's number of copies. While there are none, its share of the ring says more. */
 function loadOf(node: Node) {
   const share = arcs.value?.shares.find(([name]) => name === node.name)?.[1];
+  if (isEmpty.value && (hidesRing.value || inside.value)) return undefined;
   if (isEmpty.value && share && !operation.value) return { size: parseFloat(share), text: `${share} of the ring` };
   const size = copiesOf(node);
   return size === undefined
@@ -75,6 +91,12 @@ function hintsOf(node: Node) {
   return count > 0 ? dated(node, counted(count, "hint")) : undefined;
 }
 
+function termOf({ beliefs, leader }: Node) {
+  if (!beliefs) return undefined;
+  const role = leader ? "leads" : beliefs.leader ? `follows ${beliefs.leader} in` : "has no leader in";
+  return `${role} term ${beliefs.term}`;
+}
+
 function appearance(node: Node) {
   const { name, zone, state, faults } = node;
   const rank = (showsKey.value ? focus.value?.replicas.findIndex(([replica]) => replica === name) : undefined) ?? -1;
@@ -83,17 +105,19 @@ function appearance(node: Node) {
     zone: zone && `zone ${zone}`,
     hue: hueOf(name),
     down: isDown(node),
-    leader: node.leader,
+    leader: node.leader && showsLeader.value,
     rank: RANKS[rank] as string | undefined,
-    skipped: showsKey.value && focus.value?.skipped.includes(name),
+    skipped: showsKey.value && !hidesRing.value && focus.value?.skipped.includes(name),
     quorums: quorums(rank),
     coordinator: operation.value?.start.node === name,
-    condition: [state, ...faults].filter((word) => word !== "up").join(", "),
+    condition: [...new Set([state, ...faults])].filter((word) => word !== "up").join(", "),
     faulty: faults.length > 0 || !["up", "joining", "leaving"].includes(state),
     load: loadOf(node),
     hints: hintsOf(node),
     queue: node.queue ? `${number(node.queue)} queued` : undefined,
     lane: laneOf(node),
+    term: hidesRing.value && showsLeader.value && !operation.value && !isDown(node) ? termOf(node) : undefined,
+    opinion: silent.value && silent.value.name !== name && !isDown(node) && opinionOf(node.beliefs, silent.value.name),
     ...holding(name),
   };
 }
@@ -176,6 +200,8 @@ function Face({
   hints,
   queue,
   lane,
+  term,
+  opinion,
   value,
   overwritten,
 }: Appearance) {
@@ -194,6 +220,12 @@ function Face({
         </span>
         <span class="line">
           {condition && <b class="condition">{condition}</b>}
+          {term && <span>{term}</span>}
+          {opinion && (
+            <b class={`opinion ${opinion}`}>
+              {silent.value?.name}: {opinion}
+            </b>
+          )}
           {zone && <span class="zone">{zone}</span>}
           {lane && !down && <span class={`lane h${hue ?? 0}`} />}
           {!down && (lane || queue) && <b class="queue">{lane?.text ?? queue}</b>}

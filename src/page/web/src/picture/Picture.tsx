@@ -1,16 +1,17 @@
 // The picture: the ring, the cards of the nodes and their wires; or else a join or a removal.
-// The goodput of running clients, the keys of a commit, or a node's cache and log take the place of the ring.
+// The goodput of running clients, the keys of a commit, the inside of a node or gossip take the place of the ring.
 import { computed } from "@preact/signals";
 import { clamp } from "../model/numbers";
 import { MOVE } from "../model/pace";
 import { classes } from "../panels/parts";
-import { cluster, pace, position } from "../player";
-import { arcs, commit, dots, focus, inside, load, movement, operation } from "../scene";
+import { cluster, currentStep, pace, position } from "../player";
+import { arcs, commit, dots, focus, hidesRing, inside, load, movement, operation, silent } from "../scene";
 import { chosenKey, draft, openNode, pointed, reducedMotion } from "../view";
 import { Board } from "./Board";
 import { select } from "./Cards";
 import { Commit } from "./Commit";
 import { Curve } from "./Curve";
+import { Gossip } from "./Gossip";
 import { Inside } from "./Inside";
 
 const RING_BOX = "-205 -205 410 410";
@@ -20,7 +21,9 @@ const box = (size: [number, number]) => `0 0 ${size.join(" ")}`;
 const areCardsFirst = computed(() => {
   const { asked, nodes, network } = cluster.value;
   if (inside.value) return nodes.length === 1;
+  if (silent.value) return false;
   if (asked === "leader") return true;
+  if (currentStep.value) return false;
   if (load.value || commit.value || asked || chosenKey.value || draft.value) return false;
   return !!focus.value || !!network?.faults.length || nodes.some(({ state }) => state !== "up");
 });
@@ -30,13 +33,22 @@ export const Picture = () => (
     {movement.value ? (
       <Movement />
     ) : (
-      <div class={classes({ cluster: true, load: load.value, "cards-first": areCardsFirst.value })}>
+      <div
+        class={classes({
+          cluster: true,
+          load: load.value,
+          single: cluster.value.nodes.length === 1,
+          "cards-first": areCardsFirst.value,
+        })}
+      >
         {load.value ? (
           <Curve />
         ) : commit.value ? (
           <Commit />
         ) : inside.value ? (
           <Inside />
+        ) : hidesRing.value ? (
+          <Gossip />
         ) : (
           <figure>
             <Ring />
@@ -79,7 +91,7 @@ function Rule() {
   const replicas = focus.value?.replicas.length;
   const nodes = replicas === 1 ? "node clockwise holds" : `${replicas} different nodes clockwise hold`;
   const hasHues = cluster.value.nodes.some(({ hue }) => hue);
-  const arc = hasHues ? "The arc there has the hue of its primary." : "So many nodes have no hues: the ring is grey.";
+  const arc = hasHues ? "Each arc has its owner's colour." : "With so many nodes, the ring is grey.";
   const zones = new Set(cluster.value.nodes.map(({ zone }) => zone));
   const rule =
     zones.size > 1 && replicas !== 1
@@ -87,7 +99,9 @@ function Rule() {
       : `The next ${nodes} it.`;
   return (
     <figcaption>
-      {replicas ? `◆ A key's hash is its place on the ring. ${rule}` : `A key's hash is its place on the ring. ${arc}`}
+      {replicas
+        ? `◆ A key's hash is its position on the ring. ${rule}`
+        : `A key's hash is its position on the ring. ${arc}`}
     </figcaption>
   );
 }

@@ -16,7 +16,9 @@ export const BAR_PITCH = 25;
 export const CLIENT_WIDTH = 52;
 /** The height that a partition line takes. */
 const BORDER = 28;
-const [MIN_PITCH, FULL_PITCH, MAX_PITCH] = [27, 50, 88];
+const [MIN_PITCH, FULL_PITCH] = [27, 50];
+/** Longer wires need more room between their cards. */
+const maxPitch = (width: number) => clamp(width / 5, 88, 150);
 
 export const rem = (units: number) => `${units / 16}rem`;
 
@@ -79,7 +81,11 @@ export class Layout {
 
     const fixed = groups.reduce((sum, { barsHeight, label }) => sum + barsHeight + (label ? BORDER : 0), 0);
     const count = names.filter(hasCard).length;
-    const pitch = clamp((room - fixed) / (count || 1), names.length > MAX_CARDS ? FULL_PITCH : MIN_PITCH, MAX_PITCH);
+    const pitch = clamp(
+      (room - fixed) / (count || 1),
+      names.length > MAX_CARDS ? FULL_PITCH : MIN_PITCH,
+      maxPitch(width),
+    );
     this.compact = pitch < FULL_PITCH;
     this.cardHeight = this.compact ? pitch - 3 : Math.min(pitch - 5, 58);
     this.height = Math.max(room, fixed + count * pitch);
@@ -100,7 +106,7 @@ export class Layout {
     const all = [...this.cards.values()];
     const length = Math.abs(end - start) / (all.at(-1)! - all[0]);
     const offset = Math.sign(end - start) * this.cardHeight * (0.42 - 0.2 * length);
-    const reach = Math.min(this.width - this.cardWidth - CLIENT_WIDTH - 10, 190, (all.at(-1)! - all[0]) * 0.7 + 20);
+    const reach = Math.min(this.width - this.cardWidth - CLIENT_WIDTH - 10, 280, (all.at(-1)! - all[0]) * 0.7 + 20);
     const x = this.cardWidth + ((20 + (reach - 20) * length) * 4) / 3;
     const [a, b] = [start + offset, end - offset];
     return [
