@@ -149,7 +149,6 @@ impl Walker<'_> {
         ];
         self.drawing.stroke("ink", 2.0, &arc(start, (end - tip).max(start), ARROW_RADIUS));
         self.drawing.polygon("ink", &head);
-        self.drawing.stroke("ink", 1.0, &line(&[polar(start, 74.0), polar(start, 100.0)]));
         self.drawing.text((0.0, -8.0), "major bold centred ink", &short(self.key.bytes(), 11));
         self.drawing.text((0.0, 16.0), "minor centred dim", &self.hash());
     }

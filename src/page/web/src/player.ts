@@ -32,6 +32,8 @@ export const steps = computed(() =>
   (data.mode === "saved" ? commands.value.length : lesson.value) ? stepsOf(pace.value) : [],
 );
 export const currentStep = computed((): Step | undefined => steps.value[stepNumber.value]);
+const hasSteps = computed(() => steps.value.length > 0);
+const title = computed(() => run.value.recording.title);
 /** True while the question or the exercise on screen waits for the reader. */
 export const isStepOpen = computed(() => {
   const paragraph = currentStep.value?.paragraph;
@@ -53,6 +55,21 @@ export const cluster = computed(() => clusterAt(pace.value, index.value, !playin
 export const heading = computed(() => cluster.value.chapter ?? run.value.recording.title);
 export const marks = computed(() => run.value.all("mark"));
 
+/** The text that the reader has seen so far in this lesson. */
+const textSoFar = computed(() =>
+  steps.value
+    .slice(0, stepNumber.value + 1)
+    .map(({ paragraph }, i) => {
+      const isAnswered = paragraph.type === "question" && (i < stepNumber.value || !isStepOpen.value);
+      return isAnswered ? `${paragraph.text} ${paragraph.why}` : paragraph.text;
+    })
+    .join(" "),
+);
+/** Returns true if the lesson has used a term by now. */
+export const mentions = (term: string) => textSoFar.value.toLowerCase().includes(term);
+/** A lesson keeps a term out of its pictures until its text has used it. */
+export const mayShow = (term: string) => !currentStep.value || mentions(term);
+
 export function load(recording: Recording) {
   batch(() => {
     pace.value = new Pace(new Run(recording));
@@ -70,6 +87,12 @@ export function openStep(number: number, plays = true) {
   });
 }
 
+/** The step that the tab showed before it was reloaded. */
+const reloaded: { title: string; step: number } | null = history.state;
+effect(() => {
+  if (data.mode === "live" && hasSteps.value) history.replaceState({ title: title.value, step: stepNumber.value }, "");
+});
+
 const progressOf = ({ run }: Pace) => run.all("say", "question", "exercise", "choice", "solved").length;
 
 /** Takes an update from the server. The first one is shown at its end, and a new lesson at its first step. */
@@ -82,9 +105,11 @@ export function receive(update: Update) {
     speed.value = update.speed;
     lesson.value = update.lesson;
     if (steps.value.length && (renamed || !currentStep.value || progressOf(next) < progressOf(old))) {
-      // A reloaded page continues after the student's last answer.
+      // A reloaded page returns to its step, and a new tab continues after the student's last answer.
       const done = steps.value.findLastIndex((step) => lastOf(step, "choice") ?? lastOf(step, "solved"));
-      openStep(Math.max(0, done), done < 0);
+      if (!old.run.events.length && reloaded?.title === update.title && steps.value[reloaded.step])
+        openStep(reloaded.step, false);
+      else openStep(Math.max(0, done), done < 0);
     } else if (data.mode === "watch" || !old.run.events.length || renamed) toEnd();
     else position.value = clamp(next.translate(old, position.value), currentStep.value?.start, limit.value);
   });

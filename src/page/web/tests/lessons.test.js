@@ -118,7 +118,7 @@ kill node3
 pageTest("the reader sets the pace, and nothing gives a question away", async (page, t) => {
   await page.goto((await serve(t, "ui", "--no-open", write("paced.kvsim", PACED))).url);
   // The picture plays to its end, and the step stays.
-  await shows(page, ".caption h2", "every replica has it");
+  await shows(page, ".caption h2", /without waiting for node\d, but every replica has it/);
   assert.equal(await page.textContent(".paragraph"), "One.");
   assert.equal(await page.locator(".transcript, .timeline, #prompt, .dial").count(), 0);
 
@@ -137,6 +137,8 @@ pageTest("the reader sets the pace, and nothing gives a question away", async (p
   await shows(page, ".paragraph", "Two.");
   assert.equal(await page.locator(".node.down").count(), 0);
   await page.reload();
+  await shows(page, ".paragraph", "Two.");
+  await button(page, "Continue").click();
   await shows(page, ".chosen", "This");
   await shows(page, ".right", "That");
 });
@@ -171,6 +173,12 @@ pageTest("on a phone, the first exercise has its buttons and its whole ring in s
     [".step-text", ".dial", ".lesson nav"].map((selector) => page.locator(selector).boundingBox()),
   );
   assert.ok(step.y > 0 && step.y + step.height < ring.y && ring.y + ring.height < buttons.y);
+  assert.equal(await page.locator('.walk [stroke-width="1"]:visible').count(), 0);
+
+  await button(page, "removenode node1").click();
+  await shows(page, ".caption h2", "apple belongs on node4");
+  const result = await node(page, "node4").boundingBox();
+  assert.ok(result.y + result.height <= buttons.y);
 });
 
 pageTest("the news of a failure spreads from node to node", async (page, t) => {
@@ -199,4 +207,67 @@ pageTest("with reduced motion, a step shows its finished picture at once", async
   await page.evaluate(() => new Promise(requestAnimationFrame));
   await button(page, "Replay").click();
   await page.waitForFunction(() => document.getAnimations().some(({ effect }) => effect.target.matches(".tile.row0")));
+});
+
+pageTest("a dead end shows the way back, also after a reload, and is no part of the solution", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "The cache");
+  await continueTo(page, "Exercise");
+  assert.equal(await page.locator(".way-back").count(), 0);
+  await button(page, "get d").click();
+  await shows(page, ".way-back", "Start over");
+  await page.reload();
+  await shows(page, ".way-back", "Start over");
+
+  await button(page, "Start over").click();
+  await page.locator(".way-back").waitFor({ state: "detached" });
+  for (const line of ["get c", "get a", "get d"]) await button(page, line).click();
+  await verdict(page);
+  assert.equal(await page.textContent(".verdict code"), "get a; get d");
+});
+
+pageTest("a picture uses no term before the lesson does", async (page, t) => {
+  const stage = () => page.innerText(".stage");
+  await openCourse(page, t);
+  await button(page, "Start with lesson 1").click();
+  await shows(page, "h1", LESSONS[0].title);
+  await continueTo(page, "Exercise");
+  assert.doesNotMatch(await stage(), /coordinator/);
+
+  await start(page, "The cache");
+  await continueTo(page, "Question");
+  assert.doesNotMatch(await stage(), /recently|LRU|fsync/);
+  await continueTo(page, "Exercise");
+  assert.match(await stage(), /most recently used first/);
+
+  await start(page, "The log");
+  await continueTo(page, "Exercise");
+  for (const line of ["kill node1", "restart node1"]) await button(page, line).click();
+  await shows(page, ".details-line", "restart node1");
+  assert.doesNotMatch(await stage(), /leader/);
+
+  await start(page, "Quorums");
+  await continueTo(page, "Question");
+  assert.doesNotMatch(await stage(), /needed/);
+  await continueTo(page, "Exercise");
+  await button(page, "put apple green --consistency all").click();
+  await shows(page, ".quorum", "indeterminate");
+  assert.doesNotMatch(await stage(), /hint/);
+});
+
+pageTest("the cards show the subject of a lesson: zones, timestamps and keys", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "Zones");
+  assert.deepEqual(await page.locator(".zone.solid").allTextContents(), Array(3).fill("zone b"));
+
+  await start(page, "Clocks");
+  await continueTo(page, "Exercise");
+  for (const line of ["skew node3 -300ms", "put apple green --via node3"]) await button(page, line).click();
+  await shows(page, ".details-line", "has the timestamp 0.7");
+  await shows(page, ".node .timestamp", "timestamp 1.0");
+
+  await start(page, "Transactions");
+  await continueTo(page, "Exercise");
+  await shows(page, ".node .key-label", "bob =");
+  assert.doesNotMatch(await page.innerText(".stage"), /goto/);
 });

@@ -99,6 +99,7 @@ pageTest("a commit shows all its keys and its record, with each intent beside th
     steps,
   );
   await shows(page, ".record li", "deleted");
+  await shows(page, ".commit figcaption", "The commit is over");
   await assertAccessible(page);
   await button(page, "Show the ring").click();
   await page.locator(".dial").waitFor();

@@ -34,8 +34,8 @@ interface KeyHistory {
   values: Map<Version, Value>;
 }
 
-/** A hue stands for a node, so values have none. */
-const TONES = ["hollow", "solid", "shaded"];
+/** A hue stands for a node, so values and zones have none. */
+export const TONES = ["hollow", "solid", "shaded"];
 
 export class Run {
   readonly events: Entry[];

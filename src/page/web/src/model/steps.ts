@@ -41,7 +41,8 @@ function ownLength(events: Entry[]): number {
   return next < 0 ? events.length : next;
 }
 
-const shownCommands = (events: Entry[]) =>
+/** Returns the commands whose output is not hidden. */
+export const shownCommands = (events: Entry[]) =>
   events
     .filter(({ type }) => type === "command" || type === "answer")
     .filter(({ type }, i, all) => type === "command" && all[i + 1]?.type === "answer");

@@ -6,6 +6,7 @@ export const counted = (count: number, noun: string) => `${number(count)} ${noun
 export const copies = (count: number) => `${number(count)} ${count === 1 ? "copy" : "copies"}`;
 export const seconds = (us: number) => `${(us / 1e6).toFixed(6)} s`;
 export const timestamp = (version: Version) => seconds(parseInt(version));
+export const shortTimestamp = (version: Version) => `${(parseInt(version) / 1e6).toFixed(3)}\u00a0s`;
 export const shorten = (text: string, length: number) =>
   text.length > length ? `${[...text].slice(0, length - 1).join("")}…` : text;
 

@@ -1,8 +1,9 @@
 // The lines above the picture: its title, the command, the latest event, and the quorum of a request.
 import { describe, operationName, outcome } from "../model/describe";
-import { acknowledgements, isRefused, type Operation, roundTrips } from "../model/run";
-import { counted, shorten } from "../model/text";
-import { cluster, currentStep, data, index, playing, run } from "../player";
+import { acknowledgements, type Entry, isRefused, type Operation, roundTrips } from "../model/run";
+import { shownCommands } from "../model/steps";
+import { counted, shorten, shortTimestamp } from "../model/text";
+import { cluster, currentStep, data, index, isStepOpen, mayShow, mentions, playing, run } from "../player";
 import {
   arcs,
   batch,
@@ -14,8 +15,10 @@ import {
   isAboutNodes,
   load,
   movement,
+  operation as request,
   titleMark,
 } from "../scene";
+import { gone, sendInPresent } from "../server";
 import { chosenKey, closedScene, draft, openNode, panel, resetView } from "../view";
 import { isUntouched } from "./Actions";
 import { classes, WhyButton, words } from "./parts";
@@ -70,13 +73,25 @@ function Details() {
         </button>
       </>
     );
-  if (isUntouched.value) return <>Choose a scenario or a lesson, click a node, or type a command.</>;
+  if (isUntouched.value)
+    return (
+      <>
+        New here?{" "}
+        <button class="link" disabled={gone.value} onClick={() => sendInPresent("lesson 1")}>
+          Start with lesson 1
+        </button>
+        , or choose a scenario, click a node, or type a command.
+      </>
+    );
   // The title and the transcript have said what went wrong.
   const isEcho = latest?.type === "mark" && latest.text.split(" ")[0] === command?.text.split(" ")[0];
-  const isNews = latest && latest.type !== "end" && latest !== cluster.value.problem && !isEcho;
+  const isNews = latest && latest.type !== "end" && latest !== cluster.value.problem && !isEcho && isIntroduced(latest);
+  // A lesson's commands with hidden output only set the stage.
+  const isShown = command && (!currentStep.value || shownCommands(run.value.events).includes(command));
   return (
     <>
-      {command && <code>{words(command.text)}</code>} <span>{isNews && describe(run.value, latest)}</span>
+      {isShown && <code>{words(command.text)}</code>} <span>{isNews && describe(run.value, latest)}</span>
+      {writeTimestamp()}
       {cluster.value.asked === "ring" && shares()}
       {!latest &&
         data.mode === "live" &&
@@ -85,6 +100,18 @@ function Details() {
       <SceneLink />
     </>
   );
+}
+
+function isIntroduced(event: Entry): boolean {
+  if (event.type === "mark" && event.kind === "election") return mayShow("leader");
+  return event.type !== "hint" || mayShow("hint");
+}
+
+/** A lesson about timestamps shows that of a write, because no card has it if the write loses. */
+function writeTimestamp() {
+  const { start, end } = request.value ?? {};
+  if (!mentions("timestamp") || start?.what !== "put" || !end?.version || end.index > index.value) return null;
+  return <b> This write has the timestamp {shortTimestamp(end.version)}.</b>;
 }
 
 function shares() {
@@ -140,6 +167,8 @@ function Quorum({ operation }: { operation: Operation }) {
   const isCommit = start.what === "commit";
   // A single replica is no quorum.
   if (currentStep.value && start.replicas.length === 1) return null;
+  // The number of responses needed could give the answer away.
+  if (isStepOpen.value && currentStep.value?.paragraph.type === "question") return null;
   // The replicas have answered, so a count of answers would point to the wrong cause.
   if (ended && !isCommit && isRefused(end)) return null;
   return (

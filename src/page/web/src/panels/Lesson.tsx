@@ -148,6 +148,9 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
             : isLive && link("Skip", nextStep)}
         </div>
       )}
+      {isOpen && isLive && hasActed(step) && (
+        <p class="note way-back">Stuck? An earlier move can block a goal. Start over takes all moves back.</p>
+      )}
       {isOpen && showsHint.value && (
         <p class="verdict">
           <Prose text={exercise.hint} />
@@ -155,15 +158,24 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
       )}
       {solved && (
         <p class="verdict">
-          <b>{isLive ? "Solved" : "A solution"}:</b> <code>{words(commandsOf(step).join("; "))}</code>
+          {isLive && <b>Solved. </b>}
+          {exercise.solution.length > 0 && (
+            <>
+              A solution: <code>{words(solutionOf(exercise))}</code>
+            </>
+          )}
         </p>
       )}
     </>
   );
 }
 
-const commandsOf = ({ events, paragraph }: Step) =>
-  events.flatMap((event) => (event.type === "command" && event.index > paragraph.index ? event.text : []));
+/** A read counts too: it can spoil an exercise, although `back` does not undo it. */
+const hasActed = ({ events, paragraph }: Step) =>
+  events.some((event) => event.type === "command" && event.index > paragraph.index && event.text !== "back");
+
+const solutionOf = ({ solution }: Entry<"exercise">) =>
+  solution.map((line) => line.replace(/ +# output hidden$/, "")).join("; ");
 
 /** The commands whose result the picture shows. */
 const PICTURED =

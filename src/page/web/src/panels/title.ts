@@ -181,6 +181,9 @@ function ofRequest(request: Operation): string {
   const lacking = start.replicas.filter((node) => held(node)?.version !== end.version);
   if (lacking.length)
     return `The ${what} is acknowledged; ${listed(lacking)} ${lacking.length === 1 ? "does" : "do"} not have it`;
+  const acks = acknowledgements(request, index.value);
+  const late = start.replicas.filter((node) => !acks.includes(node));
+  if (late.length) return `The ${what} is acknowledged without waiting for ${listed(late)}, but every replica has it`;
   return `The ${what} is acknowledged, and every replica has it`;
 }
 

@@ -1,10 +1,10 @@
 // The nodes. They are buttons, so that a keyboard reaches them.
 import { computed, type ReadonlySignal } from "@preact/signals";
 import { atMost, isDown, type Node, opinionOf } from "../model/cluster";
-import { isRefused } from "../model/run";
-import { copies, counted, number } from "../model/text";
+import { isRefused, TONES } from "../model/run";
+import { copies, counted, number, shorten, shortTimestamp } from "../model/text";
 import { Badge, Chip, classes } from "../panels/parts";
-import { cluster, commands, currentStep, index, run } from "../player";
+import { cluster, commands, currentStep, index, mayShow, mentions, run } from "../player";
 import {
   arcs,
   commit,
@@ -54,6 +54,9 @@ function holding(name: string) {
   const isRewritten = end && isRefused(end) && last?.value === before?.value;
   return {
     value: run.value.value(key, last?.version),
+    timestamp: mentions("timestamp") && last?.version ? shortTimestamp(last.version) : undefined,
+    // A value alone is ambiguous in a lesson with several keys.
+    label: hidesRing.value && run.value.keys.size > 1 ? shorten(key, 8) : undefined,
     overwritten: fresh && !isRewritten ? run.value.value(key, before?.version) : undefined,
   };
 }
@@ -88,7 +91,7 @@ function loadOf(node: Node) {
 
 function hintsOf(node: Node) {
   const count = [...node.hints.values()].reduce((sum, count) => sum + count, 0);
-  return count > 0 ? dated(node, counted(count, "hint")) : undefined;
+  return count > 0 && mayShow("hint") ? dated(node, counted(count, "hint")) : undefined;
 }
 
 function termOf({ beliefs, leader }: Node) {
@@ -97,19 +100,23 @@ function termOf({ beliefs, leader }: Node) {
   return `${role} term ${beliefs.term}`;
 }
 
+const zones = stable(() => [...new Set(cluster.value.nodes.map(({ zone }) => zone))].sort());
+
 function appearance(node: Node) {
   const { name, zone, state, faults } = node;
   const rank = (showsKey.value ? focus.value?.replicas.findIndex(([replica]) => replica === name) : undefined) ?? -1;
   return {
     name,
     zone: zone && `zone ${zone}`,
+    zoneTone: TONES[zones.value.indexOf(zone) % TONES.length],
     hue: hueOf(name),
     down: isDown(node),
     leader: node.leader && showsLeader.value,
     rank: RANKS[rank] as string | undefined,
     skipped: showsKey.value && !hidesRing.value && focus.value?.skipped.includes(name),
     quorums: quorums(rank),
-    coordinator: operation.value?.start.node === name,
+    // With one replica, a lesson has nothing to coordinate.
+    coordinator: operation.value?.start.node === name && !(currentStep.value && cluster.value.ring?.replicas === 1),
     condition: [...new Set([state, ...faults])].filter((word) => word !== "up").join(", "),
     faulty: faults.length > 0 || !["up", "joining", "leaving"].includes(state),
     load: loadOf(node),
@@ -188,6 +195,7 @@ function attributes(
 function Face({
   name,
   zone,
+  zoneTone,
   hue,
   down,
   leader,
@@ -203,6 +211,8 @@ function Face({
   term,
   opinion,
   value,
+  label,
+  timestamp,
   overwritten,
 }: Appearance) {
   const roles = [coordinator && "coordinator", rank === RANKS[0] && "primary", leader && "★ leader"].filter(Boolean);
@@ -226,10 +236,13 @@ function Face({
               {silent.value?.name}: {opinion}
             </b>
           )}
-          {zone && <span class="zone">{zone}</span>}
+          {zone && <span class={`zone chip ${zoneTone}`}>{zone}</span>}
+          {timestamp && <b class="timestamp">timestamp {timestamp}</b>}
           {lane && !down && <span class={`lane h${hue ?? 0}`} />}
           {!down && (lane || queue) && <b class="queue">{lane?.text ?? queue}</b>}
-          {!down && !lane && load && !condition && !hints && !(zone && value) && <span class={`bar h${hue ?? 0}`} />}
+          {!down && !lane && load && !condition && !hints && !(zone && value) && !timestamp && (
+            <span class={`bar h${hue ?? 0}`} />
+          )}
           {!down && !lane && load && <span class="count">{load.text}</span>}
           {hints && !lane && <b>{hints}</b>}
         </span>
@@ -237,6 +250,7 @@ function Face({
       {quorums.map((quorum) => (
         <span class={`chip ${quorum === "W" ? "solid" : "hollow"}`}>{quorum}</span>
       ))}
+      {value && label && <span class="key-label">{label} =</span>}
       {value && (
         <span class={classes({ value: true, long: value.text.length > 7 })}>
           <Chip key={value.tone} value={value} />

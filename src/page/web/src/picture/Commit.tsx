@@ -1,7 +1,7 @@
 // All keys of a commit and its record, as each replica holds them.
 import type { ComponentChildren } from "preact";
 import { isDown } from "../model/cluster";
-import { heldBy, recordOf } from "../model/commit";
+import { heldBy, progressOf, recordOf } from "../model/commit";
 import type { Entry } from "../model/run";
 import { counted } from "../model/text";
 import { Badge, classes, KeyButton } from "../panels/parts";
@@ -15,6 +15,8 @@ export function Commit() {
   if (!commit.value) return null;
   const { keys, omitted } = commit.value.commit!;
   const record = recordOf(commit.value, index.value);
+  const isDeleted = record && heldBy(run.value, record, index.value).some(({ store }) => store && !store.value);
+  const isOver = isDeleted && !progressOf(run.value, commit.value, index.value).intents;
   return (
     <figure class="commit">
       <div role="group" aria-label="The keys of the commit" tabIndex={0}>
@@ -33,7 +35,9 @@ export function Commit() {
         {omitted > 0 && <p class="note">and {counted(omitted, "more key")}</p>}
       </div>
       <figcaption>
-        An intent (dashed) waits beside the old value. It counts once a majority has the record as committed.
+        {isOver
+          ? "The commit is over. No intent is left, so the record is no longer needed and has been deleted."
+          : "An intent (dashed) waits beside the old value. It counts once a majority has the record as committed."}
       </figcaption>
     </figure>
   );

@@ -4,11 +4,12 @@ import { isDown, type Node } from "../model/cluster";
 import type { Entry } from "../model/run";
 import { counted, number, seconds } from "../model/text";
 import { classes } from "../panels/parts";
-import { cluster, index, run } from "../player";
+import { cluster, index, mayShow, run } from "../player";
 import type { LogRecord } from "../recording";
 import { inside } from "../scene";
 
 const COLUMNS = 6;
+const CLIENT_KEY = /^kvsim:client:/;
 const [MEMORY, BUFFER, DISK] = [0, 1, 2];
 
 interface Tile {
@@ -103,10 +104,15 @@ export function Inside() {
   // Under load, the recording has only samples of the log.
   const age = log.last && cluster.value.areClientsRunning && `at ${seconds(log.last.virtual_us)}`;
   const layers = [
-    { name: "Memory", role: "LRU cache, most recently used first", note: cache && usage(cache), news },
+    {
+      name: "Memory",
+      role: mayShow("recently used") ? "LRU cache, most recently used first" : "cache",
+      note: cache && usage(cache),
+      news,
+    },
     {
       name: "Operating system's buffer",
-      role: "records that wait for fsync",
+      role: "records that are not on disk yet",
       news: lost > 0 && `The ${failure} has emptied the buffer.`,
     },
     {
@@ -143,9 +149,9 @@ export function Inside() {
               title={`${key} ${value}`}
               style={{ "--row": row, "--column": column, "--from-row": source?.row, "--from-column": source?.column }}
             >
-              {/* The keys of simulated clients differ only at their end. */}
-              <b>{key.replace(/^kvsim:client:/, "…:")}</b>
-              <span>{value}</span>
+              {/* The keys of simulated clients differ only at their end, and their values mean nothing. */}
+              <b>{key.replace(CLIENT_KEY, "key ")}</b>
+              {!CLIENT_KEY.test(key) && <span>{value}</span>}
               {fate && <i>{fate}</i>}
             </span>
           ))}

@@ -23,7 +23,8 @@ const areCardsFirst = computed(() => {
   if (inside.value) return nodes.length === 1;
   if (silent.value) return false;
   if (asked === "leader") return true;
-  if (currentStep.value) return false;
+  // The task of a lesson may need the ring, also after a request.
+  if (currentStep.value) return currentStep.value.paragraph.type === "say" && !!operation.value && !commit.value;
   if (load.value || commit.value || asked || chosenKey.value || draft.value) return false;
   return !!focus.value || !!network?.faults.length || nodes.some(({ state }) => state !== "up");
 });
