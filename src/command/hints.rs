@@ -10,6 +10,8 @@
 mod requests;
 mod simulated;
 
+use std::slice;
+
 use kvsim_core::node::{NodeOutage, RestoreWait};
 use kvsim_core::types::prose::{first_names, is_or_are, list};
 use kvsim_core::types::{KeyChange, LimitError};
@@ -83,7 +85,7 @@ impl<'a> Hints<'a> {
                     .to_owned()
             }
             Error::NodeExists { .. } => "`nodes` lists the names that are taken".to_owned(),
-            Error::NodeDown { label } => self.restart(&[label.clone()]),
+            Error::NodeDown { label } => self.restart(slice::from_ref(label)),
             Error::NodeUp { label } => format!("to crash it first, run `kill {label}`"),
             Error::NodePaused { label } => format!("run `resume {label}`"),
             Error::NotPaused { label } => format!("to pause it, run `pause {label}`"),
@@ -125,7 +127,7 @@ impl<'a> Hints<'a> {
                 "`advance` until they have finished, or run `clients stop`".to_owned()
             }
 
-            Error::LeavingNodeDown { label } => self.restart_or_remove(&[label.clone()]),
+            Error::LeavingNodeDown { label } => self.restart_or_remove(slice::from_ref(label)),
             Error::LeavingNodeUp { .. } => "name it in a command of its own".to_owned(),
             Error::LeavingNodeUnheard { label } => format!(
                 "{}, or give up the keys that only it holds with `kill {label}; removenode {label} \
@@ -166,7 +168,7 @@ impl<'a> Hints<'a> {
             }
             Error::ReceiverDown { label, leavers } => format!(
                 "{}, or remove it too with {}",
-                self.restart(&[label.clone()]),
+                self.restart(slice::from_ref(label)),
                 self.forced_removal(leavers)
             ),
 
@@ -206,7 +208,7 @@ impl<'a> Hints<'a> {
             ([], [voter, ..], Target::Client | Target::Node) => format!(
                 "no leader can restore the vote of {voter}, so stop it, remove it with {}, and let \
                  it join with a new directory",
-                self.forced_removal(&[voter.clone()])
+                self.forced_removal(slice::from_ref(voter))
             ),
             ([], [voter, ..], _) => format!(
                 "no leader can restore the vote of {voter}, so give up on it with `kill {voter}; \

@@ -60,7 +60,7 @@ fn stops_at_a_foreign_value(server: &Server) {
     write_keys(server);
     server.run("put key270 theirs");
     let run = server.run("load keys.tsv; count; get key270; get key271");
-    run.assert_advises("stopped at line 270 of keys.tsv (earlier lines were loaded)");
+    run.assert_advises("stopped at line 270 of keys.tsv (269 keys were loaded)");
     assert_eq!(run.field("get", "value"), [json!("theirs"), json!(null)]);
     let run = server.run("load keys.tsv --overwrite; check");
     assert_eq!(
@@ -78,7 +78,7 @@ fn refused_line_names_the_later_ones() {
         .unwrap();
     let run = server.run_as("app", "load a.tsv --overwrite; save h.jsonl");
     run.assert_advises(
-        "line 2 of a.tsv (earlier lines were loaded, and lines up to 3 may have been loaded)",
+        "line 2 of a.tsv (1 key was loaded, and lines up to 3 may have been loaded)",
     );
     let history = fs::read_to_string(server.folder.path().join("h.jsonl")).unwrap();
     assert_eq!(

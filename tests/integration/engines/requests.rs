@@ -22,10 +22,9 @@ fn load_fails_if_every_request_is_denied() {
         let output = kvsim(server.folder.path()).args(arguments).output().unwrap();
         let printed = text(&[output.stdout, output.stderr].concat());
         assert_eq!(output.status.code(), Some(1), "{script}: {printed}");
-        assert!(
-            printed.contains("no request succeeded") && printed.contains("NOPERM"),
-            "{script}: {printed}"
-        );
+        let verdict = if script == "benchmark 2" { "no request" } else { "\n0 requests" };
+        assert!(printed.contains(&format!("{verdict} succeeded")), "{script}: {printed}");
+        assert!(printed.contains("NOPERM"), "{script}: {printed}");
     }
 }
 

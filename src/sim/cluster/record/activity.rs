@@ -53,10 +53,11 @@ impl ActivityLog {
                 AgentEvent::Deposed { .. } => self.deposed = Some((now, node)),
                 _ => {}
             },
-            Observation::Reported { event: &NodeEvent::Hint { target, end, .. }, .. } => {
-                if let Some(outcome @ (HintOutcome::Delivered | HintOutcome::Expired)) = end {
-                    self.hints.entry(outcome).or_default().add(now, target, 1);
-                }
+            Observation::Reported {
+                event: &NodeEvent::Hint { target, end: Some(outcome), .. },
+                ..
+            } if matches!(outcome, HintOutcome::Delivered | HintOutcome::Expired) => {
+                self.hints.entry(outcome).or_default().add(now, target, 1);
             }
             Observation::ChangeEnded {
                 origin, outcome: ChangeOutcome::Complete(moved), ..
