@@ -8,7 +8,7 @@ use kvsim::Ring;
 fn main() {
     let keys: Vec<String> = (0..10_000).map(|number| format!("user:{number}")).collect();
     let before = Ring::weighted([("small", 1.0), ("medium", 2.0), ("large", 4.0)]).with_replicas(2);
-    println!("user:7 is on {:?}", Vec::from_iter(before.replicas("user:7")));
+    println!("user:7 is on {:?}", before.replicas("user:7").collect::<Vec<_>>());
 
     let mut after = before.clone();
     after.add_node("new", 1.0);

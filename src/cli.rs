@@ -73,7 +73,7 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
     if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) =
         &cli.action
     {
-        let access = FileAccess::of_script(Some(file), cli.shared.trust.value);
+        let access = FileAccess::for_script(Some(file), cli.shared.trust.value);
         let header = script_header::from_file(file, &access).map_err(invalid)?;
         cli.shared.cluster = cli.shared.cluster.or(header.cluster);
         let storage = &mut cli.shared.storage;
@@ -135,7 +135,7 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
     };
     let (before, words) =
         typed[1..].split_at(typed[1..].iter().take_while(|word| **word != *unknown).count());
-    let joined = |words: &[OsString]| Vec::from_iter(words.iter().map(prompt_word)).join(" ");
+    let joined = |words: &[OsString]| words.iter().map(prompt_word).collect::<Vec<_>>().join(" ");
 
     let hint = if grammar::find(&unknown).is_some() {
         let (words, after) =

@@ -100,7 +100,11 @@ impl FindingsPage {
     }
 
     /// Shows the verdict on a history, with its timeline and a picture of each proof.
-    pub fn of_verdict(command: &str, history: &RecordedHistory, notes: &[String]) -> FindingsPage {
+    pub fn from_verdict(
+        command: &str,
+        history: &RecordedHistory,
+        notes: &[String],
+    ) -> FindingsPage {
         let verdict = history.judge();
         let (text, plots) = verdict_with_pictures(history, &verdict, notes);
         let mut lines = text.lines().map(str::to_owned);

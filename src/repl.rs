@@ -203,7 +203,7 @@ impl Repl {
         let is_intact =
             self.current().transactions().is_some_and(|open| open.failed_step().is_none());
         if self.console.interrupt.is_set() && self.current().is_in_transaction() && is_intact {
-            self.lose_input(LostStep::of_line(&String::from_utf8_lossy(line), None));
+            self.lose_input(LostStep::from_line(&String::from_utf8_lossy(line), None));
         }
         self.sync_with(Simulation::sync, driver)?;
         Ok(flow)
@@ -243,7 +243,7 @@ impl Repl {
         options: &SessionOptions,
         handles_ctrl_c: bool,
     ) -> Result<SessionStatus, ReplError> {
-        let script = Script::of(&options.input, options.trusts_scripts)?;
+        let script = Script::from_source(&options.input, options.trusts_scripts)?;
         if handles_ctrl_c {
             self.console.interrupt.install(script.waker.clone());
         }

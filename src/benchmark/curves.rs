@@ -98,8 +98,7 @@ impl Experiment<'_> {
         let mut points = Vec::new();
         for load in LOADS {
             let rate = ((saturated.goodput() * load) as usize).clamp(1, MAX_RATE);
-            let duration =
-                Duration::from_secs(REQUESTS_PER_LOAD).divided_by(rate as u64).min(MAX_DURATION);
+            let duration = (Duration::from_secs(REQUESTS_PER_LOAD) / rate as u64).min(MAX_DURATION);
             points.push((rate, self.run(nodes, Load::Rate(rate), duration)?));
         }
         let latency = |field, heading, time: Option<Duration>| {
@@ -189,7 +188,7 @@ impl Experiment<'_> {
         };
         let setup = format!(
             "Simulated with `{}`, {}, consistency {} and {} of {}.",
-            CapacityFlags::of(&self.settings.cluster).to_string().trim_start(),
+            CapacityFlags::from_config(&self.settings.cluster).to_string().trim_start(),
             plural(replicas.into(), "replica"),
             consistency,
             counted(keys.into(), "key"),

@@ -137,7 +137,8 @@ pub fn json(rows: &[Row<'_>], ok: bool) -> Vec<u8> {
 /// Returns a header, and one line per row.
 pub fn csv(settings: &Settings, rows: &[Row<'_>]) -> Vec<u8> {
     let line = |row: &Row<'_>, cell: fn((&String, &Value)) -> String| {
-        Vec::from_iter(row.fields().as_object().into_iter().flatten().map(cell)).join(",") + "\n"
+        row.fields().as_object().into_iter().flatten().map(cell).collect::<Vec<_>>().join(",")
+            + "\n"
     };
 
     // The names come from an empty row, so that there is a header even if no workload has finished.

@@ -73,7 +73,7 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(&flags)),
         CliCommand::Node { flags, .. } => node::run(&shared.node(flags)).map(done)?,
         CliCommand::Client { flags, .. } => repl::run_connected(
-            &EngineUrl::of_peers(&flags.peers),
+            &EngineUrl::from_peers(&flags.peers),
             &shared.engine_settings(),
             &typed(flags.commands),
         )?,
@@ -113,7 +113,7 @@ fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     let _ = ctrlc::set_handler(move || flag.store(true, Ordering::Relaxed));
     let mut out = repl::with_escape_codes(io::stdout());
     match benchmark::run(settings, repl::stdout_style(), &stop, &mut out, &mut io::stderr()) {
-        Ok(succeeded) => SessionStatus::of(succeeded),
+        Ok(succeeded) => SessionStatus::from_success(succeeded),
         Err(error) if settings.format == benchmark::Format::Json => {
             let _ = io::stderr().write_all(&json::failure(
                 Some("benchmark"),

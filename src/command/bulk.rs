@@ -152,7 +152,7 @@ pub(super) fn load(
     };
     file.describe(&mut report);
     if report.lines > report.keys {
-        let choice = match layout.format.or(FileFormat::of(path)) {
+        let choice = match layout.format.or(FileFormat::from_path(path)) {
             None => "column with `--as tsv --key COLUMN`",
             Some(FileFormat::Csv | FileFormat::Tsv) => "column with `--key`",
             Some(FileFormat::JsonLines) => "field with `--key`",
@@ -170,7 +170,7 @@ fn open(
 ) -> Result<Box<dyn Records>, FileProblem> {
     // Escaping expands a byte to at most six in JSON, versus four in the native format.
     let input = Input::open(path, open_input, 2 * lines::max_line(max_value))?;
-    Ok(match layout.format.or(FileFormat::of(path)) {
+    Ok(match layout.format.or(FileFormat::from_path(path)) {
         None => Box::new(lines::LineReader::new(input, max_value)),
         Some(FileFormat::Csv) => Box::new(table::TableReader::csv(input, layout)?),
         Some(FileFormat::Tsv) => Box::new(table::TableReader::tsv(input, layout)),

@@ -56,7 +56,7 @@ pub(super) struct DelayOrOff(pub(super) Option<Duration>);
 
 impl CapacityFlags {
     /// Returns the flags that reproduce `config`, omitting defaults.
-    pub fn of(config: &ClusterConfig) -> CapacityFlags {
+    pub fn from_config(config: &ClusterConfig) -> CapacityFlags {
         fn unless_usual<T: PartialEq>(value: T, usual: T) -> Option<T> {
             (value != usual).then_some(value)
         }

@@ -416,7 +416,7 @@ fn start_clients(cluster: &mut Cluster, options: ClientsOptions) -> Result<Respo
         Ok(keys) => {
             let took = cluster.now().since(before);
             let preload = (keys > 0).then_some(Preload { keys, took });
-            let until = cluster.now().plus(options.duration);
+            let until = cluster.now() + options.duration;
             Ok(Response::ClientsStarted { options, until, preload })
         }
         Err(error) if error.is_interrupt() => {
@@ -700,7 +700,7 @@ fn advance(
 
     let activity = cluster.session().take_activity();
     let now = cluster.now();
-    if now < start.plus(duration) {
+    if now < start + duration {
         let holds = format!(" at {}", clock(now));
         return Err(CommandError::Stopped { command: "advance", holds });
     }

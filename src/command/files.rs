@@ -35,7 +35,7 @@ pub enum FileAccess {
 
 impl FileAccess {
     /// Returns the access of the script at `path`, or of one on standard input.
-    pub(crate) fn of_script(path: Option<&Path>, is_trusted: bool) -> FileAccess {
+    pub(crate) fn for_script(path: Option<&Path>, is_trusted: bool) -> FileAccess {
         if is_trusted {
             return FileAccess::Any;
         }

@@ -258,7 +258,7 @@ impl ArgKind {
             Self::Path => vec![typed.into()],
             Self::Lesson if typed.bytes().all(|byte| byte.is_ascii_digit()) => vec![],
             Self::Lesson => vec![typed.into()],
-            Self::Latency => Vec::from_iter(paths::named_by(typed)),
+            Self::Latency => paths::named_by(typed).into_iter().collect::<Vec<_>>(),
             Self::Node
             | Self::NewNode
             | Self::Zone

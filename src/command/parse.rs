@@ -53,7 +53,7 @@ fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
         return shell_command(typed, arguments);
     }
     let words = arguments.chunks(1).map(joined).take_while(|word| word.len() <= MAX_REPEATED);
-    if let Some(line) = suggest::from_redis(&typed, &Vec::from_iter(words)) {
+    if let Some(line) = suggest::from_redis(&typed, &words.into_iter().collect::<Vec<_>>()) {
         return UsageError::UnknownCommand { typed, meant: Some(line) };
     }
     if suggest::synonym(&typed).is_none() && topics::find(&typed).is_some() {

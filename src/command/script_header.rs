@@ -98,9 +98,10 @@ fn describe(error: &clap::Error, parser: &Command) -> String {
     let argument = context(ContextKind::InvalidArg);
     let flag = escape::abbreviated(argument.split(' ').next().unwrap_or_default().as_bytes());
     if error.kind() == ErrorKind::UnknownArgument {
-        let taken = Vec::from_iter(
-            parser.get_arguments().filter_map(|flag| Some(format!("`--{}`", flag.get_long()?))),
-        );
+        let taken: Vec<_> = parser
+            .get_arguments()
+            .filter_map(|flag| Some(format!("`--{}`", flag.get_long()?)))
+            .collect();
         return format!("`# with:` does not take '{flag}', only {}", list(&taken));
     }
 

@@ -59,7 +59,7 @@ pub(crate) fn from_redis(typed: &str, arguments: &[String]) -> Option<String> {
             Some((name, argument)) => word.replace(name, argument),
             None => word.to_owned(),
         };
-    Some(Vec::from_iter(template.split(' ').map(fill_in)).join(" "))
+    Some(template.split(' ').map(fill_in).collect::<Vec<_>>().join(" "))
 }
 
 /// Redis commands, their arguments and their kvsim equivalents. Edit distance would suggest the

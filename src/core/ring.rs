@@ -179,13 +179,13 @@ impl Ring {
 
     /// Returns the first replica of `key`, or `None` if the ring has no nodes.
     pub fn primary(&self, key: impl AsRef<[u8]>) -> Option<&str> {
-        self.label(*self.owners(Token::of(key.as_ref())).as_slice().first()?)
+        self.label(*self.owners(Token::from_key(key.as_ref())).as_slice().first()?)
     }
 
     /// Returns the distinct nodes that hold `key`, in preference order. A ring with fewer nodes
     /// than replicas returns all its nodes.
     pub fn replicas(&self, key: impl AsRef<[u8]>) -> impl Iterator<Item = &str> + Clone {
-        let owners = self.owners(Token::of(key.as_ref()));
+        let owners = self.owners(Token::from_key(key.as_ref()));
         owners.as_slice().iter().filter_map(|id| self.label(*id))
     }
 
@@ -222,15 +222,15 @@ impl Ring {
             node.id = NodeId(id);
         }
 
-        let members = Vec::from_iter(nodes.iter().map(|node| node.member(vnodes)));
-        Ring { nodes: nodes.into(), vnodes, ..Ring::of_members(&members, copies) }
+        let members: Vec<_> = nodes.iter().map(|node| node.member(vnodes)).collect();
+        Ring { nodes: nodes.into(), vnodes, ..Ring::from_members(&members, copies) }
     }
 }
 
 /// A ring without nodes, with the settings of [`Ring::new`].
 impl Default for Ring {
     fn default() -> Ring {
-        Ring::of_members(&[], DEFAULT_COPIES)
+        Ring::from_members(&[], DEFAULT_COPIES)
     }
 }
 
@@ -300,7 +300,7 @@ impl WeightedNode {
         WeightedNode { id: NodeId(0), label: name.into(), weight: weight.max(0.0), zone }
     }
 
-    fn of(member: &Member) -> WeightedNode {
+    fn from_member(member: &Member) -> WeightedNode {
         let weight = f64::from(member.vnodes) / f64::from(DEFAULT_VNODES);
         let Member { id, label, zone, .. } = member.clone();
         WeightedNode { id, label, weight, zone }
@@ -324,7 +324,7 @@ impl Ring {
     /// A member without vnodes gets no keys. If members share a label, the one with the lowest id
     /// gets the tokens of that label, and the tokens of the others depend on their ids too.
     #[doc(hidden)]
-    pub fn of_members(members: &[Member], copies: u8) -> Ring {
+    pub fn from_members(members: &[Member], copies: u8) -> Ring {
         let mut lowest_ids: BTreeMap<&str, NodeId> = BTreeMap::new();
         for member in members {
             let lowest = lowest_ids.entry(&member.label).or_insert(member.id);
@@ -335,7 +335,8 @@ impl Ring {
             let owns_label = lowest_ids.get(&*member.label) == Some(&member.id);
             member_tokens(member, owns_label).map(move |token| (token, member))
         });
-        let mut nodes: Box<[WeightedNode]> = members.iter().map(WeightedNode::of).collect();
+        let mut nodes: Box<[WeightedNode]> =
+            members.iter().map(WeightedNode::from_member).collect();
         nodes.sort_by_key(|node| node.id);
         Ring { nodes, ..Ring::place(claims.collect(), copies) }
     }

@@ -27,6 +27,7 @@ mod violation;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::{Add, AddAssign, Sub};
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -71,7 +72,7 @@ pub struct Token(pub u64);
 impl Token {
     /// Returns the position of a key. Changing this moves every key of every cluster.
     #[inline]
-    pub(crate) fn of(key: &[u8]) -> Token {
+    pub(crate) fn from_key(key: &[u8]) -> Token {
         Token(xxhash_rust::xxh3::xxh3_64(key))
     }
 }
@@ -197,20 +198,6 @@ impl Time {
         Time(duration.as_micros())
     }
 
-    /// Returns the time that is `duration` later, saturating at [`Time::NEVER`].
-    #[inline]
-    #[must_use]
-    pub const fn plus(self, duration: Duration) -> Time {
-        Time(self.0.saturating_add(duration.as_micros()))
-    }
-
-    /// Returns the time that is `duration` earlier, saturating at the start of the clock.
-    #[inline]
-    #[must_use]
-    pub const fn minus(self, duration: Duration) -> Time {
-        Time(self.0.saturating_sub(duration.as_micros()))
-    }
-
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     #[inline]
     #[must_use]
@@ -222,6 +209,36 @@ impl Time {
     #[must_use]
     pub const fn since_start(self) -> Duration {
         Duration::from_micros(self.0)
+    }
+}
+
+/// Saturates at [`Time::NEVER`].
+#[doc(hidden)]
+impl Add<Duration> for Time {
+    type Output = Time;
+
+    #[inline]
+    fn add(self, duration: Duration) -> Time {
+        Time(self.0.saturating_add(duration.as_micros()))
+    }
+}
+
+#[doc(hidden)]
+impl AddAssign<Duration> for Time {
+    #[inline]
+    fn add_assign(&mut self, duration: Duration) {
+        *self = *self + duration;
+    }
+}
+
+/// Saturates at the start of the clock.
+#[doc(hidden)]
+impl Sub<Duration> for Time {
+    type Output = Time;
+
+    #[inline]
+    fn sub(self, duration: Duration) -> Time {
+        Time(self.0.saturating_sub(duration.as_micros()))
     }
 }
 

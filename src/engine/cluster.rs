@@ -274,7 +274,7 @@ impl EngineCluster {
             .iter()
             .map(|node| self.local.as_mut().map_or(NodeState::Up, |local| local.state(&node.name)))
             .collect();
-        let clients = Vec::from_iter(endpoints.iter().map(|_| self.new_client(0)));
+        let clients: Vec<_> = endpoints.iter().map(|_| self.new_client(0)).collect();
         let ask = |node: &Endpoint, state: NodeState, mut client: Box<dyn Client>| {
             let can_answer = [NodeState::Up, NodeState::CutOff].contains(&state);
             let (state, view) = match can_answer.then(|| client.view(node)) {
@@ -303,7 +303,12 @@ impl EngineCluster {
             let threads = endpoints.iter().zip(states).zip(clients);
             let threads = threads
                 .map(|((node, state), client)| scope.spawn(move || ask(node, state, client)));
-            Vec::from_iter(threads).into_iter().filter_map(|thread| thread.join().ok()).collect()
+            threads
+                .into_iter()
+                .collect::<Vec<_>>()
+                .into_iter()
+                .filter_map(|thread| thread.join().ok())
+                .collect()
         })
     }
 
@@ -502,7 +507,7 @@ impl EngineCluster {
         // kvsim's nodes can remove several dead nodes at once, and may have no leader until they
         // do.
         let names = members.iter().map(|site| site.name.clone());
-        let down = Vec::from_iter(names.filter(|it| local.state(it) == NodeState::Down));
+        let down: Vec<_> = names.filter(|it| local.state(it) == NodeState::Down).collect();
         if kind == EngineKind::Kvsim
             && is_down
             && down.len() < members.len()
@@ -576,7 +581,7 @@ impl EngineCluster {
             // Ports are unique, so they serve as node ids on both rings.
             let member =
                 |site: &Site| Member::new(NodeId(site.client.own.into()), &*site.name, vnodes);
-            Ring::of_members(&Vec::from_iter(sites.iter().map(member)), replicas as u8)
+            Ring::from_members(&sites.iter().map(member).collect::<Vec<_>>(), replicas as u8)
         };
         let (old_ring, new_ring) = (ring(members_before), ring(&local.sites()));
 
@@ -591,8 +596,8 @@ impl EngineCluster {
             ..Default::default()
         };
         for key in self.client.scan("")?.found.into_iter().filter_map(|key| Key::new(key).ok()) {
-            let had = BTreeSet::from_iter(before(&key));
-            let has = BTreeSet::from_iter(after(&key));
+            let had: BTreeSet<_> = before(&key).into_iter().collect();
+            let has: BTreeSet<_> = after(&key).into_iter().collect();
             let gained = has.difference(&had).count() as u64;
             movement.keys += 1;
             movement.changed += u64::from(has != had);
@@ -632,7 +637,7 @@ impl EngineCluster {
         self.check_request_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
 
         let permit =
-            self.admit(Demand::of_clients(&options, workload::client_count(options.load)))?;
+            self.admit(Demand::for_clients(&options, workload::client_count(options.load)))?;
         if options.reads < 1.0 {
             self.use_prefix()?;
         }
@@ -722,8 +727,8 @@ impl EngineCluster {
                 ));
             }
             let keys = batch.iter().map(Key::new).collect::<Result<Vec<_>, _>>()?;
-            let deletes =
-                Vec::from_iter(keys.iter().map(|key| Request::new(key, &KeyAction::Delete, level)));
+            let deletes: Vec<_> =
+                keys.iter().map(|key| Request::new(key, &KeyAction::Delete, level)).collect();
             workload::call_batch(&mut *self.client, &deletes)
                 .into_iter()
                 .try_for_each(|result| result.map(drop))?;
@@ -752,7 +757,7 @@ impl EngineCluster {
         let first_up = self.first_up();
         // A guest opens no extra connections, because they use server memory.
         let new_clients = if self.is_guest() { 0 } else { read_back::MAX_NEW_CLIENTS };
-        let new_clients = Vec::from_iter((0..new_clients).map(|_| self.new_client(first_up)));
+        let new_clients: Vec<_> = (0..new_clients).map(|_| self.new_client(first_up)).collect();
         ReadBack::new(&self.history, level, &self.retry).run(
             &mut *self.client,
             new_clients.into_iter(),

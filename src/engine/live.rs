@@ -113,7 +113,7 @@ impl LiveClient {
     /// Creates a client without contacting any node. The peers stand in for the ring until it is
     /// fetched.
     pub(crate) fn new(config: ClientSettings) -> LiveClient {
-        let routing = Arc::new(RoutingTable::of_peers(&config.peers));
+        let routing = Arc::new(RoutingTable::from_peers(&config.peers));
         LiveClient::with_routing(config, routing)
     }
 
@@ -259,7 +259,7 @@ impl LiveClient {
         if let Some(ring) = current {
             self.routing = Arc::new(ring);
         }
-        self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
+        self.refresh_at = self.http.now() + REFRESH_INTERVAL;
     }
 
     /// Gets `path` from all `nodes` at once. Returns the successful responses in the order of the
@@ -338,7 +338,7 @@ impl LiveClient {
     /// Returns the time to wait for a node's response.
     fn full_timeout(&self) -> Duration {
         // The node itself waits up to the timeout. The extra quarter lets its answer arrive.
-        self.config.timeout.plus(self.config.timeout.divided_by(4))
+        self.config.timeout + self.config.timeout / 4
     }
 
     /// Returns a node's timeout, shortened if it did not answer last time.
@@ -364,7 +364,7 @@ impl LiveClient {
             Some(_) => {
                 // The node may have left the ring, or moved to another address.
                 self.refresh_at = Time(0);
-                let until = self.http.now().plus(SILENT_FOR);
+                let until = self.http.now() + SILENT_FOR;
                 self.silent.insert(node.address.clone(), until).is_none()
             }
         }

@@ -218,7 +218,7 @@ impl LocalCluster {
     fn bystanders(&self, sides: &[Vec<String>]) -> Result<Vec<String>, Error> {
         let mut named = BTreeSet::new();
         for side in sides {
-            for name in BTreeSet::from_iter(side) {
+            for name in side.iter().collect::<BTreeSet<_>>() {
                 self.index(name)?;
                 if !named.insert(name) {
                     return Err(Error::TwoSides { label: name.clone() });

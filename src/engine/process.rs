@@ -93,7 +93,7 @@ impl Processes {
 
 impl Drop for Processes {
     fn drop(&mut self) {
-        for name in Vec::from_iter(self.children.keys().cloned()) {
+        for name in self.children.keys().cloned().collect::<Vec<_>>() {
             self.kill(&name);
         }
         let _ = fs::remove_dir_all(&self.directory);

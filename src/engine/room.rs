@@ -66,11 +66,11 @@ pub(crate) struct Demand {
 
 impl Demand {
     /// Returns the demand for `keys` puts from the prompt, whose keys and values total `bytes`.
-    pub(crate) fn of_puts(keys: u64, bytes: u64) -> Demand {
+    pub(crate) fn for_puts(keys: u64, bytes: u64) -> Demand {
         Demand { keys, bytes, ..Demand::default() }
     }
 
-    pub(super) fn of_clients(options: &ClientsOptions, clients: usize) -> Demand {
+    pub(super) fn for_clients(options: &ClientsOptions, clients: usize) -> Demand {
         let (clients, value_size) = (clients as u64, options.value_size as u64);
         let keys = match options.ycsb {
             Some(Ycsb::Load) if options.duration == Duration::MAX => options.keys,

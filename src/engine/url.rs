@@ -78,7 +78,7 @@ impl EngineUrl {
     }
 
     /// Returns the URL of kvsim's own nodes.
-    pub(crate) fn of_peers(peers: &[NodeAddr]) -> EngineUrl {
+    pub(crate) fn from_peers(peers: &[NodeAddr]) -> EngineUrl {
         let addresses = peers.iter().map(|peer| peer.address.clone()).collect();
         EngineUrl {
             kind: EngineKind::Kvsim,
@@ -92,7 +92,7 @@ impl EngineUrl {
 
     fn parse_peers(list: &str) -> Result<EngineUrl, &'static str> {
         let peers: Result<Vec<NodeAddr>, _> = list.split(',').map(parse_peer).collect();
-        Ok(EngineUrl::of_peers(
+        Ok(EngineUrl::from_peers(
             &peers.map_err(|_| "expected `kvsim://HOST:PORT` or `kvsim://HOST:PORT,HOST:PORT`")?,
         ))
     }

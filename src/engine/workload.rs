@@ -63,7 +63,7 @@ impl SharedHistory {
         client: &mut dyn Client,
         requests: &[Request],
     ) -> Vec<Result<OpReport, Error>> {
-        let tickets = Vec::from_iter(requests.iter().map(|request| self.begin(request)));
+        let tickets: Vec<_> = requests.iter().map(|request| self.begin(request)).collect();
         let results = call_batch(client, requests);
         for ((ticket, request), result) in tickets.into_iter().zip(requests).zip(&results) {
             self.end(ticket, request, result);
@@ -78,7 +78,7 @@ impl SharedHistory {
 pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
     let clock = MonotonicClock::start();
     let answers = client.call_batch(requests);
-    let share = clock.elapsed().divided_by(answers.iter().flatten().count().max(1) as u64);
+    let share = clock.elapsed() / answers.iter().flatten().count().max(1) as u64;
 
     let mut has_failed = false;
     let mut results = Vec::new();
@@ -279,13 +279,13 @@ impl Drop for BackgroundClients {
 impl SharedRun {
     fn run_client(&self, mut client: Box<dyn Client>) {
         while let Some((request, arrived)) = self.next_request() {
-            if self.clock.elapsed().minus(arrived) > self.plan.access.timeout {
+            if self.clock.elapsed() - arrived > self.plan.access.timeout {
                 self.with_workload(|workload, now, _| workload.on_unsent(&request, now));
                 continue;
             }
             let mut next = self.send_attempt(&mut *client, request);
             while let Some((request, wait)) = next {
-                self.wait_until(self.clock.elapsed().plus(wait));
+                self.wait_until(self.clock.elapsed() + wait);
                 next = self.send_attempt(&mut *client, request);
             }
         }
@@ -371,7 +371,7 @@ impl SharedRun {
     /// Sleeps until `time` after the start, or until the clients are stopped.
     fn wait_until(&self, time: Duration) {
         while self.clock.elapsed() < time && !self.must_stop.load(Ordering::Relaxed) {
-            thread::park_timeout(time.minus(self.clock.elapsed()).min(MAX_SLEEP).into());
+            thread::park_timeout((time - self.clock.elapsed()).min(MAX_SLEEP).into());
         }
     }
 }

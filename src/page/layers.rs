@@ -94,7 +94,7 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
 /// Draws the layers that a recording needs, by name. Each kind has a budget, which favours later
 /// layers.
 pub fn for_saved_page(recording: &Recording) -> BTreeMap<String, Layer> {
-    let names = LayerNames::of(recording);
+    let names = LayerNames::new(recording);
     let mut layers = BTreeMap::new();
     let kinds = [
         (names.arcs, usize::MAX),
@@ -131,7 +131,7 @@ struct LayerNames {
 }
 
 impl LayerNames {
-    fn of(recording: &Recording) -> LayerNames {
+    fn new(recording: &Recording) -> LayerNames {
         let mut names = LayerNames::default();
         for timed in &recording.events {
             match &timed.event {
@@ -252,7 +252,7 @@ pub struct RingSettings {
 
 impl RingSettings {
     /// Returns the settings that `cluster` would have with the given `vnodes` and `replicas`.
-    pub fn of(cluster: &Cluster, vnodes: u16, replicas: u8) -> RingSettings {
+    pub fn new(cluster: &Cluster, vnodes: u16, replicas: u8) -> RingSettings {
         let levels = cluster.config().levels;
         let holders = cluster.world_view().ring_members().len().min(replicas.into());
         RingSettings {
@@ -292,9 +292,9 @@ pub fn preview(cluster: &Cluster, vnodes: u16, replicas: u8, key: Option<&str>) 
     let copies_of =
         |member: &Member| (member.label.clone(), copies.get(&member.id).copied().unwrap_or(0));
     Preview {
-        settings: RingSettings::of(cluster, vnodes, replicas),
+        settings: RingSettings::new(cluster, vnodes, replicas),
         arcs: dial.arcs(),
-        dots: dial.dots(&KeySample::of(&keys)),
+        dots: dial.dots(&KeySample::new(&keys)),
         walk: key.and_then(typed_key).map(|key| walk::draw(&dial, &key)),
         copies: members.iter().map(copies_of).collect(),
     }

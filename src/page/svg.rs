@@ -19,7 +19,7 @@ pub use timeline::timeline;
 pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {
     let nodes = participants(trace);
     let messages = without_retries(&trace.messages);
-    let answered = trace.started.plus(trace.took);
+    let answered = trace.started + trace.took;
     let end = |message: &TracedMessage| match message.end {
         MessageEnd::Arrived(at) | MessageEnd::Lost(at) => at,
         MessageEnd::InFlight => answered,

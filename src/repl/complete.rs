@@ -177,8 +177,8 @@ impl CursorWord<'_> {
                     + if entry.path().is_dir() { "/" } else { "" },
             )
         };
-        let names =
-            BTreeSet::from_iter(entries.filter_map(name).filter(|name| name.starts_with(start)));
+        let names: BTreeSet<_> =
+            entries.filter_map(name).filter(|name| name.starts_with(start)).collect();
 
         // TAB inserts the common prefix of the paths, so all of them are quoted or none is.
         let path_of = |name: &String| format!("{directory}{name}");

@@ -96,7 +96,8 @@ fn run_plain(
 ) -> Result<Response, CommandError> {
     // Skip admission inside a spoiled transaction, where the command will be rejected.
     if cluster.is_guest() && cluster.open_transactions()?.current().is_none() {
-        cluster.permit = demand::of(&command).map_or(Ok(None), |demand| cluster.admit(demand))?;
+        cluster.permit =
+            demand::estimate(&command).map_or(Ok(None), |demand| cluster.admit(demand))?;
     }
     match &command {
         Command::Time(TimeCommand::Clients(_)) => report_clients(cluster.take_clients(), progress)?,

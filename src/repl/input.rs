@@ -54,7 +54,7 @@ impl Input {
             Ok(parsed) => return Input { typed: text.into(), parsed: Ok(parsed) },
             Err(error) => error,
         };
-        let step = LostStep::of_line(&text, Some(ErrorCode::Usage));
+        let step = LostStep::from_line(&text, Some(ErrorCode::Usage));
         let name = error.command().map(str::to_owned);
         Input {
             typed: text.into(),
@@ -70,7 +70,7 @@ impl Input {
         if let Ok(parsed) = &mut self.parsed
             && let Err(error) = rule(parsed, &self.typed.text)
         {
-            let step = LostStep::of_command(&parsed.command, &self.typed.text, &error);
+            let step = LostStep::from_command(&parsed.command, &self.typed.text, &error);
             self.parsed = Err(Refusal { name: Some(parsed.spec.name.to_owned()), error, step });
         }
     }
@@ -105,7 +105,7 @@ pub struct LostStep {
 
 impl LostStep {
     /// Describes a line whose commands are not known.
-    pub fn of_line(line: &str, code: Option<ErrorCode>) -> LostStep {
+    pub fn from_line(line: &str, code: Option<ErrorCode>) -> LostStep {
         LostStep {
             step: FailedStep { text: escape::abbreviated(line.as_bytes()), code },
             enters: entered_by(line),
@@ -113,14 +113,14 @@ impl LostStep {
     }
 
     /// Returns the lost step for a failed command, or `None` if it cannot affect a transaction.
-    pub fn of_command(command: &Command, text: &str, error: &CommandError) -> Option<LostStep> {
+    pub fn from_command(command: &Command, text: &str, error: &CommandError) -> Option<LostStep> {
         let code = error.code();
         match command {
             Command::Transaction(
                 TransactionCommand::Begin { .. } | TransactionCommand::Switch { .. },
             )
             | Command::Session(SessionCommand::Source { .. }) => {
-                Some(LostStep::of_line(text, code))
+                Some(LostStep::from_line(text, code))
             }
             command => Some(LostStep {
                 step: FailedStep { text: step_text(command)?, code },

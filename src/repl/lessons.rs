@@ -50,7 +50,7 @@ pub(crate) fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter
     let name = file_name(path);
     let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;
     let remedy = "`kvsim guide demo` and `kvsim guide lessons` describe the format";
-    let access = FileAccess::of_script(Some(path), is_trusted);
+    let access = FileAccess::for_script(Some(path), is_trusted);
     read(&text, &name, &access)
         .map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))
 }

@@ -54,7 +54,7 @@ pub struct Script {
 }
 
 impl Script {
-    pub fn of(source: &LineSource, is_trusted: bool) -> Result<Script, CommandError> {
+    pub fn from_source(source: &LineSource, is_trusted: bool) -> Result<Script, CommandError> {
         let (name, input, waker): (_, Box<dyn Iterator<Item = _>>, _) = match source {
             LineSource::File(path) => return Script::open(path, is_trusted),
             LineSource::Text(text) => (
@@ -79,14 +79,14 @@ impl Script {
 
         // Piped input is untrusted. Terminal input and `-c` come from the user.
         let is_typed = matches!(source, LineSource::Text(_)) || io::stdin().is_terminal();
-        let access = FileAccess::of_script(None, is_trusted || is_typed);
+        let access = FileAccess::for_script(None, is_trusted || is_typed);
         Ok(Script { name: name.to_owned(), access, input: without_byte_order_mark(input), waker })
     }
 
     pub fn open(path: &Path, is_trusted: bool) -> Result<Script, CommandError> {
         let name = file_name(path);
         let file = files::open(path).map_err(|error| unreadable(&name, &error, 0))?;
-        let access = FileAccess::of_script(Some(path), is_trusted);
+        let access = FileAccess::for_script(Some(path), is_trusted);
         let input: Box<dyn Iterator<Item = _>> = if file
             .metadata()
             .is_ok_and(|metadata| metadata.is_file())

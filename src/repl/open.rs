@@ -29,7 +29,7 @@ pub fn simulated(
     let directory = options.directory.as_deref();
     // Validate `--save` up front, because failing at exit would lose the recording.
     let target =
-        options.save.as_ref().map(|path| SaveTarget::of_flag(path, directory)).transpose()?;
+        options.save.as_ref().map(|path| SaveTarget::from_flag(path, directory)).transpose()?;
 
     let records = has_page || target.is_some();
 

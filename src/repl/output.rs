@@ -347,9 +347,9 @@ fn fitted(style: TextStyle) -> TextStyle {
 /// Escapes the lines of a dump for a terminal, apart from their tabs and line ends.
 fn escape_fields(lines: &[u8]) -> String {
     let escape_line = |line: &[u8]| {
-        Vec::from_iter(line.split(|byte| *byte == b'\t').map(escape::escaped)).join("\t")
+        line.split(|byte| *byte == b'\t').map(escape::escaped).collect::<Vec<_>>().join("\t")
     };
-    Vec::from_iter(lines.split(|byte| *byte == b'\n').map(escape_line)).join("\n")
+    lines.split(|byte| *byte == b'\n').map(escape_line).collect::<Vec<_>>().join("\n")
 }
 
 /// The output buffer and chunk size.

@@ -91,7 +91,7 @@ impl Prompt {
                 Err(ReadlineError::Eof) => return Ok(None),
                 Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
                     repl.console.output.note(NOT_UTF8);
-                    repl.lose_input(LostStep::of_line(
+                    repl.lose_input(LostStep::from_line(
                         "a line that is not UTF-8",
                         Some(ErrorCode::Usage),
                     ));

@@ -110,7 +110,8 @@ fn run_and_check(
     options: &SessionOptions,
     batch: &mut Batch,
 ) -> Result<Flow, CommandError> {
-    let flow = script::run(repl, Script::of(&options.input, options.trusts_scripts)?, batch)?;
+    let flow =
+        script::run(repl, Script::from_source(&options.input, options.trusts_scripts)?, batch)?;
     // A second check would read all keys again, and count these reads too.
     if flow == Flow::Interrupted || batch.last_verdict.is_some() {
         return Ok(flow);
@@ -138,7 +139,7 @@ fn session(
     mut output: Printer,
     open: impl FnOnce() -> Result<EngineCluster, ReplError>,
 ) -> Result<Repl, ReplError> {
-    let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, None)).transpose()?;
+    let target = options.save.as_ref().map(|path| SaveTarget::from_flag(path, None)).transpose()?;
     target.as_ref().map_or(Ok(()), SaveTarget::check_for_engine)?;
     descriptors_for_connections(WANTED_DESCRIPTORS);
     let mut cluster = open()?;
@@ -149,7 +150,7 @@ fn session(
         Some(own) if is_operator => (vec![own.opening()?], own.take_notes(), own.suggestions()),
         _ => (
             engine::opening(&mut cluster),
-            Vec::from_iter(cluster.take_detour()),
+            cluster.take_detour().into_iter().collect::<Vec<_>>(),
             suggestions(&cluster),
         ),
     };

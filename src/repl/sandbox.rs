@@ -102,7 +102,7 @@ pub(crate) fn lesson(
 /// Saves the seed that `record` runs, for `cargo simulate --save`. The confirmation goes to
 /// standard error.
 pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Result<(), ReplError> {
-    let target = SaveTarget::of_flag(path, None)?;
+    let target = SaveTarget::from_flag(path, None)?;
     let cluster = record().ok_or_else(|| {
         not_written(path, "the seed's cluster does not start", "run it without `--save`")
     })?;
@@ -127,7 +127,7 @@ fn save_chapters(
     path: &Path,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
-    let target = SaveTarget::of_flag(path, None)?;
+    let target = SaveTarget::from_flag(path, None)?;
     let mut console = Console::new(Printer::silent(), &SessionOptions::default());
     let (export, warnings) = lessons::export(chapters, options.config.seed, &mut console)?;
     for warning in warnings {
@@ -142,5 +142,5 @@ fn print(
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
     Printer::standard(options.format, false).answer(command, response)?;
-    Ok(SessionStatus::of(response.ok()))
+    Ok(SessionStatus::from_success(response.ok()))
 }

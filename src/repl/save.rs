@@ -65,7 +65,7 @@ impl SaveTarget {
     }
 
     /// Checks the program's `--save`, before the run. Asks on a terminal if the file exists.
-    pub fn of_flag(path: &Path, data_dir: Option<&Path>) -> Result<SaveTarget, CommandError> {
+    pub fn from_flag(path: &Path, data_dir: Option<&Path>) -> Result<SaveTarget, CommandError> {
         check_outside(path, data_dir)?;
         SaveTarget::new(path, REMOVE_IT, editor::confirm)
     }
@@ -120,7 +120,7 @@ impl SaveTarget {
         }
         let format = match &*extension(&self.path) {
             "html" => {
-                let page = FindingsPage::of_verdict(
+                let page = FindingsPage::from_verdict(
                     &format!("kvsim> check  # on {store}"),
                     recorded,
                     &notes,
@@ -134,13 +134,13 @@ impl SaveTarget {
         self.write_text(&history::write(recorded, format), hint, notes)
     }
 
-    /// Like [`SaveTarget::of_flag`], for a benchmark curve.
-    pub fn of_findings(path: &Path) -> Result<SaveTarget, CommandError> {
+    /// Like [`SaveTarget::from_flag`], for a benchmark curve.
+    pub fn for_findings(path: &Path) -> Result<SaveTarget, CommandError> {
         if !["html", "svg"].contains(&&*extension(path)) {
             let endings = "use the extension .html (a page) or .svg (a picture)";
             return Err(not_written(path, "a result cannot be saved in this format", endings));
         }
-        SaveTarget::of_flag(path, None)
+        SaveTarget::from_flag(path, None)
     }
 
     /// Saves a session atomically. If only the final directory fsync fails, the new file remains.

@@ -57,7 +57,7 @@ impl Session {
                 let step = result
                     .as_ref()
                     .err()
-                    .and_then(|error| LostStep::of_command(&parsed.command, &typed.text, error));
+                    .and_then(|error| LostStep::from_command(&parsed.command, &typed.text, error));
                 self.answer(typed, step, result)
             }
         }

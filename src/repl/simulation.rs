@@ -221,7 +221,7 @@ impl Simulation {
         };
         match (&result, command) {
             (Err(error), command) if !has_played && never_started(error) => {
-                entry.action = LostStep::of_command(&command, entry.text(), error)
+                entry.action = LostStep::from_command(&command, entry.text(), error)
                     .map_or(Action::Nothing, Action::Spoil);
                 entry.answer = self.kept(&result);
             }
@@ -301,7 +301,7 @@ impl Simulation {
             entry
         });
         let cluster = &mut self.player.cluster;
-        cluster.advance_part(cluster.now().plus(duration));
+        cluster.advance_part(cluster.now() + duration);
 
         let duration = cluster.now().since(entry.outcome.began);
         entry.typed = Some(format!("advance {}", duration_literal(duration)).into());
@@ -529,7 +529,7 @@ impl Simulation {
 
     /// Captures a result that replay will not reproduce.
     fn kept(&self, result: &CommandResult) -> Option<Rc<Narration>> {
-        Some(Rc::new(Narration::of(result, self.cluster())))
+        Some(Rc::new(Narration::from_result(result, self.cluster())))
     }
 
     /// Plays an entry that executes no command, and adds it to the journal.

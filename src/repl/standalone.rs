@@ -28,9 +28,12 @@ pub(crate) fn run_curve(
     save: Option<&Path>,
     format: OutputFormat,
 ) -> Result<SessionStatus, ReplError> {
-    let command =
-        format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(&settings.cluster));
-    let target = save.map(SaveTarget::of_findings).transpose()?;
+    let command = format!(
+        "kvsim benchmark --curve {}{}",
+        curve.name(),
+        CapacityFlags::from_config(&settings.cluster)
+    );
+    let target = save.map(SaveTarget::for_findings).transpose()?;
     let interrupt = CtrlC::listen();
     let mut output = Printer::standard(format, false);
     let findings = match curve.measure(settings, &interrupt.flag()) {

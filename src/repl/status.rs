@@ -44,7 +44,7 @@ pub enum SessionStatus {
 
 impl SessionStatus {
     /// Returns `Done` or `Failed`.
-    pub fn of(succeeded: bool) -> SessionStatus {
+    pub fn from_success(succeeded: bool) -> SessionStatus {
         if succeeded { SessionStatus::Done } else { SessionStatus::Failed }
     }
 }

@@ -204,8 +204,8 @@ impl Disk for TrackedDisk {
         let mut files = lock(&self.files);
         self.shared.watch(self.inner.rename(from, to))?;
         files.remove(to);
-        let moved =
-            Vec::from_iter(files.extract_if(.., |name, _| name == from || is_inside(name, from)));
+        let moved: Vec<_> =
+            files.extract_if(.., |name, _| name == from || is_inside(name, from)).collect();
         files.extend(moved.into_iter().map(|(name, state)| (name.replacen(from, to, 1), state)));
         Ok(())
     }

@@ -120,7 +120,7 @@ fn serve(
             }
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
-                next_tick = clock.now().plus(TICK);
+                next_tick = clock.now() + TICK;
                 if panel.speed == 0.0 {
                     continue;
                 }
@@ -174,7 +174,7 @@ fn live_state(repl: &mut Repl, Panel { speed, notice }: &Panel) -> LiveState {
     let keeps_data = repl.current().keeps_data();
     let Some(simulation) = repl.current().simulation() else { return LiveState::default() };
     let config = simulation.cluster().config();
-    let settings = Some(RingSettings::of(simulation.cluster(), config.vnodes, config.replicas));
+    let settings = Some(RingSettings::new(simulation.cluster(), config.vnodes, config.replicas));
     let can_undo = simulation.can_redo();
     let can_go_back = simulation.can_go_back();
     let controls = Controls {
@@ -208,7 +208,7 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
         }
         PageInput::Line { line, refused } => {
             if let Some(refused) = refused {
-                repl.lose_input(LostStep::of_line(&refused.text, Some(refused.code)));
+                repl.lose_input(LostStep::from_line(&refused.text, Some(refused.code)));
             }
             return run_line(repl, &line, panel);
         }
@@ -286,7 +286,7 @@ fn run_time(
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     while duration > Duration::ZERO && is_in_time() {
         simulation.run_time(duration.min(SLICE));
-        duration = duration.minus(SLICE);
+        duration = duration - SLICE;
     }
     let reports = simulation.take_reports();
     repl.console.report(reports, panel)?;

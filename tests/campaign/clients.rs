@@ -120,7 +120,7 @@ impl PlanClients {
                     | OpReport::Written(WriteReport { took, .. })
                     | OpReport::Committed(TransactionReport { took, .. }),
                 ) => {
-                    self.latency = self.latency.plus((*took).into());
+                    self.latency += (*took).into();
                 }
                 Err(_) => {}
             }
@@ -131,7 +131,7 @@ impl PlanClients {
         // The oldest request is the first to be overdue.
         let (oldest, start) = self.open.values().next()?;
         let timeouts = if matches!(oldest.op, PlanOp::Transaction(..)) { 2 } else { 1 };
-        let is_overdue = start.plus(cluster.config().timeout.times(timeouts)).plus(GRACE) < now;
+        let is_overdue = *start + cluster.config().timeout * timeouts + GRACE < now;
         is_overdue.then(|| {
             Violation::new(
                 Invariant::Kv11,
@@ -173,10 +173,10 @@ impl PlanClients {
 fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
     // A node decides on expiry by its own clock, which may be wrong in either direction.
     let (behind, ahead) = cluster.world_view().skew_since(start);
-    let answered = start.plus(read.took.into());
+    let answered = start + read.took.into();
     read.expires.is_some_and(|expires| match read.value {
-        Some(_) => expires.plus(Duration::from_micros(behind.unsigned_abs())) <= answered,
-        None => expires > answered.plus(Duration::from_micros(ahead.unsigned_abs())),
+        Some(_) => expires + Duration::from_micros(behind.unsigned_abs()) <= answered,
+        None => expires > answered + Duration::from_micros(ahead.unsigned_abs()),
     })
 }
 
@@ -186,9 +186,9 @@ fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
 fn has_wrong_ttl(cluster: &Cluster, request: &PlanRequest, read: &ReadReport) -> bool {
     let (PlanOp::Transaction(..), Some(value)) = (&request.op, &read.value) else { return false };
     match ttl_of(&request.key, number_of(value)) {
-        Some(ttl) => read
-            .expires
-            .is_none_or(|expires| expires > cluster.world_view().latest_clock().plus(ttl)),
+        Some(ttl) => {
+            read.expires.is_none_or(|expires| expires > cluster.world_view().latest_clock() + ttl)
+        }
         None => read.expires.is_some(),
     }
 }
@@ -217,7 +217,7 @@ mod tests {
         });
 
         assert!(clients.last_used_key(&cluster, Time(0)).is_none());
-        let until = starts[1].plus(Duration::from_millis(50));
+        let until = starts[1] + Duration::from_millis(50);
         let (key, messages) = clients.last_used_key(&cluster, until).unwrap();
         assert_eq!(key, "a");
         assert!(

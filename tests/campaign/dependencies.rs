@@ -101,7 +101,7 @@ pub fn find_isolation_anomaly(history: &[ObservedTransaction]) -> Option<Isolati
     // An indeterminate transaction has committed if one that has committed has read its write.
     let mut committed: BTreeSet<usize> =
         (0..history.len()).filter(|index| history[*index].end.is_some()).collect();
-    let mut unvisited = Vec::from_iter(committed.iter().copied());
+    let mut unvisited: Vec<_> = committed.iter().copied().collect();
     let mut readers: BTreeMap<KeyValue, Vec<usize>> = BTreeMap::new();
     let mut graph = Graph::default();
     while let Some(reader) = unvisited.pop() {
@@ -217,9 +217,11 @@ impl Graph {
                     continue;
                 };
                 if !on_path.insert(next) {
-                    let members = Vec::from_iter(
-                        path.iter().map(|(index, _)| *index).skip_while(|index| *index != next),
-                    );
+                    let members: Vec<_> = path
+                        .iter()
+                        .map(|(index, _)| *index)
+                        .skip_while(|index| *index != next)
+                        .collect();
                     let following = members.iter().skip(1).chain([&next]);
                     return Some(
                         members

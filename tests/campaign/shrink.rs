@@ -27,7 +27,8 @@ pub fn shrink(
     play: &dyn Fn(&SeedPlan) -> SeedOutcome,
     stop: &dyn Fn() -> bool,
 ) -> Story {
-    let mut shrinker = Shrinker { plan, best: Story::of(plan), invariant, play, stop, messages: 0 };
+    let mut shrinker =
+        Shrinker { plan, best: Story::new(plan), invariant, play, stop, messages: 0 };
     shrinker.best.cut(steps);
     shrinker.try_change(|story| story.has_rare_branches = false);
     shrinker.try_change(|story| story.has_outage = false);

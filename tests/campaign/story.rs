@@ -31,7 +31,7 @@ pub struct Story {
 
 impl Story {
     /// Returns the story that is all of `plan`.
-    pub(crate) fn of(plan: &SeedPlan) -> Story {
+    pub(crate) fn new(plan: &SeedPlan) -> Story {
         Story {
             nodes: plan.config.nodes,
             plan: Some(checksum(plan)),

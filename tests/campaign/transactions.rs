@@ -38,9 +38,8 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
     let share = [15, 40, 75][rng.below(3) as usize];
     let is_kept =
         |kind: &TransactionOp| matches!(kind, TransactionOp::ReadWrite | TransactionOp::Audit);
-    let kinds = Vec::from_iter(
-        TransactionOp::ALL.into_iter().filter(|kind| is_kept(kind) || rng.below(3) > 0),
-    );
+    let kinds: Vec<_> =
+        TransactionOp::ALL.into_iter().filter(|kind| is_kept(kind) || rng.below(3) > 0).collect();
 
     let has_ttls = rng.below(2) == 0;
     let nodes = plan.config.nodes as u64;
@@ -159,8 +158,8 @@ impl TransactionClients {
         let first = rng.below(KEYS);
         let one = &keys[first as usize];
         let other = &keys[((first + 1 + rng.below(KEYS - 1)) % KEYS) as usize];
-        let some_more =
-            Vec::from_iter(keys.iter().filter(|key| *key == other || rng.below(3) == 0).cloned());
+        let some_more: Vec<_> =
+            keys.iter().filter(|key| *key == other || rng.below(3) == 0).cloned().collect();
         let as_seen = |key: &Key| {
             (key.clone(), self.seen.get(key).cloned().map_or(Condition::Absent, Condition::Value))
         };
@@ -199,15 +198,13 @@ impl TransactionClients {
         let Some(mut request) = self.open.remove(&id) else { return };
         let (found, end) = match answer {
             Ok(OpReport::Read(read)) => {
-                (vec![read.value.clone()], Some(request.start.plus(read.took.into())))
+                (vec![read.value.clone()], Some(request.start + read.took.into()))
             }
-            Ok(OpReport::Written(write)) => {
-                (Vec::new(), Some(request.start.plus(write.took.into())))
-            }
+            Ok(OpReport::Written(write)) => (Vec::new(), Some(request.start + write.took.into())),
             Ok(OpReport::Committed(report)) => {
                 let values =
                     report.values.iter().map(|found| found.clone().map(|(value, _)| value));
-                (values.collect(), Some(request.start.plus(report.took.into())))
+                (values.collect(), Some(request.start + report.took.into()))
             }
             // It has read that key, and no more.
             Err(Error::ConditionFailed { key, found }) => {
@@ -279,9 +276,11 @@ impl TransactionClients {
             let open =
                 self.open.values().filter(|request| request.is_judged && request.period == *period);
             let open = open.filter(|request| !request.kind.is_on_accounts());
-            let history = Vec::from_iter(
-                ended.iter().cloned().chain(open.map(|request| observed(request, &[], None))),
-            );
+            let history: Vec<_> = ended
+                .iter()
+                .cloned()
+                .chain(open.map(|request| observed(request, &[], None)))
+                .collect();
             let anomaly = find_isolation_anomaly(&history)?;
             let times = anomaly
                 .transactions()

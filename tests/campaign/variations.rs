@@ -120,7 +120,7 @@ fn load_near_capacity(plan: &mut SeedPlan, rate: u64) {
         PlanStep::Advance(gap) if *gap < LONGEST_GAP => Some(gap),
         _ => None,
     });
-    let gaps = Vec::from_iter(gaps);
+    let gaps: Vec<_> = gaps.into_iter().collect();
     let planned_us: u64 = gaps.iter().map(|gap| gap.as_micros()).sum();
     for gap in gaps {
         *gap = Duration::from_micros(gap.as_micros() * wanted_us / planned_us.max(1));

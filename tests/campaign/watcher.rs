@@ -207,7 +207,7 @@ impl Watcher {
     /// Returns a watcher that takes the present state of the world for right.
     fn new(world: &WorldView) -> Watcher {
         let (election_history, floor_history) =
-            (ElectionHistory::of(world), FloorHistory::of(world));
+            (ElectionHistory::new(world), FloorHistory::new(world));
         let mut watcher = Watcher { election_history, floor_history, ..Watcher::default() };
         watcher.floor_history.on_cleared(world.topology.record().cleared_before);
         watcher.moves.insert(world.topology.record());

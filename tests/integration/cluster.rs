@@ -124,7 +124,7 @@ fn clear_unknown_to(cluster: &mut Cluster, node: &str) {
         cluster.advance(Duration::from_micros(20));
     }
     cluster.kill(node).unwrap();
-    cluster.advance(SILENCE_TIMEOUT.plus(Duration::from_secs(3)));
+    cluster.advance(SILENCE_TIMEOUT + Duration::from_secs(3));
     let std::task::Poll::Ready(Err(error)) = job.poll(cluster) else {
         panic!("the job has not failed")
     };

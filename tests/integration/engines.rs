@@ -232,8 +232,9 @@ fn etcd_ignores_the_environment() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = kvsim(folder.path());
     command.args(["--engine", "etcd", "--nodes", "1", "--timeout", PATIENT, "-c", "put a 1"]);
-    let run =
-        Run::of(command.env("ETCD_WAL_DIR", folder.path().join("wal")).env("ETCD_NAME", "other"));
+    let run = Run::from_command(
+        command.env("ETCD_WAL_DIR", folder.path().join("wal")).env("ETCD_NAME", "other"),
+    );
     assert_eq!(run.last("put")["ok"], true);
     assert!(!folder.path().join("wal").exists());
 }
@@ -387,10 +388,10 @@ impl Run {
     }
 
     fn in_folder(folder: &Path, flags: &[&str], commands: &str) -> Run {
-        Run::of(kvsim(folder).args(flags).args(["-c", commands]))
+        Run::from_command(kvsim(folder).args(flags).args(["-c", commands]))
     }
 
-    fn of(command: &mut assert_cmd::Command) -> Run {
+    fn from_command(command: &mut assert_cmd::Command) -> Run {
         let output = command.args(["--format", "json"]).output().unwrap();
         Run { answers: cli::objects(&output.stdout), errors: cli::objects(&output.stderr) }
     }

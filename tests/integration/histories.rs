@@ -101,8 +101,8 @@ fn record(steps: Vec<(usize, Vec<u8>)>) -> RecordedHistory {
                 recorder.end(open.remove(bytes.len() % open.len()), answer.as_ref(), now)
             }
             _ if step >= 6 => {
-                let down =
-                    BTreeSet::from_iter(bytes.iter().map(|byte| format!("node{} down", byte % 3)));
+                let down: BTreeSet<_> =
+                    bytes.iter().map(|byte| format!("node{} down", byte % 3)).collect();
                 recorder.note_faults(down.into_iter().collect(), now);
             }
             _ => {

@@ -59,14 +59,13 @@ fn one_client_gets_each_lock() {
     };
     for key in (0..20).map(|number| format!("lock{number}")) {
         let statuses: Vec<u16> = std::thread::scope(|scope| {
-            let clients =
-                Vec::from_iter(nodes.iter().map(|node| scope.spawn(|| take(*node, &key))));
+            let clients: Vec<_> =
+                nodes.iter().map(|node| scope.spawn(|| take(*node, &key))).collect();
             clients.into_iter().map(|client| client.join().unwrap()).collect()
         });
         let holder = get(nodes[0], &key).unwrap();
-        let expected = Vec::from_iter(
-            nodes.iter().map(|node| if node.address() == holder { 200 } else { 412 }),
-        );
+        let expected: Vec<_> =
+            nodes.iter().map(|node| if node.address() == holder { 200 } else { 412 }).collect();
         assert_eq!(statuses, expected, "{key}");
     }
 }

@@ -226,7 +226,7 @@ impl Work {
             cut.plant(&name, &bytes[..end]);
             let (store, restored) =
                 open(Arc::new(cut), options(SyncPolicy::Never, LARGE, false)).unwrap();
-            State::of(&store, restored)
+            State::new(&store, restored)
         });
         let mut states: Vec<State> = states.collect();
         // The last step of a merge adds one record, which changes nothing. The other steps add
@@ -272,10 +272,10 @@ impl Work {
             Err(error) => {
                 assert!(matches!(error.code().name(), "KV-E101" | "KV-E102"), "{story}: {error}")
             }
-            Ok((store, restored)) => assert_eq!(State::of(&store, restored), expected, "{story}"),
+            Ok((store, restored)) => assert_eq!(State::new(&store, restored), expected, "{story}"),
         }
         let (store, restored) = open(Arc::new(disk.after_kill()), self.options()).unwrap();
-        assert_eq!(State::of(&store, restored), expected, "{story}");
+        assert_eq!(State::new(&store, restored), expected, "{story}");
     }
 }
 
@@ -315,13 +315,13 @@ impl Expected {
         let last = restored.wal.last_sequence;
         assert!(range.contains(&last), "{story}: {last} records, should be {range:?}");
         let expected = &self.states[last as usize];
-        assert_eq!(State::of(&store, restored), *expected, "{story}: {last} records");
+        assert_eq!(State::new(&store, restored), *expected, "{story}: {last} records");
         assert_eq!(store.verify().unwrap(), [], "{story}");
         // What was found can be served: nothing takes it away any more. And the store goes on.
         let later = disk.after_power_loss();
         let (store, restored) = open(Arc::new(later), options.clone()).unwrap();
         assert_eq!((restored.wal.last_sequence, restored.wal.torn), (last, None), "{story}");
-        assert_eq!(State::of(&store, restored), *expected, "{story}: found, and lost again");
+        assert_eq!(State::new(&store, restored), *expected, "{story}: found, and lost again");
         assert!(do_to(&store, Deed::Put(99, 99)).is_ok() && store.sync().is_ok(), "{story}");
         assert_eq!(store.peek(&key(99)).unwrap(), Some(entry(99)), "{story}");
     }
@@ -342,7 +342,7 @@ struct State {
 }
 
 impl State {
-    fn of(store: &Store, restored: RecoveredState) -> State {
+    fn new(store: &Store, restored: RecoveredState) -> State {
         let RecoveredState { topology, ballot, incarnation, clock, recovering, .. } = restored;
         let (entries, more) =
             store.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).unwrap();

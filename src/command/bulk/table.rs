@@ -146,7 +146,7 @@ impl Columns {
         let name = |(number, cell): (usize, &str)| {
             if layout.no_header { number.to_string() } else { cell.to_owned() }
         };
-        let names = Vec::from_iter((1..).zip(first).map(name));
+        let names: Vec<_> = (1..).zip(first).map(name).collect();
         let find = |wanted: &String| {
             let by_number =
                 || wanted.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < names.len());
@@ -166,7 +166,7 @@ impl Columns {
             .map(find)
             .transpose()?
             .or_else(|| (names.len() == 2).then(|| 1 - key));
-        if value.is_none() && BTreeSet::from_iter(&names).len() < names.len() {
+        if value.is_none() && names.iter().collect::<BTreeSet<_>>().len() < names.len() {
             let remedy = "rename one of them, or add `--value COLUMN` or `--no-header`";
             return Err((
                 format!("the header on line {line} has two columns with the same name"),
@@ -297,7 +297,7 @@ pub fn format_row(delimiter: u8, cells: [&str; 2]) -> Vec<u8> {
 
 fn listed(names: &[String]) -> String {
     first_names(
-        &Vec::from_iter(names.iter().map(|name| escape::abbreviated(name.as_bytes()))),
+        &names.iter().map(|name| escape::abbreviated(name.as_bytes())).collect::<Vec<_>>(),
         NAMED_COLUMNS,
     )
 }

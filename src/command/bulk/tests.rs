@@ -154,9 +154,9 @@ proptest! {
             );
             if let Some((left, ttl)) = found.ttl.map(Duration::from).zip(*ttl) {
                 // A key has aged by the wait at least, and at most by the time of both clusters.
-                let aged = Duration::from_micros(ttl).minus(left);
+                let aged = Duration::from_micros(ttl) - left;
                 prop_assert!(
-                    (waited..=source.now().since_start().plus(target.now().since_start()))
+                    (waited..=source.now().since_start() + target.now().since_start())
                         .contains(&aged)
                 );
             }
@@ -182,7 +182,7 @@ fn invalid_ttl_is_refused() {
 
 #[test]
 fn longest_line_can_be_loaded() {
-    let ttl = units::MAX_DURATION.minus(Duration::from_micros(1));
+    let ttl = units::MAX_DURATION - Duration::from_micros(1);
     assert!(format_line(&[0; Key::MAX_LEN], &[0; 10], Some(ttl)).len() <= max_line(10));
     assert_eq!(
         parse_line(&format_line(b"a", b"1", Some(Duration::MAX)), 10).unwrap().ttl,
@@ -257,7 +257,7 @@ fn header_counts_as_a_line_but_not_a_key() {
 fn utf_16_is_refused() {
     for text in ["\u{feff}я\t1\n", "a\t1\nb\t2\n", "a\t\r\n"] {
         for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-            assert_refused(&Vec::from_iter(text.encode_utf16().flat_map(bytes)), "is UTF-16");
+            assert_refused(&text.encode_utf16().flat_map(bytes).collect::<Vec<_>>(), "is UTF-16");
         }
     }
 }
@@ -436,5 +436,5 @@ fn large_values_are_read_one_at_a_time() {
         read_all(&mut cluster, &options);
         cluster.now().since(before)
     };
-    assert!(virtual_time(MAX_BYTES) > virtual_time(1).times(2));
+    assert!(virtual_time(MAX_BYTES) > virtual_time(1) * 2);
 }

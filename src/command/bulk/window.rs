@@ -155,8 +155,8 @@ impl<B: Backend> PutWindow<B> {
         self.bytes = 0;
         self.keys.clear();
         let (numbers, batch): (Vec<u64>, Vec<KeyRequest>) = self.batch.drain(..).unzip();
-        let puts =
-            Vec::from_iter(batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())));
+        let puts: Vec<_> =
+            batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())).collect();
         let replies = backend.call_batch(batch);
 
         let may_be_written = |reply: &Result<OpReport, Error>| {
@@ -175,7 +175,7 @@ impl<B: Backend> PutWindow<B> {
     }
 
     fn acknowledge(&mut self, key: &Key, has_ttl: bool, took: Duration) {
-        self.took = self.took.plus(took);
+        self.took += took;
         self.count += 1;
         self.written.insert(xxh3_128(key.bytes()));
         self.ttls += u64::from(has_ttl);

@@ -79,7 +79,7 @@ kvsim_core::types::named_enum! {
 
 impl FileFormat {
     /// Infers the format from the file extension. `.tsv` means kvsim's native format.
-    pub(crate) fn of(path: &Path) -> Option<FileFormat> {
+    pub(crate) fn from_path(path: &Path) -> Option<FileFormat> {
         match path.extension()?.to_ascii_lowercase().to_str()? {
             "csv" => Some(FileFormat::Csv),
             "jsonl" | "ndjson" => Some(FileFormat::JsonLines),

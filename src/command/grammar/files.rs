@@ -14,7 +14,7 @@ pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
         value: args.flag_text("--value"),
         no_header: args.has("--no-header"),
     };
-    let ignored: &[_] = match layout.format.or(FileFormat::of(&path)) {
+    let ignored: &[_] = match layout.format.or(FileFormat::from_path(&path)) {
         None => &["--key", "--value", "--no-header"],
         Some(FileFormat::JsonLines) => &["--no-header"],
         Some(FileFormat::Csv | FileFormat::Tsv) => &[],
@@ -32,7 +32,7 @@ pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
 
 pub(super) fn dump(args: &mut Args) -> Result<Command, UsageError> {
     let path = PathBuf::from(args.text()?);
-    let format = named_format(args).or(FileFormat::of(&path));
+    let format = named_format(args).or(FileFormat::from_path(&path));
     Ok(Command::Bulk(BulkCommand::Dump { path, format, options: args.request() }))
 }
 

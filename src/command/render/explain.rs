@@ -78,7 +78,7 @@ fn name_middle(out: &mut TextWriter, operation: OperationKind, trace: &Explanati
     if half == Duration::ZERO {
         return out.dim("It took no time, so `goto` cannot stop inside it.");
     }
-    let moment = duration_literal(trace.started.plus(half).since_start());
+    let moment = duration_literal((trace.started + half).since_start());
     out.dim(&format!(
         "`goto {moment}` goes back into this {}, {} after its start.",
         operation.name(),
@@ -127,7 +127,7 @@ fn phases(out: &mut TextWriter, trace: &Explanation) {
         .iter()
         .skip(1)
         .map(|next| next.started)
-        .chain([trace.started.plus(trace.took).plus(Duration::from_micros(1))]);
+        .chain([trace.started + trace.took + Duration::from_micros(1)]);
     let rows =
         trace.phases.iter().zip(ends).map(|(TracedPhase { phase, started, round_trips }, end)| {
             let is_in_phase = |message: &&TracedMessage| {
@@ -162,7 +162,7 @@ pub fn diagram(
     if fits {
         // A long name is cut one short of its column, so that two long names do not touch.
         let names = nodes.iter().map(|node| format!("{node:^column$.*}", column - 1));
-        out.row(format!("{:TIME_WIDTH$}{}", "", String::from_iter(names)).trim_end());
+        out.row(format!("{:TIME_WIDTH$}{}", "", names.into_iter().collect::<String>()).trim_end());
     }
 
     let ordered = TracedMessage::in_order(messages);
@@ -331,7 +331,7 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, failure: Option<&Diagnosti
 fn node_with_version(trace: &Explanation) -> Option<&str> {
     let has_version = |message: &&TracedMessage| {
         let is_in_time =
-            matches!(message.end, MessageEnd::Arrived(at) if at <= trace.started.plus(trace.took));
+            matches!(message.end, MessageEnd::Arrived(at) if at <= trace.started + trace.took);
         let is_reply = matches!(message.kind, MessageKind::Value | MessageKind::Version)
             && message.to == trace.coordinator;
         is_in_time && is_reply && message.version.is_some()

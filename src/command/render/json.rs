@@ -300,9 +300,11 @@ fn verdict(verdict: &Verdict) -> Value {
         })
     };
     let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
-    let left_out = Vec::from_iter(
-        inexpressible_keys.iter().chain(shared_keys).map(|key| String::from_utf8_lossy(key)),
-    );
+    let left_out: Vec<_> = inexpressible_keys
+        .iter()
+        .chain(shared_keys)
+        .map(|key| String::from_utf8_lossy(key))
+        .collect();
     let text = |key: &kvsim_core::types::Value| derived(String::from_utf8_lossy(key));
     let violation = |Proof { key, operations }: &Proof| {
         json!({
@@ -523,7 +525,7 @@ fn repair(
 }
 
 fn node_state(StatusReport { node, owns, host_id, .. }: &StatusReport) -> Value {
-    let faults = Vec::from_iter(node.faults.iter().map(Fault::to_string));
+    let faults: Vec<_> = node.faults.iter().map(Fault::to_string).collect();
     let status = json!({
         "id": node.id, "state": node.state, "tokens": node.tokens, "faults": faults,
         "owns": owns, "host_id": Hex(*host_id),

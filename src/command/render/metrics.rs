@@ -128,7 +128,7 @@ fn queue_fates(counts: &QueueCounts) -> String {
     format!(
         "Queues: {}, {served} served, {}{waiting} waiting",
         counted(counts.arrived, "request"),
-        String::from_iter(drops)
+        drops.into_iter().collect::<String>()
     )
 }
 
@@ -267,9 +267,8 @@ fn written(
 
 /// Adds a table with a row for each kind of operation that has occurred.
 pub(super) fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
-    let rows = Vec::from_iter(
-        operations.iter().filter(|op| op.ok + op.failed + op.indeterminate > 0).map(row),
-    );
+    let rows: Vec<_> =
+        operations.iter().filter(|op| op.ok + op.failed + op.indeterminate > 0).map(row).collect();
     if rows.is_empty() {
         return;
     }

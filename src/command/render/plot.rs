@@ -36,7 +36,7 @@ fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: 
 
     let mut paths = Vec::new();
     for ((_, parts), (_, color)) in layout.curves.iter().zip(PENS) {
-        paths.push(Vec::from_iter(parts.iter().flat_map(|points| canvas.curve(points, color))));
+        paths.push(parts.iter().flat_map(|points| canvas.curve(points, color)).collect::<Vec<_>>());
     }
     match &paths[..] {
         // A lone Braille dot is easy to miss.
@@ -81,7 +81,9 @@ fn draw_x_axis(
     }
 
     let x_label = pad_str(&clipped(x_label, width), width, Alignment::Right, None).into_owned();
-    for line in [format!("{:margin$} └{}", "", String::from_iter(axis)), labels, x_label] {
+    for line in
+        [format!("{:margin$} └{}", "", axis.into_iter().collect::<String>()), labels, x_label]
+    {
         out.spans([(DIM, line)]);
     }
 }

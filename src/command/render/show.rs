@@ -35,7 +35,7 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
     let bars = column("", stats.nodes.iter().map(|node| bar(node, fullest, room)));
 
     let label = widest(&labels);
-    let widths = Vec::from_iter(numbers.iter().map(widest));
+    let widths: Vec<_> = numbers.iter().map(widest).collect();
     for (row, bar) in bars.iter().enumerate() {
         let cells =
             numbers.iter().zip(&widths).map(|(cells, width)| format!("  {:>width$}", cells[row]));
@@ -43,7 +43,7 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
             format!(
                 "{:label$}  {bar:room$}{}  {}",
                 labels[row],
-                String::from_iter(cells),
+                cells.into_iter().collect::<String>(),
                 states[row]
             )
             .trim_end(),

@@ -42,8 +42,8 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
     let row = |(record, is_obsolete): &(LogRecord, bool)| {
         let durability = Some(durability(progress, record.sequence()))
             .filter(|_| record.sequence() > progress.synced);
-        let remarks =
-            Vec::from_iter(is_obsolete.then_some("obsolete").into_iter().chain(durability));
+        let remarks: Vec<_> =
+            is_obsolete.then_some("obsolete").into_iter().chain(durability).collect();
         record_row(record, remarks.join(", "))
     };
     list(out, report.tail.iter().map(row).collect());
@@ -221,7 +221,7 @@ fn values(out: &mut TextWriter, CacheReport { stats, newest, oldest, .. }: &Cach
         Row { number: grouped(rank as u64), content, remark: remark.to_owned(), is_dim: false }
     };
 
-    let mut rows = Vec::from_iter((1..).zip(newest).map(|(rank, value)| row(rank, value)));
+    let mut rows: Vec<_> = (1..).zip(newest).map(|(rank, value)| row(rank, value)).collect();
     let hidden = stats.entries.saturating_sub(rows.len());
     if hidden > 1 {
         let content = format!("and {} more", grouped(hidden as u64 - 1));

@@ -56,7 +56,7 @@ fn nodes(ServersReport { store, nodes, .. }: &ServersReport) -> Findings {
     let remarks =
         nodes.iter().any(|node| node.state == NodeState::Unproven).then(|| remark.to_owned());
     Findings {
-        remarks: Vec::from_iter(remarks),
+        remarks: remarks.into_iter().collect(),
         ..table(headline, nodes.iter().map(row).collect())
     }
 }

@@ -409,7 +409,7 @@ fn key_results<T>(
         match result {
             Ok(report) => {
                 succeeded += 1;
-                took = took.plus(write(out, report));
+                took += write(out, report);
             }
             Err(error) => out.failure(&error.clone().context(escape::word(key))),
         }

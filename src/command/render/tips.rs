@@ -27,7 +27,7 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
                 duration_literal(*ttl)
             ),
         ),
-        Response::Put(PutResponse { report, .. }) => return of_put(report),
+        Response::Put(PutResponse { report, .. }) => return put_tip(report),
         Response::Admin(AdminResult::Added(report))
             if report.is_counted() && report.copies < FEW_COPIES =>
         {
@@ -66,7 +66,7 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
             let long_enough = if options.duration == Duration::MAX {
                 Duration::from_secs(60)
             } else {
-                options.duration.plus(Duration::SECOND)
+                options.duration + Duration::SECOND
             };
             (
                 "clients",
@@ -86,7 +86,7 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
                     .to_owned(),
             )
         }
-        Response::Faulted(report) if report.is_on => return of_fault(&report.fault),
+        Response::Faulted(report) if report.is_on => return fault_tip(&report.fault),
         _ => return None,
     };
     Some(Tip { subject, text })
@@ -97,7 +97,7 @@ fn is_killed(node: &NodeResult) -> bool {
 }
 
 /// Explains the node in brackets, and the quorum.
-fn of_put(report: &WriteReport) -> Option<Tip> {
+fn put_tip(report: &WriteReport) -> Option<Tip> {
     let primary = report.replicas.first()?;
     let is_healthy =
         report.unreachable.is_empty() && report.hinted.is_empty() && report.acks.contains(primary);
@@ -115,7 +115,7 @@ fn of_put(report: &WriteReport) -> Option<Tip> {
 }
 
 /// Returns a command that shows the fault, and the command that ends it.
-fn of_fault(fault: &Fault) -> Option<Tip> {
+fn fault_tip(fault: &Fault) -> Option<Tip> {
     let (subject, text) = match fault {
         Fault::Partition { sides, .. } => {
             let node = sides.iter().min_by_key(|side| side.len())?.first()?;

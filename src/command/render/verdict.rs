@@ -146,8 +146,8 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
         (vanished_values == 0 && unread_keys == 0, "vanished values"),
         (stale_reads == 0, "stale reads"),
     ];
-    let absent =
-        Vec::from_iter(kinds.into_iter().filter(|(is_absent, _)| *is_absent).map(|(_, kind)| kind));
+    let absent: Vec<_> =
+        kinds.into_iter().filter(|(is_absent, _)| *is_absent).map(|(_, kind)| kind).collect();
     if !absent.is_empty() {
         let absent: Vec<String> = absent.iter().map(|kind| format!("no {kind}")).collect();
         out.dim(&format!("Found {}.", list(&absent)));
@@ -165,7 +165,7 @@ pub(crate) struct ProofDiagram<'a> {
 }
 
 impl ProofDiagram<'_> {
-    pub(crate) fn of(Proof { key, operations }: &Proof) -> ProofDiagram<'_> {
+    pub(crate) fn new(Proof { key, operations }: &Proof) -> ProofDiagram<'_> {
         let key = word(key);
         let claim = match operations.len() as u64 {
             1 => format!("An operation on key {key} found a value that nobody wrote."),
@@ -196,7 +196,7 @@ impl ProofDiagram<'_> {
 }
 
 fn violation(out: &mut TextWriter, violation: &Proof) {
-    let proof = ProofDiagram::of(violation);
+    let proof = ProofDiagram::new(violation);
     out.row("");
     out.lead(&proof.claim);
     diagram(out, &proof);

@@ -180,7 +180,7 @@ impl TextWriter {
                     None,
                 )
             });
-            self.row(Vec::from_iter(cells).join("  ").trim_end());
+            self.row(cells.into_iter().collect::<Vec<_>>().join("  ").trim_end());
         }
         if widths.len() < N {
             self.dim(&format!("A wider window also shows: {}", header[widths.len()..].join(", ")));

@@ -50,6 +50,6 @@ fn capacity_flags_survive_a_script() {
                  --shed 900ms --hedge off";
     for flags in [flags, " --hedge 2ms", " --miss-cost 5ms", ""] {
         let config = read(flags, &FileAccess::Any).unwrap().config(ClusterConfig::default());
-        assert_eq!(CapacityFlags::of(&config).to_string(), flags);
+        assert_eq!(CapacityFlags::from_config(&config).to_string(), flags);
     }
 }

@@ -31,12 +31,13 @@ fn long_word_ends_at_any_position() {
     for length in 1..100 {
         let word = "w".repeat(length);
         for end in [" ", ";", "\t", "\n", "\u{a0}"] {
-            let all = Vec::from_iter(
-                statements(format!("{word}{end}{word}").as_bytes()).unwrap().flatten(),
-            );
-            let words = Vec::from_iter(
-                all.iter().flat_map(|statement| &statement.words).map(|word| word.bytes.len()),
-            );
+            let all: Vec<_> =
+                statements(format!("{word}{end}{word}").as_bytes()).unwrap().flatten().collect();
+            let words: Vec<_> = all
+                .iter()
+                .flat_map(|statement| &statement.words)
+                .map(|word| word.bytes.len())
+                .collect();
             assert_eq!(words, [length; 2], "{end:?}");
         }
     }

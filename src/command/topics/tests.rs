@@ -49,14 +49,14 @@ fn help_explains_every_kind_of_record() {
     let run = |statement: Result<_, _>| {
         execute(&mut cluster, parse(statement.unwrap()).unwrap().command, &mut |_| {})
     };
-    let mut responses = Vec::from_iter(statements(script.as_bytes()).unwrap().map(run));
+    let mut responses: Vec<_> = statements(script.as_bytes()).unwrap().map(run).collect();
     let Some(Ok(Response::Log(log))) = responses.pop() else { panic!("{responses:?}") };
 
-    let kinds = BTreeSet::from_iter(
-        log.tail
-            .iter()
-            .map(|(LogRecord::Write(_, kind, ..) | LogRecord::Control(_, kind, _), _)| *kind),
-    );
+    let kinds: BTreeSet<_> = log
+        .tail
+        .iter()
+        .map(|(LogRecord::Write(_, kind, ..) | LogRecord::Control(_, kind, _), _)| *kind)
+        .collect();
     assert_eq!(kinds.len(), 13, "{kinds:?}");
     let others = "segment obsolete compaction synced written lost torn internal term vote epoch \
                   marker version";

@@ -109,7 +109,7 @@ impl KeyValueStore {
             .collect::<Result<BTreeSet<_>, _>>()?;
 
         let mut removed = 0;
-        for chunk in Vec::from_iter(keys).chunks(CHUNK) {
+        for chunk in keys.into_iter().collect::<Vec<_>>().chunks(CHUNK) {
             inner.reservations.wait(chunk.iter().map(Key::token));
             // No other write may come between the read and the delete, or the count would be wrong.
             let _alone = inner.stripes.own_each(chunk.iter().map(Key::token));

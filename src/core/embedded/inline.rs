@@ -132,7 +132,7 @@ impl InlineDriver {
         }
 
         self.run(&mut ops);
-        let mut results = Vec::from_iter(ops.iter_mut().map(|op| finish(Ok(op))));
+        let mut results: Vec<_> = ops.iter_mut().map(|op| finish(Ok(op))).collect();
         if let Some(no_plan) = unplanned {
             // One result for the operation without a plan, and one for each after it.
             results.extend((0..=starts.count()).map(|_| finish(Err(no_plan))));

@@ -104,7 +104,7 @@ impl StoreInner {
     /// Returns an entry whose version is above all earlier ones.
     pub fn entry(&self, value: Option<Value>, ttl: Option<Duration>) -> Entry {
         let version = self.driver.clock().version();
-        Entry::new(value, version, ttl.map(|ttl| version.time.plus(ttl)))
+        Entry::new(value, version, ttl.map(|ttl| version.time + ttl))
     }
 
     /// Writes one entry. The caller must hold the key's stripe.

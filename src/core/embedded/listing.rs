@@ -224,7 +224,7 @@ impl Iterator for Iter {
 /// Counts the keys with a visible value. Once a count has found all copies in place, later ones
 /// only add up the servers' totals, until the ring changes, a server fails or a key gets a TTL.
 pub fn count(inner: &StoreInner) -> u64 {
-    let totals = ValueTotals::of(inner);
+    let totals = ValueTotals::count(inner);
     if let Some(totals) = totals
         && inner.complete_at.load(Ordering::Relaxed) == totals.epoch.0
     {
@@ -246,7 +246,7 @@ pub fn count(inner: &StoreInner) -> u64 {
         && has_all_copies
         && keys > 0
         && totals.values == keys * totals.copies
-        && ValueTotals::of(inner) == Some(totals)
+        && ValueTotals::count(inner) == Some(totals)
     {
         inner.complete_at.store(totals.epoch.0, Ordering::Relaxed);
     }
@@ -264,7 +264,7 @@ struct ValueTotals {
 
 impl ValueTotals {
     /// Returns `None` while a write may miss one of its servers, and while keys may expire.
-    fn of(inner: &StoreInner) -> Option<ValueTotals> {
+    fn count(inner: &StoreInner) -> Option<ValueTotals> {
         let topology = inner.driver.topology();
         let nodes = inner.driver.nodes();
         let epoch = topology.epoch();

@@ -76,7 +76,7 @@ fn stripe(token: Token) -> usize {
 
 /// Returns one token for each stripe of `tokens`, in the order in which stripes are locked.
 fn one_per_stripe(tokens: impl IntoIterator<Item = Token>) -> impl Iterator<Item = Token> {
-    let mut tokens = Vec::from_iter(tokens);
+    let mut tokens: Vec<_> = tokens.into_iter().collect();
     tokens.sort_unstable_by_key(|token| stripe(*token));
     tokens.dedup_by_key(|token| stripe(*token));
     tokens.into_iter()

@@ -138,8 +138,8 @@ impl GcSchedule {
         let ended = inner.now();
         let (_, left) = inner.gc_counts();
         self.left = left;
-        let pause = ended.since(started).times(PAUSE_FACTOR).max(MIN_PAUSE);
-        self.next_pass = ended.plus(pause);
+        let pause = (ended.since(started) * PAUSE_FACTOR).max(MIN_PAUSE);
+        self.next_pass = ended + pause;
     }
 }
 

@@ -70,7 +70,7 @@ impl Reservations {
 
     #[cold]
     fn wait_in_queue(&self, tokens: impl IntoIterator<Item = Token>) {
-        let tokens = BTreeSet::from_iter(tokens);
+        let tokens: BTreeSet<_> = tokens.into_iter().collect();
         let queue = self.lock();
         let ticket = queue.next_ticket;
         drop(self.wait_for_earlier(queue, ticket, &tokens));
@@ -105,7 +105,7 @@ impl Reservations {
         self.has_any.store(true, Ordering::Relaxed);
 
         let mut queue = self.wait_for_earlier(queue, ticket, tokens);
-        let ends = self.clock.now().plus(LEASE);
+        let ends = self.clock.now() + LEASE;
         queue.by_ticket.entry(ticket).and_modify(|own| own.ends = Some(ends));
         ticket
     }
@@ -161,7 +161,7 @@ impl<'a> Retries<'a> {
             return Ok(());
         }
 
-        let tokens = BTreeSet::from_iter(tokens);
+        let tokens: BTreeSet<_> = tokens.into_iter().collect();
         // A conflict within the lease comes from a write that was in progress, or from a key that
         // is new in this run.
         if self.ticket.is_some_and(|ticket| self.reservations.extend(ticket, &tokens)) {

@@ -312,7 +312,7 @@ impl Process {
         self.check_placement(model);
 
         let store = &self.store;
-        assert_eq!(store.servers(), Vec::from_iter(model.servers.keys().cloned()));
+        assert_eq!(store.servers(), model.servers.keys().cloned().collect::<Vec<_>>());
         assert_eq!(store.server_count(), model.servers.len());
         assert_eq!(store.ring_change(), None);
         assert_eq!(store.len(), model.items.len());

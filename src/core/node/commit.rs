@@ -103,7 +103,7 @@ impl GroupCommit {
 
         // The interval counts from the oldest unsynced commit, so later commits do not postpone the
         // fsync.
-        let sync_at = self.sync_at.get_or_insert(now.monotonic.plus(SYNC_INTERVAL));
+        let sync_at = self.sync_at.get_or_insert(now.monotonic + SYNC_INTERVAL);
         self.maintenance_at = self.maintenance_at.min(*sync_at);
     }
 
@@ -120,7 +120,7 @@ impl GroupCommit {
         let is_done = maintained.is_ok();
 
         let compact_at = if was_compacting || store.is_compacting() {
-            now.monotonic.plus(COMPACT_EVERY)
+            now.monotonic + COMPACT_EVERY
         } else {
             Time::NEVER
         };
@@ -131,7 +131,7 @@ impl GroupCommit {
             && store.failure().is_none()
         {
             store.retry_compaction();
-            self.maintenance_at = self.sync_at.unwrap_or(now.monotonic.plus(DISK_RETRY_AFTER));
+            self.maintenance_at = self.sync_at.unwrap_or(now.monotonic + DISK_RETRY_AFTER);
         }
         is_done
     }

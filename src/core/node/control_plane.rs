@@ -204,6 +204,6 @@ impl ControlPlane {
             (first_missed.0..next.record().next_node.0).rev().take(MAX_MISSED_JOINS).map(NodeId);
         let nodes = last.nodes().into_iter().map(|member| member.id).chain(missed);
         let leavers = nodes.filter(|node| next.has_removed(*node));
-        self.lingering.extend(leavers.map(|node| (node, now.monotonic.plus(MAX_LINGER))));
+        self.lingering.extend(leavers.map(|node| (node, now.monotonic + MAX_LINGER)));
     }
 }

@@ -144,7 +144,7 @@ impl Local {
         // Leave a margin, because other coordinators may have just issued versions above the latest
         // future one.
         let above =
-            self.clock.future().map(|time| Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
+            self.clock.future().map(|time| Version { time: time + MAX_AHEAD, ..Version::ZERO });
         self.clock.next_above(now.wall, above.unwrap_or(Version::ZERO))
     }
 

@@ -44,7 +44,7 @@ impl MergedScan {
     }
 
     /// Merges a single, final page from each replica.
-    pub fn of_pages(pages: Vec<Vec<KeyListing>>) -> MergedScan {
+    pub fn from_pages(pages: Vec<Vec<KeyListing>>) -> MergedScan {
         let mut scan = MergedScan::new(pages.len());
         for page in pages {
             scan.add_page(page, false);
@@ -183,7 +183,7 @@ mod tests {
                 last = Some(newest.key.clone());
                 found.push((newest.key, (newest.version, newest.visible)));
             }
-            prop_assert_eq!(found, Vec::from_iter(expected));
+            prop_assert_eq!(found, expected.into_iter().collect::<Vec<_>>());
         }
     }
 }

@@ -60,7 +60,7 @@ fn member(id: u32) -> Member {
 }
 
 impl Net {
-    fn of(nodes: u32, seed: u64) -> Net {
+    fn new(nodes: u32, seed: u64) -> Net {
         let mut net = Net {
             nodes: BTreeMap::new(),
             disks: BTreeMap::new(),
@@ -93,7 +93,7 @@ impl Net {
     }
 
     fn now(&self) -> Now {
-        Now::new(self.monotonic, self.beginning.plus(self.monotonic.since_start()))
+        Now::new(self.monotonic, self.beginning + self.monotonic.since_start())
     }
 
     fn node(&mut self, id: u32) -> &mut Node {
@@ -185,7 +185,7 @@ impl Net {
                         }
                         self.sent += 1;
                         let arrives =
-                            self.monotonic.plus(Duration::from_micros(200 + self.rng.below(800)));
+                            self.monotonic + Duration::from_micros(200 + self.rng.below(800));
                         self.under_way.insert((arrives, self.sent), envelope.clone());
                     }
                 }
@@ -225,14 +225,14 @@ impl Net {
     }
 
     fn advance(&mut self, time: Duration) {
-        let until = self.monotonic.plus(time);
+        let until = self.monotonic + time;
         while self.step(until) {}
     }
 
     fn begin(&mut self, via: u32, key: &str, op: ClientOp, level: Level) -> OperationId {
         self.next_operation += 1;
         let (now, operation) = (self.now(), OperationId(self.next_operation));
-        let deadline = now.monotonic.plus(Duration::SECOND);
+        let deadline = now.monotonic + Duration::SECOND;
         self.node(via).request(
             &now,
             operation,
@@ -261,7 +261,7 @@ impl Net {
     }
 
     fn await_answer(&mut self, operation: OperationId) -> Result<Outcome, Unavailable> {
-        let until = self.monotonic.plus(Duration::from_secs(2));
+        let until = self.monotonic + Duration::from_secs(2);
         loop {
             self.collect();
             if let Some(answer) = self.answers.remove(&operation) {
@@ -323,7 +323,7 @@ impl Net {
 /// reused that version, the replicas would differ undetected.
 #[test]
 fn restart_never_reuses_version() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let (topology, now) = (net.node(1).replica().topology(), net.now());
     let mut versions = BTreeSet::new();
     for value in ["1", "2", "3"] {
@@ -352,7 +352,7 @@ fn restart_never_reuses_version() {
 
 #[test]
 fn any_node_coordinates() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     assert!(net.put(1, "apple", "1", Level::Quorum));
     assert!(net.put(3, "apple", "2", Level::Quorum));
     for via in 1..=3 {
@@ -364,7 +364,7 @@ fn any_node_coordinates() {
 /// The garbage from 0.1 s of heavy writes is compacted away within another 0.5 s.
 #[test]
 fn merging_keeps_up_with_writers() {
-    let mut net = Net::of(3, 5);
+    let mut net = Net::new(3, 5);
     for round in 0..30 {
         for key in 0..500 {
             net.begin_put(1 + key % 3, &format!("key{key}"), &format!("{round}"), Level::Quorum);
@@ -383,8 +383,8 @@ fn merging_keeps_up_with_writers() {
 /// No client triggers the purge. The leader repairs once a minute.
 #[test]
 fn expired_and_deleted_keys_are_purged() {
-    let mut net = Net::of(3, 6);
-    let expires = Some(net.now().wall.plus(Duration::SECOND));
+    let mut net = Net::new(3, 6);
+    let expires = Some(net.now().wall + Duration::SECOND);
     for key in 0..2_000 {
         let op = ClientOp::Put { value: Some(b"brief".as_slice().into()), expires };
         net.begin(1 + key % 3, &format!("session{key}"), op, Level::Quorum);
@@ -407,7 +407,7 @@ fn expired_and_deleted_keys_are_purged() {
 /// acknowledged writes and receives the rest as hints.
 #[test]
 fn restarted_node_receives_missed_writes() {
-    let mut net = Net::of(3, 2);
+    let mut net = Net::new(3, 2);
     assert!(net.put(1, "early", "1", Level::All));
     net.advance(Duration::SECOND);
     net.kill(2);
@@ -434,7 +434,7 @@ fn restarted_node_receives_missed_writes() {
 /// be durable first.
 #[test]
 fn full_disk_node_reads_but_cannot_vote() {
-    let mut net = Net::of(3, 7);
+    let mut net = Net::new(3, 7);
     assert!(net.put(1, "apple", "1", Level::All));
     net.kill(2);
     net.full.insert(NodeId(2));
@@ -466,7 +466,7 @@ fn full_disk_node_reads_but_cannot_vote() {
 #[test]
 fn power_loss_puts_node_in_recovery() {
     for is_full in [false, true] {
-        let mut net = Net::of(3, 8);
+        let mut net = Net::new(3, 8);
         assert!(net.put(1, "apple", "1", Level::All));
         net.kill(2);
         net.boot = 2;
@@ -483,7 +483,7 @@ fn power_loss_puts_node_in_recovery() {
 /// previous run.
 #[test]
 fn reply_to_previous_run_is_dropped() {
-    let mut net = Net::of(3, 4);
+    let mut net = Net::new(3, 4);
     let topology = net.node(1).replica().topology();
     let first_replica =
         |key: &String| topology.replicas(Key::new(key).unwrap().token()).as_slice()[0];
@@ -520,7 +520,7 @@ fn reply_to_previous_run_is_dropped() {
 
 #[test]
 fn join_and_leave_under_load() {
-    let mut net = Net::of(3, 3);
+    let mut net = Net::new(3, 3);
     for key in 0..50 {
         assert!(net.put(1 + key % 3, &format!("key{key}"), "old", Level::Quorum));
     }
@@ -556,7 +556,7 @@ fn removal_needs_voter_or_empty_last_node() {
 
 #[test]
 fn leaving_node_notifies_peers() {
-    let mut net = Net::of(2, 1);
+    let mut net = Net::new(2, 1);
     let now = net.now();
     net.node(2).leave(&now);
     net.advance(MOMENT);
@@ -565,7 +565,7 @@ fn leaving_node_notifies_peers() {
 
 #[test]
 fn task_lookup_matches_run_and_attempt() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let operation = net.begin_put(1, "apple", "1", Level::Quorum);
     let node = net.node(1);
     let find = |run, attempt| {
@@ -580,8 +580,8 @@ fn task_lookup_matches_run_and_attempt() {
 
 #[test]
 fn put_below_floor_takes_higher_version() {
-    let mut net = Net::of(3, 1);
-    let floor = Version { time: net.now().wall.plus(MOMENT), ..Version::ZERO };
+    let mut net = Net::new(3, 1);
+    let floor = Version { time: net.now().wall + MOMENT, ..Version::ZERO };
     for node in net.nodes.values() {
         node.replica().store().raise_floor(Epoch(1), &[TokenRange::ALL], floor).unwrap();
     }
@@ -605,11 +605,11 @@ fn take_messages(node: &mut Node) -> Vec<Envelope> {
 
 #[test]
 fn lagging_clock_still_exceeds_floor() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let (slow, (key, Entry { value, version: floor, .. })) =
         (Now::new(net.monotonic, BEGINNING), net.apple());
     let (node, op) = (net.node(1), ClientOp::Put { value, expires: None });
-    let deadline = slow.monotonic.plus(Duration::SECOND);
+    let deadline = slow.monotonic + Duration::SECOND;
     node.request(
         &slow,
         OperationId(1),
@@ -635,14 +635,14 @@ fn lagging_clock_still_exceeds_floor() {
 
 #[test]
 fn put_retry_uses_newest_epoch() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     net.begin_put(1, "apple", "1", Level::Quorum);
     let (now, mut record) = (net.now(), net.node(1).replica().topology().record().clone());
     let node = net.node(1);
     record.epoch = Epoch(2);
     node.adopt(&now, &Arc::new(Topology::new(record)));
     take_messages(node);
-    wake_coordinator(node, &Now { monotonic: now.monotonic.plus(RETRY_EVERY), ..now });
+    wake_coordinator(node, &Now { monotonic: now.monotonic + RETRY_EVERY, ..now });
     let is_new =
         |sent: &Envelope| matches!(sent.body, Body::Request(Request::Put { epoch: Epoch(2), .. }));
     assert!(take_messages(node).iter().any(is_new));
@@ -651,7 +651,7 @@ fn put_retry_uses_newest_epoch() {
 /// Without the budget, each put would be sent twenty times.
 #[test]
 fn silent_replica_gets_few_resends() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     for number in 0..100 {
         net.begin_put(1, &format!("key{number}"), "1", Level::All);
     }
@@ -660,10 +660,7 @@ fn silent_replica_gets_few_resends() {
     take_messages(node);
     let mut resends = 0;
     for round in 1..20 {
-        wake_coordinator(
-            node,
-            &Now { monotonic: now.monotonic.plus(RETRY_EVERY.times(round)), ..now },
-        );
+        wake_coordinator(node, &Now { monotonic: now.monotonic + RETRY_EVERY * round, ..now });
         resends += take_messages(node).iter().filter(|sent| sent.to == NodeId(2)).count();
     }
     assert_eq!(resends, 10 + 19, "the tokens, and a probe in each round");
@@ -671,7 +668,7 @@ fn silent_replica_gets_few_resends() {
 
 #[test]
 fn answer_lists_hinted_replicas() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     net.kill(2);
     net.advance(Duration::from_secs(10));
     assert!(net.put(1, "apple", "1", Level::Quorum));
@@ -680,8 +677,8 @@ fn answer_lists_hinted_replicas() {
 
 #[test]
 fn restart_resumes_after_noted_time() {
-    let mut net = Net::of(1, 1);
-    let (now, noted) = (net.now(), net.now().wall.plus(Duration::SECOND));
+    let mut net = Net::new(1, 1);
+    let (now, noted) = (net.now(), net.now().wall + Duration::SECOND);
     net.node(1).note_clock(noted);
     net.collect();
     net.kill(1);
@@ -692,7 +689,7 @@ fn restart_resumes_after_noted_time() {
 /// Recording the boot is the last step of a start.
 #[test]
 fn start_fails_if_boot_record_fails() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     let mut open = |disk: Arc<FaultyDisk>| {
         let config = net.config(2, disk, Arc::new(Topology::empty(3, 16)));
         Node::open(config, &net.now(), &mut TopologyCache::default())
@@ -705,7 +702,7 @@ fn start_fails_if_boot_record_fails() {
 
 #[test]
 fn hint_is_sent_when_replica_returns() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     net.kill(2);
     net.advance(Duration::from_secs(10));
     assert!(net.put(1, "apple", "1", Level::Quorum));
@@ -719,7 +716,7 @@ fn hint_is_sent_when_replica_returns() {
 
 #[test]
 fn periodic_hint_delivery_survives_epoch_change() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     let node = net.node(1);
     node.handoff.keep(
@@ -730,7 +727,7 @@ fn periodic_hint_delivery_survives_epoch_change() {
         key,
         entry,
     );
-    net.advance(Hints::CHECK_EVERY.minus(Duration::from_micros(1)));
+    net.advance(Hints::CHECK_EVERY - Duration::from_micros(1));
     let (now, mut record) = (net.now(), net.node(2).replica().topology().record().clone());
     record.epoch = Epoch(2);
     net.node(2).adopt(&now, &Arc::new(Topology::new(record)));
@@ -765,7 +762,7 @@ proptest! {
     /// returns the last write that a quorum acknowledged, or a later one.
     #[test]
     fn acked_writes_survive_faults(seed in any::<u64>()) {
-        let mut net = Net::of(3, seed);
+        let mut net = Net::new(3, seed);
         net.lost_percent = 20;
         let mut written: BTreeMap<String, Vec<(String, bool)>> = BTreeMap::new();
         for round in 0..40_u64 {
@@ -805,7 +802,7 @@ proptest! {
 #[test]
 fn repair_uses_configured_digest_limit() {
     let digests = |digest_ranges| {
-        let mut net = Net::of(5, 1);
+        let mut net = Net::new(5, 1);
         net.nodes
             .values_mut()
             .for_each(|node| node.set_limits(Limits { digest_ranges, ..Limits::DEFAULT }));
@@ -823,7 +820,7 @@ fn repair_uses_configured_digest_limit() {
 #[test]
 fn rare_branch_makes_follower_doubt_leader() {
     for on in [false, true] {
-        let (mut net, mut has_doubted) = (Net::of(3, 1), false);
+        let (mut net, mut has_doubted) = (Net::new(3, 1), false);
         net.node(2).set_rare_branches(on);
         while net.step(Time::after_start(Duration::from_secs(60))) {
             has_doubted |= net.node(2).agent().election().leader().is_none();

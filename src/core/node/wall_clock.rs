@@ -66,7 +66,7 @@ impl ClockWatch {
         let ClockWatch { last, steady_since, .. } = *self;
         self.last = *now;
 
-        let expected = last.wall.plus(now.monotonic.since(last.monotonic));
+        let expected = last.wall + now.monotonic.since(last.monotonic);
         if expected.0.abs_diff(now.wall.0) <= MAX_AHEAD.as_micros() {
             return;
         }
@@ -84,7 +84,7 @@ impl ClockWatch {
                 && (steady_since..=expected).contains(&version.time)
                 && !is_above_future(version);
             if is_age_known {
-                self.set_deadline(&key, version, now.monotonic.plus(expires.since(expected)));
+                self.set_deadline(&key, version, now.monotonic + expires.since(expected));
             } else {
                 self.restart_ttl(now, &key, version, expires);
             }
@@ -126,7 +126,7 @@ impl ClockWatch {
             match store.expire_value(&key, version) {
                 Ok(Some(position)) => commits.add(Durability::Policy(position), None),
                 Err(_) if store.failure().is_none() => {
-                    self.set_deadline(&key, version, now.monotonic.plus(DISK_RETRY_AFTER));
+                    self.set_deadline(&key, version, now.monotonic + DISK_RETRY_AFTER);
                 }
                 // Safe to ignore the error: a failed WAL refuses every later request.
                 Ok(None) | Err(_) => {}
@@ -151,8 +151,8 @@ impl ClockWatch {
     fn restart_ttl(&mut self, now: &Now, key: &Key, version: Version, expires: Time) {
         if is_from_future(version, now.wall) && !is_above_future(version) {
             // The version may have been ahead of the clock that the TTL was added to.
-            let ttl = expires.plus(MAX_AHEAD).since(version.time);
-            self.set_deadline(key, version, now.monotonic.plus(ttl));
+            let ttl = (expires + MAX_AHEAD).since(version.time);
+            self.set_deadline(key, version, now.monotonic + ttl);
         }
     }
 }

@@ -444,7 +444,7 @@ impl Agent {
             && let Some((epoch, node)) = self.membership.newest_epoch()
             && epoch > self.adopted.epoch()
         {
-            self.fetch_at = now.plus(FETCH_EVERY);
+            self.fetch_at = now + FETCH_EVERY;
             out.messages.push((node, AgentMessage::Fetch));
         }
     }

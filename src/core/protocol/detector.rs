@@ -107,6 +107,6 @@ impl Arrivals {
     /// Shortens the current silence by `pause`, a time in which the observer itself could not
     /// listen.
     pub(crate) fn forgive(&mut self, pause: Duration, now: Time) {
-        self.last = self.last.plus(pause).min(now).max(self.last);
+        self.last = (self.last + pause).min(now).max(self.last);
     }
 }

@@ -546,8 +546,8 @@ impl Election {
     fn reset_timer(&mut self, now: Time, rng: &mut dyn FnMut() -> u64) {
         let ElectionOptions { shortest_timeout, longest_timeout, .. } = self.options;
         // Random timeouts make split votes unlikely.
-        let spread = longest_timeout.minus(shortest_timeout).as_micros().saturating_add(1);
-        self.deadline = now.plus(shortest_timeout).plus(Duration::from_micros(rng() % spread));
+        let spread = (longest_timeout - shortest_timeout).as_micros().saturating_add(1);
+        self.deadline = now + shortest_timeout + Duration::from_micros(rng() % spread);
     }
 
     fn newest(&self) -> TopologyOrder {

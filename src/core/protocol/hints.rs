@@ -174,13 +174,7 @@ impl Hints {
         put: PutAttempt,
         now: Time,
     ) -> Option<HintOutcome> {
-        self.insert(Hint {
-            target,
-            key,
-            entry,
-            expires: now.plus(self.options.ttl),
-            put: Some(put),
-        })
+        self.insert(Hint { target, key, entry, expires: now + self.options.ttl, put: Some(put) })
     }
 
     fn insert(&mut self, hint: Hint) -> Option<HintOutcome> {
@@ -259,7 +253,7 @@ impl Hints {
     pub(crate) fn next_check(&self, now: Time) -> Time {
         let ends_of_pauses =
             self.queues.values().map(|queue| queue.pace.resume_at()).filter(|at| *at > now);
-        ends_of_pauses.fold(now.plus(Hints::CHECK_EVERY), Time::min)
+        ends_of_pauses.fold(now + Hints::CHECK_EVERY, Time::min)
     }
 
     /// Records the latency of a reply to a hint. The hint may already have ended.

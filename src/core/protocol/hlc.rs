@@ -107,7 +107,7 @@ impl HybridClock {
 
         // `last` stays where it is, or the writes of all other keys would move into the future too.
         self.above_future = self.above_future.wrapping_add(1);
-        let time = version.time.plus(Duration::from_micros(1));
+        let time = version.time + Duration::from_micros(1);
         self.observe_time(now, time);
         let above = Version {
             time,
@@ -153,7 +153,7 @@ impl HybridClock {
     /// there is no tolerance, or that version would hide writes during the last 500 ms before its
     /// timestamp.
     pub(crate) fn horizon(&self, now: Time) -> Time {
-        if Some(now) < self.future { now } else { now.plus(MAX_AHEAD) }
+        if Some(now) < self.future { now } else { now + MAX_AHEAD }
     }
 
     /// Resets the clock if physical time has jumped backwards.
@@ -174,7 +174,7 @@ impl HybridClock {
     fn count_on(&self, counter: Option<u32>) -> Version {
         match counter {
             Some(counter) if counter < ABOVE_FUTURE => Version { counter, ..self.last },
-            _ => self.first_at(self.last.time.plus(Duration::from_micros(1))),
+            _ => self.first_at(self.last.time + Duration::from_micros(1)),
         }
     }
 

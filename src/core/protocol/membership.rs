@@ -224,9 +224,10 @@ impl Membership {
 
         // Jitter keeps nodes that started together from gossiping in lockstep.
         let jitter = self.options.interval.as_micros() / 4;
-        self.wake_at = now.plus(Duration::from_micros(
-            self.options.interval.as_micros() - jitter / 2 + rng() % jitter.max(1),
-        ));
+        self.wake_at = now
+            + Duration::from_micros(
+                self.options.interval.as_micros() - jitter / 2 + rng() % jitter.max(1),
+            );
 
         // The node is silent until its incarnation is durable. Otherwise a restart could use the
         // same one again.
@@ -414,7 +415,7 @@ impl Membership {
     }
 
     fn forgive(&mut self, pause: Duration, now: Time) {
-        self.last_contact = self.last_contact.plus(pause).min(now);
+        self.last_contact = (self.last_contact + pause).min(now);
         for member in &mut self.members {
             member.forgive(pause, now);
         }

@@ -17,7 +17,7 @@ use crate::types::{Duration, NodeId, Time};
 
 /// Returns the pause that follows a reply with latency `took` from a busy replica.
 fn pause_after(took: Duration) -> Duration {
-    took.times(PAUSE_FACTOR).min(MAX_PAUSE)
+    (took * PAUSE_FACTOR).min(MAX_PAUSE)
 }
 
 /// The pace of one node's hints to one replica.
@@ -54,13 +54,12 @@ impl HintPace {
     pub(crate) fn on_answer(&mut self, now: Time, took: Duration, max_window: usize) {
         self.fastest = self.fastest.min(took);
         // The threshold scales with latency, because a slow network has more jitter.
-        let has_queued =
-            took.minus(self.fastest) > QUICK_ANSWER.max(self.fastest.divided_by(JITTER_DIVISOR));
+        let has_queued = took - self.fastest > QUICK_ANSWER.max(self.fastest / JITTER_DIVISOR);
         self.window = if has_queued { 1 } else { max_window.min(self.window + 1) };
 
         // The pause ignores `fastest`, which includes queueing time if the hints began during an
         // overload.
-        self.resume_at = if took > QUICK_ANSWER { now.plus(pause_after(took)) } else { now };
+        self.resume_at = if took > QUICK_ANSWER { now + pause_after(took) } else { now };
     }
 
     /// Records that a hint has timed out.
@@ -97,21 +96,21 @@ impl StreamPace {
             return false;
         }
         // The reply will set the real pause. Until then, no other request goes to a busy node.
-        pace.resume_at = now.plus(MAX_PAUSE);
+        pace.resume_at = now + MAX_PAUSE;
         true
     }
 
     /// Records the latency of one of the change's own requests.
     pub(crate) fn on_answer(&mut self, now: Time, node: NodeId, took: Duration) {
-        self.measure(node, took).resume_at = now.plus(pause_after(took));
+        self.measure(node, took).resume_at = now + pause_after(took);
     }
 
     /// Records the latency of a client request.
     pub(crate) fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
         let pace = self.measure(node, took);
         // The threshold scales with latency, because a slow network has more jitter.
-        if took.minus(pace.fastest) > MAX_CLIENT_DELAY.max(pace.fastest) {
-            pace.busy_until = now.plus(BUSY_FOR);
+        if took - pace.fastest > MAX_CLIENT_DELAY.max(pace.fastest) {
+            pace.busy_until = now + BUSY_FOR;
         }
     }
 

@@ -153,7 +153,7 @@ impl ReplicaLoad {
         let Some(took) = self.recent_answer(now) else {
             return now.since(self.last_sent) >= RETRY_EVERY;
         };
-        let is_idle = waited.divided_by(IDLE_FACTOR) >= took.minus(self.fastest);
+        let is_idle = waited / IDLE_FACTOR >= took - self.fastest;
 
         // Under overload this is rare: an operation waits so long only if the replies take longer
         // than the time left.
@@ -170,8 +170,7 @@ impl ReplicaLoad {
     /// Returns false if an extra request would wait in the queue for much of the time that the
     /// operation has `waited`.
     fn is_worth_a_token(&self, now: Time, waited: Duration) -> bool {
-        self.recent_answer(now)
-            .is_none_or(|took| waited.divided_by(TOKEN_FACTOR) >= took.minus(self.fastest))
+        self.recent_answer(now).is_none_or(|took| waited / TOKEN_FACTOR >= took - self.fastest)
     }
 
     /// Returns the latency of the newest reply, if it arrived within [`RECENT`].
@@ -201,7 +200,7 @@ impl SentRequests {
     /// Returns when to retry a withheld hedge. The interval grows with the wait, so an operation
     /// needs few timers.
     pub(crate) fn next_try(&self, now: Time) -> Time {
-        now.plus(now.since(self.asked_at).divided_by(NEXT_TRY_DIVISOR).max(Duration::MILLISECOND))
+        now + (now.since(self.asked_at) / NEXT_TRY_DIVISOR).max(Duration::MILLISECOND)
     }
 
     fn last_to(&self, replica: NodeId) -> Time {

@@ -246,7 +246,14 @@ impl Coordinator {
             }
             check_read_size(size)
         };
-        self.each_key(Phase::Read, &Vec::from_iter(keys), None, |_| KeyStep::Get, note).await?;
+        self.each_key(
+            Phase::Read,
+            &keys.into_iter().collect::<Vec<_>>(),
+            None,
+            |_| KeyStep::Get,
+            note,
+        )
+        .await?;
 
         let values: Vec<Found> =
             transaction.reads.iter().map(|key| values.get(key).cloned().flatten()).collect();
@@ -343,7 +350,14 @@ impl Coordinator {
             let has_lost_intent = entry.intent().is_none() && written.binary_search(key).is_ok();
             if has_changed || has_lost_intent { Err(TransactionError::Conflict) } else { Ok(()) }
         };
-        self.each_key(Phase::Validate, &Vec::from_iter(keys), own, |_| KeyStep::Get, check).await
+        self.each_key(
+            Phase::Validate,
+            &keys.into_iter().collect::<Vec<_>>(),
+            own,
+            |_| KeyStep::Get,
+            check,
+        )
+        .await
     }
 
     /// Step 5: runs the one write by which a transaction takes effect.
@@ -434,7 +448,7 @@ impl Coordinator {
     /// earlier `defeats`.
     async fn give_way(&self, started: Time, defeats: u32) {
         let Clocks { now, version } = self.context.clocks();
-        let limit = now.since(started).max(FIRST_PAUSE).times(1 << defeats).min(MAX_RIVAL_PAUSE);
+        let limit = (now.since(started).max(FIRST_PAUSE) * (1 << defeats)).min(MAX_RIVAL_PAUSE);
         // No other node has this version, so its hash is as good as a random number.
         let random = xxh3_64(version.to_string().as_bytes());
         self.context.pause(Duration::from_micros(1 + random % limit.as_micros())).await;
@@ -495,7 +509,7 @@ impl Coordinator {
     async fn finish(&self, id: TransactionId, known: Vec<Key>) -> Result<(), Box<StepFailure>> {
         let record = self.decide(id, self.max_wait).await?;
         let keys: BTreeSet<Key> = record.keys.iter().cloned().chain(known).collect();
-        self.clean_up(id, &record, &Vec::from_iter(keys)).await
+        self.clean_up(id, &record, &keys.into_iter().collect::<Vec<_>>()).await
     }
 
     /// Returns the final record of a transaction. Aborts it if it is still pending after its
@@ -524,13 +538,13 @@ impl Coordinator {
 
             let now = self.context.clocks().now;
             reads += 1;
-            read_time = read_time.plus(now.since(started));
-            age = age.plus(now.since(started));
-            let left = pending_timeout(max_wait, read_time.divided_by(reads), &record).minus(age);
+            read_time += now.since(started);
+            age += now.since(started);
+            let left = pending_timeout(max_wait, read_time / reads, &record) - age;
             if left > Duration::ZERO {
                 self.context.pause(pause.min(left)).await;
-                age = age.plus(pause.min(left));
-                pause = pause.plus(pause).min(MAX_PAUSE);
+                age += pause.min(left);
+                pause = (pause + pause).min(MAX_PAUSE);
                 continue;
             }
 
@@ -571,12 +585,12 @@ fn pending_timeout(max_wait: Duration, round_trip: Duration, record: &Record) ->
         return Duration::ZERO;
     }
     let windows = (record.keys.len() / WINDOW) as u64 + u64::from(record.read_windows);
-    max_wait.max(round_trip.times(PENDING_ROUND_TRIPS + windows * ROUND_TRIPS_PER_WINDOW))
+    max_wait.max(round_trip * (PENDING_ROUND_TRIPS + windows * ROUND_TRIPS_PER_WINDOW))
 }
 
 /// Returns the [`Blocker::max_wait`] of a request with this `timeout`: a quarter, at most 250 ms.
 pub(crate) fn max_wait(timeout: Duration) -> Duration {
-    timeout.min(Duration::SECOND).divided_by(4)
+    timeout.min(Duration::SECOND) / 4
 }
 
 /// The default limit on keys whose steps run concurrently.

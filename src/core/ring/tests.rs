@@ -67,7 +67,7 @@ fn find(moves: &[RangeMove], token: Token) -> Option<&RangeMove> {
 /// If these tokens change, the hash version must too, because keys in existing clusters would move.
 #[test]
 fn tokens_are_pinned() {
-    let ring = Ring::of_members(&[member(1, "node1", 2), member(2, "A", 1)], 1);
+    let ring = Ring::from_members(&[member(1, "node1", 2), member(2, "A", 1)], 1);
     let tokens: Vec<_> = ring.tokens().map(|(token, node)| (token.0, node.0)).collect();
     assert_eq!(
         tokens,
@@ -77,8 +77,8 @@ fn tokens_are_pinned() {
 
 #[test]
 fn adding_vnodes_keeps_existing_tokens() {
-    let light: BTreeSet<_> = Ring::of_members(&[member(1, "a", 10)], 1).tokens().collect();
-    let heavy: BTreeSet<_> = Ring::of_members(&[member(1, "a", 20)], 1).tokens().collect();
+    let light: BTreeSet<_> = Ring::from_members(&[member(1, "a", 10)], 1).tokens().collect();
+    let heavy: BTreeSet<_> = Ring::from_members(&[member(1, "a", 20)], 1).tokens().collect();
     assert!(light.is_subset(&heavy));
     assert_eq!((light.len(), heavy.len()), (10, 20));
 }
@@ -91,11 +91,11 @@ fn members_with_one_label_all_get_keys() {
         member(3, "cache", 8),
         member(4, "spare", 8),
     ];
-    let ring = Ring::of_members(&members, 4);
+    let ring = Ring::from_members(&members, 4);
     assert_eq!(ring.tokens().count(), 4 * 8);
     assert!(ring.ranges().all(|(_, owners)| owners.len() == 4));
     members.reverse();
-    assert_eq!(Ring::of_members(&members, 4), ring);
+    assert_eq!(Ring::from_members(&members, 4), ring);
 }
 
 #[test]
@@ -129,12 +129,12 @@ proptest! {
         let label_of = |node: NodeId, of: &[Member]| {
             of.iter().find(|member| member.id == node).expect("a member").label.clone()
         };
-        let (one, two) = (Ring::of_members(&joined, copies), Ring::of_members(&renumbered, copies));
+        let (one, two) = (Ring::from_members(&joined, copies), Ring::from_members(&renumbered, copies));
         let named = |ring: &Ring, of: &[Member]| -> Vec<_> {
             ring.tokens().map(|(token, node)| (token, label_of(node, of))).collect()
         };
         prop_assert_eq!(named(&one, &joined), named(&two, &renumbered));
-        prop_assert_eq!(Ring::of_members(&rejoined, copies).fingerprint(), one.fingerprint());
+        prop_assert_eq!(Ring::from_members(&rejoined, copies).fingerprint(), one.fingerprint());
         for token in borders(&[&one]) {
             let names = |ring: &Ring, of: &[Member]| -> Vec<_> {
                 ring.owners(token).as_slice().iter().map(|node| label_of(*node, of)).collect()
@@ -145,7 +145,7 @@ proptest! {
 
     #[test]
     fn tokens_are_sorted_unique_and_complete(members in members(), copies in 1_u8..=7) {
-        let ring = Ring::of_members(&members, copies);
+        let ring = Ring::from_members(&members, copies);
         prop_assert!(
             ring.tokens().zip(ring.tokens().skip(1)).all(|((one, _), (two, _))| one < two)
         );
@@ -160,7 +160,7 @@ proptest! {
 
 #[test]
 fn empty_ring_has_no_owners() {
-    let ring = Ring::of_members(&[], 3);
+    let ring = Ring::from_members(&[], 3);
     assert_eq!(ring.owners(Token(5)), &Replicas::NONE);
     assert_eq!(ring.ranges().collect::<Vec<_>>(), [(TokenRange::ALL, &Replicas::NONE)]);
     assert_eq!(ring.tokens().count(), 0);
@@ -202,7 +202,7 @@ fn min_and_max_tokens_have_owners() {
 
 #[test]
 fn single_member_owns_whole_ring() {
-    let ring = Ring::of_members(&[member(4, "only", 1)], 3);
+    let ring = Ring::from_members(&[member(4, "only", 1)], 3);
     for token in [0, 1 << 40, u64::MAX] {
         assert_eq!(ring.owners(Token(token)), &replicas(&[4]));
     }
@@ -211,8 +211,8 @@ fn single_member_owns_whole_ring() {
 #[test]
 fn replica_count_is_clamped() {
     let members = cluster("n", 9, 4);
-    assert_eq!(Ring::of_members(&members, 0).owners(Token(0)).len(), 1);
-    assert_eq!(Ring::of_members(&members, u8::MAX).owners(Token(0)).len(), MAX_COPIES);
+    assert_eq!(Ring::from_members(&members, 0).owners(Token(0)).len(), 1);
+    assert_eq!(Ring::from_members(&members, u8::MAX).owners(Token(0)).len(), MAX_COPIES);
     assert_eq!(NaiveRing::new(&members, 0).owners(Token(0)).len(), 1);
     assert_eq!(NaiveRing::new(&members, u8::MAX).owners(Token(0)).len(), MAX_COPIES);
 }
@@ -226,7 +226,7 @@ proptest! {
         copies in 1_u8..=7,
         anywhere in prop::collection::vec(any::<u64>(), 32),
     ) {
-        let (ring, naive) = (Ring::of_members(&members, copies), NaiveRing::new(&members, copies));
+        let (ring, naive) = (Ring::from_members(&members, copies), NaiveRing::new(&members, copies));
         for token in borders(&[&ring]).into_iter().chain(anywhere.into_iter().map(Token)) {
             let owners = ring.owners(token);
             prop_assert_eq!(owners, &naive.owners(token));
@@ -274,7 +274,7 @@ fn check_diff(
     copies: u8,
     anywhere: &[u64],
 ) -> Result<(), TestCaseError> {
-    let (from, to) = (Ring::of_members(old, copies), Ring::of_members(new, copies));
+    let (from, to) = (Ring::from_members(old, copies), Ring::from_members(new, copies));
     let (naive_from, naive_to) = (NaiveRing::new(old, copies), NaiveRing::new(new, copies));
     let moves = from.diff(&to);
     for token in borders(&[&from, &to]).into_iter().chain(anywhere.iter().copied().map(Token)) {
@@ -304,7 +304,7 @@ fn check_diff(
 
 #[test]
 fn diff_with_empty_ring_moves_everything() {
-    let (nothing, one) = (Ring::of_members(&[], 3), Ring::of_members(&[member(1, "a", 8)], 3));
+    let (nothing, one) = (Ring::from_members(&[], 3), Ring::from_members(&[member(1, "a", 8)], 3));
     let (range, a) = (TokenRange::ALL, replicas(&[1]));
     assert_eq!(nothing.diff(&one), [RangeMove { range, old: Replicas::NONE, new: a }]);
     assert_eq!(one.diff(&nothing), [RangeMove { range, old: a, new: Replicas::NONE }]);
@@ -346,7 +346,7 @@ proptest! {
     ) {
         let newcomer = member(77, "newcomer", vnodes);
         let joined: Vec<_> = members.iter().cloned().chain([newcomer.clone()]).collect();
-        for moved in Ring::of_members(&members, copies).diff(&Ring::of_members(&joined, copies)) {
+        for moved in Ring::from_members(&members, copies).diff(&Ring::from_members(&joined, copies)) {
             prop_assert_eq!(moved.new.without(&moved.old), replicas(&[77]));
             let replaced = moved.old.without(&moved.new).len();
             prop_assert_eq!(replaced, usize::from(members.len() >= usize::from(copies)));
@@ -361,7 +361,7 @@ proptest! {
         anywhere in prop::collection::vec(any::<u64>(), 16),
     ) {
         let (leaver, rest) = (&members[0], &members[1..]);
-        for moved in Ring::of_members(&members, copies).diff(&Ring::of_members(rest, copies)) {
+        for moved in Ring::from_members(&members, copies).diff(&Ring::from_members(rest, copies)) {
             prop_assert_eq!(moved.old.without(&moved.new), replicas(&[leaver.id.0]));
             let gained = moved.new.without(&moved.old).len();
             prop_assert_eq!(gained, usize::from(members.len() > usize::from(copies)));
@@ -403,7 +403,7 @@ proptest! {
 
 /// Returns each node's share of the ring as primary owner.
 fn shares(members: &[Member]) -> Vec<f64> {
-    let ring = Ring::of_members(members, 1);
+    let ring = Ring::from_members(members, 1);
     let width = |range: TokenRange| (range.last.0 - range.first.0) as f64 + 1.0;
     let owned = |id: NodeId| -> f64 {
         ring.ranges().filter(|(_, owners)| owners.contains(id)).map(|(range, _)| width(range)).sum()
@@ -465,19 +465,19 @@ fn shares_are_proportional_to_vnodes() {
 fn fingerprints_distinguish_rings() {
     let members = cluster("n", 5, 16);
     let rings = [
-        Ring::of_members(&members, 3),
-        Ring::of_members(&members, 2),
-        Ring::of_members(&members[1..], 3),
-        Ring::of_members(&cluster("n", 5, 17), 3),
-        Ring::of_members(&[], 3),
+        Ring::from_members(&members, 3),
+        Ring::from_members(&members, 2),
+        Ring::from_members(&members[1..], 3),
+        Ring::from_members(&cluster("n", 5, 17), 3),
+        Ring::from_members(&[], 3),
         // These differ only in their tokens, or only in their owners.
-        Ring::of_members(&[member(1, "a", 1)], 1),
-        Ring::of_members(&[member(1, "b", 1)], 1),
-        Ring::of_members(&[member(2, "a", 1)], 1),
+        Ring::from_members(&[member(1, "a", 1)], 1),
+        Ring::from_members(&[member(1, "b", 1)], 1),
+        Ring::from_members(&[member(2, "a", 1)], 1),
     ];
     let prints: BTreeSet<_> = rings.iter().map(Ring::fingerprint).collect();
     assert_eq!(prints.len(), rings.len());
-    assert_eq!(rings[0].fingerprint(), Ring::of_members(&members, 3).fingerprint());
+    assert_eq!(rings[0].fingerprint(), Ring::from_members(&members, 3).fingerprint());
     assert_eq!(
         rings[0].fingerprint(),
         103_327_371_886_325_013,
@@ -489,7 +489,7 @@ fn fingerprints_distinguish_rings() {
 #[test]
 fn ring_scales_to_1000_nodes() {
     let members = cluster("n", 1_000, 128);
-    let (ring, naive) = (Ring::of_members(&members, 3), NaiveRing::new(&members, 3));
+    let (ring, naive) = (Ring::from_members(&members, 3), NaiveRing::new(&members, 3));
     assert_eq!(ring.tokens().count(), 128_000);
     for probe in 0..10_000_u64 {
         let token = Token(xxh3_64(&probe.to_le_bytes()));
@@ -502,7 +502,7 @@ fn ring_scales_to_1000_nodes() {
 #[test]
 fn skewed_weights_match_naive_ring() {
     let members = [member(1, "a", 4_096), member(2, "b", 4_096), member(3, "c", 1)];
-    let (ring, naive) = (Ring::of_members(&members, 3), NaiveRing::new(&members, 3));
+    let (ring, naive) = (Ring::from_members(&members, 3), NaiveRing::new(&members, 3));
     for probe in 0..50_u64 {
         let token = Token(xxh3_64(&probe.to_le_bytes()));
         assert_eq!(ring.owners(token), &naive.owners(token));
@@ -540,11 +540,11 @@ proptest! {
         let mut after = before.clone();
         prop_assert!(after.add_node("new", 2.0));
         for key in &keys {
-            let mut kept = Vec::from_iter(after.replicas(key));
+            let mut kept: Vec<_> = after.replicas(key).collect();
             prop_assert_eq!(kept.len(), usize::from(replicas).min(weights.len() + 1));
             prop_assert_eq!(kept.first().copied(), after.primary(key));
             kept.retain(|name| *name != "new");
-            prop_assert!(Vec::from_iter(before.replicas(key)).starts_with(&kept));
+            prop_assert!(before.replicas(key).collect::<Vec<_>>().starts_with(&kept));
         }
 
         // So a removal moves only the keys of its node.
@@ -566,7 +566,7 @@ fn a_name_counts_once() {
     assert!(!ring.add_node("a", 5.0));
     assert!(!ring.remove_node("c"));
     assert_eq!(ring, Ring::new(["a", "b"]));
-    assert_eq!(Vec::from_iter(ring.nodes()), ["a", "b"]);
+    assert_eq!(ring.nodes().collect::<Vec<_>>(), ["a", "b"]);
     assert_eq!(
         format!("{ring:?}"),
         r#"Ring { nodes: [("a", 1.0, "a"), ("b", 1.0, "a")], replicas: 3, vnodes: 128 }"#
@@ -578,7 +578,7 @@ fn any_bytes_are_a_key() {
     for key in [&[][..], &[0xff; 5_000]] {
         assert_eq!(Ring::new(["only"]).primary(key), Some("only"));
         assert_eq!(
-            (Ring::default().primary(key), Vec::from_iter(Ring::default().replicas(key))),
+            (Ring::default().primary(key), Ring::default().replicas(key).collect::<Vec<_>>()),
             (None, Vec::new())
         );
     }
@@ -598,16 +598,19 @@ fn weights_and_settings_are_kept_within_limits() {
 
 #[test]
 fn ring_of_members_knows_their_names() {
-    let ring = Ring::of_members(&[member(9, "b", 128), member(1, "a", 256)], 3);
+    let ring = Ring::from_members(&[member(9, "b", 128), member(1, "a", 256)], 3);
     let named = Ring::weighted([("a", 2.0), ("b", 1.0)]);
-    assert_eq!(Vec::from_iter(ring.replicas("apple")), Vec::from_iter(named.replicas("apple")));
+    assert_eq!(
+        ring.replicas("apple").collect::<Vec<_>>(),
+        named.replicas("apple").collect::<Vec<_>>()
+    );
     assert_eq!(ring.with_replicas(3), named);
 }
 
 #[test]
 fn range_is_owned_only_if_all_its_arcs_are() {
     let ring = Ring::new(["a", "b", "c", "d"]).with_vnodes(4);
-    let arcs = Vec::from_iter(ring.ranges());
+    let arcs: Vec<_> = ring.ranges().collect();
     for run in (1..=arcs.len()).flat_map(|length| arcs.windows(length)) {
         let range = TokenRange { first: run[0].0.first, last: run[run.len() - 1].0.last };
         assert_eq!(

@@ -234,10 +234,10 @@ impl Topology {
     /// [`Topology::decode`] for untrusted input.
     pub fn new(mut record: TopologyRecord) -> Topology {
         record.members.sort_by_key(|member| member.id);
-        let ring = Ring::of_members(&record.members, record.copies);
+        let ring = Ring::from_members(&record.members, record.copies);
         let change = record.change.as_mut().map(|(stage, members)| {
             members.sort_by_key(|member| member.id);
-            let next = Ring::of_members(members, record.copies);
+            let next = Ring::from_members(members, record.copies);
             RingTransition { stage: *stage, moves: ring.diff(&next), ring: next }
         });
         Topology { record, ring, change }

@@ -89,7 +89,7 @@ impl<V> KeyMap<V> {
     /// Removes the entries that `select` accepts, and returns them. O(entries).
     pub fn extract_if(&mut self, select: impl Fn(&Key, &V) -> bool) -> Vec<(Key, V)> {
         let selected = self.iter().filter(|(key, value)| select(key, value));
-        let keys = Vec::from_iter(selected.map(|(key, _)| key.clone()));
+        let keys: Vec<_> = selected.map(|(key, _)| key.clone()).collect();
         // Backwards, so that a removal moves only an entry that stays.
         keys.into_iter()
             .rev()

@@ -155,7 +155,7 @@ pub struct KeyListing {
 }
 
 impl KeyListing {
-    fn of(key: Key, slot: Slot, now: Time) -> KeyListing {
+    fn new(key: Key, slot: Slot, now: Time) -> KeyListing {
         let Slot { version, has_intent, .. } = slot;
         KeyListing { key, version, visible: !slot.is_dead(now), has_intent }
     }

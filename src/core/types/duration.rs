@@ -1,5 +1,7 @@
 //! A length of time.
 
+use std::ops::{Add, AddAssign, Div, Mul, Sub};
+
 use serde::{Deserialize, Serialize};
 
 /// A length of time in whole microseconds, such as a timeout, a TTL or a latency. A point in time
@@ -45,32 +47,62 @@ impl Duration {
         self.0
     }
 
-    /// Returns the sum, saturating at [`Duration::MAX`].
+    /// Like `+`, for constants.
     #[must_use]
     pub const fn plus(self, other: Duration) -> Duration {
         Duration(self.0.saturating_add(other.0))
     }
 
-    /// Returns the difference, or zero if `other` is longer.
-    #[must_use]
-    pub const fn minus(self, other: Duration) -> Duration {
-        Duration(self.0.saturating_sub(other.0))
-    }
-
-    /// Returns the product, saturating at [`Duration::MAX`].
+    /// Like `*`, for constants.
     #[must_use]
     pub const fn times(self, factor: u64) -> Duration {
         Duration(self.0.saturating_mul(factor))
     }
+}
 
-    /// Returns the quotient, rounded down.
-    ///
-    /// # Panics
-    ///
-    /// If `divisor` is 0.
+/// Saturates at [`Duration::MAX`].
+impl Add for Duration {
+    type Output = Duration;
+
     #[inline]
-    #[must_use]
-    pub const fn divided_by(self, divisor: u64) -> Duration {
+    fn add(self, other: Duration) -> Duration {
+        self.plus(other)
+    }
+}
+
+impl AddAssign for Duration {
+    #[inline]
+    fn add_assign(&mut self, other: Duration) {
+        *self = *self + other;
+    }
+}
+
+/// Saturates at zero.
+impl Sub for Duration {
+    type Output = Duration;
+
+    #[inline]
+    fn sub(self, other: Duration) -> Duration {
+        Duration(self.0.saturating_sub(other.0))
+    }
+}
+
+/// Saturates at [`Duration::MAX`].
+impl Mul<u64> for Duration {
+    type Output = Duration;
+
+    #[inline]
+    fn mul(self, factor: u64) -> Duration {
+        self.times(factor)
+    }
+}
+
+/// Rounds down, and panics if the divisor is 0.
+impl Div<u64> for Duration {
+    type Output = Duration;
+
+    #[inline]
+    fn div(self, divisor: u64) -> Duration {
         Duration(self.0 / divisor)
     }
 }
@@ -96,10 +128,11 @@ mod tests {
     #[test]
     fn arithmetic_saturates() {
         assert_eq!(Duration::from_secs(u64::MAX), Duration::MAX);
-        assert_eq!(Duration::MAX.plus(Duration::SECOND), Duration::MAX);
-        assert_eq!(Duration::MILLISECOND.minus(Duration::SECOND), Duration::ZERO);
-        assert_eq!(Time(1).plus(Duration::MAX), Time::NEVER);
-        assert_eq!(Time(1).minus(Duration::SECOND), Time(0));
+        assert_eq!(Duration::MAX + Duration::SECOND, Duration::MAX);
+        assert_eq!(Duration::MILLISECOND - Duration::SECOND, Duration::ZERO);
+        assert_eq!(Duration::MAX * 2, Duration::MAX);
+        assert_eq!(Time(1) + Duration::MAX, Time::NEVER);
+        assert_eq!(Time(1) - Duration::SECOND, Time(0));
         assert_eq!(Time(1).since(Time(2)), Duration::ZERO);
     }
 

@@ -35,7 +35,9 @@ pub fn printable(bytes: &[u8]) -> Cow<'_, str> {
 pub fn lines(bytes: &[u8]) -> Cow<'_, str> {
     match plain_text(bytes, true) {
         Some(text) => text.into(),
-        None => Vec::from_iter(bytes.split(|byte| *byte == b'\n').map(escaped)).join("\n").into(),
+        None => {
+            bytes.split(|byte| *byte == b'\n').map(escaped).collect::<Vec<_>>().join("\n").into()
+        }
     }
 }
 

@@ -38,7 +38,7 @@ impl Key {
         if bytes.is_empty() || bytes.len() > Self::MAX_LEN {
             return Err(LimitError::Key { len: bytes.len(), max: Self::MAX_LEN });
         }
-        Ok(Key { token: Token::of(bytes), bytes: KeyBytes::new(bytes) })
+        Ok(Key { token: Token::from_key(bytes), bytes: KeyBytes::new(bytes) })
     }
 
     /// Returns the hidden key of this key's ballot. It has the same token and bytes, and comes next

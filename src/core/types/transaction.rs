@@ -60,7 +60,7 @@ impl KeyWrite {
         match self.expiry {
             _ if self.value.is_none() => None,
             Expiry::Never => None,
-            Expiry::After(ttl) => Some(now.plus(ttl)),
+            Expiry::After(ttl) => Some(now + ttl),
             Expiry::At(time) => Some(time),
         }
     }
@@ -95,7 +95,7 @@ impl Transaction {
         let mut named = self.conditions.keys().chain(&self.reads).chain(self.writes.keys());
         let needs_record =
             self.writes.keys().next().is_some_and(|written| named.any(|key| key != written));
-        timeout.times(1 + u64::from(needs_record) + keys as u64 / 1_000)
+        timeout * (1 + u64::from(needs_record) + keys as u64 / 1_000)
     }
 
     /// Checks the transaction's size, and that no value exceeds `max_value` bytes.
@@ -218,7 +218,7 @@ impl IntentChange {
     /// Returns the entry that follows `old` at `version`, or `None` if nothing changes. Only a new
     /// value gets a new id.
     pub(crate) fn apply(&self, old: &Entry, version: Version) -> Option<Entry> {
-        let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::of(old.version));
+        let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::new(old.version));
         let with_intent =
             |intent| Entry { version, lineage: Some(lineage.with_intent(intent)), ..old.clone() };
         match (self, old.intent()) {

@@ -124,7 +124,7 @@ impl Lineage {
 
     /// Returns the lineage of an entry that a plain put has written, or of a missing key with this
     /// floor.
-    pub(crate) fn of(id: Version) -> Lineage {
+    pub(crate) fn new(id: Version) -> Lineage {
         Lineage(Arc::new((vec![id], None)))
     }
 

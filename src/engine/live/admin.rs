@@ -63,7 +63,7 @@ impl LiveClient {
         reason = "only asking again can find out what another program knows"
     )]
     fn await_detection(&mut self, labels: &[String]) -> Result<(), Error> {
-        let deadline = self.http.now().plus(DETECTION_TIMEOUT);
+        let deadline = self.http.now() + DETECTION_TIMEOUT;
         let others = self.reachable()?;
         loop {
             let pages = self

@@ -37,7 +37,7 @@ impl LiveClient {
 /// A running ring change appears only as a note under `nodes`.
 impl Inspection for LiveClient {
     fn ring_report(&mut self) -> RingReport {
-        RingReport::of(&self.routing.members, &self.routing.ring, self.routing.epoch)
+        RingReport::new(&self.routing.members, &self.routing.ring, self.routing.epoch)
     }
 
     fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
@@ -82,7 +82,7 @@ impl Inspection for LiveClient {
             indeterminate: sum(|counts| counts.indeterminate),
             in_flight: sum(|counts| counts.in_flight),
         };
-        Ok(StatsReport::of(nodes, &stored, &self.routing.ring, all))
+        Ok(StatsReport::new(nodes, &stored, &self.routing.ring, all))
     }
 
     fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
@@ -112,7 +112,7 @@ impl Inspection for LiveClient {
             let cluster =
                 status.as_ref().map(|status| status.cluster.0).or(any_cluster).unwrap_or_default();
             let host_id = node_uid(cluster, &node.label, self.routing.member(&node.label)?.id);
-            Some(StatusReport::of(host_id, self.node_report(node, status.as_ref()), &ring))
+            Some(StatusReport::new(host_id, self.node_report(node, status.as_ref()), &ring))
         });
         Ok(reports.collect())
     }
@@ -222,7 +222,7 @@ impl LiveClient {
     }
 
     fn bare_report(&self, label: &str, state: NodeState) -> NodeReport {
-        NodeReport::of(
+        NodeReport::new(
             label.to_owned(),
             state,
             self.routing.member(label).map_or(0, |member| member.vnodes),

@@ -32,7 +32,7 @@ impl LiveClient {
 
         // A lone peer is used as a cluster, so that the client finds the nodes that join it later.
         if peers.len() > 1 && are_independent(&answers) {
-            self.routing = Arc::new(RoutingTable::of_peers(&peers));
+            self.routing = Arc::new(RoutingTable::from_peers(&peers));
             self.notes.push("the nodes are independent, so there is no replication".to_owned());
             self.notes.push(format!("to replicate the keys, {}", self.join_advice()));
         } else {
@@ -46,7 +46,7 @@ impl LiveClient {
             };
             self.routing = Arc::new(newest);
         }
-        self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
+        self.refresh_at = self.http.now() + REFRESH_INTERVAL;
 
         self.note_unused_peers(&pages);
         Ok(())

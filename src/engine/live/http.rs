@@ -64,7 +64,7 @@ impl NodeRequest {
     /// time to try another node. Windows takes two seconds to refuse a connection, even on
     /// loopback.
     fn connecting_within(self, wait: Duration) -> NodeRequest {
-        NodeRequest { connect_timeout: Some(wait.divided_by(2)), ..self }
+        NodeRequest { connect_timeout: Some(wait / 2), ..self }
     }
 
     /// Sends the request for `node` to `address`, and waits for the response.
@@ -245,7 +245,7 @@ impl HttpClient {
         // The deadline of each request, and its result once that has arrived.
         let mut waiting = Vec::new();
         for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
-            waiting.push((started.plus(timeout), None));
+            waiting.push((started + timeout, None));
             let sender = sender.clone();
             let node = node.clone();
             let request = request.connecting_within(timeout);

@@ -25,7 +25,7 @@ pub struct MergedKeys {
 
 impl MergedKeys {
     /// Merges the whole listing of each node.
-    fn of(listings: BTreeMap<&str, Vec<KeyListing>>) -> MergedKeys {
+    fn new(listings: BTreeMap<&str, Vec<KeyListing>>) -> MergedKeys {
         let mut copies = BTreeMap::new();
         let mut pages = Vec::new();
         let mut with_intents = BTreeSet::new();
@@ -39,7 +39,7 @@ impl MergedKeys {
             );
             pages.push(listing);
         }
-        let visible = MergedScan::of_pages(pages).filter(|newest| newest.visible);
+        let visible = MergedScan::from_pages(pages).filter(|newest| newest.visible);
         MergedKeys { keys: visible.map(|newest| newest.key).collect(), copies, with_intents }
     }
 
@@ -110,7 +110,7 @@ impl LiveClient {
             self.observe(node, Some(failure));
         }
         self.unlisted = failures.iter().map(|(node, _)| node.label.clone()).collect();
-        Ok(MergedKeys::of(listings))
+        Ok(MergedKeys::new(listings))
     }
 }
 
@@ -130,7 +130,7 @@ mod tests {
             KeyListing { key: Key::new(key).unwrap(), version, visible, has_intent: false }
         };
         // Either a or c lists its keys in the wrong order.
-        let merged = MergedKeys::of(BTreeMap::from([
+        let merged = MergedKeys::new(BTreeMap::from([
             ("a", vec![listed("kept", 1, true), listed("gone", 1, true)]),
             ("b", vec![listed("gone", 2, false)]),
             ("c", vec![listed("gone", 1, true), listed("kept", 1, true)]),

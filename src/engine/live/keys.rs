@@ -330,7 +330,7 @@ impl LiveClient {
         let started = self.http.now();
         // This is twice the wait for one node, so that a second node can be asked after a silent
         // one.
-        let deadline = started.plus(timeout.times(5).divided_by(2));
+        let deadline = started + timeout * 5 / 2;
         let mut failures = Vec::new();
         let mut newly_silent = Vec::new();
         let mut is_unsure = false;
@@ -345,7 +345,7 @@ impl LiveClient {
             let wait = if request.is_repeatable && timeout == self.config.timeout {
                 self.timeout_for(&node)
             } else {
-                timeout.plus(timeout.divided_by(4))
+                timeout + timeout / 4
             };
             self.last_asked = Some(node.label.clone());
             match self.http.send(&node, request.clone(), wait.min(left)) {
@@ -398,7 +398,7 @@ impl LiveClient {
         self.observe(node, None);
         // The node may be cut off from the replicas, which another node still reaches.
         if response.status >= 500 {
-            self.failing.insert(node.address.clone(), self.http.now().plus(SILENT_FOR));
+            self.failing.insert(node.address.clone(), self.http.now() + SILENT_FOR);
         } else {
             self.failing.remove(&node.address);
         }

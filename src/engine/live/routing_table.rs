@@ -53,7 +53,7 @@ impl RoutingTable {
             }
         }
 
-        let ring = Ring::of_members(&members, copies);
+        let ring = Ring::from_members(&members, copies);
         Some(RoutingTable {
             cluster: Some(cluster.0),
             epoch,
@@ -66,12 +66,12 @@ impl RoutingTable {
     }
 
     /// Returns the ring that shards keys over independent nodes.
-    pub(crate) fn of_peers(peers: &[NodeAddr]) -> RoutingTable {
+    pub(crate) fn from_peers(peers: &[NodeAddr]) -> RoutingTable {
         let numbered = || (1..).map(NodeId).zip(peers);
         let members: Vec<_> =
             numbered().map(|(id, peer)| Member::new(id, &*peer.label, SHARD_VNODES)).collect();
         let addresses = numbered().map(|(id, peer)| (id, peer.address.clone())).collect();
-        let ring = Ring::of_members(&members, 1);
+        let ring = Ring::from_members(&members, 1);
         RoutingTable {
             cluster: None,
             epoch: Epoch(0),
@@ -159,8 +159,8 @@ mod tests {
     #[test]
     fn peer_order_does_not_affect_placement() {
         let (one, other) = (
-            RoutingTable::of_peers(&peers(&[8081, 8082, 8083])),
-            RoutingTable::of_peers(&peers(&[8083, 8081, 8082])),
+            RoutingTable::from_peers(&peers(&[8081, 8082, 8083])),
+            RoutingTable::from_peers(&peers(&[8083, 8081, 8082])),
         );
         for number in 0..1_000 {
             let key = Key::new(format!("key{number}")).unwrap();

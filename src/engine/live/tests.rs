@@ -435,7 +435,7 @@ fn only_sent_writes_are_indeterminate() {
     let error = get(&mut client, b"k").unwrap_err();
     assert_eq!(error.code(), "KV-E145", "{error}");
     // Nobody listens there.
-    client.routing = RoutingTable::of_peers(&[contact("x", "127.0.0.1:1")]).into();
+    client.routing = RoutingTable::from_peers(&[contact("x", "127.0.0.1:1")]).into();
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E145", "{error}");
     assert!(error.to_string().contains("node x at 127.0.0.1:1 did not respond"), "{error}");

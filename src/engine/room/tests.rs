@@ -49,7 +49,7 @@ fn commands_of_a_session_have_one_share() {
     let mut account = admitted(&REVISIONS, None, &[Some(using(0))]);
     account.charge(b"a", Some(4 * MB as usize)).unwrap();
     // The store's figure lags.
-    assert!(admit(&mut account, &[Some(using(0))], Demand::of_puts(1, 2 * MB)).is_err());
+    assert!(admit(&mut account, &[Some(using(0))], Demand::for_puts(1, 2 * MB)).is_err());
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn flag_is_offered_only_if_it_helps() {
         let refused = admit(
             &mut Account::new(&CACHE, None),
             &[Some(using(used))],
-            Demand::of_puts(1, 10 * MB),
+            Demand::for_puts(1, 10 * MB),
         );
         refused.unwrap_err().diagnostic().hint.unwrap()
     };

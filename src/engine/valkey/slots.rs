@@ -52,9 +52,9 @@ impl SlotMap {
         } else {
             match &server.info {
                 Some(info) if server.is_replica == Some(true) => {
-                    SlotMap::of_replica(info, asked, access)?
+                    SlotMap::from_replica(info, asked, access)?
                 }
-                Some(info) => SlotMap::of_primary(info, asked),
+                Some(info) => SlotMap::from_primary(info, asked),
                 None => SlotMap::alone(asked),
             }
         };
@@ -74,16 +74,16 @@ impl SlotMap {
 
     /// Returns the slot map of a node that reports no other nodes.
     pub fn alone(node: &Endpoint) -> SlotMap {
-        SlotMap { copies: None, ..SlotMap::of_shard(vec![node.clone()]) }
+        SlotMap { copies: None, ..SlotMap::from_shard(vec![node.clone()]) }
     }
 
-    fn of_shard(nodes: Vec<Endpoint>) -> SlotMap {
+    fn from_shard(nodes: Vec<Endpoint>) -> SlotMap {
         let copies = Some(nodes.len());
         let shards = vec![Shard { slots: vec![0..=SLOTS - 1], nodes: nodes.clone() }];
         SlotMap { members: nodes, shards, is_ok: true, copies, migrating: BTreeMap::new() }
     }
 
-    fn of_primary(info: &str, primary: &Endpoint) -> SlotMap {
+    fn from_primary(info: &str, primary: &Endpoint) -> SlotMap {
         let mut nodes = vec![Endpoint { id: replication_id(info, "master"), ..primary.clone() }];
         // A line such as `slave0:ip=10.0.0.2,port=6379,state=online`.
         let replica = |number| {
@@ -100,11 +100,11 @@ impl SlotMap {
                 .filter(|_| nodes[1..].iter().all(|node| node.address != address));
             nodes.push(advertised(address, id, &nodes));
         }
-        SlotMap::of_shard(nodes)
+        SlotMap::from_shard(nodes)
     }
 
     /// Builds the map from the replica's primary, because a replica does not know its siblings.
-    fn of_replica(info: &str, replica: &Endpoint, access: &Access) -> Result<SlotMap, Error> {
+    fn from_replica(info: &str, replica: &Endpoint, access: &Access) -> Result<SlotMap, Error> {
         let [host, port, own_port] =
             ["master_host", "master_port", "tcp_port"].map(|name| field(info, name).unwrap_or(""));
         let id = replication_id(info, "master");
@@ -135,7 +135,7 @@ impl SlotMap {
 
         // The primary may know this replica by another host, and does not list it while their link
         // is down.
-        let mut nodes = SlotMap::of_primary(&primary_info, &primary).members;
+        let mut nodes = SlotMap::from_primary(&primary_info, &primary).members;
         let own_port = format!(":{own_port}");
         let at_address = (1..nodes.len()).find(|at| nodes[*at].address == replica.address);
         let listed = at_address
@@ -154,11 +154,11 @@ impl SlotMap {
             _ => {
                 return Ok(SlotMap {
                     members: [&nodes[..], &[itself]].concat(),
-                    ..SlotMap::of_shard(nodes)
+                    ..SlotMap::from_shard(nodes)
                 });
             }
         }
-        Ok(SlotMap::of_shard(nodes))
+        Ok(SlotMap::from_shard(nodes))
     }
 
     /// Parses `asked`'s reply to `CLUSTER NODES`. The `known` nodes keep their names.
@@ -340,7 +340,7 @@ b localhost:7001@1 myself,master - 0 0 2 connected 100-199
 c localhost:7001@1 master - 0 0 3 connected 200-16383
 ";
         let map = SlotMap::parse(text, &Endpoint::named("localhost:7001", "localhost:7001"), &[]);
-        let nodes = Vec::from_iter(map.members.iter().map(|node| (&*node.name, node.is_named)));
+        let nodes: Vec<_> = map.members.iter().map(|node| (&*node.name, node.is_named)).collect();
         assert_eq!(
             nodes,
             [("localhost:7001-2", false), ("localhost:7001", true), ("localhost:7001-3", false)]
@@ -358,9 +358,9 @@ c localhost:7001@1 master - 0 0 3 connected 200-16383
     fn backup_client_is_no_replica() {
         let info = "master_replid:7\nslave0:ip=a,port=0,state=online\nslave1:ip=a,port=1,x\n\
                     slave2:ip=a,port=1,x";
-        let map = SlotMap::of_primary(info, &Endpoint::named("p", "p:1"));
-        let nodes =
-            Vec::from_iter(map.members.iter().map(|node| (&*node.name, node.id.as_deref())));
+        let map = SlotMap::from_primary(info, &Endpoint::named("p", "p:1"));
+        let nodes: Vec<_> =
+            map.members.iter().map(|node| (&*node.name, node.id.as_deref())).collect();
         assert_eq!(
             nodes,
             [("p", Some("master of 7")), ("a:1", Some("slave of 7")), ("a:1-2", None)]

@@ -9,7 +9,7 @@ use crate::command::render::{ProofDiagram, operation_label};
 
 /// Draws a proof. The horizontal axis shows order, not elapsed time.
 pub fn violation(violation: &Proof) -> PlotImage {
-    let diagram = ProofDiagram::of(violation);
+    let diagram = ProofDiagram::new(violation);
     let x = |tick: u64| {
         LEFT + (RIGHT - LEFT) * diagram.column(tick) as f64 / diagram.ticks.len() as f64
     };

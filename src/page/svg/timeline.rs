@@ -19,7 +19,7 @@ use crate::command::render::{PlotLayout, ProofDiagram};
 
 /// Draws a history, unless it is empty.
 pub fn timeline(history: &RecordedHistory, violations: &[Proof]) -> Option<PlotImage> {
-    let axis = TimeAxis::of(history)?;
+    let axis = TimeAxis::new(history)?;
     let mut sheet = Sheet { body: Svg(String::new()), y: TOP };
     for (name, faults) in fault_rows(&history.faults) {
         sheet.fault(&name, &axis.spans(faults));
@@ -62,7 +62,7 @@ struct TimeAxis {
 }
 
 impl TimeAxis {
-    fn of(history: &RecordedHistory) -> Option<TimeAxis> {
+    fn new(history: &RecordedHistory) -> Option<TimeAxis> {
         // Faults alone are not worth a picture.
         requests(history).next()?;
         let of_faults =
@@ -192,7 +192,7 @@ impl Sheet {
 
     fn proof(&mut self, violation: &Proof, axis: &TimeAxis) {
         let places: Vec<f64> =
-            ProofDiagram::of(violation).rows.iter().map(|it| axis.x(it.start)).collect();
+            ProofDiagram::new(violation).rows.iter().map(|it| axis.x(it.start)).collect();
         let key = short(&violation.key, 40);
         self.caption(
             places.first().copied().unwrap_or(LEFT),
@@ -285,7 +285,7 @@ fn rectangle(left: f64, right: f64, top: f64, bottom: f64) -> String {
 }
 
 fn fill(svg: &mut Svg, color: &str, outlines: impl IntoIterator<Item = String>) {
-    let path = String::from_iter(outlines);
+    let path: String = outlines.into_iter().collect();
     if !path.is_empty() {
         svg.add(&format!(r#"<path d="{path}" fill="{color}"/>"#));
     }

@@ -10,23 +10,23 @@ use crate::command::{Command, paths};
 use crate::engine::Demand;
 
 /// Returns the demand of a command that writes many keys.
-pub fn of(command: &Command) -> Option<Demand> {
+pub fn estimate(command: &Command) -> Option<Demand> {
     match command {
         Command::Bulk(BulkCommand::Fill { keys, .. }) => {
-            Some(Demand::of_puts(*keys as u64, (*keys as u64).saturating_mul(FILL_BYTES)))
+            Some(Demand::for_puts(*keys as u64, (*keys as u64).saturating_mul(FILL_BYTES)))
         }
         // `load` itself reports a file that it cannot read.
         Command::Bulk(BulkCommand::Load { path, .. }) => {
-            Some(of_file(path).unwrap_or(Demand::of_puts(1, 0)))
+            Some(estimate_file(path).unwrap_or(Demand::for_puts(1, 0)))
         }
         _ => None,
     }
 }
 
-fn of_file(path: &Path) -> io::Result<Demand> {
+fn estimate_file(path: &Path) -> io::Result<Demand> {
     // A pipe can be read only once. Its lines are charged as they come.
     if paths::is_stream(path) || !fs::metadata(path)?.is_file() {
-        return Ok(Demand::of_puts(1, 0));
+        return Ok(Demand::for_puts(1, 0));
     }
     let mut file = BufReader::new(File::open(path)?);
     let (mut lines, mut bytes) = (0, 0);
@@ -34,7 +34,7 @@ fn of_file(path: &Path) -> io::Result<Demand> {
         lines += 1;
         bytes += length as u64;
     }
-    Ok(Demand::of_puts(lines, bytes))
+    Ok(Demand::for_puts(lines, bytes))
 }
 
 /// The maximum size of a `fill` entry: prefix, key and value.

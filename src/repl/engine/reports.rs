@@ -31,7 +31,7 @@ pub fn opening(cluster: &mut EngineCluster) -> Vec<String> {
     let line = |(name, address): (String, String)| {
         if name == address { name } else { format!("{name} {address}") }
     };
-    vec![first, Vec::from_iter(addresses.into_iter().map(line)).join(", ")]
+    vec![first, addresses.into_iter().map(line).collect::<Vec<_>>().join(", ")]
 }
 
 fn levels(cluster: &mut EngineCluster) -> String {
@@ -154,7 +154,7 @@ pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)])
     let outage = |(engine, _, verdict): &(&str, String, Verdict)| {
         Some(format!("{engine} {}", timespan(verdict.write_outage.as_ref()?.length)))
     };
-    let outages = Vec::from_iter(runs.iter().filter_map(outage));
+    let outages: Vec<_> = runs.iter().filter_map(outage).collect();
     if !outages.is_empty() {
         remarks.insert(0, format!("Longest write outage: {}.", outages.join(", ")));
     }

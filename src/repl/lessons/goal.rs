@@ -96,7 +96,7 @@ pub(crate) struct Baseline {
 
 impl Baseline {
     /// Captures the cluster's current state.
-    pub(crate) fn of(cluster: &Cluster) -> Baseline {
+    pub(crate) fn capture(cluster: &Cluster) -> Baseline {
         Baseline {
             counters: COUNTERS.map(|(.., count)| count(cluster)),
             copies: copies(cluster),
@@ -383,7 +383,7 @@ mod tests {
         let config = ClusterConfig { nodes: 1, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         cluster.put(b"apple", b"red", &Default::default()).unwrap();
-        let baseline = Baseline::of(&cluster);
+        let baseline = Baseline::capture(&cluster);
         cluster.add_node("node2", 1.0).unwrap();
 
         cluster.session().set_interrupt(Arc::new(true.into()));

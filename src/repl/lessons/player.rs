@@ -74,7 +74,7 @@ impl Course {
         simulation.title.clone_from(&chapters[first].title);
         console.last_key = None;
 
-        let baseline = Baseline::of(simulation.cluster());
+        let baseline = Baseline::capture(simulation.cluster());
         let session = Session::Simulated(Box::new(simulation));
         let mut lesson = Lesson {
             session,
@@ -302,7 +302,7 @@ impl Lesson {
         while let Some(step) = self.step().cloned() {
             // The counters in a goal count from the start of the exercise.
             if let Step::Exercise(_) = step {
-                self.baseline = Baseline::of(self.simulation().cluster());
+                self.baseline = Baseline::capture(self.simulation().cluster());
             }
             self.show(&step, console)?;
 

@@ -29,7 +29,7 @@ pub enum Picture {
 
 impl Narration {
     /// Describes a result that `cluster` just returned.
-    pub fn of(result: &CommandResult, cluster: &Cluster) -> Narration {
+    pub fn from_result(result: &CommandResult, cluster: &Cluster) -> Narration {
         let key = match result {
             Ok(Response::Where { key, .. } | Response::KeyCopies { key, .. }) => {
                 Some(Key::new(key).ok())

@@ -124,7 +124,7 @@ impl Player {
         let lost = result
             .as_ref()
             .err()
-            .and_then(|error| LostStep::of_command(command, entry.text(), error));
+            .and_then(|error| LostStep::from_command(command, entry.text(), error));
         entry.outcome.spoiled = lost.and_then(|step| self.spoil(&step));
         entry.outcome.result = digest(&result);
 
@@ -162,7 +162,7 @@ impl Player {
         self.cluster.session().begin_command(entry.stop.filter(|_| may_stop).map(
             |stop| match stop {
                 Stop::Poll(poll) => ReplayPoint::Poll(poll),
-                Stop::After(duration) => ReplayPoint::Time(now.plus(duration)),
+                Stop::After(duration) => ReplayPoint::Time(now + duration),
             },
         ));
     }
@@ -181,7 +181,7 @@ impl Player {
             (Some(answer), _) if entry.stopped_at().is_none() => {
                 self.narrate(|_| (**answer).clone())
             }
-            (None, Some(result)) => self.narrate(|cluster| Narration::of(result, cluster)),
+            (None, Some(result)) => self.narrate(|cluster| Narration::from_result(result, cluster)),
             // There is no response, or `goto` stopped the entry first.
             _ => {}
         }
@@ -190,11 +190,11 @@ impl Player {
 
     /// Takes the reports of background work that has finished.
     pub fn take_ended(&mut self) -> Vec<Report> {
-        let mut ended = Vec::from_iter(iter::from_fn(|| command::take_ended(&mut self.cluster)));
+        let mut ended: Vec<_> = iter::from_fn(|| command::take_ended(&mut self.cluster)).collect();
         // A stopped `fill` or `load` leaves many puts in flight, so summarise them.
-        let more = Vec::from_iter(
-            ended.extract_if(MAX_SHOWN_REQUESTS.min(ended.len()).., |(name, _)| *name == "put"),
-        );
+        let more: Vec<_> = ended
+            .extract_if(MAX_SHOWN_REQUESTS.min(ended.len()).., |(name, _)| *name == "put")
+            .collect();
         let mut notes = self.cluster.session().take_restores();
         if !more.is_empty() {
             let acknowledged = more.iter().filter(|(_, result)| result.is_ok()).count();
@@ -224,7 +224,7 @@ impl Player {
     pub fn report(&mut self, ended: Vec<Report>) {
         for report in ended {
             if let Report::Ended(_, result) = &report {
-                self.narrate(|cluster| Narration::of(result, cluster));
+                self.narrate(|cluster| Narration::from_result(result, cluster));
             }
             self.reports.push(report);
         }

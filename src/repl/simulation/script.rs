@@ -111,7 +111,7 @@ fn header(config: &ClusterConfig) -> String {
     for setting in super::stored_settings::unusual(config) {
         text += &format!(" --{setting}");
     }
-    text += &format!("{}\n", CapacityFlags::of(config));
+    text += &format!("{}\n", CapacityFlags::from_config(config));
     if config.levels != usual.levels {
         text += &format!("consistency --read {} --write {}\n", read.name(), write.name());
     }

@@ -186,8 +186,8 @@ fn goto_restores_past_state() {
 fn goto_never_stays_behind_its_time() {
     let mut world = World::new();
     world.run_all(&LINES);
-    let mut starts =
-        Vec::from_iter(world.simulation.journal.past().map(|entry| entry.outcome.began.0));
+    let mut starts: Vec<_> =
+        world.simulation.journal.past().map(|entry| entry.outcome.began.0).collect();
     starts.push(world.cluster().now().0);
     for &[start, end] in starts.array_windows().rev().filter(|[start, end]| end - start > 1) {
         let middle = start.midpoint(end);
@@ -544,8 +544,12 @@ fn every_explain_names_a_moment_inside_its_request() {
     ] {
         let mut world = World::new();
         world.run_all(&["put a 1", "advance 1s"]);
-        let explained =
-            Vec::from_iter(lines.split("; ").map(|line| world.run(line).unwrap())).pop().unwrap();
+        let explained = lines
+            .split("; ")
+            .map(|line| world.run(line).unwrap())
+            .collect::<Vec<_>>()
+            .pop()
+            .unwrap();
         let printed = String::from_utf8(text::render(&explained, TextStyle::default())).unwrap();
         let goto = printed.lines().find_map(|line| line.split_once("` goes back")).unwrap().0;
         assert_eq!(world.travel(goto.strip_prefix('`').unwrap()), [""; 0]);

@@ -305,7 +305,7 @@ impl Simulation {
             );
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
-        let past = Vec::from_iter(past[..count].iter().cloned().chain(detour));
+        let past: Vec<_> = past[..count].iter().cloned().chain(detour).collect();
         self.rebuild(self.config_for(&past), count.min(self.journal.done().len()), past, progress)
     }
 
@@ -326,13 +326,13 @@ impl Simulation {
         }
 
         let past = self.past().map_err(refusal)?;
-        let results = Vec::from_iter(past.iter().map(|entry| entry.outcome.result));
+        let results: Vec<_> = past.iter().map(|entry| entry.outcome.result).collect();
         let config = ClusterConfig { vnodes, replicas, ..self.start.clone() };
         self.rebuild(config, self.journal.done().len(), past, progress).map_err(refusal)?;
 
         let mut differences =
             self.journal.past().zip(results).filter_map(|(entry, old)| difference(entry, old));
-        let mut notes = Vec::from_iter(differences.by_ref().take(MAX_DIFFERENCES));
+        let mut notes: Vec<_> = differences.by_ref().take(MAX_DIFFERENCES).collect();
         if let more @ 1.. = differences.count() {
             notes.push(format!(
                 "the result also differs for {}",

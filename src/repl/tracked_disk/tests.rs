@@ -50,7 +50,7 @@ fn round_follows_renames_and_removals() {
     disk.remove_dir_all("node2").unwrap();
     disk.create("note").unwrap().append(b"abc").and_then(|()| disk.remove("note")).unwrap();
 
-    assert_eq!(Vec::from_iter(lock(&disk.files).keys()), ["aside/log", "node10/log"]);
+    assert_eq!(lock(&disk.files).keys().collect::<Vec<_>>(), ["aside/log", "node10/log"]);
     disk.sync_written();
     assert_eq!(
         (below.synced("node10/log").unwrap(), disk.has_failed.load(Ordering::Acquire)),

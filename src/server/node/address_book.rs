@@ -43,7 +43,7 @@ impl AddressBook {
     /// Sets this node's own address. It wins over all earlier ones, even if the clock was set back.
     pub fn set_own(&mut self, mut own: PeerAddr) {
         let known_since = self.get(own.node).map_or(Time(0), |known| known.since);
-        own.since = own.since.max(known_since.plus(Duration::from_micros(1)));
+        own.since = own.since.max(known_since + Duration::from_micros(1));
         self.0.insert(own.node, own);
     }
 
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn book_is_capped_at_max_nodes() {
         let mut addresses = AddressBook::default();
-        addresses.merge(&Vec::from_iter((0..2_000).map(|node| peer(node, "127.0.0.1:1", 0))));
+        addresses.merge(&(0..2_000).map(|node| peer(node, "127.0.0.1:1", 0)).collect::<Vec<_>>());
         assert_eq!(addresses.0.len(), MAX_NODES);
     }
 }

@@ -236,7 +236,7 @@ impl NodeLoop {
         // Linger, because peers may still send requests, and it may be leading its own removal.
         let linger = if agent.change().is_some() { MAX_LINGER } else { LINGER };
         let left_at = *self.left_at.get_or_insert(now);
-        (now >= left_at.plus(linger) && is_idle).then_some(NodeExit::Left)
+        (now >= left_at + linger && is_idle).then_some(NodeExit::Left)
     }
 
     /// Returns true if `node` was in the ring, and is no longer.
@@ -314,7 +314,7 @@ impl NodeLoop {
 
     /// Sends all addresses to all peers, since a node may be new or may have moved.
     fn announce(&mut self, now: Time) {
-        self.announce_at = now.plus(ANNOUNCE_INTERVAL);
+        self.announce_at = now + ANNOUNCE_INTERVAL;
         self.dir.save_marks(&self.node);
 
         // A removed node is forgotten one announcement later: it has to hear of its removal first.

@@ -149,7 +149,7 @@ impl BalanceInput {
 
     /// Returns the fraction of the keys that each node holds on the ring of `members`.
     fn held_by_node(&self, members: &[Member], replicas: u8) -> BTreeMap<NodeId, f64> {
-        let ring = Ring::of_members(members, replicas);
+        let ring = Ring::from_members(members, replicas);
         if self.keys.is_empty() {
             return shares(&ring, replicas.into());
         }

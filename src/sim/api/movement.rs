@@ -313,7 +313,7 @@ fn total_copies(pairs: &[PairReport]) -> u64 {
 
 /// Names the keys that a forced removal of `nodes` has lost, if there are any.
 pub(crate) fn lost_keys_note(nodes: &str, lost: &[Key]) -> Option<String> {
-    let names = Vec::from_iter(lost.iter().map(|key| key.bytes().escape_ascii().to_string()));
+    let names: Vec<_> = lost.iter().map(|key| key.bytes().escape_ascii().to_string()).collect();
     let keys = match lost.len() {
         0 => return None,
         1 => "1 key".to_owned(),
@@ -430,7 +430,7 @@ type ValueOf<'a> = &'a dyn Fn(NodeId, &Key) -> Result<Option<Value>, Error>;
 impl RingPlan {
     /// Predicts the effect of a join or removal on the ring of `topology` and the `stored` keys.
     /// O(keys).
-    pub(crate) fn of(
+    pub(crate) fn new(
         topology: &Topology,
         change: &Change,
         stored: &StoredKeys,
@@ -452,7 +452,7 @@ impl RingPlan {
             .filter(|member| joins || !tracker.members.contains(member))
             .cloned()
             .collect();
-        let ring = Ring::of_members(&after, topology.record().copies);
+        let ring = Ring::from_members(&after, topology.record().copies);
 
         let mut moved = TransferStats::default();
         for key in &stored.keys {
@@ -588,7 +588,7 @@ impl PairReport {
 
 impl RepairReport {
     /// Reports a completed repair, with the nodes' labels.
-    pub(crate) fn of(
+    pub(crate) fn new(
         moved: &TransferStats,
         label: impl Fn(NodeId) -> String,
         took: Duration,

@@ -36,7 +36,7 @@ pub struct Recording {
 
 impl Recording {
     /// Returns the recording of a single moment.
-    pub fn of_state(title: String, events: Vec<RecordedEvent>) -> Recording {
+    pub fn from_state(title: String, events: Vec<RecordedEvent>) -> Recording {
         let events = events
             .into_iter()
             .map(|event| TimedEvent { virtual_us: Time(0), sequence: 0, event })

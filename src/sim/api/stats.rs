@@ -19,11 +19,11 @@ pub enum OpStatus {
 }
 
 impl OpStatus {
-    pub fn of<T>(answer: &Result<T, Error>) -> OpStatus {
-        answer.as_ref().err().map_or(OpStatus::Ok, OpStatus::of_error)
+    pub fn from_result<T>(answer: &Result<T, Error>) -> OpStatus {
+        answer.as_ref().err().map_or(OpStatus::Ok, OpStatus::from_error)
     }
 
-    pub(crate) fn of_error(error: &Error) -> OpStatus {
+    pub(crate) fn from_error(error: &Error) -> OpStatus {
         if error.is_indeterminate() { OpStatus::Indeterminate } else { OpStatus::Failed }
     }
 
@@ -39,7 +39,7 @@ impl OpStatus {
 impl OperationKind {
     /// Returns the kind as which a request is counted. An increment counts as a put.
     #[doc(hidden)]
-    pub fn of(op: &ClientOp) -> OperationKind {
+    pub fn from_op(op: &ClientOp) -> OperationKind {
         match op {
             ClientOp::Put { value: None, .. }
             | ClientOp::Change { change: KeyChange::Write { value: None, .. }, .. }
@@ -84,7 +84,7 @@ impl OpStats {
         for bucket in slow {
             let latency = latencies.median_equivalent(bucket.value_iterated_to());
             count += bucket.count_at_value();
-            sum = sum.plus(Duration::from_micros(latency.saturating_mul(bucket.count_at_value())));
+            sum += Duration::from_micros(latency.saturating_mul(bucket.count_at_value()));
         }
         (count, sum)
     }

@@ -27,7 +27,7 @@ pub struct StoredKeys {
 
 impl StatsReport {
     /// Counts the copies and primaries of `nodes`, and sums them up. O(keys).
-    pub fn of(
+    pub fn new(
         nodes: impl Iterator<Item = (NodeId, NodeReport)>,
         stored: &StoredKeys,
         ring: &Ring,
@@ -96,9 +96,9 @@ impl StatsReport {
 }
 
 impl NodeReport {
-    /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::of`]
+    /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::new`]
     /// counts its keys.
-    pub fn of(id: String, state: NodeState, tokens: u16, replica: Option<&Replica>) -> NodeReport {
+    pub fn new(id: String, state: NodeState, tokens: u16, replica: Option<&Replica>) -> NodeReport {
         let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
         NodeReport {
             id,
@@ -116,7 +116,7 @@ impl NodeReport {
 impl ReplicaCopy {
     /// Reports the entry that a replica has at the time `now`. `found` is `None` if the replica
     /// cannot be read.
-    pub(crate) fn of(node: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
+    pub(crate) fn new(node: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
         let state = match &found {
             None => CopyState::Unknown,
             Some(None) => CopyState::Missing,
@@ -134,7 +134,7 @@ impl ReplicaCopy {
 
 impl StatusReport {
     /// Reports a node with its share of `ring`. A node that is still joining has none.
-    pub fn of(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
+    pub fn new(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
         let owner = ring.owners.iter().find(|owner| owner.id == node.id);
         let (primary, owns) = owner.map_or((0.0, 0.0), |owner| (owner.primary, owner.effective));
         StatusReport { node, primary, owns, host_id }
@@ -143,7 +143,7 @@ impl StatusReport {
 
 impl RingReport {
     /// Reports the ring of these members. O(tokens).
-    pub fn of(members: &[Member], ring: &Ring, epoch: Epoch) -> RingReport {
+    pub fn new(members: &[Member], ring: &Ring, epoch: Epoch) -> RingReport {
         let as_primary = primary_shares(ring);
         let as_replica = shares(ring, usize::MAX);
         let has_zones = has_zones(members);
@@ -176,7 +176,7 @@ impl RingReport {
 
 impl Placement {
     /// Locates `key` in the ring of `topology`. Returns E135 if the ring is empty. O(tokens).
-    pub(crate) fn of(key: &Key, topology: &Topology) -> Result<Placement, Error> {
+    pub(crate) fn new(key: &Key, topology: &Topology) -> Result<Placement, Error> {
         let ring = topology.ring();
         // The ring wraps around: a key past the last token belongs to the first.
         let owner =

@@ -88,7 +88,7 @@ impl WorkloadRequest {
         match answer {
             Ok(_) => OpStatus::Ok,
             Err(_) if self.is_indeterminate => OpStatus::Indeterminate,
-            Err(error) => OpStatus::of_error(error),
+            Err(error) => OpStatus::from_error(error),
         }
     }
 }
@@ -277,11 +277,8 @@ impl Workload {
         request.was_unanswered |= error.is_unanswered();
         if request.retries < self.options.retries && !self.is_stopped && self.take_retry_token() {
             // Full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
-            let limit = self
-                .options
-                .backoff
-                .times(1_u64 << request.retries.min(u32::BITS as usize))
-                .min(MAX_BACKOFF);
+            let doublings = request.retries.min(u32::BITS as usize);
+            let limit = (self.options.backoff * (1 << doublings)).min(MAX_BACKOFF);
             request.retries += 1;
             return Some((request, Duration::from_micros(rng.below(limit.as_micros()))));
         }
@@ -309,7 +306,7 @@ impl Workload {
     }
 
     fn end(&mut self, request: &WorkloadRequest, status: OpStatus, now: Duration) {
-        let took = now.minus(request.arrived);
+        let took = now - request.arrived;
         let has_latency = match self.options.load {
             Load::Clients(_) => status == OpStatus::Ok || request.was_unanswered,
             Load::Rate(_) => status == OpStatus::Ok,
@@ -340,7 +337,7 @@ impl Workload {
     pub fn report(&self, took: Duration) -> ClientsReport {
         let all = OpStats::sum([&self.reads, &self.writes, &self.increments]);
         let overall = all.report(OperationKind::Any);
-        let threshold = overall.p50.times(STALL_FACTOR).max(MIN_STALL);
+        let threshold = (overall.p50 * STALL_FACTOR).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
         let is_closed = matches!(self.options.load, Load::Clients(_));
         // A closed loop keeps the cluster busy until its last answer. The load of an open loop ends

@@ -199,7 +199,7 @@ impl Inspection for Cluster {
         let ring = self.world.ring();
         Ok(nodes
             .into_iter()
-            .map(|node| StatusReport::of(self.world.config.host_id(&node.id), node, &ring))
+            .map(|node| StatusReport::new(self.world.config.host_id(&node.id), node, &ring))
             .collect())
     }
 

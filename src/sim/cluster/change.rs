@@ -349,7 +349,11 @@ impl ChangeLog {
         observers: &mut Observers,
     ) -> bool {
         let Some((change, _)) = &self.retiring else { return false };
-        if change.nodes().into_iter().any(|node| world.clients.of(node).next().is_some()) {
+        if change
+            .nodes()
+            .into_iter()
+            .any(|node| world.clients.coordinated_by(node).next().is_some())
+        {
             return false;
         }
 
@@ -414,7 +418,7 @@ impl ObservedChange {
                 return AdminResult::Cleared(waiter.cleared_keys);
             }
             let took = world.now.since(self.started);
-            let report = RepairReport::of(moved, |node| world.label(node), took);
+            let report = RepairReport::new(moved, |node| world.label(node), took);
             return AdminResult::Repaired(report);
         };
 

@@ -103,7 +103,7 @@ impl LastPuts {
         }
     }
 
-    fn of(&self, key: &Key) -> Time {
+    fn for_key(&self, key: &Key) -> Time {
         let own = self.by_key.as_ref().and_then(|by_key| by_key.get(key).copied());
         self.of_any_key.max(own.unwrap_or_default())
     }

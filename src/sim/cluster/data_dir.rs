@@ -278,7 +278,7 @@ fn resumed_change_notes(cluster: &mut Cluster, found: &Topology) -> Vec<String> 
         return Vec::new();
     };
     let changed = found.nodes().into_iter().filter(|node| old.contains(node) != new.contains(node));
-    let nodes = list(&Vec::from_iter(changed.map(|node| node.label)));
+    let nodes = list(&changed.map(|node| node.label).collect::<Vec<_>>());
     let change = if new.len() > old.len() { "join" } else { "removal" };
     if cluster.world.ring_members() != new {
         return vec![format!("the unfinished {change} of {nodes} was rolled back")];
@@ -342,11 +342,11 @@ fn start_recovered(
         None if scan.closed.is_known() => scan.clock,
         None => scan.time,
     };
-    cluster.world.now = cluster.world.now.max(ended.plus(Duration::from_micros(1)));
+    cluster.world.now = cluster.world.now.max(ended + Duration::from_micros(1));
     if scan.time > ended {
         cluster.world.faults.skew_range.1 =
             scan.time.since(ended).as_micros().try_into().unwrap_or(i64::MAX);
-        cluster.world.faults.skew_outlived = scan.time.plus(MAX_AHEAD);
+        cluster.world.faults.skew_outlived = scan.time + MAX_AHEAD;
     }
     cluster.world.reopened_after = Some((scan.time, scan.term));
     cluster.world.config.replicas = newest.record().copies;

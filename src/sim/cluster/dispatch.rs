@@ -59,9 +59,7 @@ impl Cluster {
             SimEvent::Crash { node, power_loss, down_for } => {
                 if self.crash(node, power_loss) {
                     self.observers.observe(&self.world, Observation::TrapKilled);
-                    self.world
-                        .queue
-                        .schedule(self.world.now.plus(down_for), SimEvent::Reboot { node });
+                    self.world.queue.schedule(self.world.now + down_for, SimEvent::Reboot { node });
                 }
             }
             // The node may have been started or removed meanwhile, and its disk may fail.
@@ -281,7 +279,7 @@ impl Cluster {
             && let ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. } =
                 &mut client.request.op
         {
-            *expires = Some(now.plus(ttl));
+            *expires = Some(now + ttl);
         }
 
         let request = client.request.clone();

@@ -37,7 +37,7 @@ pub(super) struct Effects {
 
 impl Effects {
     /// Returns the effects of opening a cluster.
-    pub(super) fn of_opening() -> Effects {
+    pub(super) fn for_opening() -> Effects {
         Effects { needs_gossip: true, needs_leader: true, ..Effects::default() }
     }
 

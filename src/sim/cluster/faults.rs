@@ -41,9 +41,10 @@ impl Cluster {
         sides: &[Vec<impl AsRef<str>>],
         is_one_way: bool,
     ) -> Result<(), Error> {
-        let sides = Vec::from_iter(
-            sides.iter().map(|side| side.iter().map(|label| label.as_ref().to_owned()).collect()),
-        );
+        let sides: Vec<_> = sides
+            .iter()
+            .map(|side| side.iter().map(|label| label.as_ref().to_owned()).collect())
+            .collect();
         self.world.partition(&sides, is_one_way, &mut self.observers).map(drop)
     }
 

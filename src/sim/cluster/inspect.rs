@@ -472,10 +472,10 @@ pub(super) fn stats_of(world: &World, stored: &StoredKeys) -> StatsReport {
         let tokens = member.map_or(0, |member| member.vnodes);
         let zone = if has_zones { member.map(|member| member.zone.clone()) } else { None };
         let replica = host.process.as_ref().map(|process| process.replica());
-        let report = NodeReport::of(world.label(id), world.state(id), tokens, replica);
+        let report = NodeReport::new(world.label(id), world.state(id), tokens, replica);
         (id, NodeReport { zone, faults: world.faults_of(id), ..report })
     });
-    StatsReport::of(nodes, stored, world.topology.ring(), world.clients.counts())
+    StatsReport::new(nodes, stored, world.topology.ring(), world.clients.counts())
 }
 
 /// Returns the one of several zones that has at least half of the voters.
@@ -558,5 +558,5 @@ fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
     let is_up = |node| !world.is_down(node);
     let value_of =
         |node, key: &_| world.check_interrupt().and_then(|()| world.stored_value(node, key));
-    RingPlan::of(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
+    RingPlan::new(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
 }

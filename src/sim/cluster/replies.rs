@@ -76,7 +76,7 @@ impl Replies {
         };
         let operation = match action {
             KeyAction::Change(KeyChange::Increment(_)) => OperationKind::Increment,
-            _ => OperationKind::of(&client.request.op),
+            _ => OperationKind::from_op(&client.request.op),
         };
         let request = StoppedRequest {
             operation,

@@ -80,7 +80,7 @@ impl Clients<'_> {
             op,
             level,
             cache: options.cache,
-            deadline: self.world.monotonic().plus(timeout),
+            deadline: self.world.monotonic() + timeout,
         };
         let client = PendingClient {
             coordinator,
@@ -104,7 +104,7 @@ impl Clients<'_> {
                 SimEvent::ClientRequest { node: coordinator, operation: id },
                 self.observers,
             );
-            self.world.queue.schedule(self.world.now.plus(timeout), SimEvent::ClientTimeout(id));
+            self.world.queue.schedule(self.world.now + timeout, SimEvent::ClientTimeout(id));
         }
         Ok((id, is_paused))
     }
@@ -170,7 +170,7 @@ impl Clients<'_> {
         }
 
         let counts = &mut self.world.clients.counts;
-        match OpStatus::of(&answer) {
+        match OpStatus::from_result(&answer) {
             OpStatus::Ok => counts.ok += 1,
             OpStatus::Indeterminate => counts.indeterminate += 1,
             OpStatus::Failed => counts.failed += 1,

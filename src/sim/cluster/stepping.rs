@@ -44,7 +44,7 @@ impl Cluster {
     /// interrupt stops both.
     #[doc(hidden)]
     pub fn advance_with_progress(&mut self, duration: Duration, mut progress: impl FnMut(Time)) {
-        let end = self.world.now.plus(duration);
+        let end = self.world.now + duration;
         let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned {
             end.min(at)
         } else {
@@ -114,7 +114,7 @@ impl Cluster {
     #[doc(hidden)]
     pub fn step_events(&mut self, count: u64) -> Vec<EventReport> {
         let before = self.observers.trace.total();
-        let until = self.world.now.plus(STEP_TIMEOUT);
+        let until = self.world.now + STEP_TIMEOUT;
         while self.observers.trace.total() - before < count && self.world.has_event_by(until) {
             if self.is_interrupted() || !self.step_until_stop() {
                 break;
@@ -164,8 +164,8 @@ impl Cluster {
     #[doc(hidden)]
     pub fn await_effects(&mut self) {
         let Effects { needs_gossip, needs_leader, .. } =
-            *self.observers.effects.get_or_insert_with(Effects::of_opening);
-        let deadline = self.world.now.plus(MAX_WAIT);
+            *self.observers.effects.get_or_insert_with(Effects::for_opening);
+        let deadline = self.world.now + MAX_WAIT;
 
         let awaits_replica = |Cluster { world, observers, workload, .. }: &Cluster| {
             observers
@@ -202,10 +202,10 @@ impl Cluster {
         let healthy = self
             .world
             .ids_where(|id, _| self.world.is_responsive(id) && self.world.is_readable(id));
-        let deadline = self.world.now.plus(MAX_WAIT);
+        let deadline = self.world.now + MAX_WAIT;
         self.workload.end_arrivals(&mut self.world);
         while self.has_unfinished_work() && self.world.now < deadline && !self.is_interrupted() {
-            self.advance_part(self.world.now.plus(POLL_EVERY));
+            self.advance_part(self.world.now + POLL_EVERY);
         }
 
         // Injected faults end with the session. They must not keep the real files from being

@@ -73,7 +73,7 @@ impl<'a> WorldView<'a> {
 impl<'a> WorldView<'a> {
     /// Returns true if `bound` has elapsed since `since`.
     pub fn has_passed(&self, since: Time, bound: Duration) -> bool {
-        since.plus(bound) <= self.now
+        since + bound <= self.now
     }
 
     /// Returns the monotonic time, which nodes use to measure durations.

@@ -37,7 +37,7 @@ use crate::api::{
 };
 
 /// The least average time between two requests of all clients together.
-const PACE: Duration = Duration::SECOND.divided_by(MAX_RATE as u64);
+const PACE: Duration = Duration::from_micros(1_000_000 / MAX_RATE as u64);
 /// The time after which a client that was refused at once tries again.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(1);
 
@@ -117,8 +117,8 @@ impl WorkloadState {
             stale: 0,
             write_backs: 0,
             timer: None,
-            work_at_start: WorkDone::of(world),
-            work_at_interval: WorkDone::of(world),
+            work_at_start: WorkDone::capture(world),
+            work_at_interval: WorkDone::capture(world),
             busiest: None,
         });
         if options.every.is_some() {
@@ -135,7 +135,7 @@ impl WorkloadState {
             }
             Load::Rate(rate) => clients.schedule_arrival(world, rate),
         }
-        let until = Some(world.now.plus(options.duration));
+        let until = Some(world.now + options.duration);
         observers.observe(world, Observation::Clients { until });
     }
 
@@ -257,7 +257,7 @@ impl WorkloadState {
             }
         }
 
-        let began = world.now.minus(took);
+        let began = world.now - took;
         clients.on_answer(world, observers, request, answer.as_ref(), (began, travel));
         observers.history.on_answer(id, answer, world.now);
         self.end_if_idle(world, observers);
@@ -333,7 +333,7 @@ struct WorkDone {
 }
 
 impl WorkDone {
-    fn of(world: &World) -> WorkDone {
+    fn capture(world: &World) -> WorkDone {
         let busy =
             world.nodes.iter().map(|(id, host)| (*id, host.queue.busy_time(world.now))).collect();
         WorkDone { at: world.now, busy }
@@ -345,7 +345,7 @@ impl WorkDone {
         world.config.capacity?;
         let work = world.nodes.iter().rev().map(|(id, host)| {
             let before = self.busy.get(id).copied().unwrap_or_default();
-            (host.queue.busy_time(world.now).minus(before), host)
+            (host.queue.busy_time(world.now) - before, host)
         });
         let (busy, host) = work.max_by_key(|(busy, host)| (*busy, host.queue.len()))?;
         let utilisation =
@@ -373,19 +373,19 @@ impl SimulatedClients {
 
     /// Schedules the next request of an open loop.
     fn schedule_arrival(&mut self, world: &mut World, rate: usize) {
-        let at = self.workload.started.plus(self.workload.next_arrival(rate, &mut self.rng));
+        let at = self.workload.started + self.workload.next_arrival(rate, &mut self.rng);
         self.schedule(world, at, None);
     }
 
     fn schedule_interval_end(&mut self, world: &mut World) {
         let end =
-            self.workload.interval_end().map_or(Time::NEVER, |end| self.workload.started.plus(end));
+            self.workload.interval_end().map_or(Time::NEVER, |end| self.workload.started + end);
         world.queue.reset(&mut self.timer, end, SimEvent::ClientInterval);
     }
 
     fn end_interval(&mut self, world: &World) {
-        let busiest =
-            std::mem::replace(&mut self.work_at_interval, WorkDone::of(world)).busiest_since(world);
+        let busiest = std::mem::replace(&mut self.work_at_interval, WorkDone::capture(world))
+            .busiest_since(world);
         self.workload.end_interval(world.now.since(self.workload.started), busiest);
         self.busiest = self.work_at_start.busiest_since(world);
     }
@@ -402,17 +402,17 @@ impl SimulatedClients {
         (began, travel): (Time, Duration),
     ) {
         // Some time must pass, or the clients would keep the clock from ever moving.
-        let back = world.now.plus(travel.max(Duration::from_micros(1)));
-        let elapsed = world.now.plus(travel).since(self.workload.started);
+        let back = world.now + travel.max(Duration::from_micros(1));
+        let elapsed = (world.now + travel).since(self.workload.started);
         let status = request.status_after(answer);
         let next = self.workload.on_answer(request, answer, elapsed, &mut self.rng);
         if let (None, Some(recorder)) = (&next, &mut observers.recorder) {
             recorder.count_request(world, status);
         }
         match (next, self.workload.options.load) {
-            (Some((request, wait)), _) => self.schedule(world, back.plus(wait), Some(request)),
+            (Some((request, wait)), _) => self.schedule(world, back + wait, Some(request)),
             (None, Load::Clients(clients)) => {
-                let paced = began.plus(PACE.times(clients as u64));
+                let paced = began + PACE * clients as u64;
                 self.schedule(world, back.max(paced), None);
             }
             (None, Load::Rate(_)) => {}

@@ -272,7 +272,7 @@ impl World {
 
     /// Returns the monotonic time, which nodes use to measure durations. Skew does not affect it.
     pub(crate) fn monotonic(&self) -> Time {
-        self.now.plus(BOOTED_BEFORE)
+        self.now + BOOTED_BEFORE
     }
 
     /// Returns the wall clock of a node: virtual time plus its skew.
@@ -310,7 +310,7 @@ impl World {
     }
 
     pub(crate) fn has_passed(&self, since: Time, bound: Duration) -> bool {
-        since.plus(bound) <= self.now
+        since + bound <= self.now
     }
 
     pub(crate) fn shared_label(&self, node: NodeId) -> Label {

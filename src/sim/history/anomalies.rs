@@ -148,14 +148,15 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
         found.lost.extend(
             done_writes.before(last.access.start).iter().filter(is_newer).map(|write| write.index),
         );
-        let origin = writes.of(last.value).iter().rfind(|write| write.start <= last.access.end);
+        let origin =
+            writes.with_value(last.value).iter().rfind(|write| write.start <= last.access.end);
         found.kept.extend(origin.filter(|write| write.is_done()).map(|write| write.index));
 
         let earlier_reads = reads.iter().filter(|read| read.access.end < last.access.start);
         let seen: BTreeSet<ValueId> = earlier_reads.map(|read| read.value).collect();
         let has_vanished = |value: &&ValueId| {
             ![ValueId::Nil, last.value].contains(value)
-                && writes.of(**value).first().filter(is_newer).is_some()
+                && writes.with_value(**value).first().filter(is_newer).is_some()
         };
         found.vanished = seen.iter().filter(has_vanished).count() as u64;
     }
@@ -184,7 +185,7 @@ fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> 
 
     let mut all = Vec::new();
     for (value, reads) in by_value {
-        let writes = writes.of(value);
+        let writes = writes.with_value(value);
         let mut latest_ends = running_max(writes.iter().map(|write| write.end));
         // The only write of a value has taken effect once a read has seen it, even if the write is
         // indeterminate.

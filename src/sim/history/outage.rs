@@ -30,7 +30,7 @@ pub(super) fn longest_outage(
     history: &[RecordedOp],
     is_of_kind: fn(&Action) -> bool,
 ) -> Option<Outage> {
-    let mut by_end = Vec::from_iter(history.iter().filter(|it| is_of_kind(&it.action)));
+    let mut by_end: Vec<_> = history.iter().filter(|it| is_of_kind(&it.action)).collect();
     by_end.retain(|operation| operation.outcome == OpStatus::Ok || operation.is_unavailable);
     by_end.sort_by_key(|operation| operation.end);
     let calm_ends = calm_ends(history, &by_end);
@@ -46,7 +46,9 @@ pub(super) fn longest_outage(
     let outage = |((key, _), part): ((Option<&Value>, usize), Vec<&RecordedOp>)| {
         Some(Outage { key: key.cloned(), ..longest_of(&part)? })
     };
-    BTreeMap::from_iter(parts)
+    parts
+        .into_iter()
+        .collect::<BTreeMap<_, _>>()
         .into_iter()
         .filter_map(outage)
         .min_by_key(|outage| Reverse(outage.length))
@@ -54,10 +56,10 @@ pub(super) fn longest_outage(
 
 /// Returns the start of each `measured` failure that ends a calm period.
 fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
-    let mut successes =
-        Vec::from_iter(history.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end));
+    let mut successes: Vec<_> =
+        history.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end).collect();
     successes.sort_unstable();
-    let mut failures = Vec::from_iter(measured.iter().filter(|it| it.outcome != OpStatus::Ok));
+    let mut failures: Vec<_> = measured.iter().filter(|it| it.outcome != OpStatus::Ok).collect();
     failures.sort_by_key(|failure| failure.start);
 
     let mut ends = Vec::new();
@@ -157,7 +159,7 @@ mod tests {
                 .into_iter()
                 .chain([RecordedOp { key: value(2).unwrap(), ..write(1, start + 2, start + 3) }])
         };
-        longest_outage(&Vec::from_iter((1..100).flat_map(tenth)), Action::is_write).unwrap()
+        longest_outage(&(1..100).flat_map(tenth).collect::<Vec<_>>(), Action::is_write).unwrap()
     }
 
     #[test]

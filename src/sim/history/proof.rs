@@ -123,7 +123,7 @@ fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
     for (value, mut windows) in windows {
         windows.sort_unstable();
         let latest_ends = running_max(windows.iter().map(|(_, end)| *end));
-        for write in key.writes.of(value) {
+        for write in key.writes.with_value(value) {
             let opened = windows.partition_point(|(from, _)| *from <= write.end);
             let is_source = latest_ends[..opened].last().is_some_and(|end| write.start <= *end);
             if is_source && !is_chosen.contains(&write.index) {

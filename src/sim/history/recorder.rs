@@ -245,7 +245,7 @@ impl HistoryRecorder {
                     found.as_ref().map_or(Version::ZERO, |(_, version)| *version);
                 self.expected_versions.remove(&index);
             }
-            Err(error) if OpStatus::of_error(error) == OpStatus::Indeterminate => return,
+            Err(error) if OpStatus::from_error(error) == OpStatus::Indeterminate => return,
             Err(_) => operation.outcome = OpStatus::Failed,
         }
         self.idle.insert(operation.client);
@@ -253,7 +253,13 @@ impl HistoryRecorder {
 
     /// Returns the keys of the operations, in byte order.
     pub fn keys(&self) -> Vec<Value> {
-        BTreeSet::from_iter(self.keys.iter().map(|(_, bytes)| bytes)).into_iter().cloned().collect()
+        self.keys
+            .iter()
+            .map(|(_, bytes)| bytes)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .cloned()
+            .collect()
     }
 
     /// Returns the history so far. A request without a response is indeterminate.

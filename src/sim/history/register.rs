@@ -131,7 +131,7 @@ impl WritesByValue {
     }
 
     /// Returns the writes of `value`, in O(log n).
-    pub fn of(&self, value: ValueId) -> &[Access] {
+    pub fn with_value(&self, value: ValueId) -> &[Access] {
         let first = self.0.partition_point(|write| write.writes < Some(value));
         let end = self.0.partition_point(|write| write.writes <= Some(value));
         &self.0[first..end]

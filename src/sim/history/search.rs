@@ -196,8 +196,8 @@ impl Search {
 
         let mut steps = Vec::new();
         if needed.iter().any(|needed| needed != value) {
-            let increments =
-                Vec::from_iter(self.increments.values().filter_map(|alike| next_of(alike)));
+            let increments: Vec<_> =
+                self.increments.values().filter_map(|alike| next_of(alike)).collect();
             // Increments may lead from any number to the one that is needed.
             if !increments.is_empty() {
                 needed.extend(

@@ -102,7 +102,7 @@ pub fn judge(history: &[RecordedOp]) -> Verdict {
         by_key.entry(&operation.key).or_default().push(operation);
     }
 
-    for (key, operations) in BTreeMap::from_iter(by_key) {
+    for (key, operations) in by_key.into_iter().collect::<BTreeMap<_, _>>() {
         judge_key(key, &operations, &mut verdict);
     }
     verdict
@@ -133,8 +133,8 @@ fn judge_key(key: &Value, operations: &[&RecordedOp], verdict: &mut Verdict) {
                     }
                     None => with_origins(proof::find(&accesses, Vec::new()), operations),
                 };
-                let mut operations =
-                    Vec::from_iter(proof.into_iter().map(|index| operations[index].clone()));
+                let mut operations: Vec<_> =
+                    proof.into_iter().map(|index| operations[index].clone()).collect();
                 operations.sort_by_key(|operation| operation.start);
                 verdict.violations.push(Proof { key: key.clone(), operations });
             }

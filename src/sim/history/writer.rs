@@ -26,8 +26,8 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
     }
     // Omissions go last, so that operations keep their line numbers.
     let Omissions { inexpressible_keys, shared_keys, is_full } = &history.omissions;
-    let left_out =
-        Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| escape::word(key)));
+    let left_out: Vec<_> =
+        inexpressible_keys.iter().chain(shared_keys).map(|key| escape::word(key)).collect();
     if let Some(last) = events.iter().map(|(moment, _)| *moment).max() {
         events.extend(left_out.iter().map(|key| (last, Subject::Nemesis(LEFT_OUT, key))));
         events.extend(

@@ -89,7 +89,7 @@ mod tests {
             }
             let expected = testing::is_linearizable(&history);
             assert_eq!(
-                is_linearizable(&accesses(&Vec::from_iter(&history))),
+                is_linearizable(&accesses(&history.iter().collect::<Vec<_>>())),
                 Some(expected),
                 "{history:#?}"
             );

@@ -90,17 +90,16 @@ proptest! {
             1..5,
         ),
     ) {
-        let history =
-            Vec::from_iter((1..).zip(drawn).map(|(value, (start, length, reads, writes))| {
-                let writes = Vec::from_iter(writes.into_iter().map(|key| (key, value)));
+        let history: Vec<_> = (1..).zip(drawn).map(|(value, (start, length, reads, writes))| {
+                let writes: Vec<_> = writes.into_iter().map(|key| (key, value)).collect();
                 transaction(
                     start,
                     if length == 0 { 0 } else { start + length },
-                    &Vec::from_iter(reads),
+                    &reads.into_iter().collect::<Vec<_>>(),
                     &writes,
                 )
-            }));
-        let is_serializable = has_order(&Vec::from_iter(&history), &BTreeMap::new());
+            }).collect();
+        let is_serializable = has_order(&history.iter().collect::<Vec<_>>(), &BTreeMap::new());
         let found = find_isolation_anomaly(&history);
         prop_assert!(found.is_none() || !is_serializable, "{found:?}");
 

@@ -242,7 +242,7 @@ impl Runs {
     /// The violations of a seed. A campaign ends a seed at the first.
     fn play(&self, seed: u64) -> Vec<Violation> {
         let run = |profile, ops| play(&SeedPlan::draw(seed, profile, None, ops));
-        let what = |outcome: SeedOutcome| Vec::from_iter(outcome.violation);
+        let what = |outcome: SeedOutcome| outcome.violation.into_iter().collect::<Vec<_>>();
         match self.kind {
             Kind::Campaign(profile, ops) => what(run(profile, ops)),
             Kind::Twice(profile, ops) => {

@@ -86,12 +86,12 @@ impl SeedRun<'_> {
             Arc::default(),
         )?;
 
-        let deadline = cluster.now().plus(TIMEOUT);
+        let deadline = cluster.now() + TIMEOUT;
         while let Some(work) = convergence::unfinished_work(&cluster, &[]) {
             if cluster.now() > deadline {
                 return Ok(Some(work.in_context("long after the start with damaged logs")));
             }
-            cluster.advance_part(cluster.now().plus(POLL_INTERVAL));
+            cluster.advance_part(cluster.now() + POLL_INTERVAL);
         }
 
         for key in keys {

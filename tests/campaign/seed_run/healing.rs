@@ -139,7 +139,7 @@ impl SeedRun<'_> {
 
         self.say("wait until no node has an intent or a record".to_owned());
         // A sweep acts on what the one before has seen, and the first of them may fail.
-        self.await_end_of(TIMEOUT.plus(SWEEP_EVERY.times(3)), |cluster| {
+        self.await_end_of(TIMEOUT + SWEEP_EVERY * 3, |cluster| {
             convergence::unfinished_transaction(&cluster.world_view())
         })?;
         for kind in [TransactionOp::ReadAll, TransactionOp::Audit] {
@@ -313,7 +313,7 @@ impl SeedRun<'_> {
 
     /// Tries for a while to remove the `dead` nodes. Returns the last error if that fails.
     fn remove_by_force(&mut self, dead: &[String]) -> RunResult<Option<Error>> {
-        let deadline = self.cluster.now().plus(TIMEOUT);
+        let deadline = self.cluster.now() + TIMEOUT;
         loop {
             let left: Vec<String> = self.labels().filter(|label| dead.contains(label)).collect();
             if left.is_empty() {
@@ -337,9 +337,9 @@ impl SeedRun<'_> {
         let repairs = if self.plan.only.is_some() {
             Duration::ZERO
         } else {
-            self.plan.test_options.agents.repair_every.times(2)
+            self.plan.test_options.agents.repair_every * 2
         };
-        self.await_end_of(TIMEOUT.plus(repairs), |cluster| {
+        self.await_end_of(TIMEOUT + repairs, |cluster| {
             convergence::unfinished_work(cluster, absent)
         })
     }
@@ -464,7 +464,7 @@ impl SeedRun<'_> {
             }
         }
         listed.sort_unstable();
-        let expected = Vec::from_iter(keys.iter().cloned());
+        let expected: Vec<_> = keys.iter().cloned().collect();
         if listed == expected {
             Ok(())
         } else {
@@ -530,9 +530,9 @@ impl SeedRun<'_> {
 
     /// Lets time pass until the run `is_ready`, at most for the `timeout`.
     fn wait_until(&mut self, timeout: Duration, is_ready: impl Fn(&Self) -> bool) -> RunResult {
-        let deadline = self.cluster.now().plus(timeout);
+        let deadline = self.cluster.now() + timeout;
         while self.cluster.now() < deadline && !is_ready(self) {
-            self.cluster.advance_part(self.cluster.now().plus(POLL_INTERVAL));
+            self.cluster.advance_part(self.cluster.now() + POLL_INTERVAL);
             self.collect()?;
         }
         Ok(())

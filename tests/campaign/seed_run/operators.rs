@@ -31,7 +31,7 @@ impl SeedRun<'_> {
     /// Waits until the other nodes have declared these dead, if they are. A forced removal waits
     /// for that, and would often begin only after the plan has ended.
     pub(super) fn await_detection(&mut self, labels: &[String]) {
-        let deadline = self.cluster.now().plus(self.cluster.world_view().belief_bound());
+        let deadline = self.cluster.now() + self.cluster.world_view().belief_bound();
         let is_unnoticed = |world: &WorldView| {
             let mut dead = world
                 .nodes()
@@ -68,7 +68,10 @@ fn is_result_of(op: &NemesisOp, result: &AdminResult) -> bool {
     match (op, result) {
         (NemesisOp::Join(node, ..), AdminResult::Added(report)) => report.nodes == [node.as_str()],
         (NemesisOp::Leave { nodes, force }, AdminResult::Removed(report)) => {
-            let (removed, named) = (BTreeSet::from_iter(&report.nodes), BTreeSet::from_iter(nodes));
+            let (removed, named) = (
+                report.nodes.iter().collect::<BTreeSet<_>>(),
+                nodes.iter().collect::<BTreeSet<_>>(),
+            );
             // A forced removal may have ended a change that took some of its nodes out.
             removed == named || (*force && !removed.is_empty() && removed.is_subset(&named))
         }

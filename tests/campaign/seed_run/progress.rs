@@ -201,7 +201,7 @@ impl SeedRun<'_> {
         let before = self.totals();
         self.send(load, WINDOW)?;
         let mut after = self.totals();
-        let seconds = load.gap.times(WINDOW).as_micros() / Duration::SECOND.as_micros() + 1;
+        let seconds = (load.gap * WINDOW).as_micros() / Duration::SECOND.as_micros() + 1;
         let idle_bytes = seconds * IDLE_BYTES_PER_SECOND * load.members.len() as u64;
 
         for (kind, count) in &mut after.requests {
@@ -237,7 +237,7 @@ impl SeedRun<'_> {
     fn send(&mut self, load: &mut SteadyLoad, requests: u64) -> RunResult {
         for _ in 0..requests {
             self.clients.start(&mut self.cluster, &load.next_request());
-            self.cluster.advance_part(self.cluster.now().plus(load.gap));
+            self.cluster.advance_part(self.cluster.now() + load.gap);
             self.collect()?;
         }
         Ok(())

@@ -114,7 +114,7 @@ fn shrink_reaches_minimal_plan() {
 #[test]
 fn printed_story_fits_only_its_plan() {
     let [plan, longer] = [50, 51].map(|ops| SeedPlan::draw(1, Profile::Network, None, ops));
-    let story: Story = Story::of(&plan).to_string().parse().unwrap();
+    let story: Story = Story::new(&plan).to_string().parse().unwrap();
     assert_eq!(story.check(&plan), Ok(()));
     assert!(story.check(&longer).is_err_and(|problem| problem.contains("another run")));
 }

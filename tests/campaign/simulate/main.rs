@@ -107,6 +107,6 @@ fn simulate(config: &CampaignConfig) -> io::Result<SessionStatus> {
     {
         CampaignStatus::Stopped => Ok(SessionStatus::Interrupted),
         CampaignStatus::Undecided => Ok(SessionStatus::Undecided),
-        status => Ok(SessionStatus::of(status == CampaignStatus::Clean)),
+        status => Ok(SessionStatus::from_success(status == CampaignStatus::Clean)),
     }
 }

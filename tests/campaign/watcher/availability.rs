@@ -57,7 +57,7 @@ impl Watcher {
                 .is_some_and(|(all, last)| all.contains_key(&last.version))
         };
         let times_overtaken = || overtaken.map_or(0, BTreeMap::len);
-        let half_time = started.plus(world.config.timeout.divided_by(2));
+        let half_time = started + world.config.timeout / 2;
         let was_refused_late =
             || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
         let was_held_up = || world.clock_set_back() > half_time && was_refused_late();
@@ -122,7 +122,7 @@ impl Watcher {
     /// Notes an answer that has taken more than half of an operation's time.
     pub fn note_if_late(&mut self, world: &WorldView, answer: &Envelope) {
         if let RequestId::Task { sent, .. } = answer.request_id
-            && world.monotonic().since(sent) > world.config.timeout.divided_by(2)
+            && world.monotonic().since(sent) > world.config.timeout / 2
         {
             self.late_answers.insert((answer.to, answer.from), world.now);
         }
@@ -232,7 +232,7 @@ impl Impairments {
         // A refusal goes by the coordinator's view, which is wrong only after gossip has had time
         // to correct it.
         let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
-        reachable.max(gossip).max(self.present_since(world, coordinator)).plus(world.belief_bound())
+        reachable.max(gossip).max(self.present_since(world, coordinator)) + world.belief_bound()
     }
 
     /// Returns the time since which `replica` has had no reason to refuse an operation. One that

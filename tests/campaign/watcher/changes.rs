@@ -113,10 +113,10 @@ impl ChangeTraffic {
 
     /// Returns true if a request other than a fence has timed out, or will before its next try.
     pub fn has_stalled(&self, world: &WorldView, node: NodeId) -> bool {
-        let timeout = self.timeout_for(node).minus(RESEND_AFTER);
+        let timeout = self.timeout_for(node) - RESEND_AFTER;
         self.open.values().any(|open| {
             // A request that is no longer sent was withdrawn.
-            let is_current = !world.has_passed(open.last_sent, RESEND_AFTER.times(2));
+            let is_current = !world.has_passed(open.last_sent, RESEND_AFTER * 2);
             open.to == node
                 && !open.is_fence
                 && is_current

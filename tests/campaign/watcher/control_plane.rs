@@ -167,10 +167,13 @@ impl Watcher {
                 let accepted = (newest.term, newest.epoch);
                 let on_disk = on_disk()?;
                 self.accepted.insert(from, accepted);
-                Vec::from_iter(self.elections.on_acceptance(from, accepted, on_disk))
+                self.elections
+                    .on_acceptance(from, accepted, on_disk)
+                    .into_iter()
+                    .collect::<Vec<_>>()
             }
             ElectionMessage::Heartbeat { term, .. } | ElectionMessage::Propose { term, .. } => {
-                Vec::from_iter(self.elections.on_leader(from, term))
+                self.elections.on_leader(from, term).into_iter().collect::<Vec<_>>()
             }
             _ => return None,
         })
@@ -184,8 +187,8 @@ impl Watcher {
             return None;
         }
 
-        let mut findings =
-            Vec::from_iter(self.gossip.on_announced(node, process.started, incarnation));
+        let mut findings: Vec<_> =
+            self.gossip.on_announced(node, process.started, incarnation).into_iter().collect();
         // Checking the node's belief about itself shows whether the incarnation is on its disk.
         let own = MemberBelief { node, incarnation, is_dead: false, is_up: true };
         findings.extend(self.check_beliefs(world, node, &[own]));

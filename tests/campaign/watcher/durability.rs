@@ -66,7 +66,7 @@ impl Confirmations {
     /// Counts as synced every confirmation that has waited for a whole interval while the node was
     /// running.
     pub fn age(&mut self, running_since: Time, now: Time) {
-        let is_synced = |at: Time| running_since.max(at).plus(SYNCED_WITHIN) <= now;
+        let is_synced = |at: Time| running_since.max(at) + SYNCED_WITHIN <= now;
         while let Some((_, key, confirmation)) =
             self.unsynced.pop_front_if(|(at, ..)| is_synced(*at))
         {

@@ -99,7 +99,7 @@ impl Watcher {
 
     /// Notes the facts that decide the answer to a request.
     pub fn before_serving(&mut self, world: &WorldView, envelope: &Envelope, request: &Request) {
-        self.serving = Serving::of(world, envelope, request);
+        self.serving = Serving::new(world, envelope, request);
         self.expect_transfer(world, envelope, request);
     }
 

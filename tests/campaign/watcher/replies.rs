@@ -51,7 +51,7 @@ pub(super) struct Serving {
 
 impl Serving {
     /// Returns the facts about a request that is about to be served.
-    pub fn of(world: &WorldView, envelope: &Envelope, request: &Request) -> Option<Serving> {
+    pub fn new(world: &WorldView, envelope: &Envelope, request: &Request) -> Option<Serving> {
         let node = envelope.to;
         let process = world.process(node)?;
         let replica = process.replica();

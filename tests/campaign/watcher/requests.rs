@@ -49,7 +49,7 @@ pub(super) struct FloorHistory {
 
 impl FloorHistory {
     /// Returns the history for a watcher that is turned on now.
-    pub fn of(world: &WorldView) -> FloorHistory {
+    pub fn new(world: &WorldView) -> FloorHistory {
         let pieces = world
             .processes()
             .flat_map(|(_, process)| process.replica().store().floors(&[TokenRange::ALL]));

@@ -186,7 +186,7 @@ fn covers(store: &Store, due: &RangeFloor) -> bool {
 
 impl StoredState {
     /// Returns the state of a running node; `None` if its log cannot be read.
-    fn of(world: &WorldView, node: NodeId) -> Option<StoredState> {
+    fn capture(world: &WorldView, node: NodeId) -> Option<StoredState> {
         let replica = world.process(node)?.replica();
         let store = replica.store();
         let mut entries = BTreeMap::new();
@@ -249,7 +249,7 @@ impl Watcher {
         let end = replica.store().written_end();
         let loses_nothing =
             if crash == Crash::Kill { end.is_some() } else { world.is_synced(node, end) };
-        promises.whole = loses_nothing.then(|| StoredState::of(world, node)).flatten();
+        promises.whole = loses_nothing.then(|| StoredState::capture(world, node)).flatten();
     }
 
     /// Checks the state with which a process has started.
@@ -266,7 +266,7 @@ impl Watcher {
         );
 
         if let Some(before) = promises.whole.take()
-            && let Some(after) = StoredState::of(world, node)
+            && let Some(after) = StoredState::capture(world, node)
         {
             let difference = before.difference(&after, votes, world.nodes().len() == 1);
             let expected = "its state from before the crash";

@@ -497,7 +497,7 @@ fn election_waits_for_incoming_voters() {
     for node in &others[..2] {
         cluster.kill(&cluster.world_view().label(*node)).unwrap();
     }
-    cluster.advance(ELECTION_BOUND.times(3));
+    cluster.advance(ELECTION_BOUND * 3);
     let world = cluster.world_view();
     let voters = &world.topology.record().voters;
     assert!(
@@ -506,7 +506,7 @@ fn election_waits_for_incoming_voters() {
     );
     assert_eq!(caught(&cluster), [""; 0]);
     cluster.restart(&cluster.world_view().label(others[0])).unwrap();
-    cluster.advance(ELECTION_BOUND.times(3));
+    cluster.advance(ELECTION_BOUND * 3);
     assert!(
         cluster.world_view().ready_leader().is_some() && cluster.inspect().ring_change().is_none()
     );
@@ -552,7 +552,7 @@ fn detects_log_stop_without_fault() {
         .replica()
         .store()
         .stop("a", &std::io::Error::other("for no reason"));
-    let found = Vec::from_iter(cluster.check().violations.iter().map(Violation::to_string));
+    let found: Vec<_> = cluster.check().violations.iter().map(Violation::to_string).collect();
     assert_eq!(found, ["WAL-6 a: had no disk fault: found a stopped log, expected a working one"]);
 }
 
@@ -583,7 +583,7 @@ fn linearizability_resumes_after_each_fault() {
     cluster.skew("b", -1).unwrap();
     assert_eq!(cluster.linearizable_since(), Time::NEVER);
     cluster.skew("b", 0).unwrap();
-    assert_eq!(cluster.linearizable_since(), cluster.now().plus(Duration::from_millis(500)));
+    assert_eq!(cluster.linearizable_since(), cluster.now() + Duration::from_millis(500));
 
     with_watcher(&mut cluster, |watcher, _| watcher.on_damage(A));
     assert_eq!(cluster.linearizable_since(), Time::NEVER);
@@ -614,7 +614,7 @@ fn write_excuses_divergence_of_its_own_key_only() {
         let world = cluster.world_view();
         let store = world.store(world.topology.replicas(key.token()).as_slice()[0]).unwrap();
         let version =
-            Version { time: world.now.plus(Duration::from_micros(1)), coordinator: A, counter: 0 };
+            Version { time: world.now + Duration::from_micros(1), coordinator: A, counter: 0 };
         store.absorb(store.epoch(), &key, &Entry::new(None, version, None)).unwrap();
     };
     let is_found = |cluster: &mut Cluster| {

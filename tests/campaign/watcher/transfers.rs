@@ -220,7 +220,7 @@ fn describe(reply: &Reply) -> String {
 }
 
 fn describe_groups(counts: impl Iterator<Item = u64>) -> String {
-    format!("groups of {:?} keys", Vec::from_iter(counts))
+    format!("groups of {:?} keys", counts.into_iter().collect::<Vec<_>>())
 }
 
 fn list<'a>(keys: impl Iterator<Item = &'a Key>) -> String {

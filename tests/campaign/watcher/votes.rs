@@ -57,7 +57,7 @@ pub(super) struct ElectionHistory {
 
 impl ElectionHistory {
     /// Returns the history for a watcher that is turned on now.
-    pub fn of(world: &WorldView) -> ElectionHistory {
+    pub fn new(world: &WorldView) -> ElectionHistory {
         let mut history = ElectionHistory::default();
         for (node, agent) in world.agents() {
             if let Some(accepted) = &agent.election().hard_state().accepted {

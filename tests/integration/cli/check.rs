@@ -133,7 +133,7 @@ fn hard_history_is_undecided() {
     let reads = ["0 invoke read k null", "0 ok read k 1", "0 invoke read k null", "0 ok read k 2"]
         .map(str::to_owned);
     let events: Vec<String> = writes("invoke").chain(writes("ok")).chain(reads).collect();
-    let printed = rendered(verdict(&Vec::from_iter(events.iter().map(String::as_str))));
+    let printed = rendered(verdict(&events.iter().map(String::as_str).collect::<Vec<_>>()));
     assert!(printed.starts_with("Undecided: the search for a valid order gave up.\n"), "{printed}");
 }
 

@@ -85,7 +85,7 @@ fn data_persists_across_sessions() {
 #[test]
 fn kill_in_long_script_loses_no_answered_put() {
     let folder = temporary();
-    let script = String::from_iter((0..20_000).map(|number| format!("put key{number} 1\n")));
+    let script: String = (0..20_000).map(|number| format!("put key{number} 1\n")).collect();
     fs::write(folder.path().join("puts"), script).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
     command
@@ -109,7 +109,7 @@ fn kill_in_long_script_loses_no_answered_put() {
 #[test]
 fn long_script_prints_the_same_on_a_directory() {
     let folder = temporary();
-    let puts = String::from_iter((0..250).map(|number| format!("put key{number} 1; ")));
+    let puts: String = (0..250).map(|number| format!("put key{number} 1; ")).collect();
     let commands =
         format!("{puts}kill node1 --power-loss; restart node1; {puts}back 3; log node2; clock");
     let in_memory = kvsim(folder.path()).args(["-c", &commands]).output().unwrap();

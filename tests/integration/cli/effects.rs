@@ -30,7 +30,7 @@ fn assert_sessions(flags: &[&str], sessions: [(&str, &[&str]); 2]) {
 fn duration(before: &str, command: &str) -> u64 {
     let (answers, _) = json(&format!("{before}; clock; {command}; clock"), &[]);
     let clocks = answers.iter().filter(|answer| answer["command"] == "clock");
-    let times = Vec::from_iter(clocks.map(|clock| clock["virtual_us"].as_u64().expect("a time")));
+    let times: Vec<_> = clocks.map(|clock| clock["virtual_us"].as_u64().expect("a time")).collect();
     times[1] - times[0]
 }
 

@@ -264,7 +264,7 @@ fn help_fits_80_columns() {
 #[test]
 fn shared_flags_have_help_for_their_subcommand() {
     let help = |subcommand| {
-        Vec::from_iter(printed(&format!("help {subcommand}")).split_whitespace()).join(" ")
+        printed(&format!("help {subcommand}")).split_whitespace().collect::<Vec<_>>().join(" ")
     };
     assert!(help("benchmark").contains("Number of nodes [default: 5]"));
     let run = help("run");

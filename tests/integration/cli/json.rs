@@ -213,7 +213,7 @@ fn load_reports_progress_every_500_keys() {
     let path = folder.path().join("data.tsv");
     std::fs::write(&path, lines).unwrap();
     let (objects, progress) = json(&format!("load '{}'; count", path.display()), &[]);
-    assert_eq!(Vec::from_iter(progress.iter().map(|object| &object["lines"])), [500, 1_000]);
+    assert_eq!(progress.iter().map(|object| &object["lines"]).collect::<Vec<_>>(), [500, 1_000]);
     assert_fields(&objects[0], "command ok keys lines ttls done virtual_us");
     assert_eq!(objects[1]["count"], 1_200);
 }

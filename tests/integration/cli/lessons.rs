@@ -143,7 +143,7 @@ fn walkthrough(number: usize) -> String {
         ChapterStep::Exercise(_) => Some("solution".to_owned()),
         _ => None,
     };
-    let words = Vec::from_iter(lessons()[number - 1].steps.iter().filter_map(word));
+    let words: Vec<_> = lessons()[number - 1].steps.iter().filter_map(word).collect();
     format!("lesson {number}; {}", words.join("; "))
 }
 
@@ -384,7 +384,7 @@ fn lessons_name_only_commands_that_exist() {
     let folder = tempfile::tempdir().unwrap();
     for text in texts {
         for command in text.split('`').skip(1).step_by(2).flat_map(|quoted| quoted.split("; ")) {
-            let words = Vec::from_iter(command.split(' '));
+            let words: Vec<_> = command.split(' ').collect();
             if words[0] == "kvsim" {
                 assert!(
                     kvsim(folder.path()).args(&words[1..]).output().unwrap().status.success(),
@@ -576,7 +576,11 @@ fn exercise_allows_looking_and_waiting() {
         let command = line.strip_suffix(" is not allowed in this exercise")?.rsplit(' ').next()?;
         Some(command.trim_matches('`'))
     });
-    assert_eq!((code, Vec::from_iter(refused)), (0, vec!["get", "consistency"]), "{output}");
+    assert_eq!(
+        (code, refused.into_iter().collect::<Vec<_>>()),
+        (0, vec!["get", "consistency"]),
+        "{output}"
+    );
 }
 
 #[test]

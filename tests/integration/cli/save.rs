@@ -46,12 +46,12 @@ pub(super) fn page_events(page: &str) -> Vec<Value> {
     page_data(page)["recordings"][0]["events"].as_array().unwrap().clone()
 }
 
-fn of<'a>(events: &'a [Value], kind: &'a str) -> impl DoubleEndedIterator<Item = &'a Value> {
+fn of_kind<'a>(events: &'a [Value], kind: &'a str) -> impl DoubleEndedIterator<Item = &'a Value> {
     events.iter().filter(move |event| event["type"] == kind)
 }
 
 fn counted(events: &[Value], field: &str) -> u64 {
-    of(events, "counts").map(|counts| counts[field].as_u64().unwrap_or(0)).sum()
+    of_kind(events, "counts").map(|counts| counts[field].as_u64().unwrap_or(0)).sum()
 }
 
 fn assert_connected(events: &[Value]) {
@@ -76,19 +76,20 @@ fn lecture_recording_explains_conflict() {
         (LECTURE.lines().count(), &page_data(&file)["recordings"][0]["title"]),
         (10, &json!("How a partition drops an item from a cart"))
     );
-    assert_eq!(of(&events, "say").count(), 3);
-    let conflict = of(&events, "mark").find(|mark| mark["kind"] == "conflict").unwrap();
+    assert_eq!(of_kind(&events, "say").count(), 3);
+    let conflict = of_kind(&events, "mark").find(|mark| mark["kind"] == "conflict").unwrap();
     let value =
-        |op: &Value| &of(&events, "start").find(|start| start["op"] == *op).unwrap()["value"];
+        |op: &Value| &of_kind(&events, "start").find(|start| start["op"] == *op).unwrap()["value"];
     assert_eq!([value(&conflict["ops"][0]), value(&conflict["ops"][1])], ["milk,eggs", "milk,tea"]);
     let fate = |send: &Value| {
-        &of(&events, "arrive").find(|arrive| arrive["id"] == send["id"]).unwrap()["fate"]
+        &of_kind(&events, "arrive").find(|arrive| arrive["id"] == send["id"]).unwrap()["fate"]
     };
-    let crossing = of(&events, "send")
+    let crossing = of_kind(&events, "send")
         .filter(|send| send["op"] == conflict["ops"][0] && send["to"] != "node1");
     assert_eq!(crossing.map(fate).collect::<Vec<_>>(), ["cut", "cut"]);
-    let on_node1 =
-        of(&events, "store").filter(|store| store["node"] == "node1").map(|store| &store["value"]);
+    let on_node1 = of_kind(&events, "store")
+        .filter(|store| store["node"] == "node1")
+        .map(|store| &store["value"]);
     assert_eq!(on_node1.collect::<Vec<_>>(), ["milk", "milk,eggs", "milk,tea"]);
 }
 
@@ -111,27 +112,35 @@ fn recording_matches_command_output() {
     assert_connected(&events);
     assert_eq!(page_data(&file)["recordings"][0]["event_hash"], answer("clock")["event_hash"]);
     for node in answer("stats")["nodes"].as_array().unwrap() {
-        let last = |kind| of(&events, kind).rfind(|event| event["node"] == node["id"]).unwrap();
+        let last =
+            |kind| of_kind(&events, kind).rfind(|event| event["node"] == node["id"]).unwrap();
         assert_eq!(
             [&last("node")["state"], &last("figures")["keys"]],
             [&node["state"], &node["keys"]]
         );
     }
-    assert_eq!(of(&events, "beliefs").next_back().unwrap()["leader"], answer("leader")["leader"]);
-    assert!(of(&events, "beliefs").any(|beliefs| beliefs["dead"] == json!(["node2"])));
-    let stores = of(&events, "store").filter(|store| store["key"] == "a");
+    assert_eq!(
+        of_kind(&events, "beliefs").next_back().unwrap()["leader"],
+        answer("leader")["leader"]
+    );
+    assert!(of_kind(&events, "beliefs").any(|beliefs| beliefs["dead"] == json!(["node2"])));
+    let stores = of_kind(&events, "store").filter(|store| store["key"] == "a");
     let held: BTreeMap<_, _> =
         stores.map(|store| (store["node"].as_str(), &store["value"])).collect();
     for replica in answer("where")["replicas"].as_array().unwrap() {
         assert_eq!(held[&replica.as_str()], "2");
     }
-    let hints = of(&events, "hint").filter(|hint| hint["key"] == "a").map(|hint| &hint["what"]);
+    let hints =
+        of_kind(&events, "hint").filter(|hint| hint["key"] == "a").map(|hint| &hint["what"]);
     assert_eq!(hints.collect::<Vec<_>>(), ["kept", "delivered"]);
     let marks: BTreeSet<_> =
-        of(&events, "mark").map(|mark| mark["kind"].as_str().unwrap()).collect();
-    assert_eq!(Vec::from_iter(marks), ["election", "failed", "fault", "heal", "ring"]);
+        of_kind(&events, "mark").map(|mark| mark["kind"].as_str().unwrap()).collect();
     assert_eq!(
-        of(&events, "ring").next_back().unwrap()["members"],
+        marks.into_iter().collect::<Vec<_>>(),
+        ["election", "failed", "fault", "heal", "ring"]
+    );
+    assert_eq!(
+        of_kind(&events, "ring").next_back().unwrap()["members"],
         json!([["node1", 128, 1], ["node3", 128, 3], ["node4", 128, 4]])
     );
 }
@@ -139,13 +148,13 @@ fn recording_matches_command_output() {
 /// Returns the number of records in the log of node1, and the last ones.
 fn log_of(events: &[Value]) -> (u64, Vec<Value>) {
     let (mut total, mut records, mut is_compacted) = (0, Vec::new(), false);
-    for log in of(events, "log").filter(|log| log["node"] == "node1") {
+    for log in of_kind(events, "log").filter(|log| log["node"] == "node1") {
         records.retain(|_| log["continues"] == true);
         records.extend_from_slice(log["records"].as_array().unwrap());
         let before = std::mem::replace(&mut total, log["total"].as_u64().unwrap());
         is_compacted |= total < before;
         // A merge drops records, and the others keep their numbers.
-        let numbers = Vec::from_iter(records.iter().map(|record| record[0].as_u64().unwrap()));
+        let numbers: Vec<_> = records.iter().map(|record| record[0].as_u64().unwrap()).collect();
         if numbers.last().is_some_and(|last| *last > total) {
             assert!(is_compacted && numbers.is_sorted_by(|a, b| a < b), "{records:?}");
         } else {
@@ -201,12 +210,14 @@ fn recorded_log_and_cache_match_the_prompt() {
         let answer = |command: &str| answers.iter().find(|answer| answer["command"] == command);
 
         let log = answer("log").unwrap();
-        assert_eq!(of(&events, "log").next_back().unwrap()["synced"], log["synced"], "{end}");
-        let lost =
-            of(&events, "log").rev().find_map(|event| event.get("lost")).unwrap_or(&Value::Null);
+        assert_eq!(of_kind(&events, "log").next_back().unwrap()["synced"], log["synced"], "{end}");
+        let lost = of_kind(&events, "log")
+            .rev()
+            .find_map(|event| event.get("lost"))
+            .unwrap_or(&Value::Null);
         assert_eq!(lost["count"], log["lost"]["count"], "{end}");
         let mut obsolete = Vec::new();
-        for event in of(&events, "log") {
+        for event in of_kind(&events, "log") {
             obsolete.retain(|_| event["continues"] == true);
             obsolete.extend(event["obsolete"].as_array().into_iter().flatten());
         }
@@ -219,9 +230,10 @@ fn recorded_log_and_cache_match_the_prompt() {
         }
 
         let Some(cache) = answer("cache") else { continue };
-        let (recorded, shard) = (of(&events, "cache").next_back().unwrap(), &cache["shards"][0]);
-        let keys =
-            Vec::from_iter(shard["newest"].as_array().unwrap().iter().map(|value| &value["key"]));
+        let (recorded, shard) =
+            (of_kind(&events, "cache").next_back().unwrap(), &cache["shards"][0]);
+        let keys: Vec<_> =
+            shard["newest"].as_array().unwrap().iter().map(|value| &value["key"]).collect();
         assert_eq!(
             [&recorded["newest"], &recorded["oldest"]],
             [&json!(keys), &shard["oldest"]["key"]],
@@ -332,7 +344,7 @@ fn saved_script_repeats_settings() {
     assert_eq!(again, script, "its last line is the event hash");
 
     let events = events("put a 1; config sync always; config vnodes 4");
-    let recorded = Vec::from_iter(of(&events, "command").map(|command| &command["text"]));
+    let recorded: Vec<_> = of_kind(&events, "command").map(|command| &command["text"]).collect();
     assert_eq!(recorded, ["put a 1", "config sync always", "config vnodes 4"]);
 }
 
@@ -345,7 +357,7 @@ fn undo_truncates_recording() {
     let cut = events("put a 1; advance 5s; put a 2; goto 2s; get a");
     assert_connected(&cut);
     assert_eq!(
-        of(&cut, "command").map(|command| &command["text"]).collect::<Vec<_>>(),
+        of_kind(&cut, "command").map(|command| &command["text"]).collect::<Vec<_>>(),
         ["put a 1", "advance 5s", "goto 2s", "get a"]
     );
 }
@@ -372,19 +384,23 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
     let preloaded = answers.iter().find_map(|answer| answer["preloaded"].as_u64()).unwrap();
     assert_eq!(counted(&events, "ok"), ok - preloaded);
     assert!(log_of(&events).0 > 100);
-    assert!(of(&events, "start").count() < 1_000 && ok > 4_000, "{ok}");
-    let ops: Vec<_> = of(&events, "start").map(|start| &start["op"]).collect();
-    let kept = of(&events, "mark").filter(|mark| ops.contains(&&mark["ops"][0])).count() as u64;
+    assert!(of_kind(&events, "start").count() < 1_000 && ok > 4_000, "{ok}");
+    let ops: Vec<_> = of_kind(&events, "start").map(|start| &start["op"]).collect();
+    let kept =
+        of_kind(&events, "mark").filter(|mark| ops.contains(&&mark["ops"][0])).count() as u64;
     let [stale, conflicts, failed] =
         ["stale", "conflict", "failed"].map(|kind| counted(&events, kind));
     let marked = kept + page_data(&file)["recordings"][0]["only_counted"].as_u64().unwrap();
     let errors = failed + counted(&events, "indeterminate");
     assert!((stale + conflicts..=stale + conflicts + errors).contains(&marked), "{marked}");
-    assert_eq!(of(&events, "start").filter(|start| start["sample"] == false).count(), 1);
+    assert_eq!(of_kind(&events, "start").filter(|start| start["sample"] == false).count(), 1);
     for kind in ["stale", "conflict", "failed"] {
         let is_kept =
-            |mark: &Value| of(&events, "start").any(|start| start["op"] == mark["ops"][0]);
-        assert!(of(&events, "mark").any(|mark| mark["kind"] == kind && is_kept(mark)), "{kind}");
+            |mark: &Value| of_kind(&events, "start").any(|start| start["op"] == mark["ops"][0]);
+        assert!(
+            of_kind(&events, "mark").any(|mark| mark["kind"] == kind && is_kept(mark)),
+            "{kind}"
+        );
     }
 }
 
@@ -516,7 +532,7 @@ fn values_are_escaped_in_markup() {
     let (page, _) = saved("a.html", &["-c", &format!("put '{hostile}' '{hostile}'")]);
     let data = page_data(&page);
     assert_eq!(
-        of(data["recordings"][0]["events"].as_array().unwrap(), "start").next().unwrap()["value"],
+        of_kind(data["recordings"][0]["events"].as_array().unwrap(), "start").next().unwrap()["value"],
         hostile
     );
     for commands in ["put <b>& <i>; where <b>&", "explain put <b>& <i>"] {
@@ -571,7 +587,7 @@ fn dots_follow_the_stored_keys() {
         let (page, _) = saved("a.html", &["-c", commands]);
         let data = page_data(&page);
         let last = |kind| {
-            of(data["recordings"][0]["events"].as_array().unwrap(), kind).last().unwrap()["id"]
+            of_kind(data["recordings"][0]["events"].as_array().unwrap(), kind).last().unwrap()["id"]
                 .clone()
         };
         let name =
@@ -609,7 +625,7 @@ fn each_chapter_gets_own_recording() {
     let recordings = data["recordings"].as_array().unwrap();
     assert_eq!((recordings.len(), &recordings[1]["title"]), (2, &json!("Two")));
     let second = recordings[1]["events"].as_array().unwrap();
-    assert_eq!(["node", "command", "answer"].map(|kind| of(second, kind).count()), [5, 1, 0]);
+    assert_eq!(["node", "command", "answer"].map(|kind| of_kind(second, kind).count()), [5, 1, 0]);
     let (_, output) = run(folder.path(), &["run", "two.kvsim"]);
     assert!(output.contains("`kvsim run --demo` gives each its own"), "{output}");
     assert!(saved("a.kvsim", &["demo", "4"]).0.contains("\nget apple --consistency one "));
@@ -653,10 +669,10 @@ fn recording_keeps_final_value_despite_sampling() {
         format!("put apple new; {} get apple", "put b 1; ".repeat(400)),
     ] {
         let events = events(&format!("put apple old; {commands}"));
-        let stores = of(&events, "store").filter(|store| store["key"] == "apple");
+        let stores = of_kind(&events, "store").filter(|store| store["key"] == "apple");
         let held: BTreeMap<_, _> =
             stores.map(|store| (store["node"].as_str(), &store["value"])).collect();
-        assert_eq!(Vec::from_iter(held.into_values()), ["new"; 3]);
+        assert_eq!(held.into_values().collect::<Vec<_>>(), ["new"; 3]);
     }
 }
 

@@ -60,7 +60,7 @@ fn invalid_setting_changes_nothing() {
 fn cache_size_applies_to_all_nodes() {
     let flags = ["--nodes", "2", "--replicas", "1", "--vnodes", "16"];
     let reads =
-        format!("mget{}", String::from_iter((1..=30).map(|number| format!(" key{number}"))));
+        format!("mget{}", (1..=30).map(|number| format!(" key{number}")).collect::<String>());
     let commands = format!(
         "fill 30; kill node2; config cache-entries 1; restart node2; addnode node3; {reads}; \
          {reads}"

@@ -138,11 +138,11 @@ fn foreign_requests_and_file_commands_are_rejected() {
     let (own, other) = (format!("Host: {}", ui.host), Ui::start(&[]));
     assert_eq!(ui.status(&format!("GET /{}", ui.query), &own, ""), 200);
     let posts = "command speed complete stop continue undo replay preview layer save".split(' ');
-    for start in &Vec::from_iter(
-        posts
-            .map(|path| format!("POST /{path}"))
-            .chain(["GET /", "GET /updates"].map(String::from)),
-    ) {
+    for start in &posts
+        .map(|path| format!("POST /{path}"))
+        .chain(["GET /", "GET /updates"].map(String::from))
+        .collect::<Vec<_>>()
+    {
         for (query, headers, status) in [
             ("", own.clone(), 403),
             ("?token=", own.clone(), 403),

@@ -226,7 +226,7 @@ fn storm(
     cluster.slow("node1", 1.0).unwrap();
     let report = finish(&mut cluster);
     assert_eq!(
-        Vec::from_iter(report.faults.iter().map(|it| (it.from, it.to))),
+        report.faults.iter().map(|it| (it.from, it.to)).collect::<Vec<_>>(),
         [(seconds(10), seconds(20))]
     );
 
@@ -344,16 +344,13 @@ fn join_needs_its_bytes_over_the_bandwidth() {
         &mut cluster,
         ClientsOptions {
             value_size: 5_000,
-            ..ClientsOptions::of_ycsb(Load::Clients(4), Ycsb::Load)
+            ..ClientsOptions::from_ycsb(Load::Clients(4), Ycsb::Load)
         },
     );
     let before = cluster.now();
     let moved = cluster.add_node("node4", 1.0).unwrap().copied;
     let least = Duration::from_micros(moved * 50_000);
-    assert!(
-        moved > 500 && (least..least.times(2)).contains(&cluster.now().since(before)),
-        "{moved}"
-    );
+    assert!(moved > 500 && (least..least * 2).contains(&cluster.now().since(before)), "{moved}");
     assert_sound(&mut cluster);
 }
 
@@ -366,14 +363,14 @@ fn forced_removal_uses_all_donors_at_once() {
         &mut cluster,
         ClientsOptions {
             value_size: 10_000,
-            ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load)
+            ..ClientsOptions::from_ycsb(Load::Clients(8), Ycsb::Load)
         },
     );
     cluster.kill("node20").unwrap();
     cluster.advance(seconds(10));
     let report = cluster.remove_node("node20", true).unwrap();
     let one_by_one = Duration::from_micros(report.copied * 10_000);
-    assert!(report.copied > 100 && report.took < one_by_one.divided_by(2).into(), "{report:?}");
+    assert!(report.copied > 100 && report.took < (one_by_one / 2).into(), "{report:?}");
 }
 
 /// Clients keep the busiest owner about 90 % busy. At full speed, the pages would take the rest and
@@ -384,9 +381,9 @@ fn join_yields_to_clients() {
     let mut cluster = busy(4, Capacity { bandwidth: Some(3_000_000), ..Capacity::new(500) });
     run(
         &mut cluster,
-        ClientsOptions { keys: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) },
+        ClientsOptions { keys: 10_000, ..ClientsOptions::from_ycsb(Load::Clients(8), Ycsb::Load) },
     );
-    let load = ClientsOptions::of_ycsb(Load::Rate(690), Ycsb::B);
+    let load = ClientsOptions::from_ycsb(Load::Rate(690), Ycsb::B);
     cluster.start_clients(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
     cluster.advance(Duration::SECOND);
     let before = cluster.now();

@@ -65,7 +65,7 @@ fn only_readers_preload_missing_keys() {
         keys: 30,
         value_size: 0,
         duration: DURATION,
-        ..ClientsOptions::of_ycsb(LOAD, Ycsb::C)
+        ..ClientsOptions::from_ycsb(LOAD, Ycsb::C)
     };
     for (options, preloaded) in [(on_keys(20, 0.9), 20), (ycsb, 10), (on_keys(99, 0.0), 0)] {
         let report = run(&mut cluster, options);
@@ -143,14 +143,15 @@ fn preload_ends_after_one_timeout() {
 #[test]
 fn load_beyond_memory_is_refused() {
     let mut cluster = cluster_of(3, small(1));
-    let ycsb_load = ClientsOptions { keys: 1_000_000, ..ClientsOptions::of_ycsb(LOAD, Ycsb::Load) };
+    let ycsb_load =
+        ClientsOptions { keys: 1_000_000, ..ClientsOptions::from_ycsb(LOAD, Ycsb::Load) };
     let large_values = ClientsOptions { value_size: 1_000_000, ..mix(0.5) };
     let overwrites = ClientsOptions { value_size: 1_000_000, ..on_keys(30, 0.0) };
     let in_flight = ClientsOptions { load: Load::Clients(1_000), keys: 1, ..overwrites };
     let ycsb_d = ClientsOptions {
         keys: 10,
         duration: Duration::from_secs(60),
-        ..ClientsOptions::of_ycsb(LOAD, Ycsb::D)
+        ..ClientsOptions::from_ycsb(LOAD, Ycsb::D)
     };
     let inserts = ClientsOptions { value_size: 1_000_000, ..ycsb_d };
     let many_keys = on_keys(1_000_000_000, 0.5);

@@ -28,7 +28,7 @@ fn ring_changes_fail_no_client_request() {
     let report = cluster.clients().take_report().unwrap();
     assert!(cluster.clients().take_report().is_none());
     assert!(
-        (HALF_A_SECOND..HALF_A_SECOND.plus(Duration::from_millis(50))).contains(&report.took),
+        (HALF_A_SECOND..HALF_A_SECOND + Duration::from_millis(50)).contains(&report.took),
         "{report:?}"
     );
     let [put, get] = report.operations[..] else { panic!("{report:?}") };
@@ -176,7 +176,7 @@ fn latency_at_one_includes_client_round_trip() {
 /// Runs clients to their end.
 fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
     cluster.start_clients(options).unwrap();
-    cluster.advance(options.duration.plus(Duration::from_secs(5)));
+    cluster.advance(options.duration + Duration::from_secs(5));
     cluster.clients().take_report().unwrap()
 }
 
@@ -234,7 +234,7 @@ fn clients_and_metrics_agree() {
         assert_eq!(client.ok + preloaded, coordinator.ok);
         // The client also waits for its own round trip, of about a millisecond.
         assert!(
-            (coordinator.p50..coordinator.p50.plus(Duration::from_millis(2))).contains(&client.p50),
+            (coordinator.p50..coordinator.p50 + Duration::from_millis(2)).contains(&client.p50),
             "{client:?} {coordinator:?}"
         );
     }

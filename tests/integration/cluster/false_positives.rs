@@ -86,7 +86,7 @@ fn new_owner_may_drop_overwritten_put() {
         cluster.repair().unwrap();
         cluster.put(b"dall0", b"new", &all).unwrap();
         // The put is sent again after 50 ms.
-        cluster.advance_part(start.plus(Duration::from_micros(40_000 + 500 * moment)));
+        cluster.advance_part(start + Duration::from_micros(40_000 + 500 * moment));
         cluster.start_add_node("node3", 1.0).unwrap();
         cluster
             .rig()

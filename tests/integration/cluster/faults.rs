@@ -109,7 +109,7 @@ fn suspects_still_receive_requests() {
     cluster.kill("node2").unwrap();
     cluster.kill("node3").unwrap();
     let gossip = MembershipOptions::default();
-    cluster.advance(gossip.conviction().plus(gossip.interval.times(2)));
+    cluster.advance(gossip.conviction() + gossip.interval * 2);
     let told = |cluster: &Cluster, kind| {
         cluster.inspect().last_events(usize::MAX, Some("node1"), Some(kind)).unwrap().len()
     };

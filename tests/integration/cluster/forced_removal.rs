@@ -201,7 +201,7 @@ fn appointment_aborts_a_change_whose_end_the_survivor_has_missed() {
     }
     cluster.advance(Duration::from_millis(2));
     cluster.kill("node2").unwrap();
-    cluster.advance(SILENCE_TIMEOUT.times(2));
+    cluster.advance(SILENCE_TIMEOUT * 2);
     cluster.kill("node1").unwrap();
     cluster.restart("node2").unwrap();
     assert!(cluster.world_view().topology_at(NodeId(2)).unwrap().stage().is_some());
@@ -226,7 +226,7 @@ fn stuck(nodes: u32, replicas: u8, leaver: Option<&str>, dead: &[&str], at: Stag
         assert!(cluster.step());
     }
     dead.iter().for_each(|node| cluster.kill(node).unwrap());
-    cluster.advance(SILENCE_TIMEOUT.plus(Duration::SECOND));
+    cluster.advance(SILENCE_TIMEOUT + Duration::SECOND);
     assert_eq!(cluster.world_view().topology.stage(), Some(at), "the change is stuck");
     cluster
 }

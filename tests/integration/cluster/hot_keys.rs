@@ -146,7 +146,7 @@ fn many_slow_readers_do_not_outvote_each_other() {
         // Requests at a fixed rate would let the nodes take their ballots in step.
         let mut rng = RngStreams::new(1).stream("arrivals");
         let mut read_for = |cluster: &mut Cluster, seconds| {
-            let (end, mut errors) = (cluster.now().plus(Duration::from_secs(seconds)), 0);
+            let (end, mut errors) = (cluster.now() + Duration::from_secs(seconds), 0);
             while cluster.now() < end {
                 let node = 2 + rng.below(u64::from(nodes) - 1) as u32;
                 errors +=
@@ -179,7 +179,7 @@ fn rival_updaters_starve_no_reader() {
     let start = |cluster: &mut Cluster, client: usize| {
         cluster.start(increment(&format!("node{}", 1 + client % 5)))
     };
-    let mut pending = Vec::from_iter((0..10).map(|client| start(&mut cluster, client).unwrap()));
+    let mut pending: Vec<_> = (0..10).map(|client| start(&mut cluster, client).unwrap()).collect();
     let mut gets = Vec::new();
     for tick in 0..3_000 {
         if tick % 20 == 0 && tick < 2_000 {

@@ -291,7 +291,7 @@ fn explain_traces_every_message() {
         message.kind == MessageKind::Stored
             && matches!(
                 message.end,
-                MessageEnd::Arrived(at) if at <= story.started.plus(story.took)
+                MessageEnd::Arrived(at) if at <= story.started + story.took
             )
     };
     assert_eq!(story.messages.iter().filter(answered).count(), report.acks.len());

@@ -50,7 +50,7 @@ fn interrupt_stops_advance() {
     assert_eq!(cluster.now(), before, "something was due");
     flag.store(false, Ordering::Relaxed);
     cluster.advance(Duration::SECOND);
-    assert_eq!(cluster.now(), before.plus(Duration::SECOND));
+    assert_eq!(cluster.now(), before + Duration::SECOND);
     assert_sound(&mut cluster);
 }
 

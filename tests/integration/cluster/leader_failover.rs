@@ -73,7 +73,7 @@ impl Scene {
 
     /// Lets the clients ask every 20 ms, until `done`. False if that is not within `most`.
     fn run(&mut self, most: Duration, mut done: impl FnMut(&mut Scene) -> bool) -> bool {
-        let until = self.cluster.now().plus(most);
+        let until = self.cluster.now() + most;
         while self.cluster.now() < until {
             if done(self) {
                 return true;
@@ -368,7 +368,7 @@ fn forced_removal_recovers_lost_majority() {
         );
         dead.iter().for_each(|node| scene.cluster.kill(node).unwrap());
         assert!(
-            !scene.run(ELECTION_BOUND.times(2), |scene| !dead.contains(&scene.leader)),
+            !scene.run(ELECTION_BOUND * 2, |scene| !dead.contains(&scene.leader)),
             "a minority elects nobody"
         );
         assert_eq!(scene.cluster.add_node("new", 1.0).unwrap_err().code(), "KV-E204");

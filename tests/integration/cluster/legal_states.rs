@@ -42,7 +42,7 @@ fn recovering(seed: u64) -> ClusterConfig {
 /// Plays events up to the first after which the condition holds.
 #[track_caller]
 fn play_until(cluster: &mut Cluster, holds: impl Fn(&WorldView) -> bool) {
-    let deadline = cluster.now().plus(Duration::from_secs(20));
+    let deadline = cluster.now() + Duration::from_secs(20);
     while !holds(&cluster.world_view()) {
         assert!(cluster.step() && cluster.now() < deadline, "the situation does not arise");
     }
@@ -162,7 +162,7 @@ fn last_node_may_fail_a_put_early() {
             running_with(1, ClusterConfig { seed, ..ClusterConfig::default() }, test_options);
         cluster.start_remove_node("node1", false).unwrap();
         let put = cluster.start_put(KEY, b"value", &at(Level::Quorum)).unwrap();
-        cluster.advance(cluster.config().timeout.divided_by(2));
+        cluster.advance(cluster.config().timeout / 2);
         assert_eq!(cluster.first_violation(), None);
         matches!(cluster.take_answer(put), Some(Err(error)) if !error.is_indeterminate())
     };
@@ -243,7 +243,7 @@ fn copy_on_a_joiner_counts() {
 fn kill_quorum_of_a_write(cluster: &mut Cluster) -> (String, Vec<String>) {
     let world = cluster.world_view();
     let replicas = world.topology.replicas(Key::new(KEY).unwrap().token());
-    let mut quorum = Vec::from_iter(replicas.as_slice().iter().map(|node| world.label(*node)));
+    let mut quorum: Vec<_> = replicas.as_slice().iter().map(|node| world.label(*node)).collect();
     let survivor = quorum.pop().unwrap();
 
     cluster.partition(&[quorum.clone(), vec![survivor.clone()]], false).unwrap();
@@ -262,7 +262,7 @@ fn read_may_miss_write_whose_quorum_is_being_removed() {
 
     let mut removal =
         cluster.start_admin(AdminCommand::RemoveNodes { labels, force: true }).unwrap();
-    let deadline = cluster.now().plus(Duration::from_secs(20));
+    let deadline = cluster.now() + Duration::from_secs(20);
     // The reads that have missed it before the last commit of the change, and after that.
     let mut missed = [0, 0];
     while removal.poll(&mut cluster).map(Result::unwrap).is_pending() {

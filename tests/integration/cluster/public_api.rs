@@ -7,13 +7,13 @@ use kvsim::{Cluster, KeyValueStore, Level, Ring, SyncPolicy};
 
 #[track_caller]
 fn assert_same_placement(ring: &Ring, cluster: &Cluster, store: &KeyValueStore) {
-    assert_eq!(Vec::from_iter(ring.nodes()), cluster.members());
+    assert_eq!(ring.nodes().collect::<Vec<_>>(), cluster.members());
     for key in (0..200).map(|number| format!("key{number}")) {
         assert_eq!(
-            Vec::from_iter(ring.replicas(&key)),
+            ring.replicas(&key).collect::<Vec<_>>(),
             cluster.locate(key.as_bytes()).unwrap().replicas
         );
-        assert_eq!(Vec::from_iter(ring.replicas(&key)), store.servers_for_key(&key).unwrap());
+        assert_eq!(ring.replicas(&key).collect::<Vec<_>>(), store.servers_for_key(&key).unwrap());
     }
 }
 

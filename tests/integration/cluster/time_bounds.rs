@@ -69,13 +69,13 @@ fn death_and_return(seed: u64) {
     cluster.advance(options.detection_bound(nodes));
     assert_all_tell(&cluster, "dead", died, std::slice::from_ref(&victim), &case);
     if victim == led {
-        cluster.advance(ELECTION_BOUND.minus(options.detection_bound(nodes)));
+        cluster.advance(ELECTION_BOUND - options.detection_bound(nodes));
         assert_ne!(leader(&cluster), led, "{case}: it led");
     }
 
     let returned = cluster.now();
     cluster.restart(&victim).unwrap();
-    cluster.advance(speaks_within(&options).plus(options.dissemination(nodes)));
+    cluster.advance(speaks_within(&options) + options.dissemination(nodes));
     assert_all_tell(&cluster, "return", returned, std::slice::from_ref(&victim), &case);
     assert_eq!(told(&cluster, "dead", returned), [], "{case}: nobody else dies");
 }
@@ -83,7 +83,7 @@ fn death_and_return(seed: u64) {
 /// From its start to the first word of a node: its incarnation is synced first, then its round
 /// begins.
 fn speaks_within(options: &MembershipOptions) -> Duration {
-    options.interval.plus(options.interval.divided_by(4))
+    options.interval + options.interval / 4
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn large_cluster_detects_ten_failures() {
     assert_all_tell(&cluster, "dead", died, &dead, "ten of a hundred");
     let returned = cluster.now();
     dead.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
-    cluster.advance(speaks_within(&options).plus(options.dissemination(100)));
+    cluster.advance(speaks_within(&options) + options.dissemination(100));
     let back = told(&cluster, "return", returned);
     assert!(back.len() >= 90 * 10, "{}", back.len());
     assert!(cluster.check().violations.is_empty());

@@ -55,7 +55,7 @@ fn read_all() -> KeyRequest {
 /// Gives each account 100.
 fn open_accounts(cluster: &mut Cluster) {
     cluster
-        .call(request(set(&Vec::from_iter((0..ACCOUNTS).map(|index| (index, 100)))), None))
+        .call(request(set(&(0..ACCOUNTS).map(|index| (index, 100)).collect::<Vec<_>>()), None))
         .unwrap();
 }
 
@@ -79,7 +79,7 @@ fn sum_is_right_in_every_read() {
     let mut cluster = cluster_of(5, small(1));
     open_accounts(&mut cluster);
     let mut rng = Rng::from_seed(1);
-    let mut pending = Vec::from_iter((0..4).map(|_| cluster.start(read_all()).unwrap()));
+    let mut pending: Vec<_> = (0..4).map(|_| cluster.start(read_all()).unwrap()).collect();
     let (mut transfers, mut is_down) = (0, false);
     while transfers < 100 {
         assert!(cluster.now() < Time(60_000_000), "only {transfers} transfers have committed");
@@ -91,8 +91,8 @@ fn sum_is_right_in_every_read() {
             let Some(answer) = cluster.clients().poll(*id) else { continue };
             let next = match answer.map(|report| report.into_committed().values) {
                 Ok(values) if !values.is_empty() => {
-                    let balances =
-                        Vec::from_iter(values.iter().flatten().map(|(value, _)| number(value)));
+                    let balances: Vec<_> =
+                        values.iter().flatten().map(|(value, _)| number(value)).collect();
                     assert_eq!(balances.iter().sum::<i64>(), 100 * ACCOUNTS as i64, "{balances:?}");
                     let from = rng.below(ACCOUNTS as u64) as usize;
                     let to = (from + 1) % ACCOUNTS;
@@ -128,7 +128,7 @@ fn assert_all_or_nothing(after: impl Fn(Cluster, Backing) -> [i64; 2]) {
         let backing = Backing::Disk(Arc::new(MemoryDisk::new()));
         amid_transfer(events, backing.clone()).map(|cluster| after(cluster, backing))
     });
-    let mut outcomes = Vec::from_iter(stopped);
+    let mut outcomes: Vec<_> = stopped.into_iter().collect();
     outcomes.dedup();
     assert_eq!(outcomes, [[100, 100], [90, 110]]);
 }
@@ -152,7 +152,8 @@ fn listing_shows_no_half_commit() {
         cluster.step_events(events);
         cluster.clients().poll(id).is_none().then_some(cluster)
     });
-    let mut listings = Vec::from_iter(stopped.map(|cluster| cluster.inspect().keys(None).unwrap()));
+    let mut listings: Vec<_> =
+        stopped.map(|cluster| cluster.inspect().keys(None).unwrap()).collect();
     listings.dedup();
     assert_eq!(listings, [[b"account0"], [b"account1"]]);
 }
@@ -294,7 +295,7 @@ fn rival_sweeps_end_on_a_slow_network() {
 fn sweep_takes_few_keys_at_a_time() {
     let mut cluster = cluster_of(3, small(1));
     cluster
-        .start(request(set(&Vec::from_iter((0..40).map(|index| (index, 1)))), Some("node1")))
+        .start(request(set(&(0..40).map(|index| (index, 1)).collect::<Vec<_>>()), Some("node1")))
         .unwrap();
     while !has_intents(&mut cluster) {
         cluster.step();
@@ -320,7 +321,7 @@ fn sweep_takes_few_keys_at_a_time() {
 fn oversized_transaction_sends_no_message() {
     let mut cluster = cluster_of(3, small(1));
     let before = cluster.inspect().event_hash();
-    let too_many = set(&Vec::from_iter((0..100_001).map(|index| (index, 0))));
+    let too_many = set(&(0..100_001).map(|index| (index, 0)).collect::<Vec<_>>());
     assert_eq!(cluster.call(request(too_many, None)).unwrap_err().code(), ErrorCode::TooLarge);
     assert_eq!((cluster.inspect().event_hash(), cluster.inspect().count()), (before, 0));
 }

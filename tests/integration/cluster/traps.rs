@@ -55,7 +55,7 @@ fn clock_step_does_not_delay_sync() {
     for (key, skew) in [(b"a", 0), (b"b", -50_000)] {
         cluster.put(key, b"1", &at(Level::One)).unwrap();
         cluster.skew("node1", skew).unwrap();
-        cluster.advance_part(cluster.now().plus(Duration::from_millis(110)));
+        cluster.advance_part(cluster.now() + Duration::from_millis(110));
     }
     assert_eq!(cluster.cut_power("node1").unwrap().unsynced_bytes, 0);
 }

@@ -37,12 +37,12 @@ fn increment(
     cluster: &mut Cluster,
     via: impl Fn(usize) -> Option<String>,
 ) -> Vec<Vec<Result<OpReport, Error>>> {
-    let end = cluster.now().plus(Duration::SECOND);
+    let end = cluster.now() + Duration::SECOND;
     let start = |cluster: &mut Cluster, client| {
         cluster.start(request(KeyChange::Increment(1), via(client))).unwrap()
     };
-    let mut pending = Vec::from_iter((0..CLIENTS).map(|client| Some(start(cluster, client))));
-    let mut answers = Vec::from_iter((0..CLIENTS).map(|_| Vec::new()));
+    let mut pending: Vec<_> = (0..CLIENTS).map(|client| Some(start(cluster, client))).collect();
+    let mut answers: Vec<_> = (0..CLIENTS).map(|_| Vec::new()).collect();
     while pending.iter().any(Option::is_some) {
         assert!(cluster.step());
         for client in 0..CLIENTS {
@@ -60,7 +60,7 @@ fn sixteen_clients_count_exactly() {
     let mut cluster = cluster_of(5, small(1));
     let answers = increment(&mut cluster, |_| None);
     assert!(answers.iter().flatten().all(Result::is_ok));
-    let counts = Vec::from_iter(answers.iter().map(Vec::len));
+    let counts: Vec<_> = answers.iter().map(Vec::len).collect();
     assert!(
         counts.iter().all(|count| *count >= 10 && count.abs_diff(counts[0]) <= 1),
         "{counts:?}"

@@ -127,7 +127,7 @@ fn partition_sides_mark_each_other_down() {
         cluster.inspect().leader()
     );
     cluster.heal(kvsim::simulator::HealScope::All);
-    cluster.advance(MembershipOptions::default().healing_bound(5).plus(ELECTION_BOUND));
+    cluster.advance(MembershipOptions::default().healing_bound(5) + ELECTION_BOUND);
     let beliefs = cluster.members_report(None).unwrap();
     assert!(beliefs.members.iter().all(|row| row.state == MemberState::Up), "{beliefs:?}");
     assert_eq!(beliefs.members.len(), 25, "a row for each observer and member");

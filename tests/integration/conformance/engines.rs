@@ -84,7 +84,7 @@ fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
         );
         answers
     };
-    let pairs = Vec::from_iter(answers("sim").into_iter().zip(answers(engine)));
+    let pairs: Vec<_> = answers("sim").into_iter().zip(answers(engine)).collect();
 
     for (simulated, real) in &pairs {
         let own_facts: &[&str] = match real["command"].as_str().unwrap() {
@@ -95,9 +95,9 @@ fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
         // Each has its own clock, and `answer` is the first line of the text.
         let names = |answer: &Value| {
             let names = answer.as_object().unwrap().keys().cloned();
-            BTreeSet::from_iter(
-                names.filter(|name| !["virtual_us", "took_us", "answer"].contains(&&**name)),
-            )
+            names
+                .filter(|name| !["virtual_us", "took_us", "answer"].contains(&&**name))
+                .collect::<BTreeSet<_>>()
         };
         let mut expected = names(simulated);
         expected.extend(own_facts.iter().map(|name| name.to_string()));

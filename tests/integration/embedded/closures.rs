@@ -238,7 +238,7 @@ fn earlier_iterator_is_refused_and_loses_no_key() {
     for expected in [vec![ErrorKind::InClosure], vec![]] {
         let result = store.transaction(|_| {
             assert_eq!(
-                Vec::from_iter(iter.by_ref().map(|item| item.unwrap_err().kind())),
+                iter.by_ref().map(|item| item.unwrap_err().kind()).collect::<Vec<_>>(),
                 expected
             );
             Ok::<_, Error>(())

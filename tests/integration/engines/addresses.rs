@@ -71,7 +71,11 @@ fn etcd_with_the_same_ids_is_another_cluster() {
 /// Starts members that listen for clients on `ports`, and tell them the `advertised` ones.
 fn etcd_cluster<const N: usize>(ports: [u16; N], advertised: [u16; N]) -> [Server; N] {
     let peers = ports.map(|_| format!("http://127.0.0.1:{}", free_port()));
-    let all = Vec::from_iter(peers.iter().enumerate().map(|(nth, peer)| format!("m{nth}={peer}")))
+    let all = peers
+        .iter()
+        .enumerate()
+        .map(|(nth, peer)| format!("m{nth}={peer}"))
+        .collect::<Vec<_>>()
         .join(",");
     let members: [Server; N] = std::array::from_fn(|nth| {
         let clients = format!(
@@ -212,7 +216,7 @@ fn level_does_not_shrink_with_a_dead_replica() {
     let commands =
         "clients 2 --for 200ms --mix 0/100 --consistency quorum\nput a 1 --consistency all\ncheck";
     writeln!(session.stdin.take().unwrap(), "{commands}").unwrap();
-    let answers = Vec::from_iter(answers);
+    let answers: Vec<_> = answers.collect();
     session.wait().unwrap();
     let writes =
         &answers.iter().rfind(|answer| answer["command"] == "clients").unwrap()["operations"];
@@ -241,7 +245,7 @@ fn sentinel_is_refused() {
 /// Returns the states that `nodes` has shown, sorted.
 fn states(run: &Run) -> Vec<&str> {
     let nodes = run.last("nodes")["nodes"].as_array().unwrap();
-    let mut states = Vec::from_iter(nodes.iter().map(|node| node["state"].as_str().unwrap()));
+    let mut states: Vec<_> = nodes.iter().map(|node| node["state"].as_str().unwrap()).collect();
     states.sort_unstable();
     states
 }

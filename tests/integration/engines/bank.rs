@@ -46,7 +46,7 @@ fn bank_keeps_its_sum_under_partitions_and_kills() {
     let is_commit = |answer: &Value| answer["command"] == "commit";
     let audits =
         run.answers.windows(2).filter(|pair| pair[0]["command"] == "mget" && is_commit(&pair[1]));
-    let sums = Vec::from_iter(audits.map(|pair| bank::sum(&pair[0])));
+    let sums: Vec<_> = audits.map(|pair| bank::sum(&pair[0])).collect();
     assert!(!sums.is_empty() && sums.iter().all(|sum| *sum == TOTAL), "{sums:?}: {:?}", run.errors);
 
     let transfers =

@@ -168,7 +168,7 @@ fn dump_pairs_each_value_with_its_own_ttl() {
     server.run("put a kept");
     let mut writer = TcpStream::connect(server.url.trim_start_matches("redis://")).unwrap();
     writer.write_all(b"CLIENT REPLY OFF\r\n").unwrap();
-    let dumps = Vec::from_iter((0..100).map(|number| format!("dump {number}.tsv")));
+    let dumps: Vec<_> = (0..100).map(|number| format!("dump {number}.tsv")).collect();
     std::thread::scope(|scope| {
         let dumping = scope.spawn(|| server.run(&dumps.join("; ")));
         for write in ["SET a timed EX 1000\r\n", "SET a kept\r\n"]
@@ -232,7 +232,7 @@ fn tls_needs_a_trusted_certificate() {
         let run = |authority| {
             let mut command = assert_cmd::Command::new(env!("CARGO_BIN_EXE_kvsim"));
             command.args(["--connect", &server.url, "--timeout", PATIENT, "-c", "put a 1; get a"]);
-            Run::of(command.env("SSL_CERT_FILE", server.folder.path().join(authority)))
+            Run::from_command(command.env("SSL_CERT_FILE", server.folder.path().join(authority)))
         };
         assert_eq!(run("ca.crt").last("get")["value"], "1");
         run("other.crt").assert_advises("SSL_CERT_FILE");

@@ -42,8 +42,8 @@ fn dump_and_check_leave_the_caches() {
         command.args(["-c", "put a 1; stats; dump out.tsv; check; stats"]).output().unwrap();
     let objects = crate::cli::objects(&output.stdout);
     let stats = objects.iter().filter(|object| object["command"] == "stats");
-    let misses =
-        Vec::from_iter(stats.map(|stats| stats["nodes"][0]["cache_misses"].as_u64().unwrap()));
+    let misses: Vec<_> =
+        stats.map(|stats| stats["nodes"][0]["cache_misses"].as_u64().unwrap()).collect();
     assert!(output.status.success() && misses[0] == misses[1], "{output:?}");
 }
 

@@ -62,7 +62,7 @@ fn old_etcd_leader_serves_only_serializable_reads() {
 
 /// Returns commands for the keys `{k}1` to `{k}10`. The braces put them in one hash slot.
 fn ten(commands: &str) -> String {
-    Vec::from_iter((1..=10).map(|number| commands.replace('N', &number.to_string()))).join("; ")
+    (1..=10).map(|number| commands.replace('N', &number.to_string())).collect::<Vec<_>>().join("; ")
 }
 
 /// Returns a script that writes ten keys, runs `commands` while `nodes` are cut off, heals and
@@ -94,7 +94,7 @@ fn guide_shows_the_table_of_the_example() {
     let rows = |text: &str| -> Vec<String> {
         let (_, table) = text.split_once("\nengine  version").unwrap();
         let row = |line: &str| {
-            Vec::from_iter(line.split_whitespace().filter(|word| !word.contains('.'))).join(" ")
+            line.split_whitespace().filter(|word| !word.contains('.')).collect::<Vec<_>>().join(" ")
         };
         table.lines().skip(1).take(3).map(row).collect()
     };

@@ -77,16 +77,15 @@ fn every_command() -> String {
     let commands = specs.map(|spec| format!("{}; {}; abort", spec.name, spec.example));
     let mistakes = "get a --via @last; kill n; pause n; addnode n --weight 2; removenode m n; \
                     begin; put a 1; commit";
-    format!("{mistakes}; {}", Vec::from_iter(commands).join("; "))
+    format!("{mistakes}; {}", commands.into_iter().collect::<Vec<_>>().join("; "))
 }
 
 /// A command counts as refused if it has got KV-E147, and has never succeeded. `example` must be
 /// among those.
 fn assert_hints_work(run: &Run, example: &str) {
     let command = |object: &Value| object["command"].as_str().unwrap_or_default().to_owned();
-    let mut refused = BTreeSet::from_iter(
-        run.errors.iter().filter(|error| error["code"] == "KV-E147").map(command),
-    );
+    let mut refused: BTreeSet<_> =
+        run.errors.iter().filter(|error| error["code"] == "KV-E147").map(command).collect();
     // Two of the commands are everyday words: "bring the nodes back", "kvsim's ring".
     refused.retain(|name| {
         run.answers.iter().all(|answer| command(answer) != *name)
@@ -109,6 +108,6 @@ fn assert_hints_work(run: &Run, example: &str) {
         !hint.starts_with("usage: ")
             && hint.split([' ', ',', ':', ';', '(', ')', '`']).any(|word| refused.contains(word))
     };
-    let wrong = Vec::from_iter(run.errors.iter().filter(names_refused));
+    let wrong: Vec<_> = run.errors.iter().filter(names_refused).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
 }

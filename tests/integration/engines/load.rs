@@ -90,6 +90,6 @@ fn refused_line_names_the_later_ones() {
 }
 
 fn write_keys(server: &Server) {
-    let lines = Vec::from_iter((1..=300).map(|number| format!("key{number}\t{number}\n")));
+    let lines: Vec<_> = (1..=300).map(|number| format!("key{number}\t{number}\n")).collect();
     fs::write(server.folder.path().join("keys.tsv"), lines.concat()).unwrap();
 }

@@ -70,7 +70,7 @@ fn benchmark_command_measures_an_engine() {
         "--timeout",
         PATIENT,
     ];
-    let run = Run::of(kvsim(&std::env::temp_dir()).args(arguments));
+    let run = Run::from_command(kvsim(&std::env::temp_dir()).args(arguments));
     assert!(run.last("benchmark")["answer"].as_str().unwrap().starts_with("kvsim "));
     assert_eq!(run.last("benchmark")["rows"][0]["errors"], 0);
 }
@@ -91,7 +91,7 @@ fn benchmark_command_is_a_guest() {
             "--room",
             room,
         ];
-        Run::of(kvsim(server.folder.path()).args(arguments))
+        Run::from_command(kvsim(server.folder.path()).args(arguments))
     };
     assert_eq!(run("1KB").codes(), ["KV-E124"]);
     assert_eq!((&run("1MB").last("benchmark")["ok"], server.count()), (&json!(true), 0));

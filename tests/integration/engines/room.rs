@@ -16,8 +16,8 @@ fn full_cache_keeps_its_keys() {
     let settings = "--maxmemory 3mb --maxmemory-policy allkeys-lru --enable-debug-command yes";
     let server = Server::start("redis", &format!("redis-server --port PORT {settings}"));
     server.cli("DEBUG POPULATE 1000 owner 1000");
-    let lines =
-        String::from_iter((0..2_000).map(|number| format!("new{number}\t{}\n", "x".repeat(1_000))));
+    let lines: String =
+        (0..2_000).map(|number| format!("new{number}\t{}\n", "x".repeat(1_000))).collect();
     fs::write(server.folder.path().join("large.tsv"), lines).unwrap();
 
     let loads = "fill 50000; load large.tsv; clients 50 --workload ycsb-c; \
@@ -35,10 +35,10 @@ fn full_cache_keeps_its_keys() {
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn piped_load_stops_at_its_share() {
     let server = Server::start("redis", "redis-server --port PORT --maxmemory 10mb");
-    let lines =
-        String::from_iter((0..100).map(|number| format!("{number}\t{}\n", "x".repeat(50_000))));
+    let lines: String =
+        (0..100).map(|number| format!("{number}\t{}\n", "x".repeat(50_000))).collect();
     let mut command = crate::cli::kvsim(server.folder.path());
-    let run = Run::of(
+    let run = Run::from_command(
         command
             .args(["--connect", &server.url, "--timeout", PATIENT, "-c", "load -"])
             .write_stdin(lines),

@@ -108,7 +108,10 @@ fn saved_events(folder: &Path) -> Vec<String> {
         } else {
             &["type", "f", "node"]
         };
-        Vec::from_iter(fields.iter().map(|field| event[*field].as_str().unwrap_or("none")))
+        fields
+            .iter()
+            .map(|field| event[*field].as_str().unwrap_or("none"))
+            .collect::<Vec<_>>()
             .join(" ")
     };
     cli::objects(&fs::read(folder.join("h.jsonl")).unwrap()).into_iter().map(words).collect()

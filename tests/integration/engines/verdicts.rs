@@ -92,7 +92,7 @@ fn logged_words(directory: &Path, node: &str) -> Vec<String> {
     let logs =
         entry(&cluster, &|name| name.ends_with(node)).join("appendonlydir").read_dir().unwrap();
     let texts = logs.map(|log| cli::text(&fs::read(log.unwrap().path()).unwrap()));
-    texts.flat_map(|text| Vec::from_iter(text.split_whitespace().map(str::to_owned))).collect()
+    texts.flat_map(|text| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>()).collect()
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn undecided_verdict_has_its_own_exit_code() {
 fn comparison_checks_once_and_saves_each_history() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("a.kvsim"), "put a 1\ncheck --history\nsave h.edn\n").unwrap();
-    let run = Run::of(kvsim(directory.path()).args([
+    let run = Run::from_command(kvsim(directory.path()).args([
         "run",
         "a.kvsim",
         "--engine",
@@ -136,7 +136,7 @@ fn comparison_checks_once_and_saves_each_history() {
 fn comparison_with_undecided_verdict_is_not_ok() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("a.kvsim"), "put a 1 --ttl 1h\n").unwrap();
-    let run = Run::of(kvsim(directory.path()).args([
+    let run = Run::from_command(kvsim(directory.path()).args([
         "run",
         "a.kvsim",
         "--engine",

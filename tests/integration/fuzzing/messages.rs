@@ -150,7 +150,7 @@ impl Node {
     /// Rounds of gossip: all that it says others can read, until it has been removed.
     fn goes_on(&mut self) {
         for _ in 0..30 {
-            self.now = self.now.plus(Duration::from_millis(150));
+            self.now += Duration::from_millis(150);
             self.speaks().iter().for_each(|bytes| self.is_read(bytes));
             let view = self.membership.view(self.now);
             assert!(view.windows(2).all(|pair| pair[0].node < pair[1].node));

@@ -43,7 +43,7 @@ pub fn judge_copies(bytes: &[u8]) {
     let story = format!("{options:?}\n{script}");
     for session in script.split("exit") {
         let objects = parts(session, &options).concat();
-        let shows = Vec::from_iter(objects.iter().filter(|object| object["command"] == "show"));
+        let shows: Vec<_> = objects.iter().filter(|object| object["command"] == "show").collect();
         assert_eq!(shows.len(), session.matches("show").count(), "{story}");
         for show in shows {
             let replicas =
@@ -90,8 +90,8 @@ pub fn judge_hints(bytes: &[u8], read: fn(&str) -> String) {
     }
     let objects = parts(&script, &options).concat();
     let puts = objects.iter().filter(|object| object["command"] == "put" && object["ok"] == true);
-    let acknowledged =
-        BTreeMap::from_iter(puts.map(|put| (put["key"].as_str().unwrap(), &put["value"])));
+    let acknowledged: BTreeMap<_, _> =
+        puts.map(|put| (put["key"].as_str().unwrap(), &put["value"])).collect();
 
     let gets: String = acknowledged.keys().map(|key| format!("; get {key}")).collect();
     let requests = format!("put k1 1; get k1; put k2 2; get k2{gets}");

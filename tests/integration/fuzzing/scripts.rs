@@ -119,8 +119,8 @@ fn script(supply: &mut Supply<'_>) -> String {
 /// Returns a form with all its choices made.
 pub(super) fn command(form: &str, supply: &mut Supply<'_>) -> String {
     let words =
-        |form: &str| Vec::from_iter(form.split(' ').map(|word| filled(word, supply))).join(" ");
-    Vec::from_iter(form.split("; ").map(words)).join("; ") + " "
+        |form: &str| form.split(' ').map(|word| filled(word, supply)).collect::<Vec<_>>().join(" ");
+    form.split("; ").map(words).collect::<Vec<_>>().join("; ") + " "
 }
 
 /// The word that stands for a choice, chosen; any other as it is.

@@ -69,7 +69,7 @@ pub fn judge_back(bytes: &[u8]) {
         let [_, last, back, state] = parts(&script, &options).try_into().unwrap();
         assert!(back.iter().all(|object| object["ok"] != false), "{back:?}\n{options:?}\n{script}");
         // Only a session that has gone back has notes on what it discards.
-        (last, Vec::from_iter(state.into_iter().filter(Value::is_object)))
+        (last, state.into_iter().filter(Value::is_object).collect::<Vec<_>>())
     };
     let change = "advance 1ms";
     let (_, before_change) = run("", "", "");
@@ -191,7 +191,7 @@ pub fn judge_bank(bytes: &[u8]) {
     let restarts = "restart node1; restart node2; restart node3; restart node4; restart node5";
     let audit = format!("switch; config timeout 1s; {restarts}; advance 10s; {MARK}; get a; get b");
     // Some sessions end without an audit, with commands undone or a commit in flight.
-    let sessions = Vec::from_iter(script.split("exit"));
+    let sessions: Vec<_> = script.split("exit").collect();
     for (number, session) in (1..).zip(&sessions) {
         if options.directory.is_some() && number < sessions.len() {
             parts(session, &options);
@@ -202,8 +202,8 @@ pub fn judge_bank(bytes: &[u8]) {
             assert_eq!(read["ok"], true, "{read}\n{options:?}\n{script}");
             read["value"].as_str().map_or(0, |value| value.parse::<i64>().unwrap())
         };
-        let balances =
-            Vec::from_iter(reads.iter().filter(|read| read["command"] == "get").map(balance));
+        let balances: Vec<_> =
+            reads.iter().filter(|read| read["command"] == "get").map(balance).collect();
         assert_eq!(balances[0], -balances[1], "{options:?}\n{script}");
     }
 }

@@ -54,8 +54,9 @@ fn history_is_linearizable_under_random_faults() {
         for rng in (0..HOT_CLIENTS).map(|client| streams.stream(&format!("hot client {client}"))) {
             let any_node = |rng: &mut Rng| pick(&clients.nodes.lock().unwrap(), rng);
             let (hot_keys, is_over) = (&hot_keys, &clients.is_over);
-            scope
-                .spawn(move || hot_keys.work(&Client::of(CLIENT_PATIENCE), rng, is_over, any_node));
+            scope.spawn(move || {
+                hot_keys.work(&Client::with_timeout(CLIENT_PATIENCE), rng, is_over, any_node)
+            });
         }
         let at_work: Vec<_> = (0..CLIENTS)
             .map(|client| streams.stream(&format!("client {client}")))
@@ -141,7 +142,7 @@ impl Clients {
 
     /// Reads and writes until it is over: a few new keys, and old ones now and then.
     fn work(&self, mut rng: Rng) -> Vec<RecordedOp> {
-        let (client, mut calls) = (Client::of(CLIENT_PATIENCE), Vec::new());
+        let (client, mut calls) = (Client::with_timeout(CLIENT_PATIENCE), Vec::new());
         while !self.is_over.load(Relaxed) {
             let Some(node) = pick(&self.nodes.lock().unwrap(), &mut rng) else {
                 world::pause(10);
@@ -291,7 +292,7 @@ impl<'a> Faults<'a> {
             1 if self.nodes.len() > MIN_NODES => {
                 self.tell(node, "is to leave");
                 // Whatever it says: who has left ends.
-                let _ = Client::of(CLIENT_PATIENCE).ask(
+                let _ = Client::with_timeout(CLIENT_PATIENCE).ask(
                     node,
                     "POST",
                     &format!("/members/{}/remove", node.first),

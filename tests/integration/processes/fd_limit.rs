@@ -34,7 +34,7 @@ fn assert_descriptors_remain(arguments: &str) {
     let mut lines = BufReader::new(server.0.stdout.take().unwrap()).lines().map(Result::unwrap);
     let url = lines.find(|line| line.contains("://")).unwrap();
     let address = url.split('/').nth(2).unwrap();
-    let _idle = Vec::from_iter((0..LIMIT).map(|_| TcpStream::connect(address).unwrap()));
+    let _idle: Vec<_> = (0..LIMIT).map(|_| TcpStream::connect(address).unwrap()).collect();
 
     // Connections are accepted in order, so all are when this one has been turned away.
     let mut last = TcpStream::connect(address).unwrap();

@@ -75,7 +75,7 @@ fn forced_removal_ends_recovery() {
         let mut world = World::new();
         let nodes = crashed_cluster(&mut world);
         nodes[..survivors].iter().for_each(|node| world.restart(*node));
-        let lost = Vec::from_iter(nodes[survivors..].iter().map(|node| node.port.to_string()));
+        let lost: Vec<_> = nodes[survivors..].iter().map(|node| node.port.to_string()).collect();
         let removal = format!("removenode {} --force", lost.join(" "));
         world.says(nodes[0], &removal);
         // It is refused until the nodes are declared dead.

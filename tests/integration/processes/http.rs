@@ -41,8 +41,8 @@ fn response_headers_list_replicas_and_acks() {
     {
         let [replicas, acks] =
             ["kvsim-replicas", "kvsim-acks"].map(|name| answer.header(name).split(','));
-        let replicas = BTreeSet::from_iter(replicas);
-        let acks = BTreeSet::from_iter(acks);
+        let replicas: BTreeSet<_> = replicas.into_iter().collect();
+        let acks: BTreeSet<_> = acks.into_iter().collect();
         assert_eq!((replicas.len(), answer.header("kvsim-needed")), (3, "2"), "{answer:?}");
         assert!(acks.len() >= 2 && acks.is_subset(&replicas), "{answer:?}");
     }

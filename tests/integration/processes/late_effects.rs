@@ -67,8 +67,9 @@ fn change_does_not_wait_for_stopped_leader() {
         nodes.iter().partition(|node| world.page(**node, "status")["node"] == leader);
 
     world.signal(leaders[0], "STOP");
-    let (_, body) =
-        Client::of(Duration::from_secs(60)).ask(others[0], "POST", "/clear", b"").unwrap();
+    let (_, body) = Client::with_timeout(Duration::from_secs(60))
+        .ask(others[0], "POST", "/clear", b"")
+        .unwrap();
     // On a slow machine the others may have a new leader already, which refuses.
     assert!(body.contains("stopped responding") || body.contains("KV-E201"), "{body}");
 }

@@ -151,10 +151,11 @@ impl HotKeys {
     fn use_registers(&self, session: &Session, reads: &[u64], writes: &[u64]) -> bool {
         let name = |key: &u64| format!("register{key}");
         let start = self.clock.fetch_add(1, SeqCst);
-        let get = Vec::from_iter(reads.iter().map(|key| json!({ "key": name(key) })));
-        let put = Vec::from_iter(
-            writes.iter().map(|key| json!({ "key": name(key), "value": start.to_string() })),
-        );
+        let get: Vec<_> = reads.iter().map(|key| json!({ "key": name(key) })).collect();
+        let put: Vec<_> = writes
+            .iter()
+            .map(|key| json!({ "key": name(key), "value": start.to_string() }))
+            .collect();
         let ending = match (reads, writes) {
             ([key], []) => session.ask("GET", &format!("/kv/{}?", name(key)), ""),
             ([], [key]) => session.ask("PUT", &format!("/kv/{}?", name(key)), &start.to_string()),
@@ -198,7 +199,9 @@ impl HotKeys {
 
     /// Reads all accounts, and notes their sum.
     fn audit(&self, session: &Session) -> bool {
-        let Some(balances) = session.read_accounts(&Vec::from_iter(0..KEYS)) else { return false };
+        let Some(balances) = session.read_accounts(&(0..KEYS).collect::<Vec<_>>()) else {
+            return false;
+        };
         self.sums
             .lock()
             .unwrap()
@@ -230,7 +233,7 @@ impl HotKeys {
     pub(super) fn judge(&self, node: Node) {
         let session = Session { client: &Client::new(), node };
         world::patiently("the accounts are read", || self.audit(&session).then_some(()));
-        let all = Vec::from_iter(0..KEYS);
+        let all: Vec<_> = (0..KEYS).collect();
         world::patiently("the registers are read", || {
             self.use_registers(&session, &all, &[]).then_some(())
         });
@@ -257,8 +260,8 @@ impl HotKeys {
             "{counter} after {least} and {unknown} indeterminate"
         );
         if let Some(anomaly) = find_isolation_anomaly(&history) {
-            let involved =
-                Vec::from_iter(anomaly.transactions().into_iter().map(|index| &history[index]));
+            let involved: Vec<_> =
+                anomaly.transactions().into_iter().map(|index| &history[index]).collect();
             let mut errors = self.errors.lock().unwrap();
             errors.retain(|number, _| {
                 involved.iter().any(|it| it.reads.values().any(|read| *read == Some(*number)))
@@ -291,9 +294,8 @@ impl Session<'_> {
     }
 
     fn read_accounts(&self, accounts: &[u64]) -> Option<Vec<Option<String>>> {
-        let get = Vec::from_iter(
-            accounts.iter().map(|account| json!({ "key": format!("account{account}") })),
-        );
+        let get: Vec<_> =
+            accounts.iter().map(|account| json!({ "key": format!("account{account}") })).collect();
         if let Ending::Done(Some(body)) = self.commit(&json!({ "get": get })) {
             Some(values(&body))
         } else {

@@ -483,11 +483,11 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new() -> Client {
-        Client::of(PATIENCE)
+        Client::with_timeout(PATIENCE)
     }
 
     /// One that waits so long for each step of an answer.
-    pub(crate) fn of(patience: Duration) -> Client {
+    pub(crate) fn with_timeout(patience: Duration) -> Client {
         // A time for the whole would cost ureq a thread for each request.
         let config = ureq::Agent::config_builder()
             .proxy(None)

@@ -109,7 +109,7 @@ impl InlineDriver {
         // The version was just taken from the clock, so reuse its time.
         let now = put.version.time;
         Ok(RunningOp {
-            operation: Operation::put(plan, key, put, NodeList::NONE, now, now.plus(TIMEOUT)),
+            operation: Operation::put(plan, key, put, NodeList::NONE, now, now + TIMEOUT),
             state,
         })
     }

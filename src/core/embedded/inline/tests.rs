@@ -21,7 +21,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn of(nodes: usize) -> Cluster {
+    fn new(nodes: usize) -> Cluster {
         let mut cluster = Cluster {
             driver: InlineDriver::new(Arc::new(Topology::empty(3, 16))),
             disks: Vec::new(),
@@ -104,7 +104,7 @@ fn key(name: &str) -> Key {
 
 #[test]
 fn batch_commits_each_log_once() {
-    let cluster = Cluster::of(3);
+    let cluster = Cluster::new(3);
     let before = cluster.steps();
     let puts = (0..100)
         .map(|i| cluster.driver.start_put(key(&format!("key{i}")), cluster.entry(), Level::Quorum));
@@ -120,7 +120,7 @@ fn batch_commits_each_log_once() {
 
 #[test]
 fn ack_waits_for_commit() {
-    let cluster = Cluster::of(3);
+    let cluster = Cluster::new(3);
     for disk in &cluster.disks {
         disk.set_room(Some(0));
     }
@@ -136,7 +136,7 @@ fn ack_waits_for_commit() {
 
 #[test]
 fn failed_log_costs_one_ack() {
-    let cluster = Cluster::of(3);
+    let cluster = Cluster::new(3);
     cluster.disks[1].set_room(Some(0));
     assert!(matches!(cluster.put("key", Level::Quorum), Ok(Outcome::Stored { .. })));
     let Ok(Outcome::Indeterminate(shortfall)) = cluster.put("key", Level::All) else {
@@ -149,7 +149,7 @@ fn failed_log_costs_one_ack() {
 
 #[test]
 fn gc_of_equal_replicas_skips_comparison() {
-    let cluster = Cluster::of(5);
+    let cluster = Cluster::new(5);
     let tombstone = Entry { value: None, ..cluster.entry() };
     assert!(matches!(
         cluster.run_put(key("key"), tombstone, Level::All),
@@ -188,7 +188,7 @@ fn gc_of_equal_replicas_skips_comparison() {
 
 #[test]
 fn stale_plan_retries_on_new_owners() {
-    let mut cluster = Cluster::of(1);
+    let mut cluster = Cluster::new(1);
     let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::All).unwrap();
     let mut get = cluster.driver.start_get(key("other"), Level::All, CacheMode::Fill).unwrap();
     assert!(matches!(cluster.put("other", Level::All), Ok(Outcome::Stored { .. })));
@@ -210,7 +210,7 @@ fn stale_plan_retries_on_new_owners() {
 /// new operation is refused.
 #[test]
 fn shrunken_ring_caps_running_operations() {
-    let cluster = Cluster::of(3);
+    let cluster = Cluster::new(3);
     let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::Three).unwrap();
     let mut get = cluster.driver.start_get(key("key"), Level::Three, CacheMode::Fill).unwrap();
     cluster.change(Change::Remove(NodeId(1))).unwrap();
@@ -239,7 +239,7 @@ fn shrunken_ring_caps_running_operations() {
 /// however new the version is.
 #[test]
 fn get_writes_back_newest_version() {
-    let cluster = Cluster::of(3);
+    let cluster = Cluster::new(3);
     let epoch = cluster.driver.topology().epoch();
     let entry = cluster.entry();
     let newest = entry.version.time;
@@ -257,7 +257,7 @@ fn get_writes_back_newest_version() {
 
 #[test]
 fn sync_failure_aborts_join() {
-    let mut cluster = Cluster::of(2);
+    let mut cluster = Cluster::new(2);
     assert!(matches!(cluster.put("key", Level::All), Ok(Outcome::Stored { .. })));
     cluster.disks[0].fail_syncs(crate::storage::disk::SyncFault::Always);
     let ended = cluster.add();
@@ -268,7 +268,7 @@ fn sync_failure_aborts_join() {
 
 #[test]
 fn blocked_change_names_blocking_node() {
-    let mut cluster = Cluster::of(1);
+    let mut cluster = Cluster::new(1);
     let change = Change::Add(cluster.open());
     let topology = cluster.driver.topology().clone();
     let change = RingChange::new(topology, change, cluster.driver.clock().now());
@@ -283,7 +283,7 @@ fn blocked_change_names_blocking_node() {
 
 #[test]
 fn fence_rejects_older_plans() {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::new(2);
     let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::One).unwrap();
     let mut record = cluster.driver.topology().record().clone();
     record.epoch.0 += 1;
@@ -310,7 +310,7 @@ fn clear_elsewhere(cluster: &Cluster) {
 
 #[test]
 fn put_overtaken_by_clear_retries() {
-    let cluster = Cluster::of(3);
+    let cluster = Cluster::new(3);
     let mut ops = [cluster.driver.start_put(key("key"), cluster.entry(), Level::Quorum).unwrap()];
     // The first node still accepts the put, but the others have cleared its version.
     clear_elsewhere(&cluster);
@@ -324,8 +324,8 @@ fn put_overtaken_by_clear_retries() {
 /// of its new version.
 #[test]
 fn delayed_put_retries_with_fresh_timestamp() {
-    let cluster = Cluster::of(3);
-    let old = cluster.driver.clock().now().minus(Duration::from_secs(2));
+    let cluster = Cluster::new(3);
+    let old = cluster.driver.clock().now() - Duration::from_secs(2);
     let entry = Entry { version: Version { time: old, ..Version::ZERO }, ..cluster.entry() };
     let mut ops = [cluster.driver.start_put(key("key"), entry.clone(), Level::Quorum).unwrap()];
     let clear = cluster.change(Change::Clear(cluster.driver.clock().version()));

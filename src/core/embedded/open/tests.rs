@@ -628,7 +628,7 @@ fn clock_starts_above_stored_versions() {
     let store = store_on(Arc::new(memory.clone()), SyncPolicy::Never);
     store.add_server("a").unwrap();
     let future = Version {
-        time: store.inner().driver.clock().now().plus(crate::types::Duration::from_millis(400)),
+        time: store.inner().driver.clock().now() + crate::types::Duration::from_millis(400),
         ..Version::ZERO
     };
     let entry = crate::types::Entry::new(Some(Arc::from(&b"old"[..])), future, None);

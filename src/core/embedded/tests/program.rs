@@ -253,7 +253,7 @@ fn key() -> impl Strategy<Value = String> {
 }
 
 fn valid_key() -> impl Strategy<Value = String> {
-    select(Vec::from_iter(all_keys()))
+    select(all_keys().collect::<Vec<_>>())
 }
 
 fn value() -> impl Strategy<Value = String> {

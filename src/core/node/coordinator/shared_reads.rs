@@ -103,7 +103,7 @@ impl SharedReads {
                 round_trip: now.monotonic.since(task.started),
                 defeats: 0,
             };
-            timers.insert((now.monotonic.plus(FIRST_PAUSE), id.clone()));
+            timers.insert((now.monotonic + FIRST_PAUSE, id.clone()));
             reads.insert(id, read);
         }
 
@@ -136,9 +136,8 @@ impl SharedReads {
                 read.operation = oldest.operation();
             }
 
-            let timeout =
-                read.round_trip.times(TIMEOUT_ROUND_TRIPS).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
-            let deadline = now.monotonic.plus(timeout);
+            let timeout = (read.round_trip * TIMEOUT_ROUND_TRIPS).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
+            let deadline = now.monotonic + timeout;
             // The waiting gets have already counted as hits or misses.
             let request = ClientRequest {
                 key: id.0,
@@ -171,8 +170,7 @@ impl SharedReads {
         }
 
         let doubling = 1 << read.defeats.min(MAX_DOUBLINGS);
-        let patience =
-            |round_trips| read.round_trip.times(round_trips).max(MIN_PATIENCE).times(doubling);
+        let patience = |round_trips| (read.round_trip * round_trips).max(MIN_PATIENCE) * doubling;
         // A replica has a ballot for one round trip before the accept arrives.
         let is_abandoned = now.monotonic.since(read.ballot.1) >= patience(2);
         let members = local.replica.topology().record().members.len() as u64;
@@ -180,7 +178,7 @@ impl SharedReads {
         if is_abandoned || waited >= patience((members / 2).max(2)) {
             return false;
         }
-        self.timers.insert((now.monotonic.plus(waited.clamp(FIRST_PAUSE, MAX_PAUSE)), id));
+        self.timers.insert((now.monotonic + waited.clamp(FIRST_PAUSE, MAX_PAUSE), id));
         true
     }
 
@@ -215,7 +213,7 @@ impl SharedReads {
         read.task = None;
         if read.served.iter().chain(&read.waiting).any(|task| tasks.contains(*task)) {
             read.outvoted_at = now.monotonic;
-            self.timers.insert((now.monotonic.plus(FIRST_PAUSE), id));
+            self.timers.insert((now.monotonic + FIRST_PAUSE, id));
         } else {
             self.reads.remove(&id);
         }

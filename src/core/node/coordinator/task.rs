@@ -358,7 +358,7 @@ impl Tasks {
     /// Stores a task until a reply arrives or the `wanted` time comes.
     pub(super) fn park(&mut self, now: &Now, (mut task, operation): RunningTask, wanted: Time) {
         // Wake at least a microsecond from now, so that virtual time advances.
-        let wake_at = wanted.max(now.monotonic.plus(Duration::from_micros(1)));
+        let wake_at = wanted.max(now.monotonic + Duration::from_micros(1));
         // A timer that is already due stays: a reply in the same microsecond must not postpone it.
         if task.wake_at > now.monotonic && task.wake_at != wake_at {
             self.timers.remove(&(task.wake_at, task.id));
@@ -375,7 +375,7 @@ impl Tasks {
         // Use a timer. A direct call would recurse through the whole queue if every update in it
         // had timed out.
         self.timers.remove(&(task.wake_at, task.id));
-        task.wake_at = task.wake_at.min(now.monotonic.plus(Duration::from_micros(1)));
+        task.wake_at = task.wake_at.min(now.monotonic + Duration::from_micros(1));
         self.timers.insert((task.wake_at, task.id));
     }
 

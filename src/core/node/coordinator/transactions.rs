@@ -223,8 +223,7 @@ impl Procedures {
                     return self.begin_steps(now, local, id, running, phase, steps);
                 }
                 Demand::Pause(time) => {
-                    self.timers
-                        .insert((now.monotonic.plus(time).min(running.deadline), id.clone()));
+                    self.timers.insert(((now.monotonic + time).min(running.deadline), id.clone()));
                     self.running.insert(id, running);
                     return Next::Nothing;
                 }
@@ -281,7 +280,7 @@ impl Procedures {
             let round_trips = steps.first().map_or(0, |(_, step)| step.round_trips());
             local.emit(NodeEvent::Phase { operation, phase, round_trips });
         }
-        let deadline = running.deadline.min(now.monotonic.plus(running.step_timeout));
+        let deadline = running.deadline.min(now.monotonic + running.step_timeout);
         self.running.insert(id, RunningProcedure { tasks: vec![None; steps.len()], ..running });
 
         let mut requests = Vec::with_capacity(steps.len());
@@ -323,7 +322,7 @@ impl Procedures {
     /// Schedules a sweep, if the store has an intent or a record.
     pub(super) fn schedule_sweep(&mut self, now: &Now, local: &Local) {
         if self.sweep_at.is_none() && local.replica.store().has_unfinished() {
-            self.sweep_at = Some(now.monotonic.plus(SWEEP_EVERY));
+            self.sweep_at = Some(now.monotonic + SWEEP_EVERY);
         }
     }
 
@@ -355,7 +354,7 @@ impl Procedures {
     /// Resumes a procedure from a timer, because the caller is in the middle of a task or another
     /// procedure.
     fn resume_soon(&mut self, now: &Now, id: ProcedureId) {
-        self.timers.insert((now.monotonic.plus(Duration::from_micros(1)), id));
+        self.timers.insert((now.monotonic + Duration::from_micros(1), id));
     }
 
     /// Starts the next procedure in the background, unless one is running.

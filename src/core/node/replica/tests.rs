@@ -304,7 +304,7 @@ fn damaged_replica_offers_floors_as_promises() {
         let Reply::Page { floors, .. } = replica.stage(Time(1), &request).unwrap().reply else {
             panic!("no page")
         };
-        Vec::from_iter(floors.iter().map(|piece| (piece.floor, piece.promised)))
+        floors.iter().map(|piece| (piece.floor, piece.promised)).collect::<Vec<_>>()
     };
 
     replica.mark_recovering().unwrap();

@@ -8,13 +8,13 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 impl Net {
     fn set_clock_back(&mut self) {
-        self.beginning = self.beginning.minus(HOUR);
+        self.beginning = self.beginning - HOUR;
     }
 
     fn put_for(&mut self, key: &str, ttl: Duration) {
         let op = ClientOp::Put {
             value: Some(b"1".as_slice().into()),
-            expires: Some(self.now().wall.plus(ttl)),
+            expires: Some(self.now().wall + ttl),
         };
         let operation = self.begin(1, key, op, Level::All);
         assert!(matches!(self.await_answer(operation), Ok(Outcome::Stored { .. })));
@@ -30,7 +30,7 @@ impl Net {
 
 #[test]
 fn later_write_wins_through_any_node() {
-    let mut net = Net::of(5, 1);
+    let mut net = Net::new(5, 1);
     assert!(net.put(5, "apple", "before", Level::Quorum));
     net.set_clock_back();
     for via in [4, 3, 2, 1, 5] {
@@ -41,12 +41,12 @@ fn later_write_wins_through_any_node() {
 
 #[test]
 fn small_step_hides_no_write() {
-    let mut net = Net::of(5, 1);
+    let mut net = Net::new(5, 1);
     net.nodes.values_mut().for_each(Node::share_clock);
     let replicas = *net.node(1).replica().topology().replicas(Key::new("apple").unwrap().token());
     let strangers: Vec<u32> = (1..=5).filter(|id| !replicas.contains(NodeId(*id))).collect();
     assert!(net.put(strangers[0], "apple", "before", Level::Quorum));
-    net.beginning = net.beginning.minus(Duration::from_millis(300));
+    net.beginning = net.beginning - Duration::from_millis(300);
     assert!(net.put(strangers[1], "apple", "after", Level::Quorum));
     assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("after"));
 }
@@ -55,7 +55,7 @@ fn small_step_hides_no_write() {
 /// the future.
 #[test]
 fn first_request_detects_clock_step() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     let before = net.now().wall;
     net.set_clock_back();
     net.begin_get(1, "apple", Level::One);
@@ -64,7 +64,7 @@ fn first_request_detects_clock_step() {
 
 #[test]
 fn first_message_detects_clock_step() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     net.begin_get(2, "apple", Level::All);
     let request =
         take_messages(net.node(2)).into_iter().find(|envelope| envelope.to == NodeId(1)).unwrap();
@@ -78,11 +78,11 @@ fn first_message_detects_clock_step() {
 /// The coordinator is not a replica of the key, so it learns the version only from its read.
 #[test]
 fn put_follows_earlier_read() {
-    let mut net = Net::of(5, 1);
+    let mut net = Net::new(5, 1);
     let replicas = *net.node(1).replica().topology().replicas(Key::new("apple").unwrap().token());
     let strangers: Vec<u32> = (1..=5).filter(|id| !replicas.contains(NodeId(*id))).collect();
     let now = net.now();
-    let ahead = Version { time: now.wall.plus(Duration::from_millis(300)), ..Version::ZERO };
+    let ahead = Version { time: now.wall + Duration::from_millis(300), ..Version::ZERO };
     net.node(strangers[0]).local.clock.observe(now.wall, ahead);
     assert!(net.put(strangers[0], "apple", "before", Level::Quorum));
     assert_eq!(net.get(strangers[1], "apple", Level::Quorum).as_deref(), Some("before"));
@@ -94,18 +94,18 @@ fn put_follows_earlier_read() {
 /// future.
 #[test]
 fn clear_after_small_step_is_above_earlier_versions() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     let now = net.now();
-    let ahead = Version { time: now.wall.plus(Duration::from_millis(300)), ..Version::ZERO };
+    let ahead = Version { time: now.wall + Duration::from_millis(300), ..Version::ZERO };
     net.node(1).local.clock.observe(now.wall, ahead);
-    net.beginning = net.beginning.minus(Duration::from_millis(400));
+    net.beginning = net.beginning - Duration::from_millis(400);
     let now = net.now();
     assert!(net.node(1).local.clear_version(&now) > ahead);
 }
 
 #[test]
 fn ttl_uses_monotonic_clock() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.node(1).share_clock();
     net.put_for("over", MOMENT);
     net.put_for("long", Duration::from_secs(4));
@@ -116,7 +116,7 @@ fn ttl_uses_monotonic_clock() {
     assert_eq!(net.value(1, "over"), None);
     net.put_for("after", Duration::from_secs(5));
     let left = |net: &Net| ["short", "long", "after"].map(|key| net.value(1, key).is_some());
-    net.advance(Duration::SECOND.minus(MOMENT));
+    net.advance(Duration::SECOND - MOMENT);
     assert_eq!(left(&net), [true, true, true]);
     net.advance(MOMENT);
     assert_eq!(left(&net), [false, true, true]);
@@ -129,14 +129,14 @@ fn ttl_uses_monotonic_clock() {
 /// of `apple`.
 #[test]
 fn ttl_starts_over_after_restart() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.put_for("apple", Duration::SECOND);
-    net.beginning = net.beginning.plus(HOUR);
+    net.beginning += HOUR;
     assert!(net.put(1, "pear", "1", Level::One));
     net.set_clock_back();
     net.set_clock_back();
     net.restart_all();
-    net.advance(Duration::SECOND.plus(MAX_AHEAD).minus(MOMENT));
+    net.advance(Duration::SECOND + MAX_AHEAD - MOMENT);
     assert!(net.value(1, "apple").is_some());
     net.advance(MOMENT);
     assert_eq!(net.value(1, "apple"), None);
@@ -144,10 +144,10 @@ fn ttl_starts_over_after_restart() {
 
 #[test]
 fn clock_overshoot_does_not_shorten_ttl() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.node(1).share_clock();
     net.put_for("apple", Duration::from_secs(60));
-    for beginning in [BEGINNING.plus(HOUR), BEGINNING.minus(Duration::from_secs(5))] {
+    for beginning in [BEGINNING + HOUR, BEGINNING - Duration::from_secs(5)] {
         net.beginning = beginning;
         net.begin_get(1, "pear", Level::One);
         net.advance(Duration::SECOND);
@@ -159,12 +159,12 @@ fn clock_overshoot_does_not_shorten_ttl() {
 #[test]
 fn copied_future_value_gets_deadline() {
     for is_page in [false, true] {
-        let mut net = Net::of(1, 1);
+        let mut net = Net::new(1, 1);
         let (key, mut entry) = net.apple();
-        entry.version.time = entry.version.time.plus(HOUR);
-        entry.expires = Some(entry.version.time.plus(Duration::SECOND));
+        entry.version.time += HOUR;
+        entry.expires = Some(entry.version.time + Duration::SECOND);
         let older = Entry {
-            version: Version { time: entry.version.time.minus(MOMENT), ..entry.version },
+            version: Version { time: entry.version.time - MOMENT, ..entry.version },
             ..entry.clone()
         };
         for entry in [older.clone(), entry.clone(), entry, older] {
@@ -178,7 +178,7 @@ fn copied_future_value_gets_deadline() {
             net.node(1).serve(&now, NodeId(1), RequestId::Agent, &request);
             net.advance(Duration::from_millis(100));
         }
-        net.advance(Duration::from_millis(1_200).minus(MOMENT));
+        net.advance(Duration::from_millis(1_200) - MOMENT);
         assert!(net.value(1, "apple").is_some());
         net.advance(MOMENT);
         assert_eq!(net.value(1, "apple"), None);
@@ -187,7 +187,7 @@ fn copied_future_value_gets_deadline() {
 
 #[test]
 fn clear_covers_remote_future_versions() {
-    let mut net = Net::of(5, 1);
+    let mut net = Net::new(5, 1);
     net.advance(Duration::from_secs(10));
     assert!(net.put(1, "apple", "1", Level::All));
     let written = net.now().wall;

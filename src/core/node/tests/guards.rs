@@ -61,7 +61,7 @@ fn appointment_needs_a_survivor_with_vote() {
 
 #[test]
 fn voters_are_appointed_only_without_majority() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let mut appoint = |dead: &[u32], leavers: &[u32]| {
         dead.iter().for_each(|node| net.kill(*node));
         net.advance(DETECTION);
@@ -88,7 +88,7 @@ fn voters_are_appointed_only_without_majority() {
 
 #[test]
 fn only_the_first_survivor_appoints() {
-    let mut net = Net::of(4, 1);
+    let mut net = Net::new(4, 1);
     net.kill(1);
     net.kill(2);
     net.advance(DETECTION);
@@ -109,7 +109,7 @@ fn only_the_first_survivor_appoints() {
 /// The node was restarted after a forced removal, and belongs to a second cluster.
 #[test]
 fn removed_node_cannot_replace_the_topology() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let leader = net.leader();
     let removed = leader % 3 + 1;
     net.kill(removed);
@@ -134,7 +134,7 @@ fn removed_node_cannot_replace_the_topology() {
 /// The node was down while a join began and was aborted.
 #[test]
 fn missed_joiner_may_finish_its_requests() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let leader = net.leader();
     let node = leader % 3 + 1;
     let (now, mut record) = (net.now(), net.node(node).replica().topology().next_record());
@@ -153,7 +153,7 @@ fn missed_joiner_may_finish_its_requests() {
 
 #[test]
 fn second_change_is_rejected() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let (now, leader) = (net.now(), net.leader());
     net.node(leader).administer(&now, &AdminCommand::Repair).unwrap();
     let second = net.node(leader).administer(&now, &AdminCommand::Repair);
@@ -162,7 +162,7 @@ fn second_change_is_rejected() {
 
 #[test]
 fn only_the_leader_takes_commands() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     net.advance(Duration::SECOND);
     let (now, leader) = (net.now(), net.leader());
     let add = |label: &str, weight| AdminCommand::AddNode {
@@ -190,7 +190,7 @@ fn only_the_leader_takes_commands() {
 
 #[test]
 fn only_forced_removal_works_without_majority() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     net.kill(2);
     net.kill(3);
     let mut ask = |command| {
@@ -229,7 +229,7 @@ fn remove(labels: &[&str], force: bool) -> AdminCommand {
 
 #[test]
 fn message_for_another_node_is_ignored() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let now = net.now();
     let mut answers = |to| {
         net.node(1)
@@ -241,7 +241,7 @@ fn message_for_another_node_is_ignored() {
 
 #[test]
 fn removed_node_only_learns_the_ring() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let now = net.now();
     let newer = Arc::new(Topology::new(net.node(1).replica().topology().next_record()));
     let epoch = newer.epoch();
@@ -259,7 +259,7 @@ fn removed_node_only_learns_the_ring() {
 
 #[test]
 fn only_its_target_ends_a_hint() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     let node = net.node(1);
     node.handoff.keep(
@@ -292,7 +292,7 @@ fn only_its_target_ends_a_hint() {
 
 #[test]
 fn late_confirmation_ends_the_hint_of_its_put() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     let node = net.node(1);
     node.handoff.keep(
@@ -326,7 +326,7 @@ fn late_confirmation_ends_the_hint_of_its_put() {
 
 #[test]
 fn saved_mark_shows_rollback_at_opening() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     let backup = net.disks[&NodeId(2)].after_kill();
     assert!(net.put(1, "apple", "1", Level::All));
     net.advance(Duration::SECOND);
@@ -341,7 +341,7 @@ fn saved_mark_shows_rollback_at_opening() {
 
 #[test]
 fn node_outside_the_ring_names_its_outage() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     net.start(4, Arc::new(Topology::empty(3, 16)), Some(1));
     assert_eq!([net.node(3).outage(), net.node(4).outage()], [None, Some(NodeOutage::Joining)]);
 
@@ -364,7 +364,7 @@ fn scan_asks_again_after_an_empty_page() {
 
 #[test]
 fn commit_reads_the_clock_after_the_disk() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     let (now, disk) = (net.now(), Arc::clone(&net.process_disks[&NodeId(1)]));
     net.node(1).note_clock(now.wall);
     net.node(1).begin_commit().unwrap();
@@ -382,12 +382,12 @@ fn restore_waits_for_donors_and_voters() {
     let sound = Some(DataHealth::default());
     let recovering = Some(DataHealth { recovering: true, ..DataHealth::default() });
     let voteless = Some(DataHealth { recovering: true, lost_vote: true, ..DataHealth::default() });
-    let three_copies = Net::of(3, 1).node(1).replica().topology();
+    let three_copies = Net::new(3, 1).node(1).replica().topology();
     let one_copy = Topology::new(TopologyRecord { copies: 1, ..three_copies.record().clone() });
     let wait = |topology: &Topology, health: [Option<DataHealth>; 3]| {
         let wait = RestoreWait::new(topology, &[NodeId(1)], &|node| health[node.0 as usize - 1]);
         (
-            Vec::from_iter(wait.nodes.iter().map(|label| topology.find(label).unwrap().id.0)),
+            wait.nodes.iter().map(|label| topology.find(label).unwrap().id.0).collect::<Vec<_>>(),
             wait.can_remove,
         )
     };

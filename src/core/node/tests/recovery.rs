@@ -40,7 +40,7 @@ impl Net {
         is_held: impl Fn(&Envelope) -> bool,
         is_done: impl Fn(&Net) -> bool,
     ) -> Vec<Envelope> {
-        let (mut held, until) = (Vec::new(), self.monotonic.plus(SETTLED));
+        let (mut held, until) = (Vec::new(), self.monotonic + SETTLED);
         loop {
             self.collect();
             held.extend(
@@ -90,7 +90,7 @@ fn is_sync(request: &Request) -> bool {
 /// lost.
 #[test]
 fn restore_survives_second_power_loss() {
-    let mut net = Net::of(3, 8);
+    let mut net = Net::new(3, 8);
     assert!(net.put(1, "apple", "1", Level::All));
     net.lose_power(2);
     let fence = net.await_request(2, is_fence);
@@ -104,7 +104,7 @@ fn restore_survives_second_power_loss() {
 
 #[test]
 fn join_recopies_after_power_loss() {
-    let mut net = Net::of(1, 8);
+    let mut net = Net::new(1, 8);
     assert!(net.put(1, "apple", "1", Level::All));
     net.start(2, Arc::new(Topology::empty(3, 16)), Some(1));
     let now = net.now();
@@ -121,7 +121,7 @@ fn join_recopies_after_power_loss() {
 /// theirs.
 #[test]
 fn repair_does_not_trust_lost_tombstone() {
-    let mut net = Net::of(3, 8);
+    let mut net = Net::new(3, 8);
     assert!(net.put(1, "apple", "1", Level::All));
     net.advance(Duration::SECOND);
     let second = net.back_up(2);
@@ -153,7 +153,7 @@ fn repair_does_not_trust_lost_tombstone() {
 #[test]
 fn lost_acknowledgement_does_not_count_after_restore() {
     for is_late in [false, true] {
-        let mut net = Net::of(4, 8);
+        let mut net = Net::new(4, 8);
         let topology = net.node(1).replica().topology();
         let is_elsewhere =
             |key: &String| !topology.replicas(Key::new(key).unwrap().token()).contains(NodeId(4));
@@ -163,7 +163,7 @@ fn lost_acknowledgement_does_not_count_after_restore() {
             OperationId(1),
             ClientOp::Put { value: Some(b"1"[..].into()), expires: None },
         );
-        let deadline = now.monotonic.plus(SETTLED);
+        let deadline = now.monotonic + SETTLED;
         net.node(4).request(
             &now,
             put,
@@ -199,7 +199,7 @@ fn lost_acknowledgement_does_not_count_after_restore() {
         puts.into_iter().filter(|put| put.to == NodeId(3)).for_each(|put| net.deliver(put));
         net.hold_until(|it| is_put_to(it, &[1, 2]), |net| net.value(3, &key).is_some());
         acks.into_iter().for_each(|ack| net.deliver(ack));
-        let later = net.monotonic.plus(Duration::SECOND);
+        let later = net.monotonic + Duration::SECOND;
         net.hold_until(|it| is_put_to(it, &[1, 2]), |net| net.monotonic > later);
         assert!(
             !net.answers.contains_key(&put),
@@ -212,7 +212,7 @@ fn lost_acknowledgement_does_not_count_after_restore() {
 /// The first node's WAL is truncated to when the node was still alone, and records that loss.
 #[test]
 fn rolled_back_founder_waits_for_peers() {
-    let mut net = Net::of(1, 8);
+    let mut net = Net::new(1, 8);
     assert!(net.put(1, "apple", "old", Level::Quorum));
     let early = net.disks[&NodeId(1)].after_kill();
     net.join(2);
@@ -248,7 +248,7 @@ fn rolled_back_founder_waits_for_peers() {
 /// backup.
 #[test]
 fn rollback_to_backup_is_detected() {
-    let mut net = Net::of(3, 8);
+    let mut net = Net::new(3, 8);
     assert!(net.put(1, "apple", "old", Level::All));
     let backup = net.back_up(2);
     net.start_on(2, backup.after_kill());
@@ -275,7 +275,7 @@ fn rollback_to_backup_is_detected() {
 /// rollback.
 #[test]
 fn rolled_back_node_becomes_a_new_run() {
-    let mut net = Net::of(3, 8);
+    let mut net = Net::new(3, 8);
     let (now, old) = (net.now(), net.node(2).run());
     net.node(2).on_rolled_back(&now, NodeId(1));
     assert_ne!(net.node(2).run(), old);
@@ -283,7 +283,7 @@ fn rolled_back_node_becomes_a_new_run() {
 
 #[test]
 fn detected_rollback_survives_a_crash() {
-    let mut net = Net::of(3, 8);
+    let mut net = Net::new(3, 8);
     let now = net.now();
     net.node(2).on_rolled_back(&now, NodeId(1));
     assert_eq!(net.node(2).begin_commit(), Some(Durability::Synced));
@@ -296,7 +296,7 @@ fn detected_rollback_survives_a_crash() {
 /// Covers both process restarts and power losses.
 #[test]
 fn restart_is_not_mistaken_for_rollback() {
-    let mut net = Net::of(3, 8);
+    let mut net = Net::new(3, 8);
     for round in 0..6 {
         assert!(net.put(1, "apple", "1", Level::Quorum));
         if round % 2 == 0 {
@@ -305,7 +305,7 @@ fn restart_is_not_mistaken_for_rollback() {
             let disk = net.back_up(2);
             net.start_on(2, disk);
         }
-        let until = net.monotonic.plus(Duration::from_secs(3));
+        let until = net.monotonic + Duration::from_secs(3);
         let is_accusation = |envelope: &Envelope| matches!(envelope.body, Body::RolledBack { .. });
         assert!(net.hold_until(is_accusation, |net| net.monotonic > until).is_empty());
     }
@@ -313,7 +313,7 @@ fn restart_is_not_mistaken_for_rollback() {
 
 #[test]
 fn node_with_lost_vote_is_not_appointed() {
-    let topology = Net::of(3, 1).node(1).replica().topology();
+    let topology = Net::new(3, 1).node(1).replica().topology();
     let health = |node| MemberHealth {
         is_up: node != NodeId(3),
         is_suspect: false,
@@ -324,7 +324,7 @@ fn node_with_lost_vote_is_not_appointed() {
 
 #[test]
 fn idle_node_retries_a_failed_merge() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.process_disks[&NodeId(1)].fail_reads(ReadFault::Error);
     for _ in 0..40 {
         assert!(net.put(1, "apple", &".".repeat(SEGMENT as usize / 4), Level::One));

@@ -11,7 +11,7 @@ fn apple() -> Key {
 }
 
 fn at(time: u64) -> Version {
-    Version { time: BEGINNING.plus(Duration::from_micros(time)), ..Version::ZERO }
+    Version { time: BEGINNING + Duration::from_micros(time), ..Version::ZERO }
 }
 
 fn entry(text: &str, time: u64) -> Entry {
@@ -20,7 +20,7 @@ fn entry(text: &str, time: u64) -> Entry {
 
 /// Returns a value written at `id`, as rewritten unchanged by an update at `time`.
 fn rewritten(id: u64, time: u64) -> Entry {
-    Entry { lineage: Some(Lineage::of(at(id))), ..entry("old", time) }
+    Entry { lineage: Some(Lineage::new(at(id))), ..entry("old", time) }
 }
 
 impl Net {
@@ -55,7 +55,7 @@ impl Net {
 
 #[test]
 fn ballot_survives_a_power_loss() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     net.prepare(2, 20).unwrap();
     net.lose_power(2);
     assert!(net.is_recovering(2));
@@ -65,7 +65,7 @@ fn ballot_survives_a_power_loss() {
 
 #[test]
 fn ballot_outlives_a_put() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.prepare(1, 20).unwrap();
     assert_eq!(
         [30, 10].map(|time| net.store(1, entry("plain", time), Origin::Client).unwrap()),
@@ -75,7 +75,7 @@ fn ballot_outlives_a_put() {
 
 #[test]
 fn joining_node_copies_the_ballot() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.prepare(1, 20).unwrap();
     net.join(2);
     assert_eq!(net.store(2, entry("late", 10), Origin::Client).unwrap(), at(20));
@@ -83,7 +83,7 @@ fn joining_node_copies_the_ballot() {
 
 #[test]
 fn floor_takes_over_from_a_ballot() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.prepare(1, 20).unwrap();
     net.store(1, rewritten(5, 20), Origin::Accept).unwrap();
     net.prepare(1, 30).unwrap();
@@ -106,7 +106,7 @@ fn floor_takes_over_from_a_ballot() {
 /// An update at 20 has won against one at 10, and a plain put has followed.
 #[test]
 fn late_accept_gets_no_vote_below_floor() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.prepare(1, 20).unwrap();
     net.store(1, entry("plain", 30), Origin::Client).unwrap();
     let ranges: Arc<[TokenRange]> = [TokenRange::ALL].into();
@@ -124,7 +124,7 @@ fn late_accept_gets_no_vote_below_floor() {
 
 #[test]
 fn inherited_floor_drops_no_ballot() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.store(1, entry("deleted", 10), Origin::Client).unwrap();
     net.prepare(1, 30).unwrap();
     let store = net.node(1).replica().store();
@@ -139,7 +139,7 @@ fn inherited_floor_drops_no_ballot() {
 
 #[test]
 fn old_ballot_takes_no_value_along() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.prepare(1, 10).unwrap();
     net.store(1, entry("new", 30), Origin::Client).unwrap();
     let store = net.node(1).replica().store();
@@ -156,7 +156,7 @@ fn old_ballot_takes_no_value_along() {
 /// node 2 after it.
 #[test]
 fn clear_deletes_a_rewritten_value() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     net.store(1, rewritten(10, 30), Origin::Accept).unwrap();
     let (now, leader) = (net.now(), net.leader());
     net.node(leader).lead(&now, Change::Clear(at(20)));
@@ -169,7 +169,7 @@ fn clear_deletes_a_rewritten_value() {
 fn failed_read_lets_no_value_outlive_a_clear() {
     // The clear reads the value twice.
     for good in 0..2 {
-        let mut net = Net::of(1, 1);
+        let mut net = Net::new(1, 1);
         net.store(1, rewritten(10, 30), Origin::Accept).unwrap();
         let known = net.node(1).replica().topology();
         let mut record = known.next_record();
@@ -186,11 +186,11 @@ fn failed_read_lets_no_value_outlive_a_clear() {
 
 #[test]
 fn deadline_outlasts_a_failed_read() {
-    let mut net = Net::of(1, 1);
-    let ahead = net.now().wall.plus(Duration::from_secs(3_600));
+    let mut net = Net::new(1, 1);
+    let ahead = net.now().wall + Duration::from_secs(3_600);
     let entry = Entry {
         version: Version { time: ahead, ..at(30) },
-        expires: Some(ahead.plus(Duration::from_millis(300))),
+        expires: Some(ahead + Duration::from_millis(300)),
         ..rewritten(10, 30)
     };
     net.store(1, entry, Origin::ReadRepair).unwrap();
@@ -207,7 +207,7 @@ fn deadline_outlasts_a_failed_read() {
 
 #[test]
 fn expiry_keeps_the_lineage() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     net.store(1, Entry { expires: Some(at(40).time), ..rewritten(10, 30) }, Origin::Accept)
         .unwrap();
     net.ask(1, |epoch| Request::Expire { epoch, by: at(50).time }).unwrap();
@@ -219,7 +219,7 @@ fn expiry_keeps_the_lineage() {
 
 #[test]
 fn dead_coordinator_blocks_no_request() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     assert!(net.put(1, "apple", "5", Level::All));
     net.begin_increment(1);
     let has_prepared =
@@ -236,7 +236,7 @@ fn dead_coordinator_blocks_no_request() {
 /// stale read.
 #[test]
 fn get_aborts_a_pending_transaction() {
-    let mut net = Net::of(1, 1);
+    let mut net = Net::new(1, 1);
     let transaction = TransactionId::new(at(20), apple().token());
     let record = Key::record(transaction);
     let pending = entry("\0", 20);
@@ -248,7 +248,7 @@ fn get_aborts_a_pending_transaction() {
     })
     .unwrap();
     let intent = Intent { transaction, value: entry("new", 30).value, expires: None };
-    let lineage = Some(Lineage::of(at(10)).with_intent(Some(intent)));
+    let lineage = Some(Lineage::new(at(10)).with_intent(Some(intent)));
     net.store(1, Entry { lineage, ..entry("old", 30) }, Origin::Accept).unwrap();
 
     assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("old"));
@@ -258,10 +258,10 @@ fn get_aborts_a_pending_transaction() {
 #[test]
 fn large_entry_slows_the_retries() {
     let prepares = |bytes: usize| {
-        let mut net = Net::of(3, 1);
+        let mut net = Net::new(3, 1);
         assert!(net.put(1, "apple", &"1".repeat(bytes), Level::All));
         net.begin_increment(1);
-        let end = net.monotonic.plus(Duration::from_millis(900));
+        let end = net.monotonic + Duration::from_millis(900);
         let is_prepare =
             |sent: &Envelope| matches!(sent.body, Body::Request(Request::Prepare { .. }));
         net.hold_until(is_prepare, |net| net.monotonic >= end).len()
@@ -272,7 +272,7 @@ fn large_entry_slows_the_retries() {
 
 #[test]
 fn queued_update_ends_at_its_deadline() {
-    let mut net = Net::of(3, 1);
+    let mut net = Net::new(3, 1);
     net.lost_percent = 100;
     let [first, second] = [(); 2].map(|()| net.begin_increment(1));
     assert!(matches!(net.await_answer(first), Ok(Outcome::Failed(_))));

@@ -300,7 +300,7 @@ impl Agent {
 
         self.ready_term = Some(term);
         self.backoffs.clear();
-        self.repair_at = now.plus(self.options.repair_every);
+        self.repair_at = now + self.options.repair_every;
         // A change of an earlier term may still be announcing its ring, and only one change may run
         // at a time.
         self.abandon(out);
@@ -386,7 +386,7 @@ impl Agent {
             return;
         };
         if machine.is_repair() {
-            self.repair_at = now.plus(self.options.repair_every);
+            self.repair_at = now + self.options.repair_every;
         }
         out.events.push(AgentEvent::ChangeEnded { change, ended });
 
@@ -398,7 +398,7 @@ impl Agent {
         // immediately. Repairs have their own schedule.
         if task != LeaderTask::Repair {
             self.backoffs.insert(task, self.incarnation_of(task));
-            self.backoff_until = now.plus(BACKOFF);
+            self.backoff_until = now + BACKOFF;
         }
         self.start_due_task(now, out);
     }

@@ -94,7 +94,7 @@ impl World {
     fn step(&mut self) {
         let Some((from, to, mail)) = self.mail.pop_front() else {
             let next = self.agents.values().map(Agent::wake_at).min().unwrap();
-            self.now = self.now.plus(Duration::from_micros(1)).max(next);
+            self.now = (self.now + Duration::from_micros(1)).max(next);
             let due: Vec<NodeId> = self.agents.keys().copied().collect();
             return due.into_iter().for_each(|node| {
                 self.with(node, |agent, now, rng, out| agent.on_time(now, rng, out))
@@ -383,7 +383,7 @@ fn non_voter_learns_leader() {
     let topology = Arc::new(Topology::new(record));
     (1..=4).for_each(|node| world.start(NodeId(node), &topology));
     let leader = world.leader();
-    let end = world.now.plus(Duration::SECOND);
+    let end = world.now + Duration::SECOND;
     world.until(|world| world.now >= end);
     assert!(world.agents.values().all(|agent| agent.leader() == Some(leader)));
 }
@@ -392,7 +392,7 @@ fn non_voter_learns_leader() {
 fn custom_election_timeout_is_not_default() {
     let mut options = AgentOptions::default();
     assert!(options.is_default());
-    options.election.longest_timeout = options.election.longest_timeout.times(2);
+    options.election.longest_timeout = options.election.longest_timeout * 2;
     assert!(!options.is_default());
 }
 
@@ -461,7 +461,7 @@ fn slow_commit_shortens_no_timeout() {
     let mut world = World::new(4);
     let leader = world.leader();
     let change = world.remove(leader, (1..=4).map(NodeId).find(|node| *node != leader).unwrap());
-    world.now = world.now.plus(SILENCE_TIMEOUT);
+    world.now += SILENCE_TIMEOUT;
     world.until(|world| world.is_at(leader, Stage::Fencing));
     world.with(leader, |agent, now, _, out| agent.on_change_time(now, out));
     world.until(|world| world.ended(change).is_some());

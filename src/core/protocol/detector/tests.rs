@@ -16,7 +16,7 @@ fn conviction(arrivals: &Arrivals, last: Time, options: &DetectorOptions) -> Dur
     while after - before > 1 {
         let middle = (before + after) / 2;
         let convicts =
-            arrivals.phi(last.plus(Duration::from_micros(middle)), options) >= options.convict_at;
+            arrivals.phi(last + Duration::from_micros(middle), options) >= options.convict_at;
         if convicts { after = middle } else { before = middle }
     }
     Duration::from_micros(after)
@@ -60,7 +60,7 @@ fn irregular_heartbeats_use_mean_interval() {
     let mut arrivals = Arrivals::new(Time(0));
     let mut now = Time(0);
     for beat in 0..128 {
-        now = now.plus(Duration::from_micros(if beat % 2 == 0 { 20_000 } else { 180_000 }));
+        now += Duration::from_micros(if beat % 2 == 0 { 20_000 } else { 180_000 });
         arrivals.record(now, &OPTIONS);
     }
     let means = conviction(&arrivals, now, &OPTIONS).as_micros() as f64 / 100_000.0;
@@ -74,7 +74,7 @@ fn mean_adapts_to_new_rate() {
     for (old, new) in [(100_000, 200_000), (200_000, 100_000)] {
         let (mut arrivals, mut now) = regular(old, 10_000);
         for _ in 0..200 {
-            now = now.plus(Duration::from_micros(new));
+            now += Duration::from_micros(new);
             arrivals.record(now, &OPTIONS);
         }
         let means = conviction(&arrivals, now, &OPTIONS).as_micros() as f64 / new as f64;
@@ -101,7 +101,7 @@ fn burst_does_not_cause_early_conviction() {
 #[test]
 fn old_partition_does_not_delay_detection() {
     let (mut arrivals, last) = regular(100_000, 64);
-    let healed = last.plus(Duration::from_secs(3_600));
+    let healed = last + Duration::from_secs(3_600);
     arrivals.record(healed, &OPTIONS);
     let means = conviction(&arrivals, healed, &OPTIONS).as_micros() as f64 / 100_000.0;
     assert!(means < 18.42 * 1.15, "{means}");
@@ -122,7 +122,7 @@ fn late_heartbeat_delays_conviction_within_bound() {
 #[test]
 fn observer_pause_does_not_raise_phi() {
     let (mut arrivals, last) = regular(100_000, 64);
-    let now = last.plus(Duration::from_millis(10_050));
+    let now = last + Duration::from_millis(10_050);
     arrivals.forgive(Duration::from_secs(10), now);
     assert!((arrivals.phi(now, &OPTIONS) - 0.5 / std::f64::consts::LN_10).abs() < 1e-9);
     arrivals.forgive(Duration::MAX, now);
@@ -145,7 +145,7 @@ proptest! {
         let mut samples: Vec<(f64, f64)> = Vec::new();
         let mut now = Time(0);
         for interval in intervals {
-            now = now.plus(Duration::from_micros(interval));
+            now += Duration::from_micros(interval);
             arrivals.record(now, &OPTIONS);
             if samples.len() >= 64 {
                 for (weight, _) in &mut samples {
@@ -157,7 +157,7 @@ proptest! {
         let weights: f64 = samples.iter().map(|(weight, _)| weight).sum();
         let sum: f64 = samples.iter().map(|(weight, interval)| weight * interval).sum();
         let mean = if samples.is_empty() { 100_000.0 } else { (sum / weights).max(1_000.0) };
-        let phi = arrivals.phi(now.plus(Duration::from_micros(silence)), &OPTIONS);
+        let phi = arrivals.phi(now + Duration::from_micros(silence), &OPTIONS);
         let expected = silence as f64 / mean / std::f64::consts::LN_10;
         prop_assert!((phi - expected).abs() <= 1e-9 * expected.max(1.0), "{phi} is not {expected}");
     }

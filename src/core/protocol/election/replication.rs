@@ -52,7 +52,7 @@ impl Election {
 
         // The leader's own acceptance is not counted yet: `on_durable` does that after the sync.
         let acks = self.voters().tally();
-        let next_heartbeat = now.plus(self.options.heartbeat);
+        let next_heartbeat = now + self.options.heartbeat;
         self.role =
             Role::Leader(Leadership { acks, is_committed: false, next_heartbeat, last_heard });
     }
@@ -66,7 +66,7 @@ impl Election {
     ) {
         let mut alive = self.voters().tally();
         let Role::Leader(leadership) = &mut self.role else { return };
-        leadership.next_heartbeat = now.plus(self.options.heartbeat);
+        leadership.next_heartbeat = now + self.options.heartbeat;
 
         for (&node, &heard) in &leadership.last_heard {
             if now.since(heard) < self.options.shortest_timeout {

@@ -80,7 +80,7 @@ proptest! {
                     }
                 }
                 Action::Pass(by) => {
-                    now = now.plus(Duration::from_micros(by));
+                    now += Duration::from_micros(by);
                     for id in hints.expired(now) {
                         let Hint { target, key: ended, .. } =
                             hints.end(id, HintOutcome::Expired).unwrap();

@@ -90,7 +90,7 @@ proptest! {
             prop_assert_eq!(given.coordinator, NodeId(me));
             prop_assert!(given.time >= Time(now), "runs behind physical time");
             // The clock stays within a microsecond of physical time or the highest version seen.
-            prop_assert!(given.time <= Time(now).max(highest.time.plus(Duration::from_micros(1))));
+            prop_assert!(given.time <= Time(now).max(highest.time + Duration::from_micros(1)));
             highest = given;
         }
     }
@@ -164,7 +164,7 @@ fn known_future_disables_skew_allowance() {
     clock.observe(Time(0), version(HOUR, 9, 9));
     assert_eq!((clock.future(), clock.horizon(Time(HOUR - 1))), (Some(Time(HOUR)), Time(HOUR - 1)));
     clock.observe(Time(HOUR), Version::ZERO);
-    assert_eq!((clock.future(), clock.horizon(Time(HOUR))), (None, Time(HOUR).plus(MAX_AHEAD)));
+    assert_eq!((clock.future(), clock.horizon(Time(HOUR))), (None, Time(HOUR) + MAX_AHEAD));
 }
 
 /// A clear relies on `newest`, and would otherwise miss the version.

@@ -175,7 +175,7 @@ impl RemoteMember {
     /// suspicion time.
     pub fn forgive(&mut self, pause: Duration, now: Time) {
         self.arrivals.forgive(pause, now);
-        self.suspicion.since = self.suspicion.since.plus(pause).min(now).max(self.suspicion.since);
+        self.suspicion.since = (self.suspicion.since + pause).min(now).max(self.suspicion.since);
     }
 
     fn phi(&self, now: Time, options: &MembershipOptions) -> f64 {

@@ -45,7 +45,7 @@ impl MembershipOptions {
 
     /// Returns the time from suspicion to death if no other observer agrees.
     pub(crate) fn lone_suspicion(&self) -> Duration {
-        self.suspicion.plus(self.suspicion)
+        self.suspicion + self.suspicion
     }
 
     /// Returns how long an update takes to reach all `members` connected nodes, with high
@@ -56,7 +56,7 @@ impl MembershipOptions {
     /// Algorithms", 1987).
     pub fn dissemination(&self, members: usize) -> Duration {
         let doublings = u64::from(members.max(1).next_power_of_two().trailing_zeros());
-        self.interval.times(doublings + 2)
+        self.interval * (doublings + 2)
     }
 
     /// Returns the time in which all connected nodes see a crashed node as dead (MEM-1): by default
@@ -67,7 +67,7 @@ impl MembershipOptions {
     /// last heartbeats were lost or late, the conviction takes up to 2.8 s longer by default: see
     /// [`DetectorOptions::most_mean`].
     pub fn detection_bound(&self, members: usize) -> Duration {
-        self.dissemination(members).plus(self.conviction()).plus(self.lone_suspicion())
+        self.dissemination(members) + self.conviction() + self.lone_suspicion()
     }
 
     /// Returns the time in which all views agree after a partition has healed (MEM-4).
@@ -75,9 +75,7 @@ impl MembershipOptions {
     /// First a probe must reach the other side; that may take several, because some go to nodes
     /// that really are dead. Then the accusations spread, and then the refutations.
     pub fn healing_bound(&self, members: usize) -> Duration {
-        self.interval
-            .times(self.probe_one_in * CONTACT_PROBES)
-            .plus(self.dissemination(members).times(2))
+        self.interval * (self.probe_one_in * CONTACT_PROBES) + self.dissemination(members) * 2
     }
 }
 

@@ -52,10 +52,9 @@ fn assert_crash_is_detected(seeds: std::ops::Range<u64>, max_late: usize) {
         };
         if world.run_until(bound, seen).is_none() {
             let detector = world.options.detector;
-            let extra = detector
-                .conviction_after(detector.most_mean)
-                .minus(world.options.conviction())
-                .as_micros();
+            let extra = (detector.conviction_after(detector.most_mean)
+                - world.options.conviction())
+            .as_micros();
             let Some(took) = world.run_until(extra, seen) else {
                 panic!(
                     "seed {seed}: n{victim} of {count} is not seen dead in {bound} + {extra} us"

@@ -128,9 +128,9 @@ impl Operation {
             state: GetState::Open,
             replan: PendingReplan::default(),
             timed_out: false,
-            retry_at: now.plus(WIDEN_AFTER),
+            retry_at: now + WIDEN_AFTER,
             hedge: WIDEN_AFTER,
-            hedge_at: now.plus(WIDEN_AFTER),
+            hedge_at: now + WIDEN_AFTER,
             withheld_until: Time::NEVER,
             deadline,
         })
@@ -140,8 +140,8 @@ impl Operation {
     pub(crate) fn hedge_after(&mut self, now: Time, hedge: Option<Duration>) {
         let get = self.as_get();
         get.hedge = hedge.unwrap_or(Duration::MAX);
-        get.hedge_at = now.plus(get.hedge);
-        get.retry_at = get.hedge_at.min(now.plus(RETRY_EVERY));
+        get.hedge_at = now + get.hedge;
+        get.retry_at = get.hedge_at.min(now + RETRY_EVERY);
     }
 
     /// Returns `true` if a get is writing back, although a reply that it still expects may make
@@ -513,7 +513,7 @@ impl Get {
         }
 
         // Replicas that were asked just now get as much time as the first ones.
-        self.retry_at = now.plus(if widened { self.hedge.min(RETRY_EVERY) } else { RETRY_EVERY });
+        self.retry_at = now + (if widened { self.hedge.min(RETRY_EVERY) } else { RETRY_EVERY });
         if now < self.hedge_at {
             self.retry_at = self.retry_at.min(self.hedge_at);
         }

@@ -106,7 +106,7 @@ impl Operation {
             is_hidden: false,
             is_above_quorum: false,
             has_waited: false,
-            retry_at: now.plus(RETRY_EVERY),
+            retry_at: now + RETRY_EVERY,
             deadline,
         })
     }
@@ -369,7 +369,7 @@ impl Put {
                 // changes nothing.
                 self.write.retry();
                 self.has_waited = true;
-                self.retry_at = now.plus(RETRY_EVERY);
+                self.retry_at = now + RETRY_EVERY;
             }
             _ => {}
         }

@@ -316,16 +316,16 @@ impl Update {
         self.progress = ProgressTracker::new(plan, absent, ());
         self.progress.set_state(Due, |replica| !absent.contains(replica.node));
         self.request = Some(request);
-        self.retry_at = self.now.plus(self.retry_every);
+        self.retry_at = self.now + self.retry_every;
     }
 
     /// Lengthens the resend interval if `entry` is large. Resending faster than replicas can
     /// process the entry would only delay the first reply past the deadline.
     fn allow_time_for(&mut self, entry: &Entry) {
-        let retry_every = RETRY_EVERY.times(1 + (entry.data_bytes() / BYTES_PER_RETRY) as u64);
+        let retry_every = RETRY_EVERY * (1 + (entry.data_bytes() / BYTES_PER_RETRY) as u64);
         if retry_every > self.retry_every {
             self.retry_every = retry_every;
-            self.retry_at = self.now.plus(retry_every);
+            self.retry_at = self.now + retry_every;
         }
     }
 
@@ -334,7 +334,7 @@ impl Update {
     fn decide(&mut self, newest: Option<Entry>, floor: Version) -> Option<(Entry, Effect)> {
         let is_plain = newest.as_ref().is_some_and(|entry| entry.lineage.is_none());
         let mut old = newest.unwrap_or(Entry::new(None, floor, None));
-        let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::of(old.version));
+        let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::new(old.version));
         // A coordinator with a slower clock must not see a value that this update has found
         // expired.
         if old.visible(self.expiry_clock).is_none() {
@@ -397,12 +397,10 @@ impl Update {
         let random = xxh3_64_with_seed(&time.0.to_le_bytes(), coordinator.0.into());
         // A competitor needs two undisturbed round trips. With shorter backoffs, neither side would
         // ever finish.
-        let round_trips = self
-            .round_trip
-            .unwrap_or(Duration::ZERO)
-            .times(1 << self.defeats.min(MAX_SLOW_DOUBLINGS));
-        let limit = FIRST_BACKOFF.times(1 << self.defeats.min(MAX_DOUBLINGS)).max(round_trips);
-        self.retry_at = self.now.plus(Duration::from_micros(1 + random % limit.as_micros()));
+        let round_trips =
+            self.round_trip.unwrap_or(Duration::ZERO) * (1 << self.defeats.min(MAX_SLOW_DOUBLINGS));
+        let limit = (FIRST_BACKOFF * (1 << self.defeats.min(MAX_DOUBLINGS))).max(round_trips);
+        self.retry_at = self.now + Duration::from_micros(1 + random % limit.as_micros());
     }
 
     fn give_up(&mut self) -> Step<'static> {
@@ -532,7 +530,7 @@ impl Update {
             Round::Prepare { .. } | Round::Accept { .. } => {
                 self.progress.retry();
                 self.progress.set_state(Due, |replica| replica.state == Idle);
-                self.retry_at = now.plus(self.retry_every);
+                self.retry_at = now + self.retry_every;
             }
             _ => {}
         }

@@ -86,7 +86,7 @@ fn extra_request_waits_for_the_fastest_answer() {
     let mut waiting = ask(&mut budget, 100);
     assert!(budget.admit(ms(0), &mut SentRequests::new(ms(0), ms(1_000)), other, &get(), false));
     let answer = |budget: &mut ResendBudget, from, now| {
-        budget.on_answer(ms(now), from, ms(now).minus(Duration::from_millis(800)));
+        budget.on_answer(ms(now), from, ms(now) - Duration::from_millis(800));
     };
     answer(&mut budget, REPLICA, 10);
     answer(&mut budget, other, 10);
@@ -105,7 +105,7 @@ fn last_chance_needs_time_for_its_answer() {
         let mut budget = on_fast_network();
         let mut waiting = ask(&mut budget, 100);
         let sent = [450, 620, 660].map(|now| {
-            budget.on_answer(ms(now), REPLICA, ms(now).minus(Duration::from_millis(took)));
+            budget.on_answer(ms(now), REPLICA, ms(now) - Duration::from_millis(took));
             retry(&mut budget, &mut waiting, ms(now))
         });
         assert_eq!(sent, expected);

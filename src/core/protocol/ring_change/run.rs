@@ -295,7 +295,7 @@ impl ChangeRun {
     pub fn wake_at(&self) -> Time {
         self.inflight
             .values()
-            .map(|sent| sent.last_sent.plus(RESEND_AFTER))
+            .map(|sent| sent.last_sent + RESEND_AFTER)
             .min()
             .unwrap_or(Time::NEVER)
     }
@@ -305,11 +305,11 @@ impl ChangeRun {
         self.now = self.now.max(now);
         let mut timed_out = Vec::new();
         for (&id, sent) in &self.inflight {
-            if sent.last_sent.plus(RESEND_AFTER) <= self.now {
+            if sent.last_sent + RESEND_AFTER <= self.now {
                 self.due.insert(id);
             }
             let timeout = if is_up(sent.to) { SILENCE_TIMEOUT } else { DEAD_NODE_TIMEOUT };
-            if sent.first_sent.plus(timeout) <= self.now && !timed_out.contains(&sent.to) {
+            if sent.first_sent + timeout <= self.now && !timed_out.contains(&sent.to) {
                 timed_out.push(sent.to);
             }
         }

@@ -253,14 +253,16 @@ fn run_schedule(seed: u64) -> Vec<Client> {
     let max_wait = Duration::from_millis([0, 10][rng.below(2) as usize]);
     let failure_odds = [20, u64::MAX][rng.below(2) as usize];
     let switch_odds = 3 + rng.below(12);
-    let mut clients = Vec::from_iter((0..3 + rng.below(2)).map(|number| {
-        let transaction = draw_transaction(&mut rng, number);
-        Client::new(
-            transaction.clone(),
-            Procedure::commit(Arc::new(transaction), max_wait, WINDOW),
-            rng.below(PRIORITIES),
-        )
-    }));
+    let mut clients: Vec<_> = (0..3 + rng.below(2))
+        .map(|number| {
+            let transaction = draw_transaction(&mut rng, number);
+            Client::new(
+                transaction.clone(),
+                Procedure::commit(Arc::new(transaction), max_wait, WINDOW),
+                rng.below(PRIORITIES),
+            )
+        })
+        .collect();
 
     let is_running = |client: &&mut Client| client.procedure.is_some() || !client.due.is_empty();
     while let Some(client) =
@@ -305,9 +307,9 @@ fn run_schedule(seed: u64) -> Vec<Client> {
 fn random_schedules_are_strictly_serializable() {
     for seed in 0..30_000 {
         let clients = run_schedule(seed);
-        let judged = Vec::from_iter(clients.iter().filter(|client| !client.has_failed()));
+        let judged: Vec<_> = clients.iter().filter(|client| !client.has_failed()).collect();
         let history =
-            || Vec::from_iter(clients.iter().map(|it| (it.start, &it.transaction, &it.end)));
+            || clients.iter().map(|it| (it.start, &it.transaction, &it.end)).collect::<Vec<_>>();
         assert!(has_serial_order(&State::new(), &judged), "seed {seed}: {:#?}", history());
     }
 }
@@ -367,7 +369,7 @@ fn only_a_pending_record_counts_its_reads() {
     let pending = Record { is_committed: false, keys: vec![key("x")], read_windows: 3 };
     assert_eq!(Record::decode(&pending.encode()).as_ref(), Some(&pending));
     let round_trip = Duration::SECOND;
-    assert_eq!(pending_timeout(FIRST_PAUSE, round_trip, &pending), round_trip.times(22));
+    assert_eq!(pending_timeout(FIRST_PAUSE, round_trip, &pending), round_trip * 22);
     assert_eq!(pending_timeout(Duration::ZERO, round_trip, &pending), Duration::ZERO);
     assert_eq!(&Record { is_committed: true, ..pending }.encode()[..], b"\x01\x01\x00x");
 }

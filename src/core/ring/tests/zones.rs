@@ -43,7 +43,7 @@ proptest! {
 
     #[test]
     fn both_rings_follow_the_rule(members in members_in_zones(), copies in 1_u8..=7) {
-        let (ring, naive) = (Ring::of_members(&members, copies), NaiveRing::new(&members, copies));
+        let (ring, naive) = (Ring::from_members(&members, copies), NaiveRing::new(&members, copies));
         for token in borders(&[&ring]) {
             let expected = by_the_rule(&ring, &members, token, copies);
             prop_assert_eq!(ring.owners(token), &expected);
@@ -54,7 +54,7 @@ proptest! {
     /// A zone is two replicas behind another only if it has no further node.
     #[test]
     fn replicas_spread_as_evenly_as_zones_allow(members in members_in_zones(), copies in 1_u8..=7) {
-        for (_, owners) in Ring::of_members(&members, copies).ranges() {
+        for (_, owners) in Ring::from_members(&members, copies).ranges() {
             let replicas_in = |zone: &Zone| {
                 owners.as_slice().iter().filter(|node| zone_of(&members, **node) == zone).count()
             };
@@ -75,7 +75,7 @@ proptest! {
     ) {
         let mut joined = members.clone();
         joined.push(Member { zone, ..member(77, "newcomer", vnodes) });
-        for moved in Ring::of_members(&members, copies).diff(&Ring::of_members(&joined, copies)) {
+        for moved in Ring::from_members(&members, copies).diff(&Ring::from_members(&joined, copies)) {
             prop_assert_eq!(moved.new.without(&moved.old), replicas(&[77]));
         }
         check_diff(&members, &joined, copies, &[])?;
@@ -83,7 +83,7 @@ proptest! {
 
     #[test]
     fn primary_is_never_skipped(members in members_in_zones(), copies in 1_u8..=7) {
-        let (all, first) = (Ring::of_members(&members, copies), Ring::of_members(&members, 1));
+        let (all, first) = (Ring::from_members(&members, copies), Ring::from_members(&members, 1));
         for token in borders(&[&all]) {
             prop_assert!(all.owners(token).as_slice().starts_with(first.owners(token).as_slice()));
         }
@@ -98,7 +98,7 @@ fn outage(nodes: u32, zones: usize, dead: &[u32]) -> [f64; 2] {
         .collect();
 
     let mut percentages = [0.0; 2];
-    for (range, owners) in Ring::of_members(&members, 3).ranges() {
+    for (range, owners) in Ring::from_members(&members, 3).ranges() {
         let percent = 100.0 * (range.last.0 - range.first.0) as f64 / u64::MAX as f64;
         let alive = owners.without(&replicas(dead)).len();
         percentages[0] += if alive < 2 { percent } else { 0.0 };

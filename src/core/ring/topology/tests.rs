@@ -242,7 +242,7 @@ fn nodes_include_both_rings() {
 fn moves_match_ring_diff() {
     let (before, after) = (members(4), members(5));
     let moving = topology(3, before.clone(), Some((Stage::Fencing, after.clone())));
-    assert_eq!(moving.moves(), Ring::of_members(&before, 3).diff(&Ring::of_members(&after, 3)));
+    assert_eq!(moving.moves(), Ring::from_members(&before, 3).diff(&Ring::from_members(&after, 3)));
     assert!(!moving.moves().is_empty());
     assert_eq!(moving.stage(), Some(Stage::Fencing));
     assert_eq!(topology(3, before, None).moves(), []);

@@ -105,7 +105,7 @@ fn record_encoding_is_pinned() {
 fn records_of_updates_are_pinned() {
     let key = Key::new("apple").unwrap();
     let entry = Entry::new(None, version(), None);
-    let lineage = Some(Lineage::of(Version::ZERO).followed_by(version()));
+    let lineage = Some(Lineage::new(Version::ZERO).followed_by(version()));
     let accepted =
         RecordBody::Version { key: key.clone(), entry: Entry { lineage, ..entry.clone() } };
     let ballot = RecordBody::Version { key: key.ballot(), entry };
@@ -125,7 +125,7 @@ fn records_of_transactions_are_pinned() {
     let transaction = TransactionId { version: version(), token: Token(0xab) };
     let intent = Intent { transaction, value: Some(b"red"[..].into()), expires: Some(Time(77)) };
     let entry = Entry::new(None, version(), None);
-    let lineage = Some(Lineage::of(Version::ZERO).with_intent(Some(intent)));
+    let lineage = Some(Lineage::new(Version::ZERO).with_intent(Some(intent)));
     let placed = RecordBody::Version {
         key: Key::new("apple").unwrap(),
         entry: Entry { lineage, ..entry.clone() },

@@ -36,7 +36,7 @@
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
-use super::control::{is_floor, is_full_discard, of_segment};
+use super::control::{is_floor, is_full_discard, segment_total};
 use super::runs::{CompactionChoice, SegmentUsage, choose};
 use super::*;
 use crate::storage::wal::CompactionWriter;
@@ -224,12 +224,12 @@ impl Store {
             segment: info.segment,
             closed: info.closed,
             payload: u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64),
-            kept: of_segment(&entries, info).kept
-                + of_segment(&controls, info)
+            kept: segment_total(&entries, info).kept
+                + segment_total(&controls, info)
                     .kept
-                    .saturating_sub(of_segment(&control.outdated, info)),
-            droppable: of_segment(&entries, info).droppable,
-            discards: of_segment(&controls, info).droppable,
+                    .saturating_sub(segment_total(&control.outdated, info)),
+            droppable: segment_total(&entries, info).droppable,
+            discards: segment_total(&controls, info).droppable,
             hidden: control.hidden_bytes(info, &entries),
         };
         Some(segments.iter().map(usage).collect())

@@ -113,8 +113,8 @@ impl ControlRecords {
     pub fn hidden_bytes(&self, info: &SegmentInfo, entries: &BTreeMap<u32, Usage>) -> u64 {
         let found = self.usage.0.binary_search_by_key(&info.segment, |(segment, _)| *segment);
         let live_controls = found.map_or(0, |index| self.usage.0[index].1.bytes());
-        let controls = live_controls + of_segment(&self.superseded, info);
-        let live_entries = of_segment(entries, info).bytes();
+        let controls = live_controls + segment_total(&self.superseded, info);
+        let live_entries = segment_total(entries, info).bytes();
         // The table and the control records count staged records too, which the segment's length
         // does not include.
         u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64 + live_entries + controls)
@@ -198,7 +198,7 @@ pub fn add_bytes(sums: &mut BTreeMap<u32, u64>, at: Location) {
 }
 
 /// Returns a segment's entry in `sums`, or zero.
-pub fn of_segment<T: Copy + Default>(sums: &BTreeMap<u32, T>, info: &SegmentInfo) -> T {
+pub fn segment_total<T: Copy + Default>(sums: &BTreeMap<u32, T>, info: &SegmentInfo) -> T {
     sums.get(&info.segment).copied().unwrap_or_default()
 }
 

@@ -104,7 +104,7 @@ impl ObsoleteRecords {
 
     /// Returns one item per record, in order: its length in bytes if obsolete, otherwise `None`.
     pub fn finish(self) -> Vec<Option<u32>> {
-        let mut obsolete = Vec::from_iter(self.lengths.into_iter().map(Some));
+        let mut obsolete: Vec<_> = self.lengths.into_iter().map(Some).collect();
         for shard in self.table.lock_each() {
             for (_, slot) in shard.current_within(TokenRange::ALL) {
                 obsolete[slot.at.offset as usize] = None;

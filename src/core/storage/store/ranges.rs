@@ -28,7 +28,7 @@ impl Store {
         now: Time,
     ) -> (Vec<KeyListing>, bool) {
         let listing =
-            |key: &Key, slot| (!key.is_hidden()).then(|| KeyListing::of(key.clone(), slot, now));
+            |key: &Key, slot| (!key.is_hidden()).then(|| KeyListing::new(key.clone(), slot, now));
         self.table.page_of(ranges, after, limit, listing)
     }
 
@@ -44,7 +44,7 @@ impl Store {
         for (shard, part) in self.table.lock_parts(range) {
             let keys =
                 shard.current_within(part).filter(|(key, _)| select(key) && !key.is_hidden());
-            keys.for_each(|(key, slot)| visit(KeyListing::of(key.clone(), slot, now)));
+            keys.for_each(|(key, slot)| visit(KeyListing::new(key.clone(), slot, now)));
         }
     }
 

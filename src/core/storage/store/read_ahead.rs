@@ -53,8 +53,8 @@ impl ReadAhead {
         }
         self.buffer.resize(offset, 0);
 
-        let mut in_log =
-            Vec::from_iter(self.records.iter().map(|record| (record.at, record.offset)));
+        let mut in_log: Vec<_> =
+            self.records.iter().map(|record| (record.at, record.offset)).collect();
         in_log.sort_unstable_by_key(|(at, _)| WalPosition::from(*at));
         let (locations, offsets): (Vec<_>, Vec<_>) = in_log.into_iter().unzip();
         self.read_upto = None;

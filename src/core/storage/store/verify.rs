@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use super::control::{add_bytes, is_floor, of_segment};
+use super::control::{add_bytes, is_floor, segment_total};
 use super::*;
 use crate::storage::cache::CacheStats;
 use crate::storage::key_map::KeyMap;
@@ -217,7 +217,7 @@ impl StoreCheck<'_> {
             return;
         }
         let keys = self.slots().map(|(key, _)| key);
-        for key in BTreeSet::from_iter(keys.filter(|key| self.logged(key).is_none())) {
+        for key in keys.filter(|key| self.logged(key).is_none()).collect::<BTreeSet<_>>() {
             report(Violation::new(
                 Invariant::Wal3,
                 format!("{} in the table", key.bytes().escape_ascii()),
@@ -282,7 +282,7 @@ impl StoreCheck<'_> {
                 shard.digest(Time(0)),
                 shard.usage.0.clone(),
             );
-            if held != (keys, expiring, tombstones, digest, Vec::from_iter(usage)) {
+            if held != (keys, expiring, tombstones, digest, usage.into_iter().collect::<Vec<_>>()) {
                 report(Violation::new(
                     Invariant::Wal3,
                     format!("shard {index}"),
@@ -362,7 +362,7 @@ impl StoreCheck<'_> {
         {
             let segment = info.segment;
             let held = control.hidden_bytes(&info, &entries);
-            let logged = of_segment(&self.wal.hidden, &info);
+            let logged = segment_total(&self.wal.hidden, &info);
             if held != logged {
                 report(Violation::new(
                     Invariant::Wal3,

@@ -175,7 +175,7 @@ fn apply(table: &Table, naive: &mut Naive, step: u32, action: Action) {
 fn discard(table: &Table, range: TokenRange, upto: Version) -> Vec<Key> {
     let dropped =
         table.parts(range).flat_map(|(index, part)| table.lock_shard(index).discard(part, upto));
-    let mut keys = Vec::from_iter(dropped.map(|(key, _)| key));
+    let mut keys: Vec<_> = dropped.map(|(key, _)| key).collect();
     keys.sort_unstable();
     keys
 }

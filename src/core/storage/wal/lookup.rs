@@ -165,9 +165,12 @@ impl Wal {
             .into_iter()
             .chain(rolls.iter().map(|(start, next)| (*start, next)));
         let ends = rolls.iter().map(|(start, _)| *start).chain([bytes.len()]);
-        look(&Vec::from_iter(
-            starts.zip(ends).map(|((start, segment), end)| (segment.clone(), &bytes[start..end])),
-        ))
+        look(
+            &starts
+                .zip(ends)
+                .map(|((start, segment), end)| (segment.clone(), &bytes[start..end]))
+                .collect::<Vec<_>>(),
+        )
     }
 }
 

@@ -75,12 +75,12 @@ impl ProcessClock {
         // Read the monotonic clock last. Otherwise a thread descheduled between the reads would
         // mistake its pause for a wall clock jump, and advance this clock permanently.
         let elapsed = read_elapsed();
-        let steady = Time(self.started.load(Ordering::Relaxed)).plus(elapsed);
+        let steady = Time(self.started.load(Ordering::Relaxed)) + elapsed;
 
         // The wall clock has jumped ahead, or a version was ahead. Steady time continues from
         // there.
         if known.since(steady) > JITTER {
-            self.started.fetch_max(known.minus(elapsed).0, Ordering::Relaxed);
+            self.started.fetch_max((known - elapsed).0, Ordering::Relaxed);
         }
         // The wall clock is behind, for example after a step back. Only steady time keeps TTLs
         // running then.

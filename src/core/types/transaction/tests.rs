@@ -51,8 +51,8 @@ fn clear_keeps_only_a_later_intent() {
 
 #[test]
 fn record_of_written_keys_is_bounded() {
-    let keys =
-        Vec::from_iter((0..8_193).map(|number| Key::new(format!("{number:01024}")).unwrap()));
+    let keys: Vec<_> =
+        (0..8_193).map(|number| Key::new(format!("{number:01024}")).unwrap()).collect();
     assert!(Transaction::check_size(8_192, keys[1..].iter()).is_ok());
     assert!(Transaction::check_size(8_193, keys.iter()).is_err());
 }

@@ -11,7 +11,7 @@ fn value(text: &str) -> Value {
 /// Returns an entry that was written at 10, stored again at 20, and expires at 100.
 fn entry(text: &str) -> Entry {
     Entry {
-        lineage: Some(Lineage::of(version(10))),
+        lineage: Some(Lineage::new(version(10))),
         ..Entry::new(Some(value(text)), version(20), Some(Time(100)))
     }
 }
@@ -48,8 +48,8 @@ fn increment_keeps_a_running_ttl() {
 #[test]
 fn lineage_forgets_its_oldest_ids() {
     let lineage =
-        (2..=10).fold(Lineage::of(version(1)), |lineage, time| lineage.followed_by(version(time)));
-    assert_eq!(lineage.ids(), Vec::from_iter((3..=10).rev().map(version)));
+        (2..=10).fold(Lineage::new(version(1)), |lineage, time| lineage.followed_by(version(time)));
+    assert_eq!(lineage.ids(), (3..=10).rev().map(version).collect::<Vec<_>>());
     assert!(lineage.reaches(version(3)) && !lineage.reaches(version(2)));
     assert!(
         Lineage::try_from((Vec::new(), None)).is_err()

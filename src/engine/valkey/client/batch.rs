@@ -66,7 +66,7 @@ fn are_absent(client: &mut ValkeyClient, pipeline: &Pipeline, requests: &[Reques
         .iter()
         .map(|index| &requests[*index])
         .filter(|request| request.only_if_absent);
-    let commands = Vec::from_iter(guarded.map(|request| [b"EXISTS", request.key.bytes()]));
+    let commands: Vec<_> = guarded.map(|request| [b"EXISTS", request.key.bytes()]).collect();
     if commands.is_empty() {
         return true;
     }

@@ -32,8 +32,10 @@ pub struct Arcs {
 
 impl Dial {
     pub fn new(members: &[RingMember], replicas: u8) -> Dial {
-        let ring =
-            Ring::of_members(&Vec::from_iter(members.iter().map(|it| it.member.clone())), replicas);
+        let ring = Ring::from_members(
+            &members.iter().map(|it| it.member.clone()).collect::<Vec<_>>(),
+            replicas,
+        );
         let members = members.iter().map(|it| (it.member.id, it.clone())).collect();
         Dial { tokens: ring.tokens().collect(), ring, members }
     }
@@ -70,7 +72,7 @@ impl Dial {
     pub fn arcs(&self) -> Arcs {
         let mut drawing = self.ranges();
         if self.has_beads() {
-            let turns = Vec::from_iter(self.tokens.iter().map(|(token, _)| turn(*token)));
+            let turns: Vec<_> = self.tokens.iter().map(|(token, _)| turn(*token)).collect();
             for ((token, node), place) in self.tokens.iter().zip(bead_places(&turns)) {
                 let cut = [RADIUS - WIDTH / 2.0, RADIUS + WIDTH / 2.0]
                     .map(|radius| polar(turn(*token), radius));

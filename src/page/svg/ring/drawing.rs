@@ -87,7 +87,10 @@ pub fn polar(turn: f64, radius: f64) -> Point {
 
 /// Returns the data of a path through `points`.
 pub fn line(points: &[Point]) -> String {
-    format!("M{}", Vec::from_iter(points.iter().map(|(x, y)| format!("{x:.1} {y:.1}"))).join(" "))
+    format!(
+        "M{}",
+        points.iter().map(|(x, y)| format!("{x:.1} {y:.1}")).collect::<Vec<_>>().join(" ")
+    )
 }
 
 /// Returns the data of a path that goes clockwise from one turn to a larger one.
@@ -101,7 +104,7 @@ pub fn arc(from: f64, to: f64, radius: f64) -> String {
         let (x, y) = polar(from + (to - from) * f64::from(nth) / parts, radius);
         format!("A{radius} {radius} 0 0 1 {x:.1} {y:.1}")
     };
-    line(&[polar(from, radius)]) + &String::from_iter((1..=parts as u8).map(part))
+    line(&[polar(from, radius)]) + &(1..=parts as u8).map(part).collect::<String>()
 }
 
 /// Moves ascending `places` as little as possible, so that they are `gap` apart and between `low`

@@ -36,7 +36,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     };
     let (title, subtitle) = match &key {
         Some(key) => {
-            let names = list(&Vec::from_iter(replicas.iter().map(|(name, _)| name.as_str())));
+            let names = list(&replicas.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>());
             (format!("{} belongs on {names}", short(key.bytes(), 20)), format!("{size}. {rule}"))
         }
         None => (size, rule.to_owned()),
@@ -44,7 +44,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
 
     let mut drawing = Drawing::default();
     heading(&mut drawing, 0.0, &title, &subtitle);
-    let dots = dial.dots(&KeySample::of(&world.stored_keys().keys));
+    let dots = dial.dots(&KeySample::new(&world.stored_keys().keys));
     let layers = [&*dial.arcs().svg, &dots, walk.as_ref().map_or("", |walk| &walk.svg)];
     place(&mut drawing, (250.0, 305.0), 1.0, &layers.concat());
 

@@ -39,7 +39,7 @@ pub struct Panel {
 
 /// Draws the change on the ring, and then under `hash mod N` if the comparison is meaningful.
 pub fn panels(movement: &Movement) -> Vec<Panel> {
-    let change = Change::of(movement);
+    let change = Change::new(movement);
     let primaries = &movement.primaries;
     let (cards, card_of) = change.cards();
     let flows =
@@ -92,7 +92,7 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
-    fn of(movement: &Movement) -> Change<'_> {
+    fn new(movement: &Movement) -> Change<'_> {
         let Movement { before, after, .. } = movement;
         let is_join = after.len() > before.len();
         let (smaller, larger) = if is_join { (before, after) } else { (after, before) };
@@ -145,7 +145,7 @@ impl Change<'_> {
     }
 
     fn on_ring(&self, flow: &Flow) -> Parts {
-        let names = Vec::from_iter(self.changed.iter().map(|it| &*it.member.label));
+        let names: Vec<_> = self.changed.iter().map(|it| &*it.member.label).collect();
         let who = if names.len() <= 3 { list(&names) } else { format!("{} nodes", names.len()) };
         let (verb, direction) = match (self.is_join, names.len()) {
             (true, _) => ("joins", "to"),
@@ -233,7 +233,7 @@ impl Change<'_> {
         }
 
         if indices.len() <= MAX_BEADS {
-            let turns = Vec::from_iter(indices.iter().map(|index| turn(larger.tokens[*index].0)));
+            let turns: Vec<_> = indices.iter().map(|index| turn(larger.tokens[*index].0)).collect();
             for ((index, token), place) in indices.iter().zip(&turns).zip(bead_places(&turns)) {
                 let node = larger.tokens[*index].1;
                 bead_on_stalk(

@@ -44,7 +44,7 @@ impl Strip {
         let legibility = |columns: &Vec<Column>| {
             let sizes = || columns.iter().map(|column| column.size);
             let narrowest = sizes().fold(f64::MAX, f64::min) / sizes().sum::<f64>();
-            let nodes = BTreeSet::from_iter(columns.iter().flat_map(|column| column.nodes));
+            let nodes: BTreeSet<_> = columns.iter().flat_map(|column| column.nodes).collect();
             narrowest + 0.1 * nodes.len() as f64
                 - columns.iter().filter(|column| moves(column)).count() as f64
         };
@@ -60,7 +60,7 @@ impl Strip {
     pub fn by_modulo(members: [&[RingMember]; 2]) -> Option<Strip> {
         // The order of `MemberSet::by_modulo`.
         let [old, new] = members.map(|members| {
-            let mut members = Vec::from_iter(members.iter().map(|it| &it.member));
+            let mut members: Vec<_> = members.iter().map(|it| &it.member).collect();
             members.sort_by_key(|member| &member.label);
             members
         });

@@ -10,7 +10,7 @@ use super::walk;
 
 fn members(nodes: impl IntoIterator<Item = (u32, u16)>) -> Vec<RingMember> {
     let member = |(id, vnodes)| Member::new(NodeId(id), format!("node{id}"), vnodes);
-    let members = Vec::from_iter(nodes.into_iter().map(member));
+    let members: Vec<_> = nodes.into_iter().map(member).collect();
     RingMember::all(&members, &members)
 }
 
@@ -29,15 +29,15 @@ fn only_crowded_places_move() {
 #[test]
 fn nodes_keep_their_hues() {
     let hues = |ids: &[u32]| {
-        Vec::from_iter(members(ids.iter().map(|id| (*id, 1))).iter().map(|it| it.hue))
+        members(ids.iter().map(|id| (*id, 1))).iter().map(|it| it.hue).collect::<Vec<_>>()
     };
     assert_eq!(hues(&[1, 3, 9, 12]), [1, 3, 2, 4].map(Some));
-    assert_eq!(hues(&Vec::from_iter(1..=9)), [None; 9]);
+    assert_eq!(hues(&(1..=9).collect::<Vec<_>>()), [None; 9]);
 }
 
 #[test]
 fn larger_sample_drops_no_key_by_chance() {
-    let [few, many] = [3_000, 3_500].map(|count| KeySample::of(&keys(count)));
+    let [few, many] = [3_000, 3_500].map(|count| KeySample::new(&keys(count)));
     assert_eq!((few.zeros, many.zeros), (1, 1));
     assert!(few.keys.is_subset(&many.keys) && (1_400..1_600).contains(&few.keys.len()));
 }
@@ -52,7 +52,7 @@ fn walk_skips_nodes_that_it_has_met() {
     );
     let labels =
         walk.svg.split(['<', '>']).filter(|text| ["1st", "2nd", "3rd", "skip"].contains(text));
-    assert_eq!(Vec::from_iter(labels), ["1st", "2nd", "skip", "3rd"]);
+    assert_eq!(labels.into_iter().collect::<Vec<_>>(), ["1st", "2nd", "skip", "3rd"]);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn strips_show_the_hashes_that_move() {
     let rows = |strip: Option<Strip>| {
         let columns = strip.unwrap().columns;
         [0, 1].map(|row| {
-            String::from_iter(columns.iter().map(|column| column.nodes[row].0.to_string()))
+            columns.iter().map(|column| column.nodes[row].0.to_string()).collect::<String>()
         })
     };
     assert_eq!(rows(Strip::by_modulo([&three, &four])), ["123123123123", "123412341234"]);
@@ -79,10 +79,8 @@ proptest! {
     ) {
         turns.sort_by(f64::total_cmp);
         let places = bead_places(&turns);
-        let gaps = Vec::from_iter(
-            (0..places.len())
-                .map(|at| (places[(at + 1) % places.len()] - places[at]).rem_euclid(1.0)),
-        );
+        let gaps: Vec<_> = (0..places.len())
+                .map(|at| (places[(at + 1) % places.len()] - places[at]).rem_euclid(1.0)).collect();
         prop_assert!(
             gaps.iter().all(|gap| gap * std::f64::consts::TAU * BEAD_ORBIT > BEAD_GAP - 1e-6),
             "{gaps:?}"
@@ -102,7 +100,7 @@ proptest! {
         let dial = Dial::new(&members((1..).zip(vnodes.iter().copied())), replicas);
         let walk = walk::draw(&dial, &Key::new(key).unwrap());
         prop_assert_eq!(walk.replicas.len(), vnodes.len().min(replicas.into()));
-        let all = [dial.arcs().svg, dial.dots(&KeySample::of(&keys(12))), walk.svg].concat();
+        let all = [dial.arcs().svg, dial.dots(&KeySample::new(&keys(12))), walk.svg].concat();
         prop_assert!(
             all.len() < 100_000 && !all.contains("NaN") && !all.contains("\"inf"),
             "{}",

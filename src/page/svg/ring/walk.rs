@@ -121,10 +121,10 @@ impl Walker<'_> {
         // If every token has a bead, draw the walk's beads on top of them.
         let places = if dial.has_beads() {
             let all =
-                bead_places(&Vec::from_iter(dial.tokens.iter().map(|(token, _)| turn(*token))));
+                bead_places(&dial.tokens.iter().map(|(token, _)| turn(*token)).collect::<Vec<_>>());
             stops.iter().map(|stop| all[stop.index]).collect()
         } else {
-            bead_places(&Vec::from_iter(stops.iter().map(|stop| start + stop.distance)))
+            bead_places(&stops.iter().map(|stop| start + stop.distance).collect::<Vec<_>>())
         };
         for (stop, place) in stops.iter().zip(places) {
             let (hue, (from, to)) = (self.hue(stop.node), dial.range(stop.index));

@@ -67,7 +67,7 @@ struct RunningRpc {
 
 impl NodeLoop {
     pub fn on_rpc(&mut self, request: RpcRequest, client: ClientConnection, reply: RpcResponder) {
-        let deadline = self.now().monotonic.plus(QUEUE_TIMEOUT);
+        let deadline = self.now().monotonic + QUEUE_TIMEOUT;
         self.try_rpc(QueuedRpc { request, client, reply, deadline, has_waited: false });
     }
 
@@ -185,13 +185,12 @@ impl NodeLoop {
         let topology = self.topology();
         let missing = self.node.view().missing_voters();
         let members = topology.record().survivors(&BTreeSet::new());
-        let mut down = Vec::from_iter(
-            members.iter().map(|member| member.id).filter(|node| !self.is_alive(*node)),
-        );
+        let mut down: Vec<_> =
+            members.iter().map(|member| member.id).filter(|node| !self.is_alive(*node)).collect();
         down.sort_by_key(|node| !missing.contains(node));
 
         let names = |nodes: &mut dyn Iterator<Item = &NodeId>| {
-            Vec::from_iter(nodes.map(|node| self.name(*node)))
+            nodes.map(|node| self.name(*node)).collect::<Vec<_>>()
         };
         let lost = LostMajority {
             down: names(&mut down.iter()),

@@ -77,13 +77,13 @@ impl NodeLoop {
         let ClusterSettings { levels, timeout: default_timeout, .. } = self.dir.settings.config;
         let level =
             options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
-        let op = action.into_op(options.ttl.map(|ttl| now.wall.plus(ttl.into())));
-        let deadline = now.monotonic.plus(op.timeout(timeout.unwrap_or(default_timeout)));
+        let op = action.into_op(options.ttl.map(|ttl| now.wall + ttl.into()));
+        let deadline = now.monotonic + op.timeout(timeout.unwrap_or(default_timeout));
 
         let operation = OperationId(self.operations.next);
         self.operations.next += 1;
         let running =
-            RunningOperation { kind: OperationKind::of(&op), started: now.monotonic, reply };
+            RunningOperation { kind: OperationKind::from_op(&op), started: now.monotonic, reply };
         self.operations.waiting.insert(operation, running);
         self.node.request(
             &now,
@@ -112,7 +112,7 @@ impl NodeLoop {
         let Some(running) = self.operations.waiting.remove(&operation) else { return };
         let took = result.is_ok().then(|| self.clock.now().since(running.started));
         let stats = self.operations.finished.entry(running.kind).or_default();
-        stats.ended(OpStatus::of(&result), took);
+        stats.ended(OpStatus::from_result(&result), took);
         // The client may have gone.
         let _ = running.reply.send(result);
     }

@@ -115,7 +115,7 @@ impl NodeLoop {
         }
         events.push(figures_event(&self.node, label));
         events.push(RecordedEvent::Beliefs { nodes: vec![label(self.me())], view });
-        Recording::of_state(format!("The cluster as node {} sees it", self.dir.label), events)
+        Recording::from_state(format!("The cluster as node {} sees it", self.dir.label), events)
     }
 
     /// Returns the reason why the node serves no clients, if there is one.
@@ -131,7 +131,7 @@ impl NodeLoop {
     /// Returns the node's state. It follows from the outage, so that it agrees with `/healthz`.
     fn state(&self) -> NodeState {
         match self.outage() {
-            Some(NodeOutage::Wal(failure)) => NodeState::of_failed_log(&failure),
+            Some(NodeOutage::Wal(failure)) => NodeState::from_failed_log(&failure),
             Some(NodeOutage::Joining) => NodeState::Joining,
             Some(NodeOutage::Recovering(_) | NodeOutage::RolledBack(_)) => NodeState::Recovering,
             Some(NodeOutage::Removed) => NodeState::Leaving,

@@ -32,7 +32,7 @@ fn fine_ring_gives_each_node_its_fair_share() {
         let members: Vec<Member> = (0..nodes).zip(zones).map(member).collect();
 
         for &replicas in replica_counts {
-            let ring = Ring::of_members(&members, replicas);
+            let ring = Ring::from_members(&members, replicas);
             let fair_shares = fair_shares_of_members(&members, replicas.into());
             for (member, fair) in members.iter().zip(fair_shares) {
                 let held = ring.ranges().filter(|(_, owners)| owners.contains(member.id));

@@ -32,7 +32,7 @@ impl RingMember {
     pub fn all(members: &[Member], everyone: &[Member]) -> Vec<RingMember> {
         let mut hues: BTreeMap<NodeId, u8> = BTreeMap::new();
         if everyone.len() <= usize::from(HUES) {
-            for id in BTreeSet::from_iter(everyone.iter().map(|member| member.id)) {
+            for id in everyone.iter().map(|member| member.id).collect::<BTreeSet<_>>() {
                 let usual = (id.0.saturating_sub(1) % u32::from(HUES)) as u8 + 1;
                 let free = std::iter::once(usual)
                     .chain(1..=HUES)
@@ -70,7 +70,7 @@ pub struct KeySample {
 
 impl KeySample {
     /// Takes the sample of all `keys`.
-    pub fn of(keys: &[Key]) -> KeySample {
+    pub fn new(keys: &[Key]) -> KeySample {
         let mut sample = KeySample::default();
         for key in keys {
             sample.offer(key);
@@ -141,7 +141,7 @@ pub struct Movement {
 impl Movement {
     /// Describes a completed change, with a `sample` of the keys after it. Returns `None` for a few
     /// keys.
-    pub(crate) fn of(
+    pub(crate) fn new(
         tracker: &MoveTracker,
         report: &RingChangeReport,
         sample: &KeySample,

@@ -103,7 +103,7 @@ impl ClientsOptions {
 
     /// Returns the defaults of a YCSB workload. A YCSB record, ten fields of 100 bytes, is one
     /// value here.
-    pub fn of_ycsb(load: Load, ycsb: Ycsb) -> ClientsOptions {
+    pub fn from_ycsb(load: Load, ycsb: Ycsb) -> ClientsOptions {
         let reads = match ycsb {
             Ycsb::Load => 0.0,
             Ycsb::A | Ycsb::F => 0.5,
@@ -237,7 +237,7 @@ impl LoadInterval {
     /// Turns one of its counts into a rate per second.
     pub fn per_second(&self, count: u64) -> f64 {
         count as f64 * Duration::SECOND.as_micros() as f64
-            / self.to.minus(self.from).as_micros().max(1) as f64
+            / (self.to - self.from).as_micros().max(1) as f64
     }
 
     /// Returns the successes per second.

@@ -48,7 +48,7 @@ serde_by_name!(NodeState);
 
 impl NodeState {
     /// Returns the state of a node whose WAL has failed with `failure`.
-    pub fn of_failed_log(failure: &StorageError) -> NodeState {
+    pub fn from_failed_log(failure: &StorageError) -> NodeState {
         if matches!(failure, StorageError::DiskFull { .. }) {
             NodeState::ReadOnly
         } else {

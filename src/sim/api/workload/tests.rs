@@ -70,7 +70,7 @@ fn zipf_matches_its_definition() {
 #[test]
 fn ycsb_has_its_hottest_keys() {
     let played = play(
-        ClientsOptions { keys: 1_000_000, ..ClientsOptions::of_ycsb(Load::Rate(1), Ycsb::C) },
+        ClientsOptions { keys: 1_000_000, ..ClientsOptions::from_ycsb(Load::Rate(1), Ycsb::C) },
         DRAWS,
     );
     let mut shares: Vec<f64> =
@@ -106,7 +106,7 @@ fn ycsb_mixes_match_its_files() {
             text.lines().filter_map(|line| line.trim().split_once('=')).collect();
         let number = |name| properties.get(name).map_or(0.0, |text| text.parse::<f64>().unwrap());
 
-        let options = ClientsOptions::of_ycsb(Load::Rate(1), ycsb);
+        let options = ClientsOptions::from_ycsb(Load::Rate(1), ycsb);
         assert_eq!(options.keys as f64, number("recordcount"));
         let size = Some((number("fieldcount") * number("fieldlength")) as usize);
         let mut newest = options.keys - 1;
@@ -143,7 +143,7 @@ fn ycsb_mixes_match_its_files() {
 
 #[test]
 fn ycsb_load_writes_each_key_once() {
-    let played = play(ClientsOptions::of_ycsb(Load::Clients(1), Ycsb::Load), DRAWS);
+    let played = play(ClientsOptions::from_ycsb(Load::Clients(1), Ycsb::Load), DRAWS);
     assert_eq!(played, (0..1_000).map(|key| vec![(key, Some(1_000))]).collect::<Vec<_>>());
 }
 
@@ -232,7 +232,7 @@ fn late_arrival_counts_in_its_interval() {
     assert_eq!(workload.interval_end(), None);
     let intervals = workload.report(Duration::SECOND).intervals;
     assert_eq!(
-        Vec::from_iter(intervals.iter().map(|it| (it.to.as_micros(), it.offered))),
+        intervals.iter().map(|it| (it.to.as_micros(), it.offered)).collect::<Vec<_>>(),
         [(600_000, 2), (1_000_000, 1)]
     );
 }

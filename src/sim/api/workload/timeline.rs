@@ -59,7 +59,7 @@ impl Timeline {
 
     pub fn interval_end(&self) -> Option<Duration> {
         let from = self.current.from;
-        (from < self.duration).then(|| from.plus(self.every).min(self.duration))
+        (from < self.duration).then(|| (from + self.every).min(self.duration))
     }
 
     pub fn end_interval(&mut self, now: Duration, busiest: Option<NodeUtilisation>) {

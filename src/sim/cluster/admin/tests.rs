@@ -85,7 +85,7 @@ fn remove(label: &str, force: bool) -> AdminCommand {
 
 /// Plays events until every job has ended, and describes their results.
 fn finish(cluster: &mut Cluster, mut jobs: Vec<AdminJob>) -> Vec<String> {
-    let deadline = cluster.now().plus(Duration::from_secs(3_600));
+    let deadline = cluster.now() + Duration::from_secs(3_600);
     let mut results = vec![None; jobs.len()];
     loop {
         for (job, result) in

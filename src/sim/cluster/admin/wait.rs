@@ -41,7 +41,7 @@ impl WaitTimer {
     pub(super) fn is_retry_due(&mut self, now: Time) -> bool {
         let is_due = now >= self.retry_at;
         if is_due {
-            self.retry_at = now.plus(RETRY_EVERY);
+            self.retry_at = now + RETRY_EVERY;
         }
         is_due
     }

@@ -67,7 +67,7 @@ impl Checkers {
         // reopening.
         let cleared = world.topology.record().cleared_before.time;
         if cleared > world.now {
-            self.clear_outlived = cleared.plus(MAX_AHEAD);
+            self.clear_outlived = cleared + MAX_AHEAD;
         }
 
         // The history trusts the node for the version only: the value comes from the client. That

@@ -104,7 +104,7 @@ impl Checkers {
     /// KV-11: checks that a client was answered in time.
     pub(super) fn on_answered(&mut self, world: &World, id: OperationId, client: &PendingClient) {
         // A timer that is already due fires in the next microsecond.
-        let timeout = client.timeout().plus(Duration::from_micros(1));
+        let timeout = client.timeout() + Duration::from_micros(1);
         let late = self.values.on_answered(
             id.0,
             client.coordinator,

@@ -113,7 +113,7 @@ impl StateCheck<'_> {
         let world = self.world;
         let one = "data that only it holds is not checked";
         let many = "data that only they hold is not checked";
-        let mut notes = Vec::from_iter(down_note(&world.down_nodes(), one, many));
+        let mut notes: Vec<_> = down_note(&world.down_nodes(), one, many).into_iter().collect();
         for (id, label, _) in world.running() {
             if !world.is_readable(id) {
                 notes.push(failed_log(label));

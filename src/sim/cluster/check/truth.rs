@@ -91,7 +91,7 @@ fn is_calm_for(world: &World, bound: Duration) -> bool {
 /// Returns the time in which all views learn of a death, or of a return.
 pub(in crate::cluster) fn belief_bound(world: &World) -> Duration {
     let options = AgentOptions::default().membership;
-    options.detection_bound(world.nodes.len()).plus(options.healing_bound(world.nodes.len()))
+    options.detection_bound(world.nodes.len()) + options.healing_bound(world.nodes.len())
 }
 
 /// Returns the nodes that consider themselves leaders, each with its term.

@@ -162,8 +162,8 @@ fn reopening_finds_the_holders_of_each_key() {
     let acks = &cluster.observers.checkers.acks;
     for (name, entries, holders) in cases {
         let key = Key::new(name).unwrap();
-        let mut confirmed =
-            Vec::from_iter(acks.newest(&key).unwrap().confirmed().as_slice().iter().map(|id| id.0));
+        let mut confirmed: Vec<_> =
+            acks.newest(&key).unwrap().confirmed().as_slice().iter().map(|id| id.0).collect();
         confirmed.sort_unstable();
         assert_eq!(confirmed, holders, "{name}");
         assert!(

@@ -40,14 +40,14 @@ impl Sink for Metrics {
     fn observe(&mut self, world: &World, observation: Observation) {
         match observation {
             Observation::Refused(op) => {
-                self.ended(None, OperationKind::of(op), OpStatus::Failed, Duration::ZERO)
+                self.ended(None, OperationKind::from_op(op), OpStatus::Failed, Duration::ZERO)
             }
             Observation::Answered { client, answer, .. } => {
-                let kind = OperationKind::of(&client.request.op);
+                let kind = OperationKind::from_op(&client.request.op);
                 self.ended(
                     Some(client.coordinator),
                     kind,
-                    OpStatus::of(answer),
+                    OpStatus::from_result(answer),
                     world.now.since(client.started),
                 );
             }

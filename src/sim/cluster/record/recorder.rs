@@ -186,7 +186,7 @@ impl Recorder {
                 self.on_end(world, id, &client.request.key, answer);
                 self.mark_hidden_writes(world, id, acks);
                 self.count_anomalies(world, acks);
-                self.sampler.on_answer(world, client, OpStatus::of(answer));
+                self.sampler.on_answer(world, client, OpStatus::from_result(answer));
             }
 
             Observation::Created(member) => {
@@ -264,7 +264,7 @@ impl Recorder {
         // A removal by force may have lost keys.
         self.sampler.reset_from(world);
         if let Some(movement) =
-            Movement::of(tracker, report, self.sampler.sample(), world.topology.record().copies)
+            Movement::new(tracker, report, self.sampler.sample(), world.topology.record().copies)
         {
             self.marks.push(RecordedEvent::Moved {
                 id: content_id(&movement),
@@ -438,7 +438,7 @@ impl Recorder {
         }
 
         let node = world.shared_label(client.coordinator);
-        let what = OperationKind::of(&request.op).name();
+        let what = OperationKind::from_op(&request.op).name();
         let needed = request.level.need(replicas.len());
         let replicas = world.shared_labels(replicas);
         let token = format!("{:016x}", key.token().0);
@@ -488,7 +488,7 @@ impl Recorder {
         };
         let value = value.map(ShortValue::text);
         let error = answer.as_ref().err().map(|error| error.code().name());
-        let outcome = OpStatus::of(answer).name();
+        let outcome = OpStatus::from_result(answer).name();
         let end =
             || RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
         self.tape.push(GroupId::Operation(op), world.now, end);
@@ -498,7 +498,7 @@ impl Recorder {
         self.tape.end_operation(op, if is_write { version } else { None });
 
         if !self.attempts.remove(&op) {
-            self.count_request(world, OpStatus::of(answer));
+            self.count_request(world, OpStatus::from_result(answer));
         }
 
         let name = ShortKey(key.clone());

@@ -139,7 +139,7 @@ impl NodeFacts for CoordinatorFacts<'_> {
     }
 
     fn why(&self, node: NodeId, known: Absence) -> Absence {
-        let began = self.world.now.minus(self.world.config.timeout);
+        let began = self.world.now - self.world.config.timeout;
         // Without a capacity, a request bypasses whatever is left in the queue.
         let is_overloaded = known == Absence::NoAnswer
             && self.world.config.capacity.is_some()

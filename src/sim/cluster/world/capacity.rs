@@ -136,7 +136,7 @@ impl RequestQueue {
 
     /// Returns the time for which the host has worked until `now`.
     pub(crate) fn busy_time(&self, now: Time) -> Duration {
-        self.charged.minus(self.free_at.since(now))
+        self.charged - self.free_at.since(now)
     }
 
     /// Adds work after all that has been charged.
@@ -144,8 +144,8 @@ impl RequestQueue {
         let total = self.fraction_us + us;
         self.fraction_us = total.fract();
         let cost = Duration::from_micros(total as u64);
-        self.charged = self.charged.plus(cost);
-        self.free_at = self.free_at.max(now).plus(cost);
+        self.charged += cost;
+        self.free_at = self.free_at.max(now) + cost;
     }
 }
 

@@ -48,7 +48,7 @@ impl PendingClient {
 
     /// Returns the time that the request was given. The cluster's timeout may have changed since.
     pub(crate) fn timeout(&self) -> Duration {
-        self.request.deadline.since(self.started.plus(BOOTED_BEFORE))
+        self.request.deadline.since(self.started + BOOTED_BEFORE)
     }
 }
 
@@ -58,7 +58,7 @@ impl PendingClients {
     }
 
     /// Returns the open operations of a coordinator, with their start times.
-    pub(crate) fn of(&self, node: NodeId) -> impl Iterator<Item = (OperationId, Time)> {
+    pub(crate) fn coordinated_by(&self, node: NodeId) -> impl Iterator<Item = (OperationId, Time)> {
         self.open
             .iter()
             .filter(move |(_, client)| client.coordinator == node)
@@ -69,8 +69,8 @@ impl PendingClients {
 impl World {
     /// Schedules timeouts for the clients of a coordinator that has died or is paused.
     pub(crate) fn orphan_clients_of(&mut self, node: NodeId) {
-        for (id, started) in self.clients.of(node) {
-            let deadline = started.plus(self.clients.open[&id].timeout());
+        for (id, started) in self.clients.coordinated_by(node) {
+            let deadline = started + self.clients.open[&id].timeout();
             self.queue.schedule(deadline.max(self.now), SimEvent::ClientTimeout(id));
         }
     }

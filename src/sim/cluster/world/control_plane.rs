@@ -153,7 +153,7 @@ impl World {
 
     /// Returns the current ring: each member's share, and every token. O(tokens).
     pub(crate) fn ring(&self) -> RingReport {
-        RingReport::of(&self.topology.nodes(), self.topology.ring(), self.topology.epoch())
+        RingReport::new(&self.topology.nodes(), self.topology.ring(), self.topology.epoch())
     }
 
     /// Returns the members of the current ring, in the order in which they joined.
@@ -167,7 +167,7 @@ impl World {
             return NodeState::Down;
         };
         if let Some(error) = self.wal_error(id) {
-            return NodeState::of_failed_log(&error);
+            return NodeState::from_failed_log(&error);
         }
         if self.faults.is_paused(id) {
             return NodeState::Paused;

@@ -16,7 +16,7 @@ use crate::api::{CopyState, Error, Placement, ReplicaCopy, StoredKeys};
 impl World {
     /// Returns the hash, the token and the preference list of a key.
     pub(crate) fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
-        Placement::of(&Key::new(key)?, &self.topology)
+        Placement::new(&Key::new(key)?, &self.topology)
     }
 
     /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes
@@ -63,7 +63,7 @@ impl World {
                     intent: None,
                 };
             }
-            ReplicaCopy::of(node, self.store(id).and_then(|store| store.peek(&key).ok()), self.now)
+            ReplicaCopy::new(node, self.store(id).and_then(|store| store.peek(&key).ok()), self.now)
         };
         Ok(self.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
     }
@@ -269,7 +269,7 @@ impl World {
             pages.push(page);
         }
 
-        let mut merged: Vec<KeyListing> = MergedScan::of_pages(pages).collect();
+        let mut merged: Vec<KeyListing> = MergedScan::from_pages(pages).collect();
         has_more |= merged.len() > limit;
         merged.truncate(limit);
         (merged, has_more)

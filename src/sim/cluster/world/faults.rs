@@ -154,8 +154,8 @@ impl Faults {
     /// last reading.
     fn end_skew(&mut self, node: NodeId, now: Time) {
         if let Some(us) = self.skew.remove(&node) {
-            let reading = now.plus(Duration::from_micros(us.max(0).unsigned_abs()));
-            self.skew_outlived = self.skew_outlived.max(reading.plus(MAX_AHEAD));
+            let reading = now + Duration::from_micros(us.max(0).unsigned_abs());
+            self.skew_outlived = self.skew_outlived.max(reading + MAX_AHEAD);
         }
     }
 
@@ -322,7 +322,7 @@ impl World {
         set_or_remove(&mut self.faults.slow, id, is_on.then_some(factor));
         self.network.set_slow(id, factor);
         self.note_fault(Some(id), "slow", millionths(factor), Some(FaultUnit::Factor), is_on, sink);
-        let notes = Vec::from_iter(self.disk_note(id).filter(|_| !is_on));
+        let notes = if is_on { Vec::new() } else { self.disk_note(id).into_iter().collect() };
         Ok(FaultReport {
             notes,
             ..self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on)
@@ -420,7 +420,7 @@ impl World {
         };
         self.note_fault(Some(id), what, 0, None, is_on, sink);
 
-        let notes = Vec::from_iter(self.disk_note(id).filter(|_| !is_on));
+        let notes = if is_on { Vec::new() } else { self.disk_note(id).into_iter().collect() };
         Ok(FaultReport {
             notes,
             ..self.fault_report(Fault::Disk { node: label.to_owned(), fault }, is_on)
@@ -567,7 +567,7 @@ impl World {
 
         match trap.effect {
             TrapEffect::Lose => TrapFate::Lost,
-            TrapEffect::Delay(more) => TrapFate::Arrives(delay.plus(more)),
+            TrapEffect::Delay(more) => TrapFate::Arrives(delay + more),
             // A node that is down has no term.
             TrapEffect::Hold(_) if self.is_down(envelope.to) => TrapFate::Arrives(delay),
             TrapEffect::Hold(more) => TrapFate::Held(more),
@@ -579,19 +579,19 @@ impl World {
                     is_damaged: false,
                     number,
                 };
-                self.queue.schedule(self.now.plus(delay).plus(more), duplicate);
+                self.queue.schedule(self.now + delay + more, duplicate);
                 TrapFate::Arrives(delay)
             }
             TrapEffect::Kill { power_loss, down_for } => {
                 // A sender dies at once. A receiver dies one microsecond after the arrival, so it
                 // gets the message.
                 let wait = if node == envelope.to {
-                    delay.plus(Duration::from_micros(1))
+                    delay + Duration::from_micros(1)
                 } else {
                     Duration::ZERO
                 };
                 self.queue
-                    .schedule(self.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
+                    .schedule(self.now + wait, SimEvent::Crash { node, power_loss, down_for });
                 TrapFate::Arrives(delay)
             }
         }
@@ -620,7 +620,7 @@ impl World {
         for HeldMessage { delay, arrival, .. } in
             self.faults.held.extract_if(.., |held| is_due(held))
         {
-            self.queue.schedule(self.now.plus(delay), arrival);
+            self.queue.schedule(self.now + delay, arrival);
             self.faults.changed = self.now;
             released += 1;
         }
@@ -818,7 +818,7 @@ impl World {
     pub(crate) fn latest_clock(&self) -> Time {
         // The range starts at (0, 0) and only grows, so its upper end is never negative.
         let (_, highest) = self.faults.skew_range;
-        self.now.plus(Duration::from_micros(highest.unsigned_abs()))
+        self.now + Duration::from_micros(highest.unsigned_abs())
     }
 
     fn partition_fault(&self, Partition { sides, is_one_way }: &Partition) -> Fault {

@@ -364,7 +364,7 @@ impl World {
             .keys()
             .filter_map(|id| self.store(*id))
             .filter(|store| store.failure().is_none());
-        let results = Vec::from_iter(stores.map(|store| self.seal(store)));
+        let results: Vec<_> = stores.map(|store| self.seal(store)).collect();
         Ok(results.into_iter().collect::<Result<Vec<()>, _>>()?.len())
     }
 
@@ -376,7 +376,7 @@ impl World {
         let sealed = store.sync().and_then(|()| {
             // The close record says that everything before it is synced, so it needs a sync on both
             // sides.
-            let _ = store.log_close(self.now.plus(Duration::from_micros(1)));
+            let _ = store.log_close(self.now + Duration::from_micros(1));
             store.sync()
         });
         // On a full disk only these records are missing, and no client asked for them.

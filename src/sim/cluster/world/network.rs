@@ -140,7 +140,7 @@ impl Network {
     pub fn round_trip(&self, node: NodeId, rng: &mut Rng) -> Duration {
         let there = self.latency.sample(rng);
         let back = self.latency.sample(rng);
-        times(there.plus(back), self.slowness(node, node))
+        times(there + back, self.slowness(node, node))
     }
 
     /// Counts a duplicate that a fault or a trap has put in flight.

@@ -109,7 +109,7 @@ impl<E> EventQueue<E> {
                 Some((own, event)) if *own == id.sequence && filter(event)
             )
         };
-        let mut ids = Vec::from_iter(self.order.iter().map(|Reverse(id)| *id).filter(passes));
+        let mut ids: Vec<_> = self.order.iter().map(|Reverse(id)| *id).filter(passes).collect();
         ids.sort_unstable();
         for id in ids {
             if let Some(event) = self.take(id) {

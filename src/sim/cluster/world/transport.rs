@@ -47,11 +47,8 @@ impl World {
         if process.timer.is_none_or(|timer| timer.at() > self.now) {
             // The node counts in monotonic time. A timer in the same microsecond could keep time
             // from moving.
-            let at = process
-                .node
-                .wake_at()
-                .minus(BOOTED_BEFORE)
-                .max(self.now.plus(Duration::from_micros(1)));
+            let at =
+                (process.node.wake_at() - BOOTED_BEFORE).max(self.now + Duration::from_micros(1));
             self.queue.reset(&mut process.timer, at, SimEvent::Timer { node: id, generation });
         }
     }
@@ -81,7 +78,7 @@ impl World {
     /// Starts a commit or a read that takes the `usual` time on a healthy disk. Returns its end.
     pub(super) fn start_disk_io(&mut self, id: NodeId, usual: Duration) -> Time {
         let slowness = self.faults.disk_slowness(id);
-        let ends = self.now.plus(times(usual, slowness));
+        let ends = self.now + times(usual, slowness);
         let Some(Host { process: Some(process), slow_until, .. }) = self.nodes.get_mut(&id) else {
             return ends;
         };
@@ -166,7 +163,7 @@ impl World {
     /// Hands a message to the network. A node's message to itself bypasses the network.
     fn transmit(&mut self, mut envelope: Box<Envelope>, number: u64, sink: &mut impl Sink) {
         let Envelope { from, to, request_id, .. } = *envelope;
-        let leaves = self.now.plus(self.departure_delay(&envelope));
+        let leaves = self.now + self.departure_delay(&envelope);
         if !envelope.travels() {
             self.queue.schedule(leaves, SimEvent::Arrive { envelope, is_damaged: false, number });
             return;
@@ -220,21 +217,20 @@ impl World {
         if let Some(delay) = again {
             sink.observe(self, Observation::Duplicated(&envelope));
             let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged, number };
-            self.queue.schedule(leaves.plus(delay), duplicate);
+            self.queue.schedule(leaves + delay, duplicate);
         }
 
-        let delay =
-            match self.spring_trap(&envelope, leaves.since(self.now).plus(delay), number, sink) {
-                TrapFate::Arrives(delay) => delay,
-                TrapFate::Lost => {
-                    return self.lose_message(&envelope, number, LossCause::Dropped, sink);
-                }
-                TrapFate::Held(delay) => {
-                    return self.hold(to, delay, SimEvent::Arrive { envelope, is_damaged, number });
-                }
-            };
-        self.queue
-            .schedule(self.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
+        let delay = match self.spring_trap(&envelope, leaves.since(self.now) + delay, number, sink)
+        {
+            TrapFate::Arrives(delay) => delay,
+            TrapFate::Lost => {
+                return self.lose_message(&envelope, number, LossCause::Dropped, sink);
+            }
+            TrapFate::Held(delay) => {
+                return self.hold(to, delay, SimEvent::Arrive { envelope, is_damaged, number });
+            }
+        };
+        self.queue.schedule(self.now + delay, SimEvent::Arrive { envelope, is_damaged, number });
     }
 
     /// Gives a message to its receiver. Returns false if it has to wait in a queue, or is lost

@@ -19,7 +19,7 @@ pub(super) fn findings(accesses: &[Access], last_read: Option<&Access>) -> Optio
     }
 
     let counted = accesses.iter().filter(|access| access.start > counts_from);
-    let mut steps: Vec<Step> = counted.filter_map(Step::of).collect();
+    let mut steps: Vec<Step> = counted.filter_map(Step::from_access).collect();
     let mut found = KeyFindings::default();
     let fall = find_falls(&mut steps, &mut found);
     let repetition = find_losses(&mut steps, last_read, &mut found);
@@ -36,7 +36,7 @@ struct Step {
 }
 
 impl Step {
-    fn of(access: &Access) -> Option<Step> {
+    fn from_access(access: &Access) -> Option<Step> {
         let from = access.reads?.number()?;
         Some(Step {
             access: *access,
@@ -55,8 +55,8 @@ fn find_falls(steps: &mut [Step], found: &mut KeyFindings) -> Option<[Access; 2]
         (earlier.access.end < later.access.start).then_some([earlier.access, later.access])
     };
 
-    let increments =
-        Vec::from_iter(steps.iter().copied().filter(|step| step.access.adds.is_some()));
+    let increments: Vec<_> =
+        steps.iter().copied().filter(|step| step.access.adds.is_some()).collect();
     let highest_sums = running_max(increments.iter().map(|step| step.to));
     let reads = steps.iter().filter(|step| step.access.adds.is_none());
     let stale = reads.filter_map(|read| first_above(&increments, &highest_sums, read));
@@ -72,7 +72,7 @@ fn find_losses(
     last_read: Option<&Access>,
     found: &mut KeyFindings,
 ) -> Option<[Access; 2]> {
-    let last_read = last_read.and_then(Step::of);
+    let last_read = last_read.and_then(Step::from_access);
     // This greedy order keeps as many increments as possible, so the loss count is a lower bound.
     steps.sort_by_key(|step| (step.to, std::cmp::Reverse(step.access.start)));
 

@@ -6,7 +6,7 @@ use crate::history::register::accesses;
 use crate::history::testing::{ended, increment, is_linearizable, read, short, write};
 
 fn anomalies(history: &[RecordedOp]) -> Anomalies {
-    let operations = Vec::from_iter(history);
+    let operations: Vec<_> = history.iter().collect();
     let mut anomalies = Anomalies::default();
     anomalies.add_key(&operations, &accesses(&operations));
     anomalies
@@ -79,9 +79,10 @@ fn only_the_last_write_is_checked() {
 #[test]
 fn counter_shows_lost_increments() {
     let to = |sums: &[i64]| {
-        Vec::from_iter(
-            (1..).zip(sums).map(|(nth, sum)| increment(Some(*sum), 2 * nth, 2 * nth + 1)),
-        )
+        (1..)
+            .zip(sums)
+            .map(|(nth, sum)| increment(Some(*sum), 2 * nth, 2 * nth + 1))
+            .collect::<Vec<_>>()
     };
     let with_read = |history: Vec<RecordedOp>, number| {
         [history, vec![increment(None, 1, 1), read(number, 50, 51)]].concat()

@@ -53,7 +53,7 @@ impl Ownership {
 
         let mut changed = BTreeSet::new();
         let mut initial = Vec::new();
-        for (key, operations) in BTreeMap::from_iter(by_key) {
+        for (key, operations) in by_key.into_iter().collect::<BTreeMap<_, _>>() {
             let values = self.initial_values(&operations);
             if self.is_shared(key) && self.has_foreign_value(&operations, &values) {
                 changed.insert(key.clone());

@@ -68,7 +68,10 @@ fn key_with_ttl_keeps_history_from_passing() {
 
     let history = recorder.history();
     assert_eq!(history.omissions.inexpressible_keys, [Value::from(&b"expiring"[..])]);
-    assert_eq!(Vec::from_iter(history.operations.iter().map(|operation| operation.line)), [1, 3]);
+    assert_eq!(
+        history.operations.iter().map(|operation| operation.line).collect::<Vec<_>>(),
+        [1, 3]
+    );
     assert_eq!(history.judge().is_linearizable(), None);
     assert!(write(&history, HistoryFormat::Edn).contains(r#":f :left-out, :value "expiring""#));
 }
@@ -168,7 +171,7 @@ fn full_history_takes_no_answers() {
     let history = recorder.history();
     assert!(history.omissions == Omissions { is_full: true, ..Omissions::default() });
     assert_eq!(
-        Vec::from_iter(history.operations.iter().map(|it| it.outcome)),
+        history.operations.iter().map(|it| it.outcome).collect::<Vec<_>>(),
         [OpStatus::Indeterminate; 2]
     );
 }
@@ -200,7 +203,7 @@ fn restart_keeps_only_faults_that_are_on() {
     recorder.note_faults(vec!["pause b".to_owned()], Time(2));
     recorder.restart();
     assert_eq!(
-        Vec::from_iter(recorder.history().faults.into_iter().map(|it| it.fault)),
+        recorder.history().faults.into_iter().map(|it| it.fault).collect::<Vec<_>>(),
         ["pause b"]
     );
 }

@@ -8,7 +8,7 @@ use crate::history::testing::{
 use crate::history::{Action, OpStatus, RecordedOp};
 
 fn decide_with(history: &[RecordedOp], mut budget: Budget) -> Decision {
-    decide(&accesses(&Vec::from_iter(history)), &mut budget)
+    decide(&accesses(&history.iter().collect::<Vec<_>>()), &mut budget)
 }
 
 fn decision(history: &[RecordedOp]) -> Decision {
@@ -66,7 +66,7 @@ fn long_history_with_repeated_values_is_decided() {
 #[test]
 fn hard_history_is_undecided() {
     let hard = |writes| {
-        Vec::from_iter((0..writes).map(|number| write(number, 1, 2)).chain([read(99, 3, 4)]))
+        (0..writes).map(|number| write(number, 1, 2)).chain([read(99, 3, 4)]).collect::<Vec<_>>()
     };
     assert_eq!(decide_with(&hard(5), Budget(100_000)), Decision::NotLinearizable);
     assert_eq!(decide_with(&hard(40), Budget(100_000)), Decision::Undecided);

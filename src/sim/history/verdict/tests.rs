@@ -18,7 +18,7 @@ fn keys_are_judged_apart() {
     history.extend((1..=5).map(|key| at(key, read(1, 3, 4))));
     let verdict = judge(&history);
     assert_eq!((verdict.is_linearizable(), verdict.keys), (Some(false), 7));
-    assert_eq!(verdict.violated, Vec::from_iter((1..=5).filter_map(value)));
+    assert_eq!(verdict.violated, (1..=5).filter_map(value).collect::<Vec<_>>());
     assert_eq!(verdict.violations.len(), MAX_PROOFS);
 }
 
@@ -61,7 +61,7 @@ fn other_writes_cannot_refute_proof() {
             .filter(|operation| !operations.contains(operation))
             .filter_map(unconditional);
         assert!(
-            !is_linearizable(&Vec::from_iter(others.chain(operations.clone()))),
+            !is_linearizable(&others.chain(operations.clone()).collect::<Vec<_>>()),
             "{operations:#?} of {history:#?}"
         );
         proofs += 1;
@@ -83,14 +83,15 @@ fn long_history_has_short_proof() {
 /// The search alone would give up on the forty concurrent writes.
 #[test]
 fn stale_read_decides_hard_history() {
-    let mut history = Vec::from_iter((0..40).map(|number| write(number, 1, 2)));
+    let mut history: Vec<_> = (0..40).map(|number| write(number, 1, 2)).collect();
     history.extend([write(50, 3, 4), read(1, 5, 6)]);
     assert_eq!(proof(&history), [write(1, 1, 2), write(50, 3, 4), read(1, 5, 6)]);
 }
 
 #[test]
 fn unwritten_value_decides_hard_history() {
-    let history = Vec::from_iter((0..40).map(|number| write(number, 1, 2)).chain([read(99, 3, 4)]));
+    let history: Vec<_> =
+        (0..40).map(|number| write(number, 1, 2)).chain([read(99, 3, 4)]).collect();
     assert_eq!(proof(&history), [read(99, 3, 4)]);
 }
 

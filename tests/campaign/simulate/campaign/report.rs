@@ -200,7 +200,7 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
         Some(Mechanism::ReadRepair | Mechanism::Repair) => ", without hints and periodic repair",
         None => "",
     };
-    let capacity = CapacityFlags::of(&small.config);
+    let capacity = CapacityFlags::from_config(&small.config);
     page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}{capacity}{only}"));
     page.line("");
 
@@ -234,7 +234,7 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
         let last = &messages[messages.len().saturating_sub(MAX_MESSAGES)..];
         let nodes: BTreeSet<&str> =
             last.iter().flat_map(|message| [&*message.from, &*message.to]).collect();
-        diagram(page, &Vec::from_iter(nodes), last, Time(0), width);
+        diagram(page, &nodes.into_iter().collect::<Vec<_>>(), last, Time(0), width);
     }
 }
 

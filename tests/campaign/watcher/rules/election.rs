@@ -147,7 +147,7 @@ impl ElectionChecker {
 
     /// Checks that a majority of `voters` has elected `leader`.
     pub fn on_elected(&mut self, leader: NodeId, term: u64, voters: &[NodeId]) -> Vec<Violation> {
-        let mut findings = Vec::from_iter(self.on_leader(leader, term));
+        let mut findings: Vec<_> = self.on_leader(leader, term).into_iter().collect();
         if voters == [leader] {
             self.won_alone.insert((term, leader));
         }

@@ -20,7 +20,7 @@ fn only_tombstones_wait_for_a_future_floor() {
         let world = cluster.world_view();
         let epoch = world.topology.epoch();
         let [version, floor] = [Duration::ZERO, Duration::from_secs(3_600)]
-            .map(|ahead| Version { time: world.now.plus(ahead), ..Version::ZERO });
+            .map(|ahead| Version { time: world.now + ahead, ..Version::ZERO });
         let entry = Entry::new(value.map(Into::into), version, None);
         world.store(A).unwrap().put(epoch, &Key::new("key").unwrap(), &entry).unwrap();
         world.store(B).unwrap().raise_floor(epoch, &[TokenRange::ALL], floor).unwrap();

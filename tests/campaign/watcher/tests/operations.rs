@@ -106,7 +106,7 @@ fn check(watcher: &mut Watcher, world: &WorldView, answer: &ClientAnswer) -> Str
 /// Returns a view in which `time` more has passed.
 fn later<'a>(world: &WorldView<'a>, time: Duration) -> WorldView<'a> {
     let mut later = *world;
-    later.now = world.now.plus(time);
+    later.now = world.now + time;
     later
 }
 
@@ -226,7 +226,7 @@ fn short_fault_excuses_no_timeout() {
         let started = cluster.now();
         cluster.advance(lasts);
         cluster.heal(HealScope::All);
-        cluster.advance(Duration::SECOND.minus(lasts));
+        cluster.advance(Duration::SECOND - lasts);
         with_watcher(&mut cluster, |watcher, world| {
             watcher.check_available(world, A, &answer, (started, answer.planned.epoch))
         });
@@ -262,7 +262,7 @@ fn late_answers_excuse_only_resends() {
         answer.outcome = timed_out();
         let deliver_old_answers = |cluster: &mut Cluster| {
             with_watcher(cluster, |watcher, world| {
-                let sent = world.monotonic().minus(Duration::from_millis(age_ms));
+                let sent = world.monotonic() - Duration::from_millis(age_ms);
                 let request_id = RequestId::Task {
                     run: RunId(0),
                     task: TaskId(0),
@@ -309,7 +309,7 @@ fn aborted_join_excuses_only_later_requests() {
     let is_excused = |aborted_after_ms: u64| {
         let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
         answer.outcome = timed_out();
-        let aborted = cluster.now().plus(Duration::from_millis(aborted_after_ms));
+        let aborted = cluster.now() + Duration::from_millis(aborted_after_ms);
         with_watcher(&mut cluster, |watcher, _| watcher.aborted_joins.insert(A, aborted));
         cluster.advance(Duration::from_millis(2));
         let started = cluster.now();
@@ -350,7 +350,7 @@ fn put_may_fail_if_each_of_its_versions_is_overtaken() {
     }));
     let last = answer.written.as_ref().unwrap().version;
     let earlier = (0..MAX_NEW_VERSIONS).map(|time| Version { time: Time(time.into()), ..last });
-    let versions = Vec::from_iter(earlier.chain([last]));
+    let versions: Vec<_> = earlier.chain([last]).collect();
 
     let started = cluster.now();
     assert!(!is_unavailable(&mut cluster, &answer, started, &versions));

@@ -63,7 +63,7 @@ impl Scene {
             let mut shown = *world;
             shown.config = &self.config;
             shown.test_options = &self.test_options;
-            shown.now = world.now.plus(self.ahead);
+            shown.now = world.now + self.ahead;
             act(watcher, &shown)
         })
     }
@@ -752,7 +752,7 @@ fn transfer_reply_matches_the_store() {
 fn timer_must_let_the_node_rest() {
     let mut scene = Scene::new();
     for _ in 0..=1_000 {
-        scene.ahead = scene.ahead.plus(Duration::from_micros(1));
+        scene.ahead += Duration::from_micros(1);
         scene.observe(Observation::Playing(&SimEvent::Timer { node: A, generation: 1 }));
     }
     scene.finds("AV-2", "never rests");

@@ -42,7 +42,7 @@ fn handover_waits_for_majority_of_new_owners() {
             RingChange::new(Arc::clone(&world.topology), Change::Remove(LEAVER), world.now);
         removal.set_limits(Limits { page_keys, ..Limits::DEFAULT });
 
-        let returns_at = world.now.plus(SILENCE_TIMEOUT.times(3));
+        let returns_at = world.now + SILENCE_TIMEOUT * 3;
         let mut keys = Vec::new();
         let ended = world.drive(removal, |world, stage| {
             let epoch = world.topology.epoch();

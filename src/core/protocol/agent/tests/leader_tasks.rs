@@ -15,7 +15,7 @@ impl World {
     }
 
     fn run(&mut self, time: Duration) {
-        let end = self.now.plus(time);
+        let end = self.now + time;
         while self.now < end {
             self.step();
         }
@@ -23,7 +23,7 @@ impl World {
 
     /// Runs while the leader's requests are lost. Gossip still works, so nobody is suspected.
     fn run_losing_requests(&mut self, time: Duration) {
-        let end = self.now.plus(time);
+        let end = self.now + time;
         while self.now < end {
             self.mail.retain(|(_, _, mail)| !matches!(mail, Mail::Asked(_)));
             self.step();
@@ -51,7 +51,7 @@ fn foreign_data_triggers_one_handoff() {
     let node = world.other_than(leader);
     let seen = world.events.len();
     world.says(node, OWING);
-    world.run(BACKOFF.times(3));
+    world.run(BACKOFF * 3);
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
     assert_eq!(
         world.agents[&leader].membership().self_report(node).condition,
@@ -87,7 +87,7 @@ fn restore_waits_for_down_replicas() {
     world.until(|world| !world.agents[&leader].membership().is_up(dead));
     let seen = world.events.len();
     world.says(lost, RECOVERING);
-    world.run(BACKOFF.times(3));
+    world.run(BACKOFF * 3);
     assert_eq!(world.begun(seen), []);
     assert_eq!(world.agents[&leader].awaited_by(lost), [dead]);
     world.cut = None;
@@ -102,11 +102,11 @@ fn failed_task_retries_after_backoff() {
     world.says(node, OWING);
     world.until(|world| world.agents[&leader].membership().self_report(node).condition == OWING);
     let seen = world.events.len();
-    world.run_losing_requests(SILENCE_TIMEOUT.plus(Duration::SECOND));
+    world.run_losing_requests(SILENCE_TIMEOUT + Duration::SECOND);
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
     assert_eq!(world.agents[&leader].next_task(world.now), None, "it backs off");
     assert_eq!(
-        world.agents[&leader].next_task(world.now.plus(BACKOFF)),
+        world.agents[&leader].next_task(world.now + BACKOFF),
         Some(LeaderTask::HandOff(node))
     );
     world.until(|world| {
@@ -137,7 +137,7 @@ fn failing_tasks_leave_time_for_the_operator() {
     world.says(leader, OWING);
     world.says(world.other_than(leader), OWING);
 
-    world.run_losing_requests(SILENCE_TIMEOUT.times(2).plus(Duration::SECOND));
+    world.run_losing_requests(SILENCE_TIMEOUT * 2 + Duration::SECOND);
     assert_eq!(world.begun(0).len(), 2);
     assert!(world.agents[&leader].change().is_none());
 
@@ -151,16 +151,16 @@ fn unreachable_node_gets_the_long_timeout_once() {
     let leader = world.leader();
     let node = world.other_than(leader);
     world.says(node, OWING);
-    world.run_losing_requests(SILENCE_TIMEOUT.plus(Duration::SECOND));
+    world.run_losing_requests(SILENCE_TIMEOUT + Duration::SECOND);
 
     let retry = world.agents[&leader].next_change();
-    world.run_losing_requests(BACKOFF.plus(Duration::SECOND));
+    world.run_losing_requests(BACKOFF + Duration::SECOND);
     assert_eq!(world.ended(retry), Some(&ChangeOutcome::Aborted { silent: node }));
 
     // Once it has answered, it gets the long timeout again.
-    world.run(BACKOFF.times(3));
+    world.run(BACKOFF * 3);
     world.says(node, OWING);
-    world.run_losing_requests(SILENCE_TIMEOUT.minus(Duration::SECOND));
+    world.run_losing_requests(SILENCE_TIMEOUT - Duration::SECOND);
     assert!(world.agents[&leader].change().is_some());
 }
 
@@ -207,11 +207,9 @@ fn idle_leader_repairs_periodically() {
     let every = AgentOptions::default().repair_every;
     world.until(|world| !world.begun(0).is_empty());
     assert_eq!(world.begun(0), [(leader, LeaderTask::Repair)]);
-    assert!(
-        world.now >= elected.plus(every) && world.now < elected.plus(every).plus(Duration::SECOND)
-    );
+    assert!(world.now >= elected + every && world.now < elected + every + Duration::SECOND);
     let node = world.other_than(leader);
-    world.run(every.minus(Duration::from_secs(5)));
+    world.run(every - Duration::from_secs(5));
     world.says(node, OWING);
     world.run(Duration::from_secs(10));
     let begun = [LeaderTask::Repair, LeaderTask::HandOff(node), LeaderTask::Repair];
@@ -223,7 +221,7 @@ fn idle_leader_repairs_periodically() {
 fn single_node_repairs_too() {
     let mut world = World::new(1);
     let leader = world.leader();
-    world.run(AgentOptions::default().repair_every.plus(Duration::SECOND));
+    world.run(AgentOptions::default().repair_every + Duration::SECOND);
     assert_eq!(world.begun(0), [(leader, LeaderTask::Repair)]);
 }
 
@@ -236,7 +234,7 @@ fn down_node_gets_no_task() {
     world.until(|world| world.agents[&leader].membership().self_report(node).condition == OWING);
     world.cut = Some(node);
     world.until(|world| !world.agents[&leader].membership().is_up(node));
-    assert_eq!(world.agents[&leader].next_task(world.now.plus(BACKOFF)), None);
+    assert_eq!(world.agents[&leader].next_task(world.now + BACKOFF), None);
 }
 
 #[test]

@@ -97,7 +97,7 @@ impl Scripted for Cluster {
             Command::Timer(id) => {
                 let at = self.nodes[&id].wake_at();
                 self.now = self.now.max(if at == Time::NEVER {
-                    self.now.plus(Duration::from_secs(3_600))
+                    self.now + Duration::from_secs(3_600)
                 } else {
                     at
                 });

@@ -177,7 +177,7 @@ impl World {
     }
 
     pub(super) fn run(&mut self, time: u64) {
-        let end = self.now.plus(Duration::from_micros(time));
+        let end = self.now + Duration::from_micros(time);
         while self.next_at() <= end {
             self.step();
         }
@@ -186,7 +186,7 @@ impl World {
 
     /// Runs until `done`, or for `time` at most. Returns whether it is done.
     pub(super) fn run_until(&mut self, time: u64, done: impl Fn(&World) -> bool) -> bool {
-        let end = self.now.plus(Duration::from_micros(time));
+        let end = self.now + Duration::from_micros(time);
         while !done(self) && self.next_at() <= end {
             self.step();
         }
@@ -333,7 +333,7 @@ impl World {
 
     fn enqueue(&mut self, delay: u64, what: What) {
         self.queued += 1;
-        self.queue.insert((self.now.plus(Duration::from_micros(delay)), self.queued), what);
+        self.queue.insert((self.now + Duration::from_micros(delay), self.queued), what);
     }
 }
 

@@ -100,7 +100,7 @@ impl Scripted for Keeper {
                 }));
             }
             Command::Advance(millis) => {
-                self.now = self.now.plus(Duration::from_millis(millis));
+                self.now += Duration::from_millis(millis);
                 for id in hints.expired(self.now) {
                     output.push(format!(
                         "expired {}",

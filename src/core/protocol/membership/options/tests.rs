@@ -19,7 +19,7 @@ fn bounds_follow_options() {
     assert_eq!(slow.dissemination(100), Duration::from_millis(1_800));
     let patient = MembershipOptions { suspicion: Duration::SECOND, ..DEFAULT() };
     assert_eq!(
-        patient.detection_bound(2).minus(DEFAULT().detection_bound(2)),
+        patient.detection_bound(2) - DEFAULT().detection_bound(2),
         Duration::from_millis(400)
     );
 }
@@ -30,8 +30,8 @@ fn default_options_are_consistent() {
     let MembershipOptions { interval, detector, suspicion, isolation, probe_one_in, forget_after } =
         DEFAULT();
     assert!(Duration::from_millis(1) <= interval && interval <= Duration::from_secs(60));
-    assert!(suspicion >= interval.times(4) && forget_after >= suspicion);
-    assert!(isolation >= interval.times(2) && isolation < DEFAULT().conviction());
+    assert!(suspicion >= interval * 4 && forget_after >= suspicion);
+    assert!(isolation >= interval * 2 && isolation < DEFAULT().conviction());
     assert!(probe_one_in > 0);
     let DetectorOptions { convict_at, first_interval, least_mean, most_mean, longest_interval } =
         detector;

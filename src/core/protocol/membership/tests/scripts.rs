@@ -152,7 +152,7 @@ impl Cluster {
     }
 
     fn run_silently(&mut self, time: Duration) {
-        let end = self.now.plus(time);
+        let end = self.now + time;
         while let Some((&id, _)) =
             self.nodes.iter().find(|(_, node)| node.wake_at() == self.next_round().min(end))
         {

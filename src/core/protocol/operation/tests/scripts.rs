@@ -210,7 +210,7 @@ impl Driver {
                 let mut answer = answer(&kind, number, [version(floor), ballot], &key);
                 if let Ok(Reply::Value { entry: Some(entry), .. }) = &mut answer {
                     entry.lineage =
-                        (Vec::from_iter(ids.0.iter().map(|id| version((*id).into()))), None)
+                        (ids.0.iter().map(|id| version((*id).into())).collect::<Vec<_>>(), None)
                             .try_into()
                             .ok();
                     entry.value = text.map(|text| text.as_bytes().into()).or(entry.value.take());

@@ -297,7 +297,7 @@ impl World {
             CacheMode::Fill,
             NodeList::NONE,
             self.now,
-            self.now.plus(TIMEOUT),
+            self.now + TIMEOUT,
         );
         self.start(machine, false, repair, self.reported);
         self.deliver_all();

@@ -122,11 +122,11 @@ fn requests() -> Vec<Request> {
     let versions = vec![(key.clone(), version), (self::key(40), Version::ZERO)];
     let put = |form, origin| Request::Put { epoch, key: key.clone(), entry: entry(form), origin };
     let updated =
-        Entry { lineage: Some(Lineage::of(Version::ZERO).followed_by(version)), ..entry(1) };
+        Entry { lineage: Some(Lineage::new(Version::ZERO).followed_by(version)), ..entry(1) };
     let transaction = TransactionId::new(version, key.token());
     let intent = Intent { transaction, value: entry(1).value, expires: Some(version.time) };
     let placed =
-        Entry { lineage: Some(Lineage::of(version).with_intent(Some(intent))), ..entry(1) };
+        Entry { lineage: Some(Lineage::new(version).with_intent(Some(intent))), ..entry(1) };
     vec![
         put(0, Origin::Client),
         put(1, Origin::Hint),

@@ -335,7 +335,7 @@ fn looking_leaves_records_staged() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 300);
     commit(&store, put(&store, 0, &entry(1)));
-    let staged = Vec::from_iter((1..20).map(|number| (key(number), entry(number + 1))));
+    let staged: Vec<_> = (1..20).map(|number| (key(number), entry(number + 1))).collect();
     for (key, entry) in &staged {
         store.put(store.epoch(), key, entry).unwrap();
     }

@@ -102,7 +102,7 @@ fn follower_resumes_until_compaction() {
         let same = of_open_log.read_open(&disk, &wal, 100);
         assert_eq!((same.continues, same.count, &same.last), (new.continues, new.count, &new.last));
         assert_eq!(new.count, new.last.len());
-        (new.continues, Vec::from_iter(new.last.iter().map(|record| record.sequence)))
+        (new.continues, new.last.iter().map(|record| record.sequence).collect::<Vec<_>>())
     };
     assert_eq!(read(), (false, (1..=60).collect()));
     for number in 61..=80 {

@@ -39,7 +39,7 @@ fn concurrent_commits_lose_nothing() {
                 let mut time = Time::after_start(Duration::SECOND);
                 while !done.load(Ordering::Acquire) {
                     wal.maintain(time).unwrap();
-                    time = time.plus(Duration::SECOND);
+                    time += Duration::SECOND;
                     thread::yield_now();
                 }
             });

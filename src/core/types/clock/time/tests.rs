@@ -74,10 +74,10 @@ fn versions_are_unique_across_threads() {
 #[test]
 fn time_advances_after_step_back() {
     let (clock, second, hour) = (ProcessClock::new(), Duration::SECOND, Duration::from_secs(3_600));
-    let before = wall_clock().plus(hour);
+    let before = wall_clock() + hour;
     assert_eq!(clock.now_at(before, || second), before);
-    let set_back = before.minus(hour).plus(second);
-    assert_eq!(clock.now_at(set_back, || second.plus(second)), before.plus(second));
+    let set_back = before - hour + second;
+    assert_eq!(clock.now_at(set_back, || second + second), before + second);
 }
 
 /// A thread sleeps for a second after it has read the monotonic clock, and another thread writes
@@ -87,20 +87,20 @@ fn descheduled_thread_does_not_skew_clock() {
     let (clock, second) = (ProcessClock::new(), Duration::SECOND);
     let start = Time(clock.started.load(Ordering::Relaxed));
     clock.now_at(start, || {
-        clock.version_at(start.plus(second));
+        clock.version_at(start + second);
         Duration::ZERO
     });
-    assert_eq!(clock.now_at(start.plus(second), || second), start.plus(second));
+    assert_eq!(clock.now_at(start + second, || second), start + second);
 }
 
 /// A store that is opened after the clock was set back finds such a version in its WAL.
 #[test]
 fn time_advances_from_future_version() {
-    let (clock, ahead) = (ProcessClock::new(), wall_clock().plus(Duration::from_secs(3_600)));
+    let (clock, ahead) = (ProcessClock::new(), wall_clock() + Duration::from_secs(3_600));
     clock.observe(Version { time: ahead, ..Version::ZERO });
     assert!(
-        clock.now_at(wall_clock(), || clock.elapsed().plus(Duration::SECOND))
-            >= ahead.plus(Duration::SECOND)
+        clock.now_at(wall_clock(), || clock.elapsed() + Duration::SECOND)
+            >= ahead + Duration::SECOND
     );
 }
 

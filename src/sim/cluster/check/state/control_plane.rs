@@ -93,7 +93,7 @@ impl StateCheck<'_> {
 /// ELECT-1 to ELECT-3: checks the leaders, and the promises in the logs of the running nodes.
 fn check_elections(world: &World, report: &mut CheckReport) {
     let voters = &world.topology.record().voters;
-    let leaders = Vec::from_iter(leaders(world));
+    let leaders: Vec<_> = leaders(world).collect();
 
     let mut logs = 0;
     let mut disks = Vec::new();

@@ -126,7 +126,7 @@ impl StateCheck<'_> {
             && record.dead.is_empty()
         {
             // A forced removal is not checked, since it does not ask the dead.
-            let next = Ring::of_members(members, record.copies);
+            let next = Ring::from_members(members, record.copies);
             let writes = acks.live(now).filter(|(key, write)| !acks.is_destroyed(key, write));
             let results = writes.map(|(key, write)| census.check_move(key, write, *stage, &next));
             report.add_each("MOVE-1 to MOVE-3", results);
@@ -146,7 +146,7 @@ impl StateCheck<'_> {
     /// and no start, stop or ring change since.
     fn must_be_equal(&self, key: &Key) -> bool {
         self.checkers.equal_since.is_some_and(|(since, epoch)| {
-            self.checkers.last_puts.of(key) < since
+            self.checkers.last_puts.for_key(key) < since
                 && self.world.faults.last_disruption <= since
                 && epoch == self.world.topology.epoch()
         })

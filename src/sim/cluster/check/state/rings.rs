@@ -131,7 +131,7 @@ fn probes(ring: &Ring) -> Vec<Token> {
 fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<Violation> {
     let is_sorted = ring.tokens().is_sorted_by(|(one, _), (other, _)| one < other);
     let reversed: Vec<Member> = members.iter().rev().cloned().collect();
-    let is_same = Ring::of_members(&reversed, copies) == *ring;
+    let is_same = Ring::from_members(&reversed, copies) == *ring;
     let rules = [
         (is_sorted, "the tokens of the ring", "one out of order or repeated", "ascending order"),
         (is_same, "the members join in reverse order", "a different ring", "the same ring"),
@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn detects_ring_with_wrong_members() {
         let (right, wrong) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "x", "d"]));
-        let ring = Ring::of_members(&right, 2);
+        let ring = Ring::from_members(&right, 2);
         let (naive, other) = (NaiveRing::new(&right, 2), NaiveRing::new(&wrong, 2));
         let probes = probes(&ring);
         assert_eq!(probes.len(), 2 + 3 * 128);
@@ -262,6 +262,6 @@ mod tests {
         assert_eq!(removal(&naive, &probes, &right, 2), []);
         assert!(!removal(&other, &probes, &right, 2).is_empty());
         assert_eq!(shares(&ring, &right), []);
-        assert!(!shares(&Ring::of_members(&right[..1], 2), &right).is_empty());
+        assert!(!shares(&Ring::from_members(&right[..1], 2), &right).is_empty());
     }
 }

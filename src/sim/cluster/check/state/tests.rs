@@ -64,7 +64,7 @@ fn stranger(cluster: &Cluster) -> NodeId {
 
 fn entry(cluster: &Cluster, value: &str) -> Entry {
     let version = Version {
-        time: cluster.world.now.plus(Duration::from_micros(1)),
+        time: cluster.world.now + Duration::from_micros(1),
         coordinator: NodeId(1),
         counter: 0,
     };
@@ -206,7 +206,7 @@ fn detects_unreadable_log() {
     let mut cluster =
         cluster_on(Backing::Disk(Arc::clone(&disk) as Arc<dyn kvsim_core::storage::disk::Disk>));
     disk.fail_reads(ReadFault::Error);
-    let violations = Vec::from_iter(cluster.check().violations.iter().map(ToString::to_string));
+    let violations: Vec<_> = cluster.check().violations.iter().map(ToString::to_string).collect();
     assert!(violations.iter().any(|violation| violation.starts_with("WAL-3 a")), "{violations:?}");
     assert!(
         violations
@@ -274,7 +274,8 @@ fn detects_externally_modified_files() {
         let root = tempfile::tempdir().unwrap();
         let mut cluster = on_files(root.path(), 1);
         damage(root.path());
-        let violations = Vec::from_iter(cluster.check().violations.iter().map(ToString::to_string));
+        let violations: Vec<_> =
+            cluster.check().violations.iter().map(ToString::to_string).collect();
         let named = |found: &String| words.iter().all(|word| found.contains(word));
         assert!(!violations.is_empty() && violations.iter().all(named), "{case}: {violations:?}");
     }
@@ -386,7 +387,7 @@ fn joining(stage: Stage) -> (Cluster, Key, Vec<NodeId>, NodeId) {
     }
     let record = cluster.world.topology.record();
     let (_, members) = record.change.as_ref().unwrap();
-    let next = Ring::of_members(members, record.copies);
+    let next = Ring::from_members(members, record.copies);
     let joiner = *cluster.world.nodes.keys().last().unwrap();
     let mut keys = (0..20).map(|n: u32| Key::new(n.to_string()).unwrap());
     let key = keys.find(|key| next.owners(key.token()).contains(joiner)).unwrap();
@@ -510,7 +511,7 @@ fn aborted_joiner_is_not_holder() {
     }
     // The leader cannot reach the joiner, and gives up 500 ms after the put.
     cluster.partition(&[vec!["node1"], vec!["joiner"]], true).unwrap();
-    cluster.advance(SILENCE_TIMEOUT.minus(Duration::from_millis(500)));
+    cluster.advance(SILENCE_TIMEOUT - Duration::from_millis(500));
     let effect = TrapEffect::Delay(Duration::from_millis(900));
     cluster
         .rig()
@@ -548,7 +549,7 @@ fn detects_skew_loss_without_skew() {
         cluster.skew("a", 0).unwrap();
         assert_eq!(
             cluster.world.faults.clocks_right_since(),
-            cluster.now().plus(Duration::from_millis(900))
+            cluster.now() + Duration::from_millis(900)
         );
         if is_skew_forgotten {
             cluster.world.faults.skew_outlived = cluster.now();

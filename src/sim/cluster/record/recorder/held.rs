@@ -43,7 +43,7 @@ impl HeldVersions {
 
     /// Returns all keys in order.
     pub fn keys(&self) -> Vec<Key> {
-        let mut keys = Vec::from_iter(self.by_key.keys().cloned());
+        let mut keys: Vec<_> = self.by_key.keys().cloned().collect();
         keys.sort_unstable();
         keys
     }

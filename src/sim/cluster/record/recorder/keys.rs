@@ -77,7 +77,7 @@ impl Recorder {
 
     /// Follows the keys of a typed commit. If there are too many, written keys take priority.
     pub fn follow_commit(&mut self, world: &World, op: u64, transaction: &Transaction) {
-        let mut all = Vec::from_iter(transaction.keys());
+        let mut all: Vec<_> = transaction.keys().into_iter().collect();
         all.sort_by_key(|key| (!transaction.writes.contains_key(key), key.bytes()));
         let omitted = all.len().saturating_sub(MAX_COMMIT_KEYS);
         all.truncate(MAX_COMMIT_KEYS);

@@ -44,7 +44,7 @@ impl KeySampler {
 
     /// Rebuilds the sample from `keys`.
     pub fn reset(&mut self, keys: &[Key]) {
-        let sample = KeySample::of(keys);
+        let sample = KeySample::new(keys);
         if sample != self.sample {
             self.sample = sample;
             self.note_all();
@@ -55,22 +55,22 @@ impl KeySampler {
     pub fn reset_from(&mut self, world: &World) {
         const ZEROS: u32 = 4;
         let few = world.stored_keys_where(|key| key.token().0.trailing_zeros() >= ZEROS).keys;
-        let are_enough = KeySample::of(&few).zeros > ZEROS;
+        let are_enough = KeySample::new(&few).zeros > ZEROS;
         self.reset(&if are_enough { few } else { world.stored_keys().keys });
     }
 
     pub fn on_answer(&mut self, world: &World, client: &PendingClient, status: OpStatus) {
         let key = &client.request.key;
         match (&client.request.op, status) {
-            (op, OpStatus::Ok) if OperationKind::of(op) == OperationKind::Delete => {
+            (op, OpStatus::Ok) if OperationKind::from_op(op) == OperationKind::Delete => {
                 self.remove(key)
             }
             (
                 op @ (ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. }),
                 OpStatus::Ok | OpStatus::Indeterminate,
-            ) if OperationKind::of(op) == OperationKind::Put => {
+            ) if OperationKind::from_op(op) == OperationKind::Put => {
                 let ttl = expires.map(|expires| expires.since(world.now_at(client.coordinator)));
-                self.insert(key, ttl.map(|ttl| world.now.plus(ttl)));
+                self.insert(key, ttl.map(|ttl| world.now + ttl));
             }
             (ClientOp::Transaction(transaction), OpStatus::Ok) => {
                 for (key, write) in &transaction.writes {
@@ -88,8 +88,8 @@ impl KeySampler {
     /// down.
     #[cold]
     fn drop_lost_keys(&mut self, world: &World) {
-        let mut newest =
-            BTreeMap::from_iter(self.sample.keys.iter().map(|key| (key.clone(), None)));
+        let mut newest: BTreeMap<_, _> =
+            self.sample.keys.iter().map(|key| (key.clone(), None)).collect();
         let keep_newer = |known: &mut Option<_>, entry: &Entry| {
             *known = (*known)
                 .max(Some((entry.version, entry.value.is_some() || entry.intent().is_some())));
@@ -133,7 +133,7 @@ impl KeySampler {
         }
         let KeySample { keys, zeros } = &self.sample;
         let stored = world.stored_keys_where(|key| key.token().0.trailing_zeros() >= *zeros).keys;
-        for key in Vec::from_iter(stored.into_iter().filter(|key| !keys.contains(key))) {
+        for key in stored.into_iter().filter(|key| !keys.contains(key)).collect::<Vec<_>>() {
             self.insert(&key, None);
         }
     }
@@ -145,7 +145,8 @@ impl KeySampler {
         }
         let now = world.now;
         if now >= self.next_expiry {
-            for (key, _) in Vec::from_iter(self.expiries.extract_if(.., |_, expiry| *expiry <= now))
+            for (key, _) in
+                self.expiries.extract_if(.., |_, expiry| *expiry <= now).collect::<Vec<_>>()
             {
                 self.remove(&key);
             }
@@ -220,7 +221,7 @@ mod tests {
             sampler.reset_from(&cluster.world);
             assert!(
                 sampler.sample.zeros == zeros
-                    && sampler.sample == KeySample::of(&cluster.world.stored_keys().keys)
+                    && sampler.sample == KeySample::new(&cluster.world.stored_keys().keys)
             );
         }
     }

@@ -66,14 +66,11 @@ impl RateLimit {
             self.forced += record() as u64;
             self.has_changed = false;
         } else if now >= self.next {
-            self.full_at = self
-                .full_at
-                .max(now)
-                .plus(Duration::from_micros(record() as u64 * MICROS_PER_BYTE));
+            self.full_at =
+                self.full_at.max(now) + Duration::from_micros(record() as u64 * MICROS_PER_BYTE);
             // The bucket has room again as soon as it is less than one burst from being full.
-            let has_room_at =
-                self.full_at.minus(Duration::from_micros(BURST_BYTES * MICROS_PER_BYTE));
-            self.next = has_room_at.max(now.plus(MIN_INTERVAL));
+            let has_room_at = self.full_at - Duration::from_micros(BURST_BYTES * MICROS_PER_BYTE);
+            self.next = has_room_at.max(now + MIN_INTERVAL);
             self.has_changed = false;
         }
     }
@@ -144,7 +141,7 @@ impl StateRecorder {
             return;
         }
         let doublings = (samples.count / SAMPLES_PER_DOUBLING).min(u32::BITS.into());
-        samples.next = world.now.plus(Duration::from_micros(MIN_INTERVAL.as_micros() << doublings));
+        samples.next = world.now + Duration::from_micros(MIN_INTERVAL.as_micros() << doublings);
 
         let busy = world.nodes.values().filter(|host| host.queue.len() > 0);
         let event = RecordedEvent::Queues {

@@ -205,9 +205,14 @@ fn commit_is_left_out_with_the_values_of_its_keys() {
                 .start_op(read.clone(), op, &RequestOptions::default())
                 .and_then(|id| cluster.wait(id))
         });
-        let events = Vec::from_iter(
-            session.cluster.inspect().recording("").events.into_iter().map(|timed| timed.event),
-        );
+        let events: Vec<_> = session
+            .cluster
+            .inspect()
+            .recording("")
+            .events
+            .into_iter()
+            .map(|timed| timed.event)
+            .collect();
 
         // The first commit that is shown knows the key that it only reads, and the latest commit is
         // always shown.

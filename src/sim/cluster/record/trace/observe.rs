@@ -150,7 +150,7 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
         Observation::Reported { node, event } => node_event(now, node, event)?,
 
         Observation::Requested { id, client } => {
-            let what = OperationKind::of(&client.request.op).name();
+            let what = OperationKind::from_op(&client.request.op).name();
             TraceEvent {
                 what: Words(what),
                 key: Some(client.request.key.clone()),
@@ -159,7 +159,7 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
             }
         }
         Observation::Answered { id, client, answer } => {
-            let what = match OpStatus::of(answer) {
+            let what = match OpStatus::from_result(answer) {
                 OpStatus::Failed if answer.as_ref().is_err_and(Error::is_unanswered) => {
                     EventTopic::ReadUnanswered
                 }

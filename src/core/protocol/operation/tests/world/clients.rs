@@ -13,7 +13,7 @@ impl World {
         let tombstone = self.rng.roll(3) == 0;
         let value = (!tombstone).then(|| id.0.to_be_bytes().as_slice().into());
         let entry = Entry::new(value, version, None);
-        let deadline = self.now.plus(TIMEOUT);
+        let deadline = self.now + TIMEOUT;
         let plan = self.write_plan(epoch);
         let absent = self.some_absent();
         self.start(
@@ -35,7 +35,7 @@ impl World {
             CacheMode::Fill,
             absent,
             self.now,
-            self.now.plus(TIMEOUT),
+            self.now + TIMEOUT,
         );
         self.start(machine, false, repair, self.reported);
     }
@@ -56,7 +56,7 @@ impl World {
         plan: WritePlan,
         bound: Option<Version>,
     ) {
-        let deadline = self.now.plus(TIMEOUT);
+        let deadline = self.now + TIMEOUT;
         let acknowledged = BTreeSet::new();
         let running = Running {
             machine,
@@ -91,7 +91,7 @@ impl World {
                         && machine.is_speculative()
                         && self.rng.roll(2) == 1
                     {
-                        machine.withhold(to, self.now.plus(Duration::MILLISECOND));
+                        machine.withhold(to, self.now + Duration::MILLISECOND);
                     } else {
                         self.send(index, to, body);
                     }
@@ -156,7 +156,7 @@ impl World {
         let old = self.running[index].machine.version_of_put();
         self.forbid(index, old);
         self.running[index].round += 1;
-        let time = self.now.max(above.time).plus(Duration::from_micros(1));
+        let time = self.now.max(above.time) + Duration::from_micros(1);
         self.running[index].machine.set_version(Version {
             time,
             coordinator: NodeId(index as u32),

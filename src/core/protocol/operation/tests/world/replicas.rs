@@ -136,7 +136,7 @@ impl World {
 
     /// Advances time, and fires the timers that are due.
     pub(super) fn pass(&mut self, by: Duration) {
-        let until = self.now.plus(by);
+        let until = self.now + by;
         while let Some(at) = self.next_wake().filter(|at| *at <= until) {
             self.now = self.now.max(at);
             for index in 0..self.running.len() {
