@@ -6,11 +6,7 @@
 //! `cargo bench --bench sessions -- 600` runs for ten minutes; a minute unless told. Linux only: it
 //! asks `/proc`.
 
-#![expect(
-    clippy::expect_used,
-    clippy::disallowed_methods,
-    reason = "a bench is timed, and ends where it cannot go on"
-)]
+#![expect(clippy::disallowed_methods, reason = "a bench is timed, and ends where it cannot go on")]
 
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};

@@ -4,8 +4,6 @@
 //! The sources are read as text. That is enough, because rustfmt starts every import from this
 //! crate with `crate::`.
 
-#![expect(clippy::expect_used, reason = "a checker that cannot read the tree must say so")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;

@@ -1,8 +1,6 @@
 //! One node's store on a disk in memory: the table alone (versions, pages, digests), and puts and
 //! gets through it.
 
-#![expect(clippy::expect_used, reason = "a benchmark that cannot run has nothing to say")]
-
 use std::hint::black_box;
 use std::sync::Arc;
 

@@ -113,7 +113,6 @@ impl Failures {
 }
 
 impl Default for Measurement {
-    #[expect(clippy::expect_used, reason = "the bounds are valid constants")]
     fn default() -> Measurement {
         let calls = Histogram::new_with_bounds(1, LONGEST_CALL, DIGITS).expect("valid bounds");
         Measurement {

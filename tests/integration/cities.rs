@@ -1,7 +1,5 @@
 //! Keys and values for the tests that kill a process during a load.
 
-#![expect(clippy::expect_used, reason = "a test that cannot read its input must say so")]
-
 use std::path::Path;
 use std::{env, fs};
 

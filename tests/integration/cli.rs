@@ -1,7 +1,5 @@
 //! Helpers that run the `kvsim` binary and parse its output.
 
-#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
-
 mod advance;
 mod anomalies;
 mod balance;

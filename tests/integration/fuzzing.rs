@@ -3,7 +3,7 @@
 //! [`smoke`] generates the inputs with proptest. Set `PROPTEST_CASES` for more inputs, and
 //! `PROPTEST_RNG_SEED` for others.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "what fails here fails the test")]
+#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
 
 mod frames;
 mod grammar;

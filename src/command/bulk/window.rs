@@ -211,7 +211,6 @@ impl<B: Backend> PutWindow<B> {
     }
 }
 
-#[expect(clippy::expect_used, reason = "`put` adds to the batch on every other backend")]
 fn virtual_time(backend: &mut impl Backend) -> Time {
     Cluster::downcast(backend).expect("only a simulated cluster has puts in flight").now()
 }

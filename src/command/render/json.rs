@@ -76,10 +76,6 @@ pub fn line(value: &impl Serialize) -> Vec<u8> {
 }
 
 /// Returns the JSON of `value`'s `Serialize` implementation.
-#[expect(
-    clippy::expect_used,
-    reason = "only a bug can cause it: a skipped variant without an arm in `fields`"
-)]
 fn derived(value: impl Serialize) -> Value {
     serde_json::to_value(value).expect("a serializable value")
 }

@@ -504,10 +504,6 @@ impl TopologyRecord {
         (record.is_sound() && record.encode() == bytes).then_some(record)
     }
 
-    #[expect(
-        clippy::expect_used,
-        reason = "numbers, text and lists of known length always fit a growing vector"
-    )]
     fn encode(&self) -> Vec<u8> {
         let bytes = if has_zones(&self.members) || has_zones(self.next_members()) {
             let zones: Vec<&Zone> = self.everyone().map(|member| &member.zone).collect();

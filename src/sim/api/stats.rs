@@ -115,7 +115,6 @@ impl OpStats {
     }
 }
 
-#[expect(clippy::expect_used, reason = "three digits are a valid precision")]
 fn histogram() -> Histogram<u64> {
     Histogram::new(3).expect("a histogram of three digits")
 }

@@ -1,8 +1,6 @@
 //! Tests for the output, exit codes and cleanup of `kvsim benchmark`. The measured figures depend
 //! on the machine and are not checked.
 
-#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::path::Path;
 use std::process::Output;

@@ -3,8 +3,6 @@
 //! Its output is in `scripts/demo.snap`, and is regenerated with that of the
 //! [golden scripts](super::scripts).
 
-#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::process::{Command, Output, Stdio};
 

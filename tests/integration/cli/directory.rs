@@ -1,7 +1,5 @@
 //! Data directories: persistence across sessions, and the errors when one cannot be opened.
 
-#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};

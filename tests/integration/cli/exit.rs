@@ -1,7 +1,5 @@
 //! Arguments, streams and exit codes: what a shell script that calls the program relies on.
 
-#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

@@ -1,8 +1,6 @@
 //! Every text of `help`, every error of the grammar, completions and man pages, as a person sees
 //! them.
 
-#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
-
 use kvsim::command::grammar::{HelpSubject, SPECS, find as find_spec};
 use kvsim::command::help::text as help_text;
 use kvsim::command::parse;

@@ -2,8 +2,6 @@
 //! exits with 130.
 
 #![cfg(unix)]
-#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command};

@@ -1,8 +1,6 @@
 //! Sends `kill -9` to the program. A killed first start leaves no partial state, and a killed load
 //! loses no acknowledged key.
 
-#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;

@@ -2,8 +2,6 @@
 //! walkthrough.
 
 #![cfg(unix)]
-#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;

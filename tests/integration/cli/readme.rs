@@ -1,8 +1,6 @@
 //! Checks the README and the guide against the program: transcripts, generated lists, error codes,
 //! and links. `KVSIM_BLESS=1` rewrites the transcripts and the lists.
 
-#![expect(clippy::expect_used, reason = "a test that cannot read the page must say so")]
-
 mod lists;
 
 use std::collections::BTreeSet;

@@ -10,8 +10,6 @@
 //! INSTA_UPDATE=always cargo test golden -- --include-ignored
 //! ```
 
-#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
-
 use std::fs::{self, File};
 use std::io::{self, Read, Seek};
 use std::panic;

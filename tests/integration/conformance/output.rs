@@ -5,11 +5,7 @@
 //! or a cache holds, host IDs, and the epochs that joins have taken.
 
 #![cfg(unix)]
-#![expect(
-    clippy::expect_used,
-    clippy::unwrap_used,
-    reason = "a test that cannot run the program must say so"
-)]
+#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 use std::process::{Command, Output};
 

@@ -1,10 +1,6 @@
 //! `kvsim client` against real node processes: routing, unreachable nodes, and JSON output.
 
-#![expect(
-    clippy::expect_used,
-    clippy::unwrap_used,
-    reason = "a test that cannot run the program must say so"
-)]
+#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, UdpSocket};

@@ -54,10 +54,6 @@ type EncodedHardState = (u64, Option<NodeId>, Option<(u64, Vec<u8>, Vec<NodeId>)
 
 impl HardState {
     /// Encodes the hard state for a WAL, with postcard.
-    #[expect(
-        clippy::expect_used,
-        reason = "numbers and bytes of known length always fit a growing vector"
-    )]
     pub fn encode(&self) -> Vec<u8> {
         let accepted = self
             .accepted

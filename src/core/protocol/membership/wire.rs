@@ -74,10 +74,6 @@ impl<'a> Gossip<'a> {
             Vec::with_capacity(PREFIX + 32 + updates.len() * 12 + self.labels.len() * 24);
         // Only the first byte stays: the checksum overwrites the others below.
         bytes.resize(PREFIX, VERSION);
-        #[expect(
-            clippy::expect_used,
-            reason = "numbers, text and lists of known length always have a postcard form"
-        )]
         let mut bytes =
             postcard::to_extend(&(&self.head, updates, &self.labels, &self.wants), bytes)
                 .expect("gossip");
