@@ -255,8 +255,9 @@ impl KeyValueStore {
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Option<std::time::Duration>>, Error> {
         let inner = self.enter("ttl")?;
         let entry = inner.get(Key::new(key.as_ref())?, CacheMode::Fill)?;
-        let left = |at: Time| at.since(inner.now()).into();
-        Ok(entry.map(|entry| entry.expires.map(left)))
+        let Some(entry) = entry else { return Ok(None) };
+        let left = entry.expires.map(|at: Time| at.since(inner.now()).into());
+        Ok(Some(left))
     }
 
     /// Fsyncs every server's WAL now, whatever the policy. Writes acknowledged earlier then survive

@@ -92,6 +92,7 @@ use control_plane::ControlPlane;
 use coordinator::{Context, Coordinator, Task};
 use hinted_handoff::HintedHandoff;
 use local::Local;
+use std::collections::BTreeSet;
 
 /// The current time at a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -230,24 +231,16 @@ impl Node {
             None => Replica::open(disk, id, &label, uid, store, topology, cache)?,
         };
 
-        // Find out whether data was lost. Each check runs even if an earlier one fails, because the
-        // node must know what it may have lost even when the disk cannot record it.
-        let mut logged = replica.check_mark(&witness, &mut recovered);
+        // Find out whether data was lost.
+        let startup = Startup {
+            label: &label,
+            boot: config.boot,
+            acks_unsynced,
+            is_alone: config.is_alone,
+            newest_term: config.newest_term,
+        };
+        let logged = startup.check_for_loss(now, &replica, &witness, &mut recovered);
         witness.retain(|node| node != id);
-        logged = logged.and(replica.begin_boot(config.boot, acks_unsynced));
-        if replica.store().is_ballot_lost() {
-            // Only a restore returns the vote, and the node may have crashed after the restore but
-            // before regaining it.
-            logged = logged.and(replica.mark_recovering());
-        }
-        if config.is_alone {
-            logged = logged.and_then(|()| alone::reclaim_ring(&replica, &label));
-        }
-        // The wall clock in microseconds exceeds any term.
-        let newest_term = if config.is_alone { Some(now.wall.0) } else { config.newest_term };
-        if let Some(term) = newest_term {
-            logged = logged.and_then(|()| replica.replace_lost_vote(&mut recovered, term));
-        }
         // A full WAL accepts no more writes, so no vote or acknowledgement can depend on the
         // missing records.
         if !matches!(logged, Err(StorageError::DiskFull { .. })) {
@@ -256,12 +249,7 @@ impl Node {
 
         let adopted = replica.topology();
         let run = RunId(rng.next_u64());
-        let mut clock = HybridClock::new(id);
-        // Advance the clock past the last clear and every recovered version, which would otherwise
-        // hide new writes.
-        clock.observe(now.wall, adopted.record().cleared_before);
-        clock.observe(now.wall, recovered.newest.unwrap_or(Version::ZERO));
-        clock.observe(now.wall, Version { time: recovered.clock, ..Version::ZERO });
+        let mut clock = recover_clock(now, id, &adopted, &recovered);
         if !config.is_first {
             clock.restart(run.0 as u16);
         }
@@ -281,6 +269,7 @@ impl Node {
             local: Local::new(now, run, replica, clock, rng),
             late_answers: 0,
         };
+
         node.update_claim();
         node.coordinator.schedule_sweep(now, &node.local);
         if recovered.newest.is_some_and(|newest| is_from_future(newest, now.wall)) {
@@ -306,14 +295,8 @@ impl Node {
         // it forever.
         let is_distrusted = self.control.distrusts(self.id(), &envelope);
         if is_distrusted && !matches!(envelope.body, Body::RolledBack { .. }) {
-            self.local.send(
-                envelope.from,
-                RequestId::Agent,
-                Body::RolledBack { run: envelope.run },
-            );
-            return;
+            return self.report_rollback(&envelope);
         }
-
         if self.control.shuns(now, self.id(), envelope.from) {
             return self.turn_away(now, *envelope);
         }
@@ -333,46 +316,15 @@ impl Node {
             self.local.clock.observe(now.wall, version);
         }
 
-        // Each run numbers its tasks from 0, so a reply to an earlier run could be credited to an
-        // unrelated task.
-        let is_of_earlier_run = request_id.run().is_some_and(|run| run != self.local.run());
-        match (body, request_id) {
-            (Body::Request(request), _) => self.serve(now, from, request_id, &request),
-            (Body::Answer(_), _) if is_of_earlier_run => self.late_answers += 1,
-            (Body::Answer(answer), RequestId::Task { task, attempt, sent, .. }) => {
-                self.control.on_client_reply(now, from, sent);
-                self.handoff.on_late_confirmation(&mut self.local, from, request_id, &answer);
-                let (coordinator, mut cx) = self.split(now);
-                coordinator.on_reply(&mut cx, from, (task, attempt), sent, answer);
-            }
-            (Body::Answer(answer), RequestId::Hint { id, sent, .. }) => {
-                let membership = self.control.agent().membership();
-                if let Some(newer) = self.handoff.on_reply(
-                    now,
-                    &mut self.local,
-                    membership,
-                    from,
-                    (id, sent),
-                    answer,
-                ) {
-                    self.adopt(now, &newer);
-                    self.handoff.deliver(now, &mut self.local, self.control.agent().membership());
-                }
-            }
-            (Body::Answer(answer), RequestId::Change { change, id, .. }) => {
-                self.with_agent(now, |agent, now, _, out| {
-                    agent.on_answer(now, (from, run), (change, id), answer, out)
-                });
-            }
-            (Body::RolledBack { run }, _) if run == self.local.run() => {
-                self.on_rolled_back(now, from)
-            }
-            (Body::Answer(_), RequestId::Agent) | (Body::RolledBack { .. }, _) => {}
-            (Body::Agent(message), _) => {
-                self.with_agent(now, |agent, now, random, out| {
-                    agent.on_message(now, from, message, random, out)
-                });
-            }
+        match body {
+            Body::Request(request) => self.serve(now, from, request_id, &request),
+            Body::Answer(answer) => self.on_answer(now, from, run, request_id, answer),
+            Body::Agent(message) => self.with_agent(now, |agent, now, random, out| {
+                agent.on_message(now, from, message, random, out)
+            }),
+            Body::RolledBack { run } if run == self.local.run() => self.on_rolled_back(now, from),
+            // The report is about an earlier run of this node.
+            Body::RolledBack { .. } => {}
         }
     }
 
@@ -385,10 +337,12 @@ impl Node {
         }
 
         let mut staged = self.local.replica.stage(now.wall, request);
+        // A replica has no clock, so the node fills in the newest version.
         if let Ok(Staged { reply: Reply::Fenced { newest, .. }, .. }) = &mut staged {
             *newest = self.local.clock.newest();
         }
-        let is_done = staged.is_ok();
+        let is_staged = staged.is_ok();
+
         match staged {
             Ok(Staged { reply, durability: Durability::None }) => {
                 self.local.reply(from, id, Ok(reply))
@@ -402,7 +356,7 @@ impl Node {
         if matches!(request, Request::Fence { .. }) {
             // The replica learns the new topology even if its WAL has failed.
             self.control.on_adopted(now, &mut self.local, &mut self.handoff);
-        } else if is_done {
+        } else if is_staged {
             self.on_staged(now, id, request);
         }
     }
@@ -420,6 +374,53 @@ impl Node {
             (Request::Discard { .. }, _) => self.control.report_health(&self.local),
             _ => self.local.clock_watch.watch_new_values(now, request),
         }
+    }
+
+    /// Passes a reply from `peer_run` of the node `from` to the part that sent the request.
+    fn on_answer(
+        &mut self,
+        now: &Now,
+        from: NodeId,
+        peer_run: RunId,
+        request_id: RequestId,
+        answer: Result<Reply, Refusal>,
+    ) {
+        // Each run numbers its tasks from 0, so a reply to an earlier run could be credited to an
+        // unrelated task.
+        let is_of_earlier_run = request_id.run().is_some_and(|run| run != self.local.run());
+        if is_of_earlier_run {
+            self.late_answers += 1;
+            return;
+        }
+
+        match request_id {
+            RequestId::Task { task, attempt, sent, .. } => {
+                self.control.on_client_reply(now, from, sent);
+                self.handoff.on_late_confirmation(&mut self.local, from, request_id, &answer);
+                let (coordinator, mut cx) = self.split(now);
+                coordinator.on_reply(&mut cx, from, (task, attempt), sent, answer);
+            }
+            RequestId::Hint { id, sent, .. } => {
+                let membership = self.control.agent().membership();
+                let local = &mut self.local;
+                let newer = self.handoff.on_reply(now, local, membership, from, (id, sent), answer);
+                // The target is in a newer epoch, so the hints must be sent again in that epoch.
+                if let Some(topology) = newer {
+                    self.adopt(now, &topology);
+                    self.handoff.deliver(now, &mut self.local, self.control.agent().membership());
+                }
+            }
+            RequestId::Change { change, id, .. } => self.with_agent(now, |agent, now, _, out| {
+                agent.on_answer(now, (from, peer_run), (change, id), answer, out)
+            }),
+            RequestId::Agent => {}
+        }
+    }
+
+    /// Tells the distrusted sender of `envelope` that its WAL has lost synced records.
+    fn report_rollback(&mut self, envelope: &Envelope) {
+        let report = Body::RolledBack { run: envelope.run };
+        self.local.send(envelope.from, RequestId::Agent, report);
     }
 
     /// Handles a message from a removed node, which is only told that it has been removed.
@@ -465,24 +466,36 @@ impl Node {
 
         let mut replies = 0;
         for deferred in effects.drain(..) {
-            match (deferred, &committed) {
-                (Deferred::Reply(to, request_id, reply), _) => {
+            match deferred {
+                Deferred::Reply(to, request_id, reply) => {
                     replies += 1;
                     self.local.reply(to, request_id, committed.clone().map(|()| reply));
                 }
-                // A node with a full disk announces its incarnation anyway, or its peers would
-                // declare it dead and stop reading from it. If the next run reuses the incarnation,
-                // gossip tells it to pick a higher one. A vote is never sent before it is durable.
-                (Deferred::Agent(write), Ok(()))
-                | (Deferred::Agent(write @ DurableWrite::Incarnation(_)), Err(Refusal::ReadOnly)) =>
-                {
-                    self.with_agent(now, |agent, now, _, out| agent.on_durable(now, &write, out));
-                }
-                (Deferred::Agent(_), Err(_)) => {}
+                Deferred::Agent(write) => self.release_agent_write(now, &write, &committed),
             }
         }
         self.local.commits.finish(now, effects);
         Some(CommitResult { durability, replies, failure: committed.err() })
+    }
+
+    /// Lets the agent announce the vote or incarnation in `write`, if the commit's result allows.
+    fn release_agent_write(
+        &mut self,
+        now: &Now,
+        write: &DurableWrite,
+        committed: &Result<(), Refusal>,
+    ) {
+        let may_announce = match committed {
+            Ok(()) => true,
+            // A node with a full disk announces its incarnation anyway, or its peers would declare
+            // it dead and stop reading from it. If the next run reuses the incarnation, gossip
+            // tells it to pick a higher one. A vote is never sent before it is durable.
+            Err(Refusal::ReadOnly) => matches!(write, DurableWrite::Incarnation(_)),
+            Err(_) => false,
+        };
+        if may_announce {
+            self.with_agent(now, |agent, now, _, out| agent.on_durable(now, write, out));
+        }
     }
 
     /// Returns the monotonic time at which [`Node::on_time`] is due.
@@ -526,34 +539,37 @@ impl Node {
         let view = ClusterView { agent: self.control.agent() };
         match view.decide(now, &mut self.local, command)? {
             Decision::Start(change) => {
-                Ok(Admitted::Started(self.lead(now, change.clone()), change))
+                let id = self.lead(now, change.clone());
+                Ok(Admitted::Started(id, change))
             }
             Decision::Appoint(voters) => {
-                let appointed =
-                    |agent: &Agent| agent.election().appointment().map(|topology| topology.epoch());
-                let before = appointed(self.agent());
+                let before = self.appointment_epoch();
                 self.with_agent(now, |agent, now, random, out| {
                     agent.appoint(now, voters, random, out)
                 });
                 // The election ignores a repeated appointment.
-                if appointed(self.agent()) == before {
-                    Err(Rejection::Electing)
-                } else {
-                    Ok(Admitted::VotersAppointed)
+                if self.appointment_epoch() == before {
+                    return Err(Rejection::Electing);
                 }
+                Ok(Admitted::VotersAppointed)
             }
             Decision::GiveUpOn(dead) => {
                 self.with_agent(now, |agent, now, _, out| agent.give_up_on(now, &dead, out));
-                let nodes = self
-                    .agent()
-                    .change()
-                    .map(|(_, change)| change.given_up().clone())
-                    .unwrap_or_default();
+                let nodes = match self.agent().change() {
+                    Some((_, change)) => change.given_up().clone(),
+                    None => BTreeSet::new(),
+                };
                 Ok(Admitted::GaveUp { nodes, percent: self.view().percent_done() })
             }
         }
     }
 
+    /// Returns the epoch in which the operator has appointed voters, if any.
+    fn appointment_epoch(&self) -> Option<Epoch> {
+        self.agent().election().appointment().map(|topology| topology.epoch())
+    }
+
+    /// Starts a ring change as the leader.
     fn lead(&mut self, now: &Now, change: Change) -> ChangeId {
         let committed = Arc::clone(self.agent().election().committed());
         let id = self.agent().next_change();
@@ -706,7 +722,10 @@ impl Node {
     /// Returns the task that would accept a reply with `request_id`.
     pub fn task_of(&self, request_id: &RequestId) -> Option<&Task> {
         let RequestId::Task { run, task, attempt, .. } = *request_id else { return None };
-        self.coordinator.task(task, attempt).filter(|_| run == self.run())
+        if run != self.run() {
+            return None;
+        }
+        self.coordinator.task(task, attempt)
     }
 
     /// Returns the requests in progress, possibly with duplicates. Cleanup counts as
@@ -754,4 +773,62 @@ impl Node {
     pub fn view(&self) -> ClusterView<'_> {
         ClusterView { agent: self.agent() }
     }
+}
+
+/// The settings that decide what a starting node does about lost data. See [`NodeConfig`].
+struct Startup<'a> {
+    label: &'a Arc<str>,
+    boot: u128,
+    /// Set if the sync policy acknowledges writes before they are fsynced.
+    acks_unsynced: bool,
+    is_alone: bool,
+    newest_term: Option<u64>,
+}
+
+impl Startup<'_> {
+    /// Records whether the replica has lost data, and replaces a lost vote if that is safe.
+    fn check_for_loss(
+        &self,
+        now: &Now,
+        replica: &Replica,
+        witness: &Witness,
+        recovered: &mut RecoveredState,
+    ) -> Result<(), StorageError> {
+        // Each check runs even if an earlier one fails, because the node must know what it may have
+        // lost even when the disk cannot record it.
+        let mark_checked = replica.check_mark(witness, recovered);
+        let boot_checked = replica.begin_boot(self.boot, self.acks_unsynced);
+        // Only a restore returns the vote, and the node may have crashed after the restore but
+        // before regaining it.
+        let vote_checked =
+            if replica.store().is_ballot_lost() { replica.mark_recovering() } else { Ok(()) };
+        mark_checked?;
+        boot_checked?;
+        vote_checked?;
+
+        if self.is_alone {
+            alone::reclaim_ring(replica, self.label)?;
+        }
+        // The wall clock in microseconds exceeds any term.
+        let newest_term = if self.is_alone { Some(now.wall.0) } else { self.newest_term };
+        if let Some(term) = newest_term {
+            replica.replace_lost_vote(recovered, term)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns a clock that is past the last clear and every recovered version, which would otherwise
+/// hide new writes.
+fn recover_clock(
+    now: &Now,
+    id: NodeId,
+    adopted: &Topology,
+    recovered: &RecoveredState,
+) -> HybridClock {
+    let mut clock = HybridClock::new(id);
+    clock.observe(now.wall, adopted.record().cleared_before);
+    clock.observe(now.wall, recovered.newest.unwrap_or(Version::ZERO));
+    clock.observe(now.wall, Version { time: recovered.clock, ..Version::ZERO });
+    clock
 }

@@ -93,6 +93,151 @@ pub struct Ring {
     vnodes: u16,
 }
 
+// The interface for clusters, which identify nodes by id and keys by token.
+impl Ring {
+    /// Returns the distinct nodes that hold `token`, in preference order; none only if the ring has
+    /// no tokens. Takes expected O(1).
+    #[doc(hidden)]
+    pub fn owners(&self, token: Token) -> &Replicas {
+        let start = self.index.position(token);
+        let passed = self.tokens[start..].iter().take_while(|at| **at < token).count();
+        // Past the last token, wrap around to the first.
+        self.owners.get(start + passed).or(self.owners.first()).unwrap_or(&Replicas::NONE)
+    }
+
+    /// Returns the ranges whose replica set differs in `next`, ascending. This is the minimum that
+    /// a join or removal must move: each range is copied to the nodes that gain it, and discarded
+    /// by the nodes that lose it.
+    ///
+    /// Adjacent identical moves are merged, and a change of preference order alone is ignored.
+    /// O(tokens of both rings).
+    #[doc(hidden)]
+    pub fn diff(&self, next: &Ring) -> Vec<RangeMove> {
+        let mut moves = Vec::new();
+        let mut olds = self.ranges();
+        let mut news = next.ranges();
+        let mut old = olds.next();
+        let mut new = news.next();
+        // Both lists cover all tokens in order, so the two current ranges always overlap. In that
+        // overlap neither ring changes its replicas.
+        while let (Some((old_range, old_owners)), Some((new_range, new_owners))) = (old, new) {
+            let last = old_range.last.min(new_range.last);
+            if !old_owners.same_set(new_owners) {
+                let range = TokenRange { first: old_range.first.max(new_range.first), last };
+                push_joined(&mut moves, RangeMove { range, old: *old_owners, new: *new_owners });
+            }
+
+            if old_range.last == last {
+                old = olds.next();
+            }
+            if new_range.last == last {
+                new = news.next();
+            }
+        }
+        moves
+    }
+
+    /// Builds the ring of `members`, with each key on `copies` distinct nodes, or on all if there
+    /// are fewer. `copies` is clamped to 1 to [`MAX_COPIES`]. Takes O(t log t) for t tokens.
+    ///
+    /// A member without vnodes gets no keys. If members share a label, the one with the lowest id
+    /// gets the tokens of that label, and the tokens of the others depend on their ids too.
+    #[doc(hidden)]
+    pub fn from_members(members: &[Member], copies: u8) -> Ring {
+        let mut lowest_ids: BTreeMap<&str, NodeId> = BTreeMap::new();
+        for member in members {
+            let lowest = lowest_ids.entry(&member.label).or_insert(member.id);
+            *lowest = member.id.min(*lowest);
+        }
+
+        let claims = members.iter().flat_map(|member| {
+            let owns_label = lowest_ids.get(&*member.label) == Some(&member.id);
+            member_tokens(member, owns_label).map(move |token| (token, member))
+        });
+        let mut nodes: Box<[WeightedNode]> =
+            members.iter().map(WeightedNode::from_member).collect();
+        nodes.sort_by_key(|node| node.id);
+        Ring { nodes, ..Ring::place(claims.collect(), copies) }
+    }
+
+    /// Builds a ring from the members' tokens, given in any order. Leaves `nodes` empty.
+    fn place(mut claims: Vec<(Token, &Member)>, copies: u8) -> Ring {
+        // A token that several members claim goes to the smallest label, regardless of who joined
+        // first.
+        claims.sort_unstable_by_key(|&(token, member)| (token, &member.label, member.id));
+        claims.dedup_by_key(|(token, _)| *token);
+
+        let tokens: Box<[Token]> = claims.iter().map(|(token, _)| *token).collect();
+        let copies = copies.clamp(1, MAX_COPIES as u8);
+        let owners = replicas_by_token(&claims, copies.into());
+        Ring {
+            index: PrefixIndex::new(&tokens),
+            tokens,
+            owners,
+            nodes: Box::default(),
+            copies,
+            vnodes: DEFAULT_VNODES,
+        }
+    }
+
+    /// Returns true if `node` is a replica of every token of `range`.
+    pub(crate) fn owns_all(&self, node: NodeId, range: TokenRange) -> bool {
+        // Each arc ends at a token of the ring.
+        let first = self.tokens.partition_point(|token| *token < range.first);
+        let arc_ends = self.tokens[first..].iter().take_while(|token| **token < range.last);
+        arc_ends.chain([&range.last]).all(|token| self.owners(*token).contains(node))
+    }
+
+    /// Returns the ranges between adjacent tokens with their replicas, ascending. They cover the
+    /// ring exactly once; the range that wraps around is split in two. An empty ring yields one
+    /// range without replicas.
+    #[doc(hidden)]
+    pub fn ranges(&self) -> impl Iterator<Item = (TokenRange, &Replicas)> {
+        let after_last = match self.tokens.last() {
+            // No range follows a last token of `u64::MAX`.
+            Some(last) => last.0.checked_add(1),
+            None => Some(0),
+        };
+        let wrapped = after_last.map(|first| {
+            let range = TokenRange { first: Token(first), last: TokenRange::ALL.last };
+            (range, self.owners.first().unwrap_or(&Replicas::NONE))
+        });
+
+        let mut first = Token(0);
+        let between = self.tokens.iter().zip(&self.owners).map(move |(token, owners)| {
+            let range = TokenRange { first, last: *token };
+            first = Token(token.0.wrapping_add(1));
+            (range, owners)
+        });
+        between.chain(wrapped)
+    }
+
+    /// Returns the tokens with the node that each belongs to, ascending.
+    #[doc(hidden)]
+    pub fn tokens(&self) -> impl Iterator<Item = (Token, NodeId)> {
+        self.tokens
+            .iter()
+            .zip(&self.owners)
+            .filter_map(|(token, owners)| Some((*token, *owners.as_slice().first()?)))
+    }
+
+    /// Returns a hash of the tokens and owners, to check that nodes at the same epoch agree
+    /// (RING-7). O(tokens).
+    #[doc(hidden)]
+    pub fn fingerprint(&self) -> u64 {
+        let mut hash = Xxh3::new();
+        for (token, owners) in self.tokens.iter().zip(&self.owners) {
+            hash.update(&token.0.to_le_bytes());
+            hash.update(&[owners.as_slice().len() as u8]);
+            for node in owners.as_slice() {
+                hash.update(&node.0.to_le_bytes());
+            }
+        }
+        hash.digest()
+    }
+}
+
+// The interface for library users, who identify nodes by name and keys by their bytes.
 impl Ring {
     /// Returns a ring of nodes of weight 1, with 3 replicas of each key and 128 virtual nodes per
     /// node. A repeated name counts once.
@@ -147,23 +292,23 @@ impl Ring {
     /// assert_eq!(zones, ["east", "north", "west"]);
     /// ```
     pub fn add_node_in_zone(&mut self, name: &str, weight: f64, zone: &str) -> bool {
-        let is_new = !self.contains(name);
-        if is_new {
-            let mut nodes = self.nodes.to_vec();
-            nodes.push(WeightedNode::new(name, weight, Zone::new(zone)));
-            *self = Ring::from_nodes(nodes, self.copies, self.vnodes);
+        if self.contains(name) {
+            return false;
         }
-        is_new
+        let mut nodes = self.nodes.to_vec();
+        nodes.push(WeightedNode::new(name, weight, Zone::new(zone)));
+        *self = Ring::from_nodes(nodes, self.copies, self.vnodes);
+        true
     }
 
     /// Removes a node. Returns false if the ring has no node of that name.
     pub fn remove_node(&mut self, name: &str) -> bool {
-        let is_known = self.contains(name);
-        if is_known {
-            let others = self.nodes.iter().filter(|node| *node.label != *name);
-            *self = Ring::from_nodes(others.cloned().collect(), self.copies, self.vnodes);
+        if !self.contains(name) {
+            return false;
         }
-        is_known
+        let others = self.nodes.iter().filter(|node| *node.label != *name);
+        *self = Ring::from_nodes(others.cloned().collect(), self.copies, self.vnodes);
+        true
     }
 
     /// Returns the names of the nodes, sorted.
@@ -179,7 +324,9 @@ impl Ring {
 
     /// Returns the first replica of `key`, or `None` if the ring has no nodes.
     pub fn primary(&self, key: impl AsRef<[u8]>) -> Option<&str> {
-        self.label(*self.owners(Token::from_key(key.as_ref())).as_slice().first()?)
+        let owners = self.owners(Token::from_key(key.as_ref()));
+        let first = owners.as_slice().first()?;
+        self.label(*first)
     }
 
     /// Returns the distinct nodes that hold `key`, in preference order. A ring with fewer nodes
@@ -208,8 +355,12 @@ impl Ring {
     #[inline]
     fn label(&self, id: NodeId) -> Option<&str> {
         // Fast path: in a ring built by `from_nodes`, a node's id is its index.
-        let guess = self.nodes.get(id.0 as usize).filter(|node| node.id == id);
-        let node = guess.or_else(|| self.nodes.iter().find(|node| node.id == id))?;
+        if let Some(node) = self.nodes.get(id.0 as usize)
+            && node.id == id
+        {
+            return Some(&node.label);
+        }
+        let node = self.nodes.iter().find(|node| node.id == id)?;
         Some(&node.label)
     }
 
@@ -316,147 +467,6 @@ impl WeightedNode {
     }
 }
 
-// The interface for clusters, which identify nodes by id and keys by token.
-impl Ring {
-    /// Builds the ring of `members`, with each key on `copies` distinct nodes, or on all if there
-    /// are fewer. `copies` is clamped to 1 to [`MAX_COPIES`]. Takes O(t log t) for t tokens.
-    ///
-    /// A member without vnodes gets no keys. If members share a label, the one with the lowest id
-    /// gets the tokens of that label, and the tokens of the others depend on their ids too.
-    #[doc(hidden)]
-    pub fn from_members(members: &[Member], copies: u8) -> Ring {
-        let mut lowest_ids: BTreeMap<&str, NodeId> = BTreeMap::new();
-        for member in members {
-            let lowest = lowest_ids.entry(&member.label).or_insert(member.id);
-            *lowest = member.id.min(*lowest);
-        }
-
-        let claims = members.iter().flat_map(|member| {
-            let owns_label = lowest_ids.get(&*member.label) == Some(&member.id);
-            member_tokens(member, owns_label).map(move |token| (token, member))
-        });
-        let mut nodes: Box<[WeightedNode]> =
-            members.iter().map(WeightedNode::from_member).collect();
-        nodes.sort_by_key(|node| node.id);
-        Ring { nodes, ..Ring::place(claims.collect(), copies) }
-    }
-
-    /// Builds a ring from the members' tokens, given in any order. Leaves `nodes` empty.
-    fn place(mut claims: Vec<(Token, &Member)>, copies: u8) -> Ring {
-        // A token that several members claim goes to the smallest label, regardless of who joined
-        // first.
-        claims.sort_unstable_by_key(|&(token, member)| (token, &member.label, member.id));
-        claims.dedup_by_key(|(token, _)| *token);
-
-        let tokens: Box<[Token]> = claims.iter().map(|(token, _)| *token).collect();
-        let copies = copies.clamp(1, MAX_COPIES as u8);
-        let owners = replicas_by_token(&claims, copies.into());
-        Ring {
-            index: PrefixIndex::new(&tokens),
-            tokens,
-            owners,
-            nodes: Box::default(),
-            copies,
-            vnodes: DEFAULT_VNODES,
-        }
-    }
-
-    /// Returns the distinct nodes that hold `token`, in preference order; none only if the ring has
-    /// no tokens. Takes expected O(1).
-    #[doc(hidden)]
-    pub fn owners(&self, token: Token) -> &Replicas {
-        let start = self.index.position(token);
-        let passed = self.tokens[start..].iter().take_while(|at| **at < token).count();
-        // Past the last token, wrap around to the first.
-        self.owners.get(start + passed).or(self.owners.first()).unwrap_or(&Replicas::NONE)
-    }
-
-    /// Returns true if `node` is a replica of every token of `range`.
-    pub(crate) fn owns_all(&self, node: NodeId, range: TokenRange) -> bool {
-        // Each arc ends at a token of the ring.
-        let first = self.tokens.partition_point(|token| *token < range.first);
-        let arc_ends = self.tokens[first..].iter().take_while(|token| **token < range.last);
-        arc_ends.chain([&range.last]).all(|token| self.owners(*token).contains(node))
-    }
-
-    /// Returns the ranges whose replica set differs in `next`, ascending. This is the minimum that
-    /// a join or removal must move: each range is copied to the nodes that gain it, and discarded
-    /// by the nodes that lose it.
-    ///
-    /// Adjacent identical moves are merged, and a change of preference order alone is ignored.
-    /// O(tokens of both rings).
-    #[doc(hidden)]
-    pub fn diff(&self, next: &Ring) -> Vec<RangeMove> {
-        let mut moves = Vec::new();
-        let mut olds = self.ranges();
-        let mut news = next.ranges();
-        let mut old = olds.next();
-        let mut new = news.next();
-        // Both lists cover all tokens in order, so the two current ranges always overlap. In that
-        // overlap neither ring changes its replicas.
-        while let (Some((old_range, old_owners)), Some((new_range, new_owners))) = (old, new) {
-            let last = old_range.last.min(new_range.last);
-            if !old_owners.same_set(new_owners) {
-                let range = TokenRange { first: old_range.first.max(new_range.first), last };
-                push_joined(&mut moves, RangeMove { range, old: *old_owners, new: *new_owners });
-            }
-
-            if old_range.last == last {
-                old = olds.next();
-            }
-            if new_range.last == last {
-                new = news.next();
-            }
-        }
-        moves
-    }
-
-    /// Returns the ranges between adjacent tokens with their replicas, ascending. They cover the
-    /// ring exactly once; the range that wraps around is split in two. An empty ring yields one
-    /// range without replicas.
-    #[doc(hidden)]
-    pub fn ranges(&self) -> impl Iterator<Item = (TokenRange, &Replicas)> {
-        // No range follows a last token of `u64::MAX`.
-        let behind_last = self.tokens.last().map_or(Some(0), |last| last.0.checked_add(1));
-        let wrapped = behind_last.map(|first| {
-            let range = TokenRange { first: Token(first), last: TokenRange::ALL.last };
-            (range, self.owners.first().unwrap_or(&Replicas::NONE))
-        });
-
-        let mut first = Token(0);
-        let between = self.tokens.iter().zip(&self.owners).map(move |(token, owners)| {
-            let range = TokenRange { first, last: *token };
-            first = Token(token.0.wrapping_add(1));
-            (range, owners)
-        });
-        between.chain(wrapped)
-    }
-
-    /// Returns the tokens with the node that each belongs to, ascending.
-    #[doc(hidden)]
-    pub fn tokens(&self) -> impl Iterator<Item = (Token, NodeId)> {
-        self.tokens
-            .iter()
-            .zip(&self.owners)
-            .filter_map(|(token, owners)| Some((*token, *owners.as_slice().first()?)))
-    }
-
-    /// Returns a hash of the tokens and owners, to check that nodes at the same epoch agree
-    /// (RING-7). O(tokens).
-    #[doc(hidden)]
-    pub fn fingerprint(&self) -> u64 {
-        let mut hash = Xxh3::new();
-        for (token, owners) in self.tokens.iter().zip(&self.owners) {
-            hash.update(&token.0.to_le_bytes());
-            hash.update(&[owners.as_slice().len() as u8]);
-            for node in owners.as_slice() {
-                hash.update(&node.0.to_le_bytes());
-            }
-        }
-        hash.digest()
-    }
-}
-
 /// Maps the top bits of a hash to the first token to look at. There are at least as many prefixes
 /// as tokens, and hashes are uniform, so few tokens share one.
 #[derive(Clone, PartialEq)]
@@ -489,10 +499,17 @@ impl PrefixIndex {
     }
 }
 
-/// Returns `vnodes` times `weight`, rounded and clamped to between 1 and [`MAX_VNODES`].
-pub(crate) fn weighted_vnodes(vnodes: u16, weight: f64) -> u16 {
+/// Returns the number of virtual nodes that `weight` stands for, if weight 1 has `vnodes`.
+///
+/// The result may be out of range or NaN, so that a caller can reject the weight and say why.
+pub fn unclamped_vnodes(vnodes: u16, weight: f64) -> f64 {
+    (f64::from(vnodes) * weight).round()
+}
+
+/// Like [`unclamped_vnodes`], but clamped to between 1 and [`MAX_VNODES`].
+pub fn weighted_vnodes(vnodes: u16, weight: f64) -> u16 {
     // The cast saturates, and turns NaN into 0.
-    ((f64::from(vnodes) * weight).round() as u16).clamp(1, MAX_VNODES)
+    (unclamped_vnodes(vnodes, weight) as u16).clamp(1, MAX_VNODES)
 }
 
 /// Returns the tokens of one member. Each is the hash of its label, a zero byte and the vnode's
@@ -533,6 +550,7 @@ fn put_first<'a>(replicas: &mut Vec<&'a Member>, first: &'a Member, copies: usiz
     replicas.insert(0, first);
 
     if replicas.len() > copies {
+        // Drop the node with the most earlier nodes in its own zone, and the last among equals.
         let rank = |at: usize| {
             replicas[..at].iter().filter(|earlier| earlier.zone == replicas[at].zone).count()
         };

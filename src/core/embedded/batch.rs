@@ -107,9 +107,10 @@ impl KeyValueStore {
             .into_iter()
             .map(|key| Key::new(key.as_ref()))
             .collect::<Result<BTreeSet<_>, _>>()?;
+        let keys: Vec<Key> = keys.into_iter().collect();
 
         let mut removed = 0;
-        for chunk in keys.into_iter().collect::<Vec<_>>().chunks(CHUNK) {
+        for chunk in keys.chunks(CHUNK) {
             inner.reservations.wait(chunk.iter().map(Key::token));
             // No other write may come between the read and the delete, or the count would be wrong.
             let _alone = inner.stripes.own_each(chunk.iter().map(Key::token));

@@ -264,7 +264,10 @@ pub fn planned(op: FinishedOp<'_>, kind: ReadOrWrite) -> Result<&mut RunningOp, 
 
 impl NodeFacts for InlineDriver {
     fn name(&self, node: NodeId) -> String {
-        self.topology().label(node).map_or("a node that left", |label| label).to_owned()
+        match self.topology().label(node) {
+            Some(label) => label.to_string(),
+            None => "a node that left".to_owned(),
+        }
     }
 
     fn is_alive(&self, _: NodeId) -> bool {

@@ -191,7 +191,7 @@ impl Iterator for Iter {
         let entered = self.store.enter("iter");
         let was_refused = mem::replace(&mut self.is_refused, entered.is_err());
         if let Err(error) = entered {
-            return (!was_refused).then_some(Err(error));
+            return if was_refused { None } else { Some(Err(error)) };
         }
 
         loop {
@@ -237,7 +237,9 @@ pub fn count(inner: &StoreInner) -> u64 {
     let mut has_all_copies = true;
     each_key(inner, |_, holders| {
         keys += 1;
-        has_all_copies &= totals.is_some_and(|totals| holders.len() as u64 == totals.copies);
+        if totals.is_none_or(|totals| holders.len() as u64 != totals.copies) {
+            has_all_copies = false;
+        }
     });
 
     // The total is higher than `keys * copies` if a server still has a value of a deleted key. The

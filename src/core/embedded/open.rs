@@ -90,6 +90,7 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
         }
     }
 
+    // The newest topology in any WAL decides which servers the store has.
     let newest = found.topologies.iter().max_by_key(|topology| topology.epoch());
     let newest = newest.cloned().unwrap_or_else(|| inner.topology());
     let members = newest.nodes();
@@ -107,6 +108,8 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
     if let Some(directory) = &inner.directory {
         directory.forget_closed()?;
     }
+
+    // Install the servers, and remove the directories that the topology does not name.
     inner.driver.adopt(Arc::clone(&newest));
     for (label, replica) in found.opened {
         let node = replica.id();
@@ -120,6 +123,7 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
         inner.remove_directory(label);
     }
 
+    // A full disk does not fail the open, because the data can still be read.
     let note = match inner.finish_recovery(&newest, found.cleared_before, found.closed.is_known()) {
         Err(Error::Storage(StorageError::DiskFull { file })) => Some(inner.stop_writes(&file)),
         finished => finished?,
@@ -250,14 +254,15 @@ impl StoreInner {
         }
 
         let nodes = list(&restored);
-        Ok(Some(if possible_loss {
+        let note = if possible_loss {
             format!(
                 "the last writes to {nodes} may be lost, as after a power loss; the replicas were \
                  merged, so only writes that none of them kept are gone"
             )
         } else {
             format!("the lost writes of {nodes} were restored from the other replicas")
-        }))
+        };
+        Ok(Some(note))
     }
 
     /// Finishes a clear that is in a WAL but not in the topology. That server has already dropped
@@ -334,9 +339,8 @@ impl StoreRecovery {
             replica.is_recovering(),
         )?;
         replica.check_mark(&self.marks, &mut recovered)?;
-        inner
-            .notes
-            .extend(recovered.wal.note(label).into_iter().chain(recovered.rollback_note(label)));
+        inner.notes.extend(recovered.wal.note(label));
+        inner.notes.extend(recovered.rollback_note(label));
 
         // New versions must be above those in the WAL, even if the machine's clock was set back
         // since.
@@ -414,7 +418,10 @@ impl StoreRecovery {
         inner: &mut StoreInner,
         newest: &Topology,
     ) -> Result<(), StorageError> {
-        for joiner in newest.nodes().iter().filter(|node| !newest.record().members.contains(node)) {
+        for joiner in newest.nodes() {
+            if newest.record().members.contains(&joiner) {
+                continue;
+            }
             if let Some(index) = self.orphans.iter().position(|orphan| **orphan == *joiner.label) {
                 self.orphans.remove(index);
                 self.open(inner, &joiner.label)?;

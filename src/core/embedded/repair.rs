@@ -19,7 +19,7 @@ pub type WriteMark = (Epoch, u64);
 
 impl StoreInner {
     /// Synchronizes the servers whose WALs have not failed. Fails if there is no server (E135).
-    pub fn repair(&self, _alone: &RingGuard) -> Result<TransferStats, Error> {
+    pub fn repair(&self, _guard: &RingGuard) -> Result<TransferStats, Error> {
         let topology = self.settled_topology()?;
         if topology.record().members.is_empty() {
             return Err(Error::NoNodes);
@@ -39,18 +39,18 @@ impl StoreInner {
     }
 
     /// Purges deleted and expired entries. Repairs first, unless the servers were in sync at the
-    /// mark `equal` and no write has missed one since. Returns the mark for the next call.
+    /// mark `last_in_sync` and no write has missed one since. Returns the mark for the next call.
     pub fn collect_garbage(
         &self,
-        alone: &RingGuard,
-        equal: Option<WriteMark>,
+        guard: &RingGuard,
+        last_in_sync: Option<WriteMark>,
     ) -> Result<Option<WriteMark>, Error> {
         // The order matters: all writes before `quiet` must have finished for the mark to include
         // their misses.
         let quiet = self.quiet_time();
         let mark = self.write_mark();
-        if mark.is_none() || mark != equal {
-            let moved = self.repair(alone)?;
+        if mark.is_none() || mark != last_in_sync {
+            let moved = self.repair(guard)?;
             // A server that the repair left out may still differ from the others.
             return Ok(if moved.left_out.is_empty() { mark } else { None });
         }
@@ -58,20 +58,25 @@ impl StoreInner {
         let topology = self.settled_topology()?;
         let collection = RingChange::collect_garbage(Arc::clone(&topology), quiet, self.now());
         self.complete(&topology, collection)?;
-        Ok(equal)
+        Ok(last_in_sync)
     }
 
     /// Returns `None` while a server may lack data for a reason other than a missed write.
     fn write_mark(&self) -> Option<WriteMark> {
         let topology = self.driver.topology();
         let nodes = self.driver.nodes();
-        let is_sound = |replica: &Arc<Replica>| {
-            !replica.has_foreign_data()
-                && !replica.is_recovering()
-                && replica.store().failure().is_none()
-        };
-        let are_sound = topology.stage().is_none() && nodes.iter().all(is_sound);
-        are_sound.then(|| (topology.epoch(), self.driver.missed()))
+        if topology.stage().is_some() {
+            return None;
+        }
+        for replica in nodes.iter() {
+            if replica.has_foreign_data()
+                || replica.is_recovering()
+                || replica.store().failure().is_some()
+            {
+                return None;
+            }
+        }
+        Some((topology.epoch(), self.driver.missed()))
     }
 
     /// Returns a time such that every write with an earlier version has finished. A
@@ -99,7 +104,7 @@ impl StoreInner {
 #[derive(Debug, Default)]
 pub struct GcSchedule {
     /// The mark at which all servers were last equal.
-    equal: Option<WriteMark>,
+    last_in_sync: Option<WriteMark>,
     /// The garbage that the last pass left for a later one.
     left: u64,
     /// The time of the next scheduled pass. Only garbage far above `left` triggers an earlier one.
@@ -132,9 +137,9 @@ impl GcSchedule {
             return;
         }
 
-        let Some(alone) = inner.ring_lock.try_in_background() else { return };
+        let Some(guard) = inner.ring_lock.try_in_background() else { return };
         // A WAL that has failed reports it to the next writer.
-        self.equal = inner.collect_garbage(&alone, self.equal).ok().flatten();
+        self.last_in_sync = inner.collect_garbage(&guard, self.last_in_sync).ok().flatten();
         let ended = inner.now();
         let (_, left) = inner.gc_counts();
         self.left = left;

@@ -85,12 +85,21 @@ impl Reservations {
     ) -> MutexGuard<'a, Queue> {
         loop {
             let now = self.clock.now();
-            let earlier = queue.by_ticket.range(..ticket).map(|(_, earlier)| earlier);
-            let blocking = earlier.filter(|earlier| !earlier.tokens.is_disjoint(tokens));
-            // A lease that has not begun has all its time left.
-            let left =
-                blocking.map(|earlier| earlier.ends.map_or(LEASE, |ends| ends.since(now))).max();
-            let Some(left) = left.filter(|left| *left > Duration::ZERO) else { return queue };
+            let mut left = Duration::ZERO;
+            for (_, earlier) in queue.by_ticket.range(..ticket) {
+                if earlier.tokens.is_disjoint(tokens) {
+                    continue;
+                }
+                left = match earlier.ends {
+                    Some(ends) => left.max(ends.since(now)),
+                    // A lease that has not begun has all its time left.
+                    None => left.max(LEASE),
+                };
+            }
+            if left == Duration::ZERO {
+                return queue;
+            }
+
             let woken = self.released.wait_timeout(queue, left.into());
             (queue, _) = woken.unwrap_or_else(PoisonError::into_inner);
         }
@@ -106,7 +115,9 @@ impl Reservations {
 
         let mut queue = self.wait_for_earlier(queue, ticket, tokens);
         let ends = self.clock.now() + LEASE;
-        queue.by_ticket.entry(ticket).and_modify(|own| own.ends = Some(ends));
+        if let Some(own) = queue.by_ticket.get_mut(&ticket) {
+            own.ends = Some(ends);
+        }
         ticket
     }
 

@@ -173,7 +173,10 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn server_for_key(&self, key: impl AsRef<[u8]>) -> Result<String, Error> {
-        self.servers_for_key(key)?.into_iter().next().ok_or_else(|| ClusterError::NoNodes.into())
+        match self.servers_for_key(key)?.into_iter().next() {
+            Some(primary) => Ok(primary),
+            None => Err(ClusterError::NoNodes.into()),
+        }
     }
 
     /// Returns the servers that hold a key, in the order of its preference list.
@@ -209,7 +212,7 @@ impl KeyValueStore {
     /// ```
     pub fn ring_change(&self) -> Option<u8> {
         let inner = self.inner();
-        inner.driver.topology().stage().map(|_| inner.progress())
+        if inner.driver.topology().stage().is_some() { Some(inner.progress()) } else { None }
     }
 
     /// Removes all data and all servers, after waiting for any ring change on another thread.
@@ -321,10 +324,9 @@ impl StoreInner {
     /// Returns the change that removes `leaver`, if the [rule](node::removal) allows it. All
     /// servers count as up.
     fn check_removal(&self, topology: &Topology, leaver: NodeId) -> ChangeResult<Change> {
-        node::removal(topology, &BTreeSet::from([leaver]), false, &|_| MemberHealth::UP, || {
-            listing::count(self)
-        })
-        .map_err(|rejection| rejected(rejection, topology))
+        let leavers = BTreeSet::from([leaver]);
+        node::removal(topology, &leavers, false, &|_| MemberHealth::UP, || listing::count(self))
+            .map_err(|rejection| rejected(rejection, topology))
     }
 
     /// Removes the last server if it has no keys. Writes are blocked from the count until the
@@ -391,22 +393,29 @@ impl StoreInner {
     /// That clears once a WAL works again, or the store is reopened.
     pub fn changeable_topology(&self) -> ChangeResult<Arc<Topology>> {
         let topology = self.settled_topology()?;
-        let is_kept = |replica: &&Arc<Replica>| topology.label(replica.id()).is_none();
-        // The label is only in the server's own topology, which dates from the failed join.
-        let with_label = |replica: &Arc<Replica>| {
-            Some((replica.id(), replica.topology().label(replica.id())?.clone()))
-        };
+
         // Collect first: `retire` would spin forever while this thread holds the node table.
-        let kept: Vec<(NodeId, Arc<str>)> =
-            self.driver.nodes().iter().filter(is_kept).filter_map(with_label).collect();
-        for (node, label) in &kept {
+        let mut leftovers: Vec<(NodeId, Arc<str>)> = Vec::new();
+        for replica in self.driver.nodes().iter() {
+            let node = replica.id();
+            // The label is only in the server's own topology, which dates from the failed join.
+            if topology.label(node).is_none()
+                && let Some(label) = replica.topology().label(node)
+            {
+                leftovers.push((node, Arc::clone(label)));
+            }
+        }
+        for (node, label) in &leftovers {
             self.retire_if_known(*node, label);
         }
 
         let nodes = self.driver.nodes();
-        let Some(kept) = nodes.iter().find(is_kept) else { return Ok(topology) };
-        let failure = nodes.iter().find_map(|replica| replica.store().failure());
-        Err(failure.map_or_else(|| self.aborted(kept.id(), &topology), ClusterError::Storage))
+        let leftover = nodes.iter().find(|replica| topology.label(replica.id()).is_none());
+        let Some(leftover) = leftover else { return Ok(topology) };
+        match nodes.iter().find_map(|replica| replica.store().failure()) {
+            Some(failure) => Err(ClusterError::Storage(failure)),
+            None => Err(self.aborted(leftover.id(), &topology)),
+        }
     }
 
     /// Finishes any change that a panic or a crash interrupted, removes the server that it leaves
@@ -416,10 +425,10 @@ impl StoreInner {
         if found.stage().is_some() {
             // An abort also ends the change, and restores the old ring.
             self.drive(&found, RingChange::resume(Arc::clone(&found), self.now()))?;
-            for member in
-                found.nodes().iter().filter(|member| self.topology().label(member.id).is_none())
-            {
-                self.retire(member.id, &member.label);
+            for member in found.nodes() {
+                if self.topology().label(member.id).is_none() {
+                    self.retire(member.id, &member.label);
+                }
             }
         }
         Ok(self.topology())
@@ -450,10 +459,10 @@ impl StoreInner {
     /// else E136.
     pub fn aborted(&self, silent: NodeId, topology: &Topology) -> ClusterError {
         let failure = self.driver.nodes().get(silent).and_then(|replica| replica.store().failure());
-        failure.map_or(
-            ClusterError::ChangeAborted { label: label_in(topology, silent) },
-            ClusterError::Storage,
-        )
+        match failure {
+            Some(failure) => ClusterError::Storage(failure),
+            None => ClusterError::ChangeAborted { label: label_in(topology, silent) },
+        }
     }
 
     /// Removes a server whose join has failed, if another WAL has recorded the abort. Otherwise the
@@ -546,5 +555,8 @@ fn rejected(rejection: Rejection, topology: &Topology) -> ClusterError {
 }
 
 fn label_in(topology: &Topology, node: NodeId) -> String {
-    topology.label(node).map_or("the new server", |label| label).to_owned()
+    match topology.label(node) {
+        Some(label) => label.to_string(),
+        None => "the new server".to_owned(),
+    }
 }

@@ -92,19 +92,16 @@ impl KeyValueStore {
 
         let mut servers = Vec::new();
         for member in &topology.record().members {
-            let stored = inner
-                .driver
-                .nodes()
-                .get(member.id)
-                .map(|replica| replica.store().stats())
-                .unwrap_or_default();
+            // Another thread may have removed the server since the topology was read.
+            let stored = inner.driver.nodes().get(member.id).map(|replica| replica.store().stats());
+            let stored = stored.unwrap_or_default();
             let ServerCounts { held, primaries } = counts.remove(&member.id).unwrap_or_default();
             servers.push(ServerStats {
                 label: member.label.to_string(),
                 vnodes: member.vnodes,
                 keys: held,
                 primaries,
-                share: primaries as f64 / keys.max(1) as f64,
+                share: if keys == 0 { 0.0 } else { primaries as f64 / keys as f64 },
                 cache_hits: stored.hits,
                 cache_misses: stored.misses,
                 log_bytes: stored.log_bytes,

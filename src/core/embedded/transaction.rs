@@ -130,10 +130,8 @@ impl Txn<'_> {
             let changed = txn.draft.changed(&key, &KeyChange::Increment(by), None);
             let KeyWrite { value, expiry } =
                 changed.map_err(|reason| ClusterError::unchanged(&key, reason))?;
-            let text = value.unwrap_or_default();
-            let Some(sum) = parse_integer(&text) else {
-                unreachable!("an increment writes an integer")
-            };
+            let text = value.expect("an increment writes a value");
+            let sum = parse_integer(&text).expect("an increment writes an integer");
             txn.write(key, &text, expiry)?;
             Ok(sum)
         })
@@ -367,19 +365,25 @@ impl StoreInner {
         let mut results = Vec::with_capacity(steps.len());
         let mut writes = Vec::new();
         for ((key, step), old) in steps.iter().zip(olds) {
-            let next = old.as_ref().ok().and_then(|old| self.successor_by(step, old));
-            let has_written = next.is_some();
-            if let Some(next) = &next {
-                writes.push((results.len(), key.clone(), next.clone()));
-            }
-            let failure =
-                |outcome: Failure| Box::new(StepFailure { key: key.clone(), outcome: *outcome });
-            results.push(
-                old.map(|old| StepSuccess { entry: next.unwrap_or(old), has_written })
-                    .map_err(failure),
-            );
+            let old = match old {
+                Ok(old) => old,
+                Err(outcome) => {
+                    results
+                        .push(Err(Box::new(StepFailure { key: key.clone(), outcome: *outcome })));
+                    continue;
+                }
+            };
+            let success = match self.successor_by(step, &old) {
+                Some(next) => {
+                    writes.push((results.len(), key.clone(), next.clone()));
+                    StepSuccess { entry: next, has_written: true }
+                }
+                None => StepSuccess { entry: old, has_written: false },
+            };
+            results.push(Ok(success));
         }
 
+        // The writes run as one batch. A write that fails replaces its step's result.
         let puts = writes
             .iter()
             .map(|(_, key, entry)| self.driver.start_put(key.clone(), entry.clone(), level));
@@ -431,7 +435,8 @@ fn found(op: FinishedOp) -> Result<Entry, Failure> {
 }
 
 fn stored(op: FinishedOp) -> Result<(), Failure> {
-    match op.map_err(|no_plan| Box::new(Err(no_plan.into())))?.take_outcome() {
+    let op = op.map_err(|no_plan| Box::new(Err(no_plan.into())))?;
+    match op.take_outcome() {
         Ok(Outcome::Stored { .. }) => Ok(()),
         failed => Err(Box::new(failed)),
     }

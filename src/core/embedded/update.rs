@@ -216,8 +216,9 @@ impl KeyValueStore {
     pub fn set_ttl(&self, key: impl AsRef<[u8]>, ttl: Option<Duration>) -> Result<bool, Error> {
         let inner = self.enter("set_ttl")?;
         inner.update(key.as_ref(), |old| {
-            let with_ttl = |old: &Entry| inner.entry(old.value.clone(), ttl.map(Into::into));
-            Ok((old.map(with_ttl), old.is_some()))
+            let Some(old) = old else { return Ok((None, false)) };
+            let next = inner.entry(old.value.clone(), ttl.map(Into::into));
+            Ok((Some(next), true))
         })
     }
 }
@@ -252,13 +253,15 @@ impl StoreInner {
 
     /// Returns the tombstone for a key, or `None` if the read proved the key absent.
     pub fn removal(&self, existed: bool) -> Option<Entry> {
+        if existed || self.reads_may_miss_writes() { Some(self.entry(None, None)) } else { None }
+    }
+
+    /// Returns true unless R + W > N, which makes every read overlap every write.
+    fn reads_may_miss_writes(&self) -> bool {
         let read = self.settings.read_level;
         let write = self.settings.write_level;
-        // Unless R + W > N, the read may have missed the value to delete. With few servers N is
-        // below `copies`, so check every N up to that.
-        let may_miss =
-            || (1..=usize::from(self.settings.copies)).any(|n| read.need(n) + write.need(n) <= n);
-        (existed || may_miss()).then(|| self.entry(None, None))
+        // With few servers N is below `copies`, so check every N up to that.
+        (1..=usize::from(self.settings.copies)).any(|n| read.need(n) + write.need(n) <= n)
     }
 
     /// Returns an entry with a new value and the expiry of the old one.

@@ -52,69 +52,89 @@ pub fn error(
     coordinator: NodeId,
     facts: &impl NodeFacts,
 ) -> Error {
-    let is_write = attempt == ReadOrWrite::Write;
-    let (need, replicas) = match outcome {
+    match outcome {
+        Ok(Outcome::Failed(votes)) => failure_error(votes, attempt, facts),
+        Ok(Outcome::Indeterminate(votes)) => timeout_error(votes, attempt, facts),
+        &Ok(Outcome::Contended { may_have_written }) => Error::Contended { may_have_written },
+        Err(Unavailable::NoPlan(NoPlan::NoNodes)) => Error::NoNodes,
+        Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => {
+            too_few_alive(*need, replicas.as_slice(), attempt, coordinator, facts)
+        }
+        Err(Unavailable::TooFewAlive(need)) => {
+            too_few_alive(need.need, need.replicas.as_slice(), attempt, coordinator, facts)
+        }
         Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
             unreachable!("the operation has succeeded")
         }
-        &Ok(Outcome::Contended { may_have_written }) => {
-            return Error::Contended { may_have_written };
-        }
-        Ok(Outcome::Failed(votes)) => {
-            let needed = votes.needed.into();
-            let missing = missing(votes, attempt, Absence::NotWaitedFor, facts);
-            // A full disk refuses an update's prepare, even if that update started as a get.
-            return match to_blame(votes, |reason| reason == FailureReason::ReadOnly, facts) {
-                Some(nodes) if is_write => Error::DiskFull { nodes },
-                Some(failed) => {
-                    let acks = acks(votes, facts);
-                    Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks, missing }
-                }
-                None => Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing },
-            };
-        }
-        Ok(Outcome::Indeterminate(votes)) => {
+    }
+}
+
+/// Returns the error of an operation that is known to have failed.
+fn failure_error(votes: &MissingReplicas, attempt: ReadOrWrite, facts: &impl NodeFacts) -> Error {
+    let is_write = attempt == ReadOrWrite::Write;
+    let needed = votes.needed.into();
+    let missing = missing(votes, attempt, Absence::NotWaitedFor, facts);
+
+    // A full disk refuses an update's prepare, even if that update started as a get.
+    match to_blame(votes, |reason| reason == FailureReason::ReadOnly, facts) {
+        Some(nodes) if is_write => Error::DiskFull { nodes },
+        Some(failed) => {
             let acks = acks(votes, facts);
-            let needed = votes.needed.into();
-            let missing = missing(votes, attempt, Absence::NoAnswer, facts);
-
-            // A full disk fails a read only if the read finds a write that could not be committed.
-            let is_disk = |reason| {
-                reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped)
-            };
-            if let Some(failed) = to_blame(votes, is_disk, facts) {
-                let is_full = has_full_disk(votes);
-                return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing };
-            }
-
-            return match attempt {
-                ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing },
-                ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing },
-            };
+            Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks, missing }
         }
-        Err(Unavailable::NoPlan(NoPlan::NoNodes)) => return Error::NoNodes,
-        Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => {
-            (*need, replicas.as_slice())
-        }
-        Err(Unavailable::TooFewAlive(need)) => (need.need, need.replicas.as_slice()),
+        None => Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing },
+    }
+}
+
+/// Returns the error of an operation whose outcome is unknown: a timeout, unless disks caused it.
+fn timeout_error(votes: &MissingReplicas, attempt: ReadOrWrite, facts: &impl NodeFacts) -> Error {
+    let is_write = attempt == ReadOrWrite::Write;
+    let acks = acks(votes, facts);
+    let needed = votes.needed.into();
+    let missing = missing(votes, attempt, Absence::NoAnswer, facts);
+
+    // A full disk fails a read only if the read finds a write that could not be committed.
+    let is_disk = |reason| {
+        reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped)
     };
+    if let Some(failed) = to_blame(votes, is_disk, facts) {
+        let is_full = has_full_disk(votes);
+        return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing };
+    }
 
-    // Too few replicas are alive, so nothing was sent.
+    match attempt {
+        ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing },
+        ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing },
+    }
+}
+
+/// Returns the error of an operation that sent nothing, because too few `replicas` are alive.
+fn too_few_alive(
+    need: u8,
+    replicas: &[NodeId],
+    attempt: ReadOrWrite,
+    coordinator: NodeId,
+    facts: &impl NodeFacts,
+) -> Error {
+    let is_write = attempt == ReadOrWrite::Write;
     let (alive, dead): (Vec<NodeId>, Vec<NodeId>) =
         replicas.iter().partition(|node| facts.is_alive(**node));
+
     let belief = Absence::BelievedDownBy(facts.name(coordinator));
-    let why = |node| (facts.name(node), facts.why(node, belief.clone()));
-    let mut missing: Vec<_> = dead.into_iter().map(why).collect();
+    let mut missing = Vec::new();
+    for node in dead {
+        missing.push((facts.name(node), facts.why(node, belief.clone())));
+    }
 
     // A recovering replica refuses reads at every level, so it does not count as reachable.
-    let recovering: Vec<NodeId> =
-        alive.iter().copied().filter(|node| !is_write && facts.is_recovering(*node)).collect();
-    missing.extend(
-        recovering
-            .iter()
-            .map(|node| (facts.name(*node), Absence::Recovering(facts.restore_wait(*node)))),
-    );
-    let reachable = alive.len() - recovering.len();
+    let mut reachable = 0;
+    for node in alive {
+        if !is_write && facts.is_recovering(node) {
+            missing.push((facts.name(node), Absence::Recovering(facts.restore_wait(node))));
+        } else {
+            reachable += 1;
+        }
+    }
     Error::NoQuorum { is_write, needed: need.into(), reachable, missing }
 }
 
@@ -291,7 +311,10 @@ fn to_blame(
     let refusing = votes.missing.iter().filter(|(_, reason)| is_disk(*reason));
     let refusing: Vec<String> = refusing.map(|(node, _)| facts.name(*node)).collect();
     let others = votes.acks.len() + votes.missing.len() - refusing.len();
-    (!refusing.is_empty() && others < usize::from(votes.needed)).then_some(refusing)
+    if refusing.is_empty() || others >= usize::from(votes.needed) {
+        return None;
+    }
+    Some(refusing)
 }
 
 fn has_full_disk(votes: &MissingReplicas) -> bool {
@@ -310,16 +333,18 @@ fn missing(
     default: Absence,
     facts: &impl NodeFacts,
 ) -> Vec<(String, Absence)> {
-    let known = |node, reason| match reason {
-        FailureReason::NoAnswer => default.clone(),
-        FailureReason::TimedOut => Absence::NoAnswer,
-        FailureReason::ReadOnly => Absence::DiskFull,
-        FailureReason::Stopped if attempt == ReadOrWrite::Read => Absence::DiskFailed,
-        FailureReason::Stopped => Absence::Stopped,
-        FailureReason::Recovering => Absence::Recovering(facts.restore_wait(node)),
-        FailureReason::Refused => Absence::Refused,
-    };
-    let why =
-        |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, known(node, reason)));
-    votes.missing.iter().map(why).collect()
+    let mut absences = Vec::with_capacity(votes.missing.len());
+    for &(node, reason) in &votes.missing {
+        let known = match reason {
+            FailureReason::NoAnswer => default.clone(),
+            FailureReason::TimedOut => Absence::NoAnswer,
+            FailureReason::ReadOnly => Absence::DiskFull,
+            FailureReason::Stopped if attempt == ReadOrWrite::Read => Absence::DiskFailed,
+            FailureReason::Stopped => Absence::Stopped,
+            FailureReason::Recovering => Absence::Recovering(facts.restore_wait(node)),
+            FailureReason::Refused => Absence::Refused,
+        };
+        absences.push((facts.name(node), facts.why(node, known)));
+    }
+    absences
 }

@@ -111,7 +111,8 @@ fn removal_that_has_given_up_on_nodes_does_not_deny_it() {
     for error in [no_leader, Error::ChangeInProgress { percent: 80, awaited: Vec::new() }] {
         let code = error.code();
         let error = error.after_giving_up();
-        assert!(error.is_indeterminate() && error.code() == code, "{error}");
+        assert!(error.is_indeterminate(), "{error}");
+        assert!(error.code() == code, "{error}");
         assert!(!error.to_string().contains("nothing was changed"), "{error}");
     }
 }

@@ -15,7 +15,7 @@ use crate::protocol::agent::{Agent, ChangeId};
 use crate::protocol::membership::MemberState;
 use crate::protocol::ring_change::Change;
 use crate::ring::topology::{Topology, founding_voters};
-use crate::ring::{Member, Zone};
+use crate::ring::{Member, Zone, unclamped_vnodes};
 use crate::types::sync::Arc;
 use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, TokenRange, check_new_label};
 
@@ -167,9 +167,11 @@ pub fn joiner(
 /// Returns the number of virtual nodes for `weight`.
 pub fn vnodes_of_weight(topology: &Topology, weight: f64) -> Result<u16, Rejection> {
     // The cast saturates, and turns NaN into 0.
-    let vnodes = (weight * f64::from(topology.record().vnodes)).round() as usize;
-    let valid = u16::try_from(vnodes).ok().filter(|vnodes| (1..=MAX_VNODES).contains(vnodes));
-    valid.ok_or(Rejection::InvalidWeight { vnodes })
+    let vnodes = unclamped_vnodes(topology.record().vnodes, weight) as usize;
+    match u16::try_from(vnodes) {
+        Ok(vnodes @ 1..=MAX_VNODES) => Ok(vnodes),
+        _ => Err(Rejection::InvalidWeight { vnodes }),
+    }
 }
 
 /// Returns the member that a node called `label` becomes if it joins `topology` with `vnodes`
@@ -267,12 +269,11 @@ pub fn appointment(
 ) -> Result<Vec<NodeId>, Rejection> {
     let record = topology.record();
     let mut survivors = record.survivors(gone);
-    let down = || survivors.iter().map(|member| member.id).filter(|node| !health(*node).is_up);
-    if let Some(node) = down().next() {
-        return Err(Rejection::SurvivorDown {
-            node,
-            leavers: gone.iter().copied().chain(down()).collect(),
-        });
+    let down: Vec<NodeId> =
+        survivors.iter().map(|member| member.id).filter(|node| !health(*node).is_up).collect();
+    if let Some(&node) = down.first() {
+        let leavers = gone.iter().copied().chain(down).collect();
+        return Err(Rejection::SurvivorDown { node, leavers });
     }
 
     if !record.can_abort() && !record.loses_next_ring(gone) {
@@ -324,12 +325,15 @@ impl ClusterView<'_> {
                 Change::Add(joiner(committed, label, *weight, zone.as_ref())?)
             }
             AdminCommand::RemoveNodes { labels, force } => {
-                self.removal(now, &local.replica, &self.members_named(labels)?, *force)?
+                let leavers = self.members_named(labels)?;
+                self.removal(now, &local.replica, &leavers, *force)?
             }
             AdminCommand::Repair => Change::Repair,
             AdminCommand::ClearData => Change::Clear(local.clear_version(now)),
             AdminCommand::Restart { .. } => return Err(Rejection::NeedsHost),
         };
+
+        // A running change that can no longer abort must finish before the removal can start.
         if let Change::ForceRemove(dead) = &change
             && !committed.record().can_abort()
         {
@@ -367,7 +371,8 @@ impl ClusterView<'_> {
 
         match command {
             AdminCommand::RemoveNodes { labels, force: true } => {
-                self.appointment(now, replica, &self.members_named(labels)?).map(Decision::Appoint)
+                let leavers = self.members_named(labels)?;
+                self.appointment(now, replica, &leavers).map(Decision::Appoint)
             }
             // An election is under way, or this node has just started and has not heard from the
             // leader yet.
@@ -401,12 +406,12 @@ impl ClusterView<'_> {
 
         let health = |node| self.health_of(now, node);
         let voters = appointment(committed, leavers, &health)?;
-        let is_in_step = |node| {
-            !health(node).is_suspect
-                && self.agent.membership().self_report(node).epoch == committed.epoch()
-        };
-        if !committed.record().survivors(leavers).iter().all(|member| is_in_step(member.id)) {
-            return Err(Rejection::Electing);
+        for member in committed.record().survivors(leavers) {
+            if health(member.id).is_suspect
+                || self.agent.membership().self_report(member.id).epoch != committed.epoch()
+            {
+                return Err(Rejection::Electing);
+            }
         }
 
         // The same survivor appoints no matter which is asked. Otherwise two could commit different

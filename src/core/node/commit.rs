@@ -64,7 +64,10 @@ impl GroupCommit {
     /// running commit if that already covers the WAL position.
     pub(super) fn add(&mut self, durability: Durability, deferred: Option<Deferred>) {
         // `Synced` has no position to compare, so it always waits for the next commit.
-        let position = matches!(durability, Durability::Policy(_)).then_some(durability);
+        let position = match durability {
+            Durability::Policy(_) => Some(durability),
+            Durability::None | Durability::Synced => None,
+        };
         let group = match &mut self.running {
             Some(running) if position.is_some() && running.covered >= position => running,
             _ => &mut self.next,

@@ -99,7 +99,7 @@ impl ControlPlane {
                 }
             };
             // Fsync under every policy before the agent acts on the write. For incarnations, see
-            // `Node::commit`.
+            // `Node::release_agent_write`.
             if logged.is_ok() || matches!(write, DurableWrite::Incarnation(_)) {
                 local.commits.add(Durability::Synced, Some(Deferred::Agent(write)));
             }
@@ -122,11 +122,8 @@ impl ControlPlane {
         }
 
         for ChangeRequest { to, receiver, change, id, request } in out.requests {
-            local.send(
-                to,
-                RequestId::Change { run: local.run(), change, id, receiver },
-                Body::Request(request),
-            );
+            let request_id = RequestId::Change { run: local.run(), change, id, receiver };
+            local.send(to, request_id, Body::Request(request));
         }
     }
 
@@ -144,11 +141,8 @@ impl ControlPlane {
         if topology.epoch() > local.replica.topology_epoch() {
             // The replica refuses if its WAL has failed, but operations are still planned with the
             // new topology.
-            if local
-                .replica
-                .stage(now.wall, &Request::Fence { topology: Arc::clone(topology) })
-                .is_ok()
-            {
+            let fence = Request::Fence { topology: Arc::clone(topology) };
+            if local.replica.stage(now.wall, &fence).is_ok() {
                 local.commits.add(Durability::Synced, None);
             }
             self.on_adopted(now, local, handoff);
@@ -176,8 +170,8 @@ impl ControlPlane {
     /// Returns `true` if the sender has lost synced records and does not know it. Its messages are
     /// ignored.
     pub(super) fn distrusts(&self, me: NodeId, envelope: &Envelope) -> bool {
-        let is_disproved = |claim| self.witness.disproves(envelope.from, envelope.run, claim);
-        envelope.from != me && envelope.wal.as_ref().is_some_and(is_disproved)
+        let Some(claim) = &envelope.wal else { return false };
+        envelope.from != me && self.witness.disproves(envelope.from, envelope.run, claim)
     }
 
     /// Returns `true` if `node` was removed and its grace period is over.
@@ -202,8 +196,12 @@ impl ControlPlane {
             if last.nodes().is_empty() { next.record().next_node } else { last.record().next_node };
         let missed =
             (first_missed.0..next.record().next_node.0).rev().take(MAX_MISSED_JOINS).map(NodeId);
-        let nodes = last.nodes().into_iter().map(|member| member.id).chain(missed);
-        let leavers = nodes.filter(|node| next.has_removed(*node));
-        self.lingering.extend(leavers.map(|node| (node, now.monotonic + MAX_LINGER)));
+
+        let known = last.nodes().into_iter().map(|member| member.id);
+        for node in known.chain(missed) {
+            if next.has_removed(node) {
+                self.lingering.insert(node, now.monotonic + MAX_LINGER);
+            }
+        }
     }
 }

@@ -96,16 +96,13 @@ impl Coordinator {
         cx.local.watch_clock(cx.now);
         match &request.op {
             ClientOp::Transaction(transaction) => {
-                self.procedures.add_transaction(
-                    cx.now,
-                    cx.local,
-                    operation,
-                    Arc::clone(transaction),
-                    &request,
-                );
+                let transaction = Arc::clone(transaction);
+                self.procedures.add_transaction(cx.now, cx.local, operation, transaction, &request);
                 self.resume_procedure(cx, ProcedureId::Client(operation));
             }
-            _ => _ = self.start_task(cx, operation, request, TaskOwner::Client, None),
+            _ => {
+                self.start_task(cx, operation, request, TaskOwner::Client, None);
+            }
         }
     }
 
@@ -125,24 +122,22 @@ impl Coordinator {
         else {
             return;
         };
+
         if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
             task.confirmed.push(from);
         }
         if task.written.is_some() && !task.is_update {
             let wall = cx.now.wall;
-            operation.set_horizon(if cx.local.clock_watch.is_shared {
-                wall
-            } else {
-                cx.local.clock.horizon(wall)
-            });
+            let is_shared = cx.local.clock_watch.is_shared;
+            let horizon = if is_shared { wall } else { cx.local.clock.horizon(wall) };
+            operation.set_horizon(horizon);
         }
+
         // After a process pause, replies arrive before the timer fires. A late delete must not
         // write its tombstone with a new version, or it would delete values written after its
         // client gave up.
-        if matches!(task.request.op, ClientOp::Delete)
-            && !task.is_answered
-            && cx.now.monotonic > task.request.deadline
-        {
+        let is_overdue = !task.is_answered && cx.now.monotonic > task.request.deadline;
+        if is_overdue && matches!(task.request.op, ClientOp::Delete) {
             operation.on_time(cx.now.monotonic);
         } else {
             operation.on_reply(from, answer);
@@ -201,21 +196,22 @@ impl Coordinator {
     /// Returns a task, unless it has moved on from `attempt`.
     pub(super) fn task(&self, id: TaskId, attempt: u8) -> Option<&Task> {
         let (task, _) = self.tasks.get(id)?;
-        (task.attempt == attempt).then_some(task)
+        if task.attempt == attempt { Some(task) } else { None }
     }
 
     pub(super) fn operations(&self) -> impl Iterator<Item = OperationId> {
-        let of_task = |task: &Task| {
+        let task_operations = self.tasks().map(|task| {
             if task.is_clean_up() { OperationId::BACKGROUND } else { task.operation() }
-        };
-        self.tasks().map(of_task).chain(self.procedures.operations())
+        });
+        task_operations.chain(self.procedures.operations())
     }
 
     pub(super) fn owes_answer(&self, operation: OperationId) -> bool {
-        self.procedures.serves(operation)
-            || self.tasks().any(|task| {
-                task.operation() == operation && !task.is_answered() && !task.is_clean_up()
-            })
+        if self.procedures.serves(operation) {
+            return true;
+        }
+        self.tasks()
+            .any(|task| task.operation() == operation && !task.is_answered() && !task.is_clean_up())
     }
 
     #[cfg(test)]
@@ -272,26 +268,16 @@ impl Coordinator {
         if let ClientOp::Change { change, expires } = op {
             return self.plan_update(cx, task, Goal::Change { change, expires }).map(Box::new);
         }
+
         if let ClientOp::Put { value, expires } = op {
             let plan = topology.write_plan(key.token(), level)?;
             let absent = cx.absent(&plan.current, plan.next.as_ref())?;
             task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
             // A version at or below the last clear would count as deleted.
-            let entry = task.assign_version(
-                cx.now,
-                cx.local,
-                value,
-                expires,
-                topology.record().cleared_before,
-            );
-            return Ok(Box::new(Operation::put(
-                plan,
-                key,
-                entry,
-                absent,
-                cx.now.monotonic,
-                deadline,
-            )));
+            let cleared_before = topology.record().cleared_before;
+            let entry = task.assign_version(cx.now, cx.local, value, expires, cleared_before);
+            let put = Operation::put(plan, key, entry, absent, cx.now.monotonic, deadline);
+            return Ok(Box::new(put));
         }
 
         // A delete begins as a read too. `on_outcome` then starts its write.
@@ -345,10 +331,13 @@ impl Coordinator {
                 attempt: task.attempt,
                 sent,
             };
+
             let step = operation.poll();
             // Any other step starts a new round, whose requests are not retries.
-            is_retry &=
-                matches!(step, Step::Send { .. } | Step::SendTopology { .. } | Step::Hint { .. });
+            if !matches!(step, Step::Send { .. } | Step::SendTopology { .. } | Step::Hint { .. }) {
+                is_retry = false;
+            }
+
             match step {
                 Step::Send { to, request } => {
                     let request = request.clone();
@@ -417,35 +406,8 @@ impl Coordinator {
     ) {
         task.is_answered = true;
         if task.is_update {
-            if let Some(next) = self.updates.dequeue(task) {
-                self.tasks.begin_update(cx.now, next);
-            }
-            if let (ClientOp::Change { change, .. }, Some(Effect::Written { .. })) =
-                (&task.request.op, operation.effect())
-            {
-                task.existed = change.deletes_a_value();
-            }
-            match outcome {
-                Outcome::Stored { acks, .. } if operation.effect() == Some(&Effect::Read) => {
-                    outcome = Outcome::Found {
-                        entry: task.written.clone(),
-                        acks,
-                        repaired: NodeList::NONE,
-                    };
-                }
-                Outcome::Contended { .. } if task.is_waiting => {
-                    outcome = self
-                        .stall_of_shared_read(cx.now, task)
-                        .map_or(outcome, Outcome::Indeterminate);
-                }
-                // Any entries that the update sent only repeated other clients' writes.
-                Outcome::Failed(_) | Outcome::Contended { may_have_written: false } => {
-                    task.written = None
-                }
-                _ => {}
-            }
+            outcome = self.finish_update(cx.now, task, outcome, operation);
         }
-
         if task.owner == TaskOwner::SharedRead {
             return self.share_outcome(cx, task, &outcome, operation);
         }
@@ -457,29 +419,67 @@ impl Coordinator {
             && task.owner == TaskOwner::Client
             && 2 * usize::from(task.planned.needed) > task.planned.replicas.len()
         {
-            return self.procedures.unblock(
-                cx.now,
-                cx.local,
-                task.operation(),
-                &task.request,
-                intent.transaction,
-            );
+            let blocker = intent.transaction;
+            self.procedures.unblock(cx.now, cx.local, task.operation(), &task.request, blocker);
+            return;
         }
 
         if let (ClientOp::Delete, Outcome::Found { entry, .. }) = (&task.request.op, &outcome) {
-            let existed = entry.as_ref().is_some_and(|entry| entry.visible(cx.now.wall).is_some());
-            let tombstone = ClientRequest {
-                op: ClientOp::Put { value: None, expires: None },
-                ..task.request.clone()
-            };
-            // The new task answers the client. It keeps the request's level and deadline.
-            let owner = if existed { TaskOwner::ClientOfExisting } else { TaskOwner::Client };
-            self.start_task(cx, task.operation(), tombstone, owner, None);
-            return;
+            return self.write_tombstone(cx, task, entry.as_ref());
         }
+
         let answer =
             task.answer(Ok(outcome), operation.effect().cloned(), operation.versions_seen());
         self.deliver(cx, &task.owner, answer, operation.floor());
+    }
+
+    /// Starts the key's next update, and returns the `outcome` that the task's owner should see.
+    fn finish_update(
+        &mut self,
+        now: &Now,
+        task: &mut Task,
+        outcome: Outcome,
+        operation: &Operation,
+    ) -> Outcome {
+        if let Some(next) = self.updates.dequeue(task) {
+            self.tasks.begin_update(now, next);
+        }
+        if let ClientOp::Change { change, .. } = &task.request.op
+            && let Some(Effect::Written { .. }) = operation.effect()
+        {
+            task.existed = change.deletes_a_value();
+        }
+
+        match outcome {
+            // The update stored the entry only to complete a read.
+            Outcome::Stored { acks, .. } if operation.effect() == Some(&Effect::Read) => {
+                Outcome::Found { entry: task.written.clone(), acks, repaired: NodeList::NONE }
+            }
+            // If the shared read is stalled, its missing replicas are the cause, not contention.
+            Outcome::Contended { .. } if task.is_waiting => {
+                match self.stall_of_shared_read(now, task) {
+                    Some(missing) => Outcome::Indeterminate(missing),
+                    None => outcome,
+                }
+            }
+            // Any entries that the update sent only repeated other clients' writes.
+            Outcome::Failed(_) | Outcome::Contended { may_have_written: false } => {
+                task.written = None;
+                outcome
+            }
+            _ => outcome,
+        }
+    }
+
+    /// Starts the write of a delete, whose read has `found` the key's entry or none.
+    fn write_tombstone(&mut self, cx: &mut Context<'_>, task: &Task, found: Option<&Entry>) {
+        let existed = found.is_some_and(|entry| entry.visible(cx.now.wall).is_some());
+        let owner = if existed { TaskOwner::ClientOfExisting } else { TaskOwner::Client };
+
+        // The new task answers the client. It keeps the request's level and deadline.
+        let op = ClientOp::Put { value: None, expires: None };
+        let tombstone = ClientRequest { op, ..task.request.clone() };
+        self.start_task(cx, task.operation(), tombstone, owner, None);
     }
 
     /// Fails a task that could not be planned.
@@ -502,15 +502,15 @@ impl Coordinator {
         let TaskOwner::Step(step) = owner else {
             return cx.local.output(NodeOutput::Answer(answer));
         };
-        let or_missing =
-            |entry: &Option<Entry>| entry.clone().unwrap_or(Entry::new(None, floor, None));
+
+        let missing = Entry::new(None, floor, None);
         let result = match &answer.outcome {
             Ok(Outcome::Found { entry, .. }) => {
-                Ok(StepSuccess { entry: or_missing(entry), has_written: false })
+                Ok(StepSuccess { entry: entry.clone().unwrap_or(missing), has_written: false })
             }
             Ok(Outcome::Stored { .. }) => {
                 let has_written = !matches!(answer.effect, Some(Effect::Unchanged(_)));
-                Ok(StepSuccess { entry: or_missing(&answer.written), has_written })
+                Ok(StepSuccess { entry: answer.written.clone().unwrap_or(missing), has_written })
             }
             outcome => {
                 Err(Box::new(StepFailure { key: answer.key.clone(), outcome: outcome.clone() }))
@@ -553,8 +553,10 @@ impl Coordinator {
         for id in self.shared_reads.on_outcome(cx.now, task, outcome) {
             let Some((mut waiting, idle)) = self.take_waiting(cx.now, id) else { continue };
             if waiting.write().is_some() {
-                let found =
-                    if let Outcome::Found { entry, .. } = outcome { entry.as_ref() } else { None };
+                let found = match outcome {
+                    Outcome::Found { entry, .. } => entry.as_ref(),
+                    _ => None,
+                };
                 self.resume_put(cx, (waiting, idle), found);
             } else {
                 self.tasks.remove(&waiting);
@@ -602,16 +604,18 @@ impl Coordinator {
         }
 
         if let Some((_, version)) = task.write()
-            && let Some(found) =
-                found.filter(|found| found.lineage.is_none() && found.version >= version)
+            && let Some(found) = found
+            && found.lineage.is_none()
+            && found.version >= version
             && found.version.time <= cx.local.clock.horizon(cx.now.wall)
             && holders.verdict() == VoteResult::Won
         {
             self.tasks.remove(&task);
-            let newer = (found.version > version).then_some(found.version);
+            let newer = if found.version > version { Some(found.version) } else { None };
             let outcome = Outcome::Stored { version, acks: task.confirmed, newer };
             return self.on_outcome(cx, &mut task, outcome, &operation);
         }
+
         if let Some(entry) = task.written.clone() {
             *operation = self.updates.continue_as_update(cx.local, &mut task, Goal::Put(entry));
         }
@@ -625,8 +629,11 @@ impl Coordinator {
         if task.is_waiting {
             return Some((task.key(), self.stall_of_shared_read(now, task)?));
         }
-        let missing =
-            operation.missing().filter(|_| now.monotonic.since(task.started) >= RETRY_EVERY)?;
+
+        let missing = operation.missing()?;
+        if now.monotonic.since(task.started) < RETRY_EVERY {
+            return None;
+        }
         Some((task.key(), missing))
     }
 

@@ -83,11 +83,8 @@ impl Local {
     }
 
     pub(super) fn send_topology(&mut self, to: NodeId, request_id: RequestId) {
-        self.send(
-            to,
-            request_id,
-            Body::Request(Request::Fence { topology: self.replica.topology() }),
-        );
+        let fence = Request::Fence { topology: self.replica.topology() };
+        self.send(to, request_id, Body::Request(fence));
     }
 
     pub(super) fn emit(&mut self, event: NodeEvent) {
@@ -143,9 +140,11 @@ impl Local {
         self.clock.observe(now.wall, Version::ZERO);
         // Leave a margin, because other coordinators may have just issued versions above the latest
         // future one.
-        let above =
-            self.clock.future().map(|time| Version { time: time + MAX_AHEAD, ..Version::ZERO });
-        self.clock.next_above(now.wall, above.unwrap_or(Version::ZERO))
+        let above = match self.clock.future() {
+            Some(time) => Version { time: time + MAX_AHEAD, ..Version::ZERO },
+            None => Version::ZERO,
+        };
+        self.clock.next_above(now.wall, above)
     }
 
     /// Runs one step of the store's maintenance.

@@ -77,11 +77,16 @@ impl RestoreWait {
     ) -> RestoreWait {
         let record = topology.record();
         // Computed up front, because each failed request looks them up once per range.
-        let everyone = topology.nodes();
-        let nodes = || everyone.iter().map(|member| member.id).chain(record.voters.iter().copied());
-        let down: Vec<NodeId> = nodes().filter(|node| health(*node).is_none()).collect();
-        let unsound: Vec<NodeId> =
-            nodes().filter(|node| health(*node).is_some_and(|health| health.recovering)).collect();
+        let members = topology.nodes().into_iter().map(|member| member.id);
+        let mut down = Vec::new();
+        let mut unsound = Vec::new();
+        for node in members.chain(record.voters.iter().copied()) {
+            match health(node) {
+                None => down.push(node),
+                Some(health) if health.recovering => unsound.push(node),
+                Some(_) => {}
+            }
+        }
         let is_up = |node| !down.contains(&node);
         let is_recovering = |node| unsound.contains(&node);
         let can_vote = |node| health(node).is_some_and(|health| !health.lost_vote);
@@ -127,7 +132,7 @@ pub(super) fn restore_wait(me: NodeId, agent: &Agent, recovering: &[NodeId]) -> 
         let report = membership.self_report(node);
         // A freshly started node assumes that all peers are up, even those it has never heard from.
         let is_heard = node == me || report.incarnation > 0;
-        (is_heard && membership.is_up(node)).then_some(report.condition)
+        if is_heard && membership.is_up(node) { Some(report.condition) } else { None }
     };
     RestoreWait::new(agent.election().committed(), recovering, &health)
 }

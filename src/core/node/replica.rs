@@ -51,7 +51,11 @@ pub struct Staged {
 impl Staged {
     /// Returns a reply that depends on the WAL up to `position`, if given.
     fn after(position: Option<WalPosition>, reply: Reply) -> Staged {
-        Staged { reply, durability: position.map_or(Durability::None, Durability::Policy) }
+        let durability = match position {
+            Some(position) => Durability::Policy(position),
+            None => Durability::None,
+        };
+        Staged { reply, durability }
     }
 }
 
@@ -110,12 +114,14 @@ impl Replica {
         cache: &mut TopologyCache,
     ) -> Result<(Replica, RecoveredState), StorageError> {
         let logged = recovered.topology.as_deref().and_then(|bytes| cache.decode(bytes));
-        let empty =
-            || Arc::new(Topology::empty(topology.record().copies, topology.record().vnodes));
+        let adopted = logged.unwrap_or_else(|| {
+            let record = topology.record();
+            Arc::new(Topology::empty(record.copies, record.vnodes))
+        });
         let replica = Replica {
             id,
             store,
-            topology: ArcSwap::from(logged.unwrap_or_else(empty)),
+            topology: ArcSwap::from(adopted),
             adopting: Mutex::new(()),
             unsynced_raise: AtomicU64::new(0),
             recovering: AtomicBool::new(recovered.recovering),
@@ -201,9 +207,10 @@ impl Replica {
     /// Returns how far the WAL is synced; `None` while the replica is recovering or its topology is
     /// unsynced.
     pub fn mark(&self) -> Option<WalMark> {
-        let is_sound = !self.is_recovering() && self.has_synced_epoch();
-        is_sound
-            .then(|| WalMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
+        if self.is_recovering() || !self.has_synced_epoch() {
+            return None;
+        }
+        Some(WalMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
     }
 
     /// Fsyncs the WAL and returns its state, which the data directory records on close. Returns
@@ -305,8 +312,8 @@ impl Replica {
         let topology = self.topology.load();
         // A floor counts too: if the node gains the range again, that floor would refuse the
         // owners' entries.
-        let holds_any = || self.store.holds_any(|range| !topology.ring().owns_all(self.id, range));
-        let has_foreign_data = topology.stage().is_some() || holds_any();
+        let has_foreign_data = topology.stage().is_some()
+            || self.store.holds_any(|range| !topology.ring().owns_all(self.id, range));
         self.has_foreign_data.store(has_foreign_data, Ordering::Release);
     }
 
@@ -356,7 +363,8 @@ impl Replica {
     /// Like [`Replica::commit`], but returns `None` instead of waiting for another WAL writer.
     pub(crate) fn try_commit(&self, durability: Durability) -> Option<Result<(), Refusal>> {
         let Durability::Policy(position) = durability else { return Some(self.commit(durability)) };
-        Some(self.store.try_commit(position)?.map_err(Refusal::from))
+        let committed = self.store.try_commit(position)?;
+        Some(committed.map_err(Refusal::from))
     }
 
     fn sync_wal(&self) -> Result<(), StorageError> {
@@ -383,10 +391,8 @@ impl Replica {
                 self.check_readable(*epoch, key)?;
                 let Lookup { found, floor, staged } = self.store.get(*epoch, key, *cache)?;
                 let ballot = self.store.key_ballot(key);
-                Ok(Staged::after(
-                    staged,
-                    Reply::Value { token: key.token(), entry: found, floor, ballot },
-                ))
+                let reply = Reply::Value { token: key.token(), entry: found, floor, ballot };
+                Ok(Staged::after(staged, reply))
             }
             Request::Prepare { epoch, key, ballot } => {
                 self.check_readable(*epoch, key)?;
@@ -405,19 +411,18 @@ impl Replica {
                 self.check_readable(*epoch, key)?;
                 let Lookup { found, floor, staged } = self.store.version(*epoch, key)?;
                 let ballot = self.store.key_ballot(key);
-                Ok(Staged::after(
-                    staged,
-                    Reply::Version { token: key.token(), version: found, floor, ballot },
-                ))
+                let reply = Reply::Version { token: key.token(), version: found, floor, ballot };
+                Ok(Staged::after(staged, reply))
             }
             Request::Fence { topology } => {
                 self.adopt(topology)?;
                 // A replica has no clock. Its node fills in the newest version.
-                let (epoch, newest) = (self.store.epoch(), Version::ZERO);
-                Ok(Staged::after(
-                    None,
-                    Reply::Fenced { epoch, condition: self.condition(), newest },
-                ))
+                let reply = Reply::Fenced {
+                    epoch: self.store.epoch(),
+                    condition: self.condition(),
+                    newest: Version::ZERO,
+                };
+                Ok(Staged::after(None, reply))
             }
             Request::Absorb { epoch, floors, entries } => self.absorb(*epoch, floors, entries),
             Request::Confirm { epoch, versions } => self.confirm(*epoch, versions),
@@ -458,9 +463,8 @@ impl Replica {
         };
         let (position, newer) = match result {
             PutResult::Applied { position, .. } => (Some(position), None),
-            PutResult::Superseded { held, staged } => {
-                (staged, (held > entry.version).then_some(held))
-            }
+            PutResult::Superseded { held, staged } if held > entry.version => (staged, Some(held)),
+            PutResult::Superseded { staged, .. } => (staged, None),
         };
 
         let mut ballot = self.store.key_ballot(key);
@@ -505,15 +509,11 @@ impl Replica {
         let raise = topology.epoch().0 * 2;
         self.unsynced_raise.store(raise, Ordering::Release);
         self.topology.store(Arc::clone(topology));
-        if topology.record().cleared_before > known.record().cleared_before {
-            self.store.clear_rewritten(topology.record().cleared_before)?;
+        let cleared_before = topology.record().cleared_before;
+        if cleared_before > known.record().cleared_before {
+            self.store.clear_rewritten(cleared_before)?;
         }
-        self.store.raise_epoch(
-            topology.epoch(),
-            &topology.encode(),
-            &discard,
-            topology.record().cleared_before,
-        )?;
+        self.store.raise_epoch(topology.epoch(), &topology.encode(), &discard, cleared_before)?;
         self.unsynced_raise.store(raise + 1, Ordering::Release);
 
         if may_have_foreign_data && topology.stage().is_none() {

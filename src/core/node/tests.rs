@@ -326,6 +326,7 @@ fn restart_never_reuses_version() {
     let mut net = Net::new(3, 1);
     let (topology, now) = (net.node(1).replica().topology(), net.now());
     let mut versions = BTreeSet::new();
+
     for value in ["1", "2", "3"] {
         net.begin_put(1, "apple", value, Level::Quorum);
         let mut outputs = Vec::new();
@@ -347,6 +348,7 @@ fn restart_never_reuses_version() {
             net.start(1, Arc::clone(&topology), None);
         }
     }
+
     assert_eq!(versions.len(), 3, "{versions:?}");
 }
 
@@ -394,10 +396,12 @@ fn expired_and_deleted_keys_are_purged() {
     for key in 0..2_000 {
         net.begin(1 + key % 3, &format!("deleted{key}"), ClientOp::Delete, Level::Quorum);
     }
+
     let held =
         |net: &Net| net.nodes.values().map(|node| node.replica().store().gc_counts().0).max();
     net.advance(Duration::SECOND);
     assert_eq!(held(&net), Some(4_001));
+
     net.advance(Duration::from_secs(180));
     assert!(held(&net) < Some(1_100), "{:?}", held(&net));
     assert_eq!(net.get(2, "user", Level::All).as_deref(), Some("here"));
@@ -410,14 +414,17 @@ fn restarted_node_receives_missed_writes() {
     let mut net = Net::new(3, 2);
     assert!(net.put(1, "early", "1", Level::All));
     net.advance(Duration::SECOND);
+
     net.kill(2);
     assert!(net.put(1, "late", "2", Level::Quorum));
     assert_eq!(net.get(3, "late", Level::Quorum).as_deref(), Some("2"));
+
     net.advance(Duration::from_secs(10));
     let all = net.begin_put(1, "all", "3", Level::All);
     let replicas = *net.node(1).replica().topology().replicas(Key::new("all").unwrap().token());
     assert_eq!(net.await_answer(all), Err(Unavailable::TooFewAlive(Need { replicas, need: 3 })));
     assert!(net.put(1, "later", "4", Level::Quorum), "the dead is not waited for");
+
     let nothing = Arc::new(Topology::empty(3, 16));
     net.start(2, nothing, None);
     net.advance(Duration::from_secs(5));
@@ -425,9 +432,10 @@ fn restarted_node_receives_missed_writes() {
         ["early", "late", "later"].map(|key| net.value(2, key)),
         ["1", "2", "4"].map(|v| Some(v.to_owned()))
     );
-    assert!(
-        net.nodes.values().all(|node| node.hints().is_empty() && !node.coordinator.has_tasks())
-    );
+    for node in net.nodes.values() {
+        assert!(node.hints().is_empty());
+        assert!(!node.coordinator.has_tasks());
+    }
 }
 
 /// The node gossips an incarnation that is not on its disk. It does not vote, because a vote must
@@ -500,17 +508,20 @@ fn reply_to_previous_run_is_dropped() {
         net.collect();
         late = net.take_answers_to(1);
     }
+
     net.kill(1);
     net.start(1, Arc::new(Topology::empty(3, 16)), None);
     let get = net.begin_get(1, &wanted, Level::Quorum);
     let now = net.now();
     let answers = late.len() as u64;
     late.into_iter().for_each(|envelope| net.node(1).receive(&now, Box::new(envelope)));
+
     assert_eq!(net.node(1).late_answers(), answers);
     let Ok(Outcome::Found { entry: Some(entry), .. }) = net.await_answer(get) else {
         panic!("not found")
     };
     assert_eq!(entry.value.as_deref(), Some(b"wanted".as_slice()));
+
     net.advance(Duration::SECOND);
     assert_eq!(
         [1, 2, 3].map(|node| net.value(node, &wanted)),
@@ -610,11 +621,13 @@ fn lagging_clock_still_exceeds_floor() {
         (Now::new(net.monotonic, BEGINNING), net.apple());
     let (node, op) = (net.node(1), ClientOp::Put { value, expires: None });
     let deadline = slow.monotonic + Duration::SECOND;
+
     node.request(
         &slow,
         OperationId(1),
         ClientRequest { key, op, level: Level::All, cache: CacheMode::Fill, deadline },
     );
+
     for Envelope { from, run, to, request_id, .. } in take_messages(node) {
         let body = Body::Answer(Err(Refusal::BelowFloor { floor }));
         node.receive(
@@ -630,6 +643,7 @@ fn lagging_clock_still_exceeds_floor() {
             }),
         );
     }
+
     assert!(node.tasks().find_map(Task::write).is_some_and(|(_, version)| version > floor));
 }
 
@@ -727,11 +741,13 @@ fn periodic_hint_delivery_survives_epoch_change() {
         key,
         entry,
     );
+
     net.advance(Hints::CHECK_EVERY - Duration::from_micros(1));
     let (now, mut record) = (net.now(), net.node(2).replica().topology().record().clone());
     record.epoch = Epoch(2);
     net.node(2).adopt(&now, &Arc::new(Topology::new(record)));
     net.advance(MOMENT);
+
     assert_eq!(net.value(2, "apple").as_deref(), Some("1"));
 }
 

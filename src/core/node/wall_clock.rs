@@ -101,19 +101,20 @@ impl ClockWatch {
 
     /// Sets deadlines for the values in `request` that have future versions.
     pub(super) fn watch_new_values(&mut self, now: &Now, request: &Request) {
-        let mut watch = |key, entry: &Entry| {
-            if let Some(expires) = entry.expires {
-                self.restart_ttl(now, key, entry.version, expires);
-            }
-        };
         match request {
-            Request::Put { key, entry, .. } => watch(key, entry),
+            Request::Put { key, entry, .. } => self.watch_value(now, key, entry),
             Request::Absorb { entries, .. } => {
                 for (key, entry) in entries {
-                    watch(key, entry);
+                    self.watch_value(now, key, entry);
                 }
             }
             _ => {}
+        }
+    }
+
+    fn watch_value(&mut self, now: &Now, key: &Key, entry: &Entry) {
+        if let Some(expires) = entry.expires {
+            self.restart_ttl(now, key, entry.version, expires);
         }
     }
 

@@ -226,7 +226,10 @@ impl Agent {
 
     /// Returns the latest time at which [`Agent::on_time`] must be called.
     pub fn wake_at(&self) -> Time {
-        let change = self.change().map_or(Time::NEVER, |(_, machine)| machine.wake_at());
+        let change = match self.change() {
+            Some((_, machine)) => machine.wake_at(),
+            None => Time::NEVER,
+        };
         self.membership.wake_at().min(self.election.wake_at()).min(change)
     }
 
@@ -415,7 +418,7 @@ impl Agent {
         } else {
             self.membership.is_up(leader)
         };
-        is_alive.then_some(leader)
+        if is_alive { Some(leader) } else { None }
     }
 
     /// Keeps removed nodes out of the view (MEM-4). Peers that missed a removal still gossip about

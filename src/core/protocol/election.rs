@@ -476,7 +476,10 @@ impl Election {
 
     /// Returns the newest term that this node knows of.
     pub fn term(&self) -> u64 {
-        self.gossiped_leader.map_or(0, |(term, _)| term).max(self.state.term)
+        match self.gossiped_leader {
+            Some((gossiped_term, _)) => gossiped_term.max(self.state.term),
+            None => self.state.term,
+        }
     }
 
     pub fn is_leader(&self) -> bool {

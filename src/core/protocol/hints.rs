@@ -208,12 +208,16 @@ impl Hints {
 
     /// Returns true if `hint` fits within the limits once `replaced` is removed.
     fn has_room(&self, hint: &Hint, replaced: Option<&Hint>) -> bool {
-        let with_hint = |bytes: usize| bytes - replaced.map_or(0, Hint::bytes) + hint.bytes();
-        let of_target = self.queues.get(&hint.target).map_or(0, |queue| queue.bytes);
-        let of_all = self.queues.values().map(|queue| queue.bytes).sum();
-        (replaced.is_some() || self.by_id.len() < self.options.capacity)
-            && with_hint(of_target) <= self.options.max_bytes_per_target
-            && with_hint(of_all) <= self.options.max_bytes
+        // A replacement does not add to the number of hints.
+        if replaced.is_none() && self.by_id.len() >= self.options.capacity {
+            return false;
+        }
+
+        let freed = replaced.map_or(0, Hint::bytes);
+        let target_bytes = self.queues.get(&hint.target).map_or(0, |queue| queue.bytes);
+        let total_bytes: usize = self.queues.values().map(|queue| queue.bytes).sum();
+        target_bytes - freed + hint.bytes() <= self.options.max_bytes_per_target
+            && total_bytes - freed + hint.bytes() <= self.options.max_bytes
     }
 
     /// Returns the ids of the expired hints, which the caller must end. O(hints).

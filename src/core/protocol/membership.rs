@@ -301,7 +301,11 @@ impl Membership {
     pub fn states(&self, now: Time) -> impl Iterator<Item = (NodeId, u64, MemberState)> {
         let others =
             self.shown(now).map(|member| (member.node, member.record.incarnation, member.state()));
-        let own = (!self.own.removed).then_some((self.me, self.own.incarnation, self.own.state));
+        let own = if self.own.removed {
+            None
+        } else {
+            Some((self.me, self.own.incarnation, self.own.state))
+        };
         others.chain(own)
     }
 

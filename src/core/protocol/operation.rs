@@ -140,7 +140,8 @@ impl Operation {
     pub(crate) fn missing(&self) -> Option<MissingReplicas> {
         match self {
             Operation::Put(_) => None,
-            Operation::Get(get) => get.is_open().then(|| get.missing()),
+            Operation::Get(get) if get.is_open() => Some(get.missing()),
+            Operation::Get(_) => None,
             Operation::Update(update) => update.missing(),
         }
     }

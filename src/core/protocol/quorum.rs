@@ -1,5 +1,23 @@
 //! Vote counting for operations and elections.
 //!
+//! A key has N replicas. A write succeeds once W of them have stored it, and a read waits for R of
+//! them. If R + W > N, the two groups cannot be disjoint, so every read hears from at least one
+//! replica that has the latest acknowledged write, and recognizes that write by its version. With
+//! N = 3 and R = W = 2, for example:
+//!
+//! ```text
+//!              node1   node2   node3
+//! write (W=2)    x       x
+//! read  (R=2)            x       x      node2 is in both, so the read finds the write
+//! ```
+//!
+//! Both still succeed while one replica is down. If R + W <= N, as with R = W = 1, operations wait
+//! for fewer replicas, but a read may ask only those that the write has not reached: a stale read.
+//! Elections rely on the same overlap, because any two majorities share a voter.
+//!
+//! The consistency level chooses R or W, which arrives here as a [`Need`]. A vote is won once that
+//! many replicas have acknowledged, and lost once so many have failed that too few remain.
+//!
 //! A [`Tally`] holds the replica sets of one operation and two bits per member: acknowledged and
 //! failed. While a key is moving there are two sets, and both need a quorum, so that reads from
 //! either find every acknowledged write (MOVE-1). A replica in both sets counts in both, but a new
@@ -60,9 +78,10 @@ impl Tally {
     /// Returns the result so far. The vote is lost if either set cannot reach its quorum.
     #[inline]
     pub(crate) fn verdict(&self) -> VoteResult {
-        // Without a second set, the first one decides alone.
-        let next = self.next.as_ref().map_or(VoteResult::Won, Votes::verdict);
-        match (self.current.verdict(), next) {
+        let Some(next) = &self.next else {
+            return self.current.verdict();
+        };
+        match (self.current.verdict(), next.verdict()) {
             (VoteResult::Lost, _) | (_, VoteResult::Lost) => VoteResult::Lost,
             (VoteResult::Won, VoteResult::Won) => VoteResult::Won,
             _ => VoteResult::Pending,
@@ -71,11 +90,13 @@ impl Tally {
 
     /// Returns the quorum size of the first set that is not won, or `None` if all are.
     pub(crate) fn lacking(&self) -> Option<u8> {
-        let sets = [Some(&self.current), self.next.as_ref()];
-        sets.into_iter()
-            .flatten()
-            .find(|votes| votes.verdict() != VoteResult::Won)
-            .map(|votes| votes.set.need)
+        if self.current.verdict() != VoteResult::Won {
+            return Some(self.current.set.need);
+        }
+        match &self.next {
+            Some(next) if next.verdict() != VoteResult::Won => Some(next.set.need),
+            _ => None,
+        }
     }
 
     #[inline]
@@ -104,8 +125,10 @@ impl Votes {
     /// Returns the bit of `node`, or 0 if it is not in the set.
     #[inline]
     fn bit(&self, node: NodeId) -> u8 {
-        let position = self.set.replicas.as_slice().iter().position(|replica| *replica == node);
-        position.map_or(0, |index| 1 << index)
+        match self.set.replicas.as_slice().iter().position(|replica| *replica == node) {
+            Some(index) => 1 << index,
+            None => 0,
+        }
     }
 
     #[inline]

@@ -176,7 +176,7 @@ impl ReplicaLoad {
     /// Returns the latency of the newest reply, if it arrived within [`RECENT`].
     fn recent_answer(&self, now: Time) -> Option<Duration> {
         let (sent, at) = self.answered?;
-        (now.since(at) < RECENT).then(|| at.since(sent))
+        if now.since(at) < RECENT { Some(at.since(sent)) } else { None }
     }
 }
 
@@ -204,7 +204,10 @@ impl SentRequests {
     }
 
     fn last_to(&self, replica: NodeId) -> Time {
-        self.extra.iter().find(|(node, _)| *node == replica).map_or(self.asked_at, |(_, at)| *at)
+        match self.extra.iter().find(|(node, _)| *node == replica) {
+            Some((_, sent_at)) => *sent_at,
+            None => self.asked_at,
+        }
     }
 }
 

@@ -172,23 +172,23 @@ impl RingChange {
     pub fn new(topology: Arc<Topology>, change: Change, now: Time) -> RingChange {
         assert!(topology.stage().is_none(), "one change at a time");
         let mut record = topology.next_record();
-        let staying = |leaves: &dyn Fn(NodeId) -> bool| {
-            topology.record().members.iter().filter(|member| !leaves(member.id)).cloned().collect()
-        };
         match change {
             Change::Add(member) => {
                 assert_eq!(member.id, record.next_node, "node numbers are never reused");
                 record.next_node = NodeId(member.id.0 + 1);
-                record.change = Some((
-                    Stage::Fencing,
-                    record.members.iter().cloned().chain([member]).collect(),
-                ));
+                let mut members = record.members.clone();
+                members.push(member);
+                record.change = Some((Stage::Fencing, members));
             }
             Change::Remove(leaver) => {
-                record.change = Some((Stage::Fencing, staying(&|node| node == leaver)))
+                let mut staying = topology.record().members.clone();
+                staying.retain(|member| member.id != leaver);
+                record.change = Some((Stage::Fencing, staying));
             }
             Change::ForceRemove(dead) => {
-                record.change = Some((Stage::Fencing, staying(&|node| dead.contains(&node))));
+                let mut staying = topology.record().members.clone();
+                staying.retain(|member| !dead.contains(&member.id));
+                record.change = Some((Stage::Fencing, staying));
                 record.dead = dead.into_iter().collect();
             }
             Change::Clear(before) => {
@@ -309,7 +309,9 @@ impl RingChange {
         }
 
         let run = &mut self.run;
-        if answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. })) {
+        if let Err(refusal) = &answer
+            && !matches!(refusal, Refusal::Behind { .. })
+        {
             // The node may accept the request once it has been restarted, so the request stays in
             // flight.
             self.on_silence(from);

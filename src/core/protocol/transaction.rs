@@ -232,10 +232,8 @@ impl Coordinator {
 
         let note = |key: &Key, entry: &Entry, now: Time| {
             let found = entry.visible(now).map(|value| (value.clone(), entry.id()));
-            if transaction
-                .conditions
-                .get(key)
-                .is_some_and(|condition| !condition.holds(found.as_ref()))
+            if let Some(condition) = transaction.conditions.get(key)
+                && !condition.holds(found.as_ref())
             {
                 return Err(TransactionError::Condition { key: key.clone(), found });
             }
@@ -246,14 +244,8 @@ impl Coordinator {
             }
             check_read_size(size)
         };
-        self.each_key(
-            Phase::Read,
-            &keys.into_iter().collect::<Vec<_>>(),
-            None,
-            |_| KeyStep::Get,
-            note,
-        )
-        .await?;
+        let keys: Vec<Key> = keys.into_iter().collect();
+        self.each_key(Phase::Read, &keys, None, |_| KeyStep::Get, note).await?;
 
         let values: Vec<Found> =
             transaction.reads.iter().map(|key| values.get(key).cloned().flatten()).collect();
@@ -350,14 +342,8 @@ impl Coordinator {
             let has_lost_intent = entry.intent().is_none() && written.binary_search(key).is_ok();
             if has_changed || has_lost_intent { Err(TransactionError::Conflict) } else { Ok(()) }
         };
-        self.each_key(
-            Phase::Validate,
-            &keys.into_iter().collect::<Vec<_>>(),
-            own,
-            |_| KeyStep::Get,
-            check,
-        )
-        .await
+        let keys: Vec<Key> = keys.into_iter().collect();
+        self.each_key(Phase::Validate, &keys, own, |_| KeyStep::Get, check).await
     }
 
     /// Step 5: runs the one write by which a transaction takes effect.
@@ -509,7 +495,8 @@ impl Coordinator {
     async fn finish(&self, id: TransactionId, known: Vec<Key>) -> Result<(), Box<StepFailure>> {
         let record = self.decide(id, self.max_wait).await?;
         let keys: BTreeSet<Key> = record.keys.iter().cloned().chain(known).collect();
-        self.clean_up(id, &record, &keys.into_iter().collect::<Vec<_>>()).await
+        let keys: Vec<Key> = keys.into_iter().collect();
+        self.clean_up(id, &record, &keys).await
     }
 
     /// Returns the final record of a transaction. Aborts it if it is still pending after its

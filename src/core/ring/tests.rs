@@ -94,6 +94,7 @@ fn members_with_one_label_all_get_keys() {
     let ring = Ring::from_members(&members, 4);
     assert_eq!(ring.tokens().count(), 4 * 8);
     assert!(ring.ranges().all(|(_, owners)| owners.len() == 4));
+
     members.reverse();
     assert_eq!(Ring::from_members(&members, 4), ring);
 }
@@ -129,7 +130,8 @@ proptest! {
         let label_of = |node: NodeId, of: &[Member]| {
             of.iter().find(|member| member.id == node).expect("a member").label.clone()
         };
-        let (one, two) = (Ring::from_members(&joined, copies), Ring::from_members(&renumbered, copies));
+        let one = Ring::from_members(&joined, copies);
+        let two = Ring::from_members(&renumbered, copies);
         let named = |ring: &Ring, of: &[Member]| -> Vec<_> {
             ring.tokens().map(|(token, node)| (token, label_of(node, of))).collect()
         };
@@ -226,7 +228,8 @@ proptest! {
         copies in 1_u8..=7,
         anywhere in prop::collection::vec(any::<u64>(), 32),
     ) {
-        let (ring, naive) = (Ring::from_members(&members, copies), NaiveRing::new(&members, copies));
+        let ring = Ring::from_members(&members, copies);
+        let naive = NaiveRing::new(&members, copies);
         for token in borders(&[&ring]).into_iter().chain(anywhere.into_iter().map(Token)) {
             let owners = ring.owners(token);
             prop_assert_eq!(owners, &naive.owners(token));
@@ -346,7 +349,8 @@ proptest! {
     ) {
         let newcomer = member(77, "newcomer", vnodes);
         let joined: Vec<_> = members.iter().cloned().chain([newcomer.clone()]).collect();
-        for moved in Ring::from_members(&members, copies).diff(&Ring::from_members(&joined, copies)) {
+        let before = Ring::from_members(&members, copies);
+        for moved in before.diff(&Ring::from_members(&joined, copies)) {
             prop_assert_eq!(moved.new.without(&moved.old), replicas(&[77]));
             let replaced = moved.old.without(&moved.new).len();
             prop_assert_eq!(replaced, usize::from(members.len() >= usize::from(copies)));

@@ -339,9 +339,12 @@ impl Topology {
         // Fast path, because this runs for every message: until a node leaves, node n is the n-th
         // member.
         let members = &self.record.members;
-        let is_member =
-            members.get((node.0 as usize).wrapping_sub(1)).is_some_and(|member| member.id == node)
-                || members.binary_search_by_key(&node, |member| member.id).is_ok();
+        let index = (node.0 as usize).wrapping_sub(1);
+        if members.get(index).is_some_and(|member| member.id == node) {
+            return false;
+        }
+
+        let is_member = members.binary_search_by_key(&node, |member| member.id).is_ok();
         !is_member && node < self.record.next_node && self.label(node).is_none()
     }
 
@@ -381,8 +384,13 @@ impl Topology {
     /// If no member is left, the plan is unsatisfiable, and the operation reports whether it has
     /// already stored anything.
     pub(crate) fn next_write_plan(&self, token: Token, level: Level) -> WritePlan {
-        let plan = self.write_plan(token, level).or_else(|_| self.write_plan(token, Level::All));
-        plan.unwrap_or(WritePlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None })
+        if let Ok(plan) = self.write_plan(token, level) {
+            return plan;
+        }
+        if let Ok(plan) = self.write_plan(token, Level::All) {
+            return plan;
+        }
+        WritePlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None }
     }
 
     /// Like [`Topology::next_write_plan`], for a read.
@@ -391,16 +399,20 @@ impl Topology {
         token: Token,
         level: Level,
     ) -> (ReadPlan, WritePlan) {
-        let plans = self
-            .read_and_repair_plans(token, level)
-            .or_else(|_| self.read_and_repair_plans(token, Level::All));
+        if let Ok(plans) = self.read_and_repair_plans(token, level) {
+            return plans;
+        }
+        if let Ok(plans) = self.read_and_repair_plans(token, Level::All) {
+            return plans;
+        }
+
         let read = ReadPlan {
             epoch: self.epoch(),
             current: Need::UNMEETABLE,
             next: None,
             blocking_repair: false,
         };
-        plans.unwrap_or_else(|_| (read, self.next_write_plan(token, level)))
+        (read, self.next_write_plan(token, level))
     }
 
     fn plan_write(
@@ -501,7 +513,7 @@ impl TopologyRecord {
             }
         }
         // Require the canonical encoding, which rejects trailing bytes and padded integers.
-        (record.is_sound() && record.encode() == bytes).then_some(record)
+        if record.is_sound() && record.encode() == bytes { Some(record) } else { None }
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -528,35 +540,48 @@ impl TopologyRecord {
     /// Returns true if all limits hold, all lists are sorted, and each id has one label and one
     /// zone across both rings.
     fn is_sound(&self) -> bool {
-        let names: BTreeSet<_> =
-            self.everyone().map(|member| (member.id, &member.label, &member.zone)).collect();
-        let numbers: BTreeSet<_> = names.iter().map(|(number, ..)| number).collect();
-        let labels: BTreeSet<_> =
-            names.iter().map(|(_, label, _)| label.to_ascii_lowercase()).collect();
-        let rings = [&self.members[..], self.next_members()];
-
         let has_valid_settings = (1..=MAX_COPIES).contains(&usize::from(self.copies))
             && (1..=MAX_VNODES).contains(&self.vnodes);
-        let has_valid_rings = rings
-            .iter()
-            .all(|ring| ring.len() <= MAX_NODES && ring.is_sorted_by(|a, b| a.id < b.id))
-            && self.everyone().all(|member| (1..=MAX_VNODES).contains(&member.vnodes));
-        let has_valid_names = names.iter().all(|(number, label, zone)| {
-            *number < self.next_node && check_label(label).is_ok() && zone.is_valid()
-        }) && numbers.len() == names.len()
-            && labels.len() == names.len();
+        let has_valid_rings = is_valid_ring(&self.members) && is_valid_ring(self.next_members());
         let has_valid_voters = self.voters.len() <= MAX_VOTERS
             && self.voters.iter().all(|voter| *voter < self.next_node)
             && self.voters.is_sorted_by(|a, b| a < b);
-        if !(has_valid_settings && has_valid_rings && has_valid_names && has_valid_voters) {
+        if !(has_valid_settings && has_valid_rings && has_valid_voters && self.has_valid_names()) {
             return false;
         }
 
         // This comes last, because it searches both rings for each dead node. Their sizes are
         // within the limit by now.
-        let is_in = |ring: &[Member], node: NodeId| ring.iter().any(|member| member.id == node);
-        let leaves =
-            |node: &NodeId| is_in(&self.members, *node) && !is_in(self.next_members(), *node);
-        self.dead.is_sorted_by(|a, b| a < b) && self.dead.iter().all(leaves)
+        self.dead.is_sorted_by(|a, b| a < b) && self.dead.iter().all(|node| self.drops(*node))
     }
+
+    /// Returns true if all ids, labels and zones are valid, and both rings agree on them.
+    fn has_valid_names(&self) -> bool {
+        let names: BTreeSet<_> =
+            self.everyone().map(|member| (member.id, &member.label, &member.zone)).collect();
+        for (id, label, zone) in &names {
+            if *id >= self.next_node || check_label(label).is_err() || !zone.is_valid() {
+                return false;
+            }
+        }
+
+        // A node that is in both rings counts once in `names`, so any repeat is a conflict.
+        let ids: BTreeSet<_> = names.iter().map(|(id, ..)| id).collect();
+        let labels: BTreeSet<_> =
+            names.iter().map(|(_, label, _)| label.to_ascii_lowercase()).collect();
+        ids.len() == names.len() && labels.len() == names.len()
+    }
+
+    /// Returns true if `node` is in the current ring, but not in the next.
+    fn drops(&self, node: NodeId) -> bool {
+        self.members.iter().any(|member| member.id == node)
+            && !self.next_members().iter().any(|member| member.id == node)
+    }
+}
+
+/// Returns true if `members` are sorted by id and within the limits of a ring.
+fn is_valid_ring(members: &[Member]) -> bool {
+    members.len() <= MAX_NODES
+        && members.is_sorted_by(|a, b| a.id < b.id)
+        && members.iter().all(|member| (1..=MAX_VNODES).contains(&member.vnodes))
 }

@@ -432,7 +432,7 @@ impl Manifest {
         };
         let has_nodes = field("nodes")? == "some";
         // Re-encoding verifies the checksum and every other byte at once.
-        (format.to_text(has_nodes) == text).then_some((format, has_nodes))
+        if format.to_text(has_nodes) == text { Some((format, has_nodes)) } else { None }
     }
 }
 

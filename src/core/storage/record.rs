@@ -355,25 +355,32 @@ fn get_write(bytes: &mut &[u8]) -> Result<RecordBody, RecordError> {
 }
 
 fn lineage_len(lineage: &Lineage) -> usize {
-    let intent_bytes = lineage.intent().map_or(0, |Intent { value, expires, .. }| {
-        VERSION_BYTES
-            + 8
-            + 1
-            + expires.map_or(0, |_| 8)
-            + value.as_ref().map_or(0, |value| 4 + value.len())
-    });
-    1 + VERSION_BYTES * lineage.ids().len() + intent_bytes
+    let ids_bytes = 1 + VERSION_BYTES * lineage.ids().len();
+    let Some(intent) = lineage.intent() else { return ids_bytes };
+
+    let expiry_bytes = if intent.expires.is_some() { 8 } else { 0 };
+    let value_bytes = match &intent.value {
+        Some(value) => 4 + value.len(),
+        None => 0,
+    };
+    // The transaction takes a version and a token, and the flags take one byte.
+    ids_bytes + VERSION_BYTES + 8 + 1 + expiry_bytes + value_bytes
 }
 
 /// Writes the number of ids with the flag [`HAS_INTENT`], the ids, and the intent.
 fn put_lineage(buffer: &mut Vec<u8>, lineage: &Lineage) {
-    buffer.push(lineage.ids().len() as u8 | lineage.intent().map_or(0, |_| HAS_INTENT));
-    lineage.ids().iter().for_each(|id| put_version(buffer, *id));
+    let intent_flag = if lineage.intent().is_some() { HAS_INTENT } else { 0 };
+    buffer.push(lineage.ids().len() as u8 | intent_flag);
+    for id in lineage.ids() {
+        put_version(buffer, *id);
+    }
 
     let Some(Intent { transaction, value, expires }) = lineage.intent() else { return };
     put_version(buffer, transaction.version);
     buffer.put_u64_le(transaction.token.0);
-    buffer.push(value.as_ref().map_or(0, |_| HAS_VALUE) | expires.map_or(0, |_| EXPIRES));
+    let value_flag = if value.is_some() { HAS_VALUE } else { 0 };
+    let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
+    buffer.push(value_flag | expiry_flag);
     if let Some(expires) = expires {
         buffer.put_u64_le(expires.0);
     }

@@ -66,101 +66,6 @@ mod verify;
 #[cfg(test)]
 mod tests;
 
-/// The settings of a store.
-#[derive(Clone, Debug)]
-pub struct StoreOptions {
-    /// The settings of its WAL.
-    pub wal: WalOptions,
-    /// The size of the cache.
-    pub cache: CacheLimit,
-    /// The number of table shards, a power of two: 256 for many writer threads, 16 for one.
-    pub shards: usize,
-}
-
-/// The reason why the store rejected a request. Nothing was applied, except possibly with `Wal`.
-#[derive(Debug)]
-pub enum StoreRefusal {
-    /// The request's epoch does not match the store's, which is given here.
-    Epoch(Epoch),
-    /// The entry is at or below this floor or promise.
-    BelowFloor(Version),
-    /// The WAL has failed.
-    Wal(StorageError),
-}
-
-impl From<StorageError> for StoreRefusal {
-    fn from(error: StorageError) -> StoreRefusal {
-        StoreRefusal::Wal(error)
-    }
-}
-
-type StoreResult<T> = Result<T, StoreRefusal>;
-
-/// The result of a key lookup.
-#[derive(Clone, Debug)]
-pub struct Lookup<T> {
-    /// The result.
-    pub found: T,
-    /// The position to commit before replying, if the key's record is only staged.
-    pub staged: Option<WalPosition>,
-    /// For a missing key, the floor: any replica's entry at or below it was deleted. Zero for a
-    /// present key.
-    pub floor: Version,
-}
-
-/// The result of a put.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PutResult {
-    /// The entry is applied and staged: commit `position` before replying. `known` is `true` if the
-    /// key had a value or a tombstone above the floor.
-    Applied { position: WalPosition, known: bool },
-    /// The store has the version `held`, which is the same or newer. Commit `staged` before
-    /// replying.
-    Superseded { held: Version, staged: Option<WalPosition> },
-}
-
-/// A store's current sizes, and its counters since it was opened.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct StoreStats {
-    /// Client reads of values: `hits + misses`.
-    pub reads: u64,
-    /// The reads served from the cache.
-    pub hits: u64,
-    /// The reads that went to the WAL or found no value.
-    pub misses: u64,
-    /// The keys with a value. An expired value counts until it is droppable or replaced by a
-    /// tombstone.
-    pub keys: u64,
-    /// The subset of `keys` that has a TTL.
-    pub expiring: u64,
-    /// The keys with a tombstone, including the Paxos ballots of updates, which are stored as
-    /// tombstones.
-    pub tombstones: u64,
-    /// The size of the WAL, in bytes.
-    pub log_bytes: u64,
-}
-
-/// A key in a page of [`Store::list`]. Ordered by key, and then by version.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct KeyListing {
-    /// The key.
-    pub key: Key,
-    /// Its newest version.
-    pub version: Version,
-    /// `true` if it has a value that has not expired.
-    pub visible: bool,
-    /// `true` if it has an intent. The other fields then describe the old value, even if the
-    /// transaction has committed.
-    pub has_intent: bool,
-}
-
-impl KeyListing {
-    fn new(key: Key, slot: Slot, now: Time) -> KeyListing {
-        let Slot { version, has_intent, .. } = slot;
-        KeyListing { key, version, visible: !slot.is_dead(now), has_intent }
-    }
-}
-
 /// The thread-safe storage of one node.
 ///
 /// The table is sharded by token. Methods lock one shard at a time unless noted. The lock order is
@@ -209,7 +114,10 @@ impl Store {
         let mut has_updates = false;
 
         let (wal, report) = Wal::open(disk, identity, options.wal, &mut |at, record| {
-            state.newest = state.newest.max(replay(&table, &mut control, at, &record.body));
+            let version = replay(&table, &mut control, at, &record.body);
+            state.newest = state.newest.max(version);
+
+            // Collect the state that the node needs besides the table.
             match record.body {
                 RecordBody::Version { key, entry } => {
                     has_updates |= ballots::is_update(&key, &entry);
@@ -265,37 +173,8 @@ impl Store {
         self.apply(epoch, key, entry, bound)
     }
 
-    /// Fails if `version` is at or below the floor or the promise for `key`, whatever entry the
-    /// store has.
-    pub(crate) fn check_promise(
-        &self,
-        epoch: Epoch,
-        key: &Key,
-        version: Version,
-    ) -> StoreResult<()> {
-        let shard = self.shard_in(epoch, key)?;
-        let promised = shard.bound(key.token());
-        if version > promised {
-            return Ok(());
-        }
-        // The coordinator may retry just above the returned version, so it must also cover the
-        // stored entry.
-        let held = shard.current(key).map_or(Version::ZERO, |slot| slot.version);
-        Err(StoreRefusal::BelowFloor(promised.max(held)))
-    }
-
-    /// Like [`Store::put`], for an entry from another replica. Ignores the promise, and checks the
-    /// floor only if the key is missing.
-    pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
-        let lost = self.control().latest.lost;
-        let bound = |shard: &Shard, known| {
-            if known { Version::ZERO } else { deleted_upto(shard, key, lost) }
-        };
-        self.apply(epoch, key, entry, bound)
-    }
-
     /// Applies an entry. Given whether the key is present, `bound` returns the highest version to
-    /// reject.
+    /// reject: clients and other replicas have different rules.
     #[inline]
     fn apply(
         &self,
@@ -306,6 +185,7 @@ impl Store {
     ) -> StoreResult<PutResult> {
         let mut shard = self.shard_in(epoch, key)?;
         let old = shard.get(key);
+
         // A droppable entry counts as missing, because other replicas may have dropped it already.
         let current = old.filter(|slot| !shard.is_droppable(key, slot));
         if let Some(slot) = current
@@ -322,10 +202,10 @@ impl Store {
         if ballots::is_update(key, entry) {
             self.has_updates.store(true, Ordering::Release);
         }
+
         // Append first, so that a failure leaves the cache and the table unchanged.
-        let at = self
-            .wal
-            .append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;
+        let record = RecordBody::Version { key: key.clone(), entry: entry.clone() };
+        let at = self.wal.append(epoch, &record)?;
         if old.is_some() {
             self.update_cache(key, entry);
         }
@@ -351,9 +231,51 @@ impl Store {
                 shard.reads += 1;
                 self.read_through_cache(key, slot)?
             }
-            CacheMode::Peek => slot.map(|slot| self.cached_or_logged(key, slot)).transpose()?,
+            CacheMode::Peek => match slot {
+                Some(slot) => Some(self.cached_or_logged(key, slot)?),
+                None => None,
+            },
         };
         Ok(Lookup { found, staged, floor })
+    }
+
+    /// Commits the WAL up to `position`: see [`Wal::commit`].
+    pub fn commit(&self, position: WalPosition) -> Result<(), StorageError> {
+        self.wal.commit(position)
+    }
+
+    /// Like [`Store::commit`], but returns `None` instead of waiting for another writer.
+    pub(crate) fn try_commit(&self, position: WalPosition) -> Option<Result<(), StorageError>> {
+        self.wal.try_commit(position)
+    }
+
+    /// Like [`Store::put`], for an entry from another replica. Ignores the promise, and checks the
+    /// floor only if the key is missing.
+    pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
+        let lost = self.control().latest.lost;
+        let bound = |shard: &Shard, known| {
+            if known { Version::ZERO } else { deleted_upto(shard, key, lost) }
+        };
+        self.apply(epoch, key, entry, bound)
+    }
+
+    /// Fails if `version` is at or below the floor or the promise for `key`, whatever entry the
+    /// store has.
+    pub(crate) fn check_promise(
+        &self,
+        epoch: Epoch,
+        key: &Key,
+        version: Version,
+    ) -> StoreResult<()> {
+        let shard = self.shard_in(epoch, key)?;
+        let promised = shard.bound(key.token());
+        if version > promised {
+            return Ok(());
+        }
+        // The coordinator may retry just above the returned version, so it must also cover the
+        // stored entry.
+        let held = shard.current(key).map_or(Version::ZERO, |slot| slot.version);
+        Err(StoreRefusal::BelowFloor(promised.max(held)))
     }
 
     /// Returns the newest version of `key`, without I/O.
@@ -377,22 +299,27 @@ impl Store {
         let lost = self.control().latest.lost;
         let shard = self.shard_in(epoch, key)?;
         let is_above_floor = deleted_upto(&shard, key, lost) < version;
-        Ok(self
-            .lookup(&shard, key, |slot| slot.map_or(is_above_floor, |slot| slot.version < version)))
+        Ok(self.lookup(&shard, key, |slot| match slot {
+            Some(slot) => slot.version < version,
+            None => is_above_floor,
+        }))
     }
 
     /// Returns the newest entry of `key` without side effects on the cache, the counters or the
     /// WAL.
     pub fn peek(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
-        shard.current(key).map(|slot| entry_in(key, slot, |at| self.wal.peek(at))).transpose()
+        let Some(slot) = shard.current(key) else { return Ok(None) };
+        let entry = entry_in(key, slot, |at| self.wal.peek(at))?;
+        Ok(Some(entry))
     }
 
     /// Returns the newest entry of `key`, bypassing the cache and the counters. A staged entry is
     /// written first, so that other nodes never receive an entry that this node failed to write.
     fn newest(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
-        shard.current(key).map(|slot| self.read_entry(key, slot)).transpose()
+        let Some(slot) = shard.current(key) else { return Ok(None) };
+        Ok(Some(self.read_entry(key, slot)?))
     }
 
     /// Returns `true` if the newest entry of `key` has a value, even an expired one. Needs no I/O.
@@ -403,16 +330,6 @@ impl Store {
     /// Returns the cached value of `key`, without marking it as used or counting a read.
     pub fn cached(&self, key: &Key) -> Option<Value> {
         self.cache().peek(key).cloned()
-    }
-
-    /// Commits the WAL up to `position`: see [`Wal::commit`].
-    pub fn commit(&self, position: WalPosition) -> Result<(), StorageError> {
-        self.wal.commit(position)
-    }
-
-    /// Like [`Store::commit`], but returns `None` instead of waiting for another writer.
-    pub(crate) fn try_commit(&self, position: WalPosition) -> Option<Result<(), StorageError>> {
-        self.wal.try_commit(position)
     }
 
     /// Writes and fsyncs all staged records, under every policy.
@@ -534,6 +451,11 @@ impl Store {
         if entry.version != slot.version {
             return Ok(entry.version > slot.version);
         }
+        self.wins_tie(key, entry, slot)
+    }
+
+    /// Returns `true` if `entry` supersedes the entry in `slot`, which has the same version.
+    fn wins_tie(&self, key: &Key, entry: &Entry, slot: Slot) -> Result<bool, StorageError> {
         if slot.has_intent {
             return Ok(entry.supersedes(&self.read_entry(key, slot)?));
         }
@@ -559,17 +481,29 @@ impl Store {
         slot: Option<Slot>,
     ) -> Result<Option<Entry>, StorageError> {
         let Some(slot) = slot.filter(Slot::is_plain_value) else {
-            // This read bypasses the cache, but hits and misses must add up to the reads (STAT-1).
-            self.cache().count_miss();
-            return slot.map(|slot| self.read_entry(key, slot)).transpose();
+            return self.read_uncacheable(key, slot);
         };
         if let Some(value) = self.cache().get(key) {
             return Ok(Some(slot.entry(Some(value.clone()))));
         }
+
         // The cache is unlocked during the I/O, so that reads of other keys continue.
         let value = self.read_value(key, slot.at)?;
         self.cache().put(key, &value);
         Ok(Some(slot.entry(Some(value))))
+    }
+
+    /// Serves a read that the cache cannot: of a missing key, a tombstone or an entry with a
+    /// lineage. The caller holds the shard's lock.
+    fn read_uncacheable(
+        &self,
+        key: &Key,
+        slot: Option<Slot>,
+    ) -> Result<Option<Entry>, StorageError> {
+        // Hits and misses must add up to the reads (STAT-1).
+        self.cache().count_miss();
+        let Some(slot) = slot else { return Ok(None) };
+        Ok(Some(self.read_entry(key, slot)?))
     }
 
     /// Returns the entry in `slot`, without updating the cache. The caller holds the shard's lock.
@@ -618,7 +552,102 @@ impl Store {
 
     /// Returns the position to commit before a response may depend on the record at `at`.
     fn staged(&self, at: Location) -> Option<WalPosition> {
-        self.wal.is_staged(at).then(|| at.into())
+        if self.wal.is_staged(at) { Some(at.into()) } else { None }
+    }
+}
+
+/// The settings of a store.
+#[derive(Clone, Debug)]
+pub struct StoreOptions {
+    /// The settings of its WAL.
+    pub wal: WalOptions,
+    /// The size of the cache.
+    pub cache: CacheLimit,
+    /// The number of table shards, a power of two: 256 for many writer threads, 16 for one.
+    pub shards: usize,
+}
+
+/// The reason why the store rejected a request. Nothing was applied, except possibly with `Wal`.
+#[derive(Debug)]
+pub enum StoreRefusal {
+    /// The request's epoch does not match the store's, which is given here.
+    Epoch(Epoch),
+    /// The entry is at or below this floor or promise.
+    BelowFloor(Version),
+    /// The WAL has failed.
+    Wal(StorageError),
+}
+
+impl From<StorageError> for StoreRefusal {
+    fn from(error: StorageError) -> StoreRefusal {
+        StoreRefusal::Wal(error)
+    }
+}
+
+type StoreResult<T> = Result<T, StoreRefusal>;
+
+/// The result of a key lookup.
+#[derive(Clone, Debug)]
+pub struct Lookup<T> {
+    /// The result.
+    pub found: T,
+    /// The position to commit before replying, if the key's record is only staged.
+    pub staged: Option<WalPosition>,
+    /// For a missing key, the floor: any replica's entry at or below it was deleted. Zero for a
+    /// present key.
+    pub floor: Version,
+}
+
+/// The result of a put.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PutResult {
+    /// The entry is applied and staged: commit `position` before replying. `known` is `true` if the
+    /// key had a value or a tombstone above the floor.
+    Applied { position: WalPosition, known: bool },
+    /// The store has the version `held`, which is the same or newer. Commit `staged` before
+    /// replying.
+    Superseded { held: Version, staged: Option<WalPosition> },
+}
+
+/// A store's current sizes, and its counters since it was opened.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct StoreStats {
+    /// Client reads of values: `hits + misses`.
+    pub reads: u64,
+    /// The reads served from the cache.
+    pub hits: u64,
+    /// The reads that went to the WAL or found no value.
+    pub misses: u64,
+    /// The keys with a value. An expired value counts until it is droppable or replaced by a
+    /// tombstone.
+    pub keys: u64,
+    /// The subset of `keys` that has a TTL.
+    pub expiring: u64,
+    /// The keys with a tombstone, including the Paxos ballots of updates, which are stored as
+    /// tombstones.
+    pub tombstones: u64,
+    /// The size of the WAL, in bytes.
+    pub log_bytes: u64,
+}
+
+/// A key in a page of [`Store::list`]. Ordered by key, and then by version.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct KeyListing {
+    /// The key.
+    pub key: Key,
+    /// Its newest version.
+    pub version: Version,
+    /// `true` if it has a value that has not expired.
+    pub visible: bool,
+    /// `true` if it has an intent. The other fields then describe the old value, even if the
+    /// transaction has committed.
+    pub has_intent: bool,
+}
+
+impl KeyListing {
+    fn new(key: Key, slot: Slot, now: Time) -> KeyListing {
+        let Slot { version, has_intent, .. } = slot;
+        KeyListing { key, version, visible: !slot.is_dead(now), has_intent }
     }
 }
 
@@ -652,12 +681,13 @@ pub struct RecoveredState {
 impl RecoveredState {
     /// Returns a notice for the user if the WAL of node `label` was rolled back.
     pub fn rollback_note(&self, label: &str) -> Option<String> {
-        self.is_rolled_back.then(|| {
-            format!(
-                "the log of {label} was rolled back, perhaps to a backup; the node recovers the \
-                 rest from other replicas, if there are any"
-            )
-        })
+        if !self.is_rolled_back {
+            return None;
+        }
+        Some(format!(
+            "the log of {label} was rolled back, perhaps to a backup; the node recovers the rest \
+             from other replicas, if there are any"
+        ))
     }
 }
 
@@ -690,7 +720,7 @@ fn replay(
             }
             // `Version::MAX` only stands for "all". No write has that version, so it must not count
             // as the newest.
-            (upto < Version::MAX).then_some(upto)
+            if upto < Version::MAX { Some(upto) } else { None }
         }
         RecordBody::Floor { range, version } => {
             for (mut shard, part) in table.lock_parts(range) {

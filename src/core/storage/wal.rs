@@ -135,6 +135,11 @@ impl Wal {
             .map(|segment| (segment.ordinal, segment))
             .collect();
 
+        let failure = match &report.failure {
+            Some(failure) => OnceLock::from(failure.clone()),
+            None => OnceLock::new(),
+        };
+
         // Recovery fsyncs everything it keeps, so both positions start at the end of the WAL.
         let wal = Wal {
             disk,
@@ -156,7 +161,7 @@ impl Wal {
             writer: Mutex::new(WalWriter { end, spare: Vec::new() }),
             syncing: Mutex::new(()),
             last_sync: AtomicU64::new(0),
-            failure: report.failure.clone().map_or_else(OnceLock::new, OnceLock::from),
+            failure,
         };
         Ok((wal, report))
     }
@@ -174,18 +179,15 @@ impl Wal {
         }
 
         let Staging { batch, segment, last_sequence, is_full } = &mut *lock(&self.staging);
-        let fits = segment.bytes.saturating_add(len as u32)
-            <= self.options.segment_bytes.min(MAX_SEGMENT_BYTES);
+        let max_bytes = self.options.segment_bytes.min(MAX_SEGMENT_BYTES);
+        let fits = segment.bytes.saturating_add(len as u32) <= max_bytes;
         // Never roll an empty segment: its successor would have the same first sequence number, and
         // so the same name.
         let has_records = segment.bytes > HEADER_BYTES as u32;
         if has_records && (*is_full || !fits) {
             let header = SegmentHeader::after(self.identity.uid, *last_sequence, epoch);
-            *segment = Segment::new(
-                &self.identity.directory,
-                segment.ordinal + (1 << GENERATION_BITS),
-                header,
-            );
+            let next_ordinal = segment.ordinal + (1 << GENERATION_BITS);
+            *segment = Segment::new(&self.identity.directory, next_ordinal, header);
             *is_full = false;
             batch.rolls.push((batch.bytes.len(), segment.clone()));
         }
@@ -239,7 +241,10 @@ impl Wal {
             return Ok(());
         }
         self.write_staged(writer)?;
-        if self.syncs_on_commit() { self.sync_upto(&writer.end) } else { Ok(()) }
+        if self.syncs_on_commit() {
+            self.sync_upto(&writer.end)?;
+        }
+        Ok(())
     }
 
     /// Writes all staged records, without an fsync.
@@ -257,15 +262,17 @@ impl Wal {
     /// Runs the periodic fsync if it is due at `now`, or if the clock went backwards.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
         let last = self.last_sync.load(Ordering::Acquire);
+        let interval = last..last.saturating_add(SYNC_INTERVAL.as_micros());
+        if self.options.sync != SyncPolicy::Interval || interval.contains(&now.0) {
+            return self.check();
+        }
+
         // If several threads find the fsync due, only the one that wins the compare-exchange runs
         // it.
-        let is_due = self.options.sync == SyncPolicy::Interval
-            && !(last..last.saturating_add(SYNC_INTERVAL.as_micros())).contains(&now.0)
-            && self
-                .last_sync
-                .compare_exchange(last, now.0, Ordering::AcqRel, Ordering::Acquire)
-                .is_ok();
-        if is_due { self.end_interval() } else { self.check() }
+        match self.last_sync.compare_exchange(last, now.0, Ordering::AcqRel, Ordering::Acquire) {
+            Ok(_) => self.end_interval(),
+            Err(_) => self.check(),
+        }
     }
 
     /// Fsyncs the written records under [`SyncPolicy::Interval`], without blocking appends or
@@ -301,6 +308,7 @@ impl Wal {
         let last_sequence = staging.last_sequence;
         drop(staging);
 
+        // A batch may span segments. Each one is finished before the next is created.
         let mut start = 0;
         for (roll_at, next) in batch.rolls {
             self.write_bytes(end, &batch.bytes[start..roll_at], next.header.previous_last)?;
@@ -309,6 +317,7 @@ impl Wal {
         }
         self.write_bytes(end, &batch.bytes[start..], last_sequence)?;
 
+        // Keep the buffer, so that the next batch need not allocate.
         *spare = batch.bytes;
         spare.clear();
         spare.shrink_to(MAX_SPARE_BYTES);

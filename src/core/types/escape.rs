@@ -28,7 +28,10 @@ pub fn escaped(bytes: &[u8]) -> String {
 
 /// Like [`escaped`], but borrows text that needs no escaping.
 pub fn printable(bytes: &[u8]) -> Cow<'_, str> {
-    plain_text(bytes, false).map_or_else(|| escape(bytes, &[]).into(), Cow::from)
+    match plain_text(bytes, false) {
+        Some(text) => text.into(),
+        None => escape(bytes, &[]).into(),
+    }
 }
 
 /// Like [`escaped`], but keeps newlines.
@@ -36,7 +39,8 @@ pub fn lines(bytes: &[u8]) -> Cow<'_, str> {
     match plain_text(bytes, true) {
         Some(text) => text.into(),
         None => {
-            bytes.split(|byte| *byte == b'\n').map(escaped).collect::<Vec<_>>().join("\n").into()
+            let lines: Vec<_> = bytes.split(|byte| *byte == b'\n').map(escaped).collect();
+            lines.join("\n").into()
         }
     }
 }

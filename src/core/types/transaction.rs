@@ -153,12 +153,14 @@ impl TransactionDraft {
     /// Returns the value of a [known](TransactionDraft::knows) key: the buffered write, or else the
     /// value read.
     pub fn get(&self, key: &Key) -> KeyWrite {
-        let of_entry = |entry: &Entry| KeyWrite {
+        if let Some(written) = self.transaction.writes.get(key) {
+            return written.clone();
+        }
+        let Some(entry) = self.seen.get(key) else { return KeyWrite::DELETE };
+        KeyWrite {
             value: entry.value.clone(),
             expiry: entry.expires.map_or(Expiry::Never, Expiry::At),
-        };
-        let written = self.transaction.writes.get(key).cloned();
-        written.or_else(|| self.seen.get(key).map(of_entry)).unwrap_or(KeyWrite::DELETE)
+        }
     }
 
     /// Returns the write that results from applying `change` to a [known](TransactionDraft::knows)
@@ -171,13 +173,17 @@ impl TransactionDraft {
     ) -> Result<KeyWrite, Unchanged> {
         let old = self.get(key);
         // A value that the transaction has written has no version yet.
-        let seen = self.seen.get(key).filter(|_| !self.transaction.writes.contains_key(key));
-        let entry =
-            Entry::new(old.value.clone(), seen.map_or(Version::ZERO, |entry| entry.version), None);
+        let version = match self.seen.get(key) {
+            Some(seen) if !self.transaction.writes.contains_key(key) => seen.version,
+            _ => Version::ZERO,
+        };
+        let entry = Entry::new(old.value.clone(), version, None);
+
         let (value, _) = change.apply(Some(&entry), Time(0), None)?;
         Ok(match (change, value) {
             (KeyChange::Increment(_), value) if old.value.is_some() => KeyWrite { value, ..old },
-            (_, value) => value.map_or(KeyWrite::DELETE, |value| KeyWrite::put(value, ttl)),
+            (_, Some(value)) => KeyWrite::put(value, ttl),
+            (_, None) => KeyWrite::DELETE,
         })
     }
 

@@ -90,9 +90,10 @@ impl KeyChange {
                 Ok((value.clone(), if value.is_some() { expires } else { None }))
             }
             &KeyChange::Increment(by) => {
-                let number = found
-                    .map_or(Some(0), |(value, _)| parse_integer(value))
-                    .ok_or(Unchanged::NotANumber)?;
+                let number = match found {
+                    Some((value, _)) => parse_integer(value).ok_or(Unchanged::NotANumber)?,
+                    None => 0,
+                };
                 let sum = number.checked_add(by).ok_or(Unchanged::Overflow { number, by })?;
                 Ok((
                     Some(sum.to_string().as_bytes().into()),

@@ -144,6 +144,9 @@ impl InlineDriver {
                 behind.push(node);
             }
         });
-        behind.first().map_or(Ok(()), |node| Err(*node))
+        match behind.first() {
+            Some(&node) => Err(node),
+            None => Ok(()),
+        }
     }
 }

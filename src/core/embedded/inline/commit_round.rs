@@ -117,8 +117,10 @@ impl<'a, T> CommitRound<'a, T> {
             false
         });
         for (node, durability) in self.wals.drain(..) {
-            let committed =
-                replica(node).map_or(Err(Refusal::Stopped), |replica| replica.commit(durability));
+            let committed = match replica(node) {
+                Some(replica) => replica.commit(durability),
+                None => Err(Refusal::Stopped),
+            };
             if let Err(refusal) = committed {
                 failed.push((node, refusal));
             }

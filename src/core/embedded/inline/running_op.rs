@@ -77,14 +77,11 @@ impl RunningOp {
 
     /// Takes the outcome. An operation that was not run has changed nothing, and counts as failed.
     pub fn take_outcome(&mut self) -> Result<Outcome, Unavailable> {
-        let not_run = || {
-            Ok(Outcome::Failed(MissingReplicas {
-                needed: 0,
-                acks: NodeList::NONE,
-                missing: Vec::new(),
-            }))
-        };
-        self.state.outcome.take().unwrap_or_else(not_run)
+        if let Some(outcome) = self.state.outcome.take() {
+            return outcome;
+        }
+        let missing = MissingReplicas { needed: 0, acks: NodeList::NONE, missing: Vec::new() };
+        Ok(Outcome::Failed(missing))
     }
 
     /// Delivers a reply that was held back.

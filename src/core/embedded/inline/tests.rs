@@ -158,6 +158,7 @@ fn gc_of_equal_replicas_skips_comparison() {
     let gc_candidates =
         || cluster.driver.nodes().iter().map(|replica| replica.store().gc_counts().1).sum::<u64>();
     assert_eq!(gc_candidates(), 3);
+
     let now = cluster.driver.clock().now();
     let mut change = RingChange::collect_garbage(cluster.driver.topology().clone(), now, Time(1));
     let mut asked = Vec::new();
@@ -180,6 +181,7 @@ fn gc_of_equal_replicas_skips_comparison() {
             }
         }
     };
+
     assert!(matches!(ended, ChangeOutcome::Complete(_)), "{ended:?}");
     asked.dedup();
     assert_eq!(asked, ["fence", "sync", "raise"]);
@@ -192,12 +194,15 @@ fn stale_plan_retries_on_new_owners() {
     let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::All).unwrap();
     let mut get = cluster.driver.start_get(key("other"), Level::All, CacheMode::Fill).unwrap();
     assert!(matches!(cluster.put("other", Level::All), Ok(Outcome::Stored { .. })));
+
     cluster.add();
     cluster.add();
     assert!(matches!(cluster.change(Change::Remove(NodeId(1))), Ok(ChangeOutcome::Complete(_))));
     assert!(cluster.driver.withdraw(NodeId(1)).is_some());
+
     cluster.driver.run(std::slice::from_mut(&mut put));
     cluster.driver.run(std::slice::from_mut(&mut get));
+
     let outcome = put.take_outcome();
     let Ok(Outcome::Stored { acks, .. }) = outcome else { panic!("{outcome:?}") };
     let mut acks: Vec<NodeId> = acks.as_slice().to_vec();
@@ -214,18 +219,21 @@ fn shrunken_ring_caps_running_operations() {
     let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::Three).unwrap();
     let mut get = cluster.driver.start_get(key("key"), Level::Three, CacheMode::Fill).unwrap();
     cluster.change(Change::Remove(NodeId(1))).unwrap();
+
     cluster.driver.run(std::slice::from_mut(&mut put));
     let outcome = put.take_outcome();
     assert!(
         matches!(&outcome, Ok(Outcome::Stored { acks, .. }) if acks.as_slice().len() == 2),
         "{outcome:?}"
     );
+
     cluster.driver.run(std::slice::from_mut(&mut get));
     let outcome = get.take_outcome();
     assert!(
         matches!(&outcome, Ok(Outcome::Found { acks, .. }) if acks.as_slice().len() == 2),
         "{outcome:?}"
     );
+
     assert!(
         matches!(
             cluster.put("key", Level::Three),
@@ -330,13 +338,16 @@ fn delayed_put_retries_with_fresh_timestamp() {
     let mut ops = [cluster.driver.start_put(key("key"), entry.clone(), Level::Quorum).unwrap()];
     let clear = cluster.change(Change::Clear(cluster.driver.clock().version()));
     assert!(matches!(clear, Ok(ChangeOutcome::Complete(_))));
+
     cluster.driver.run(&mut ops);
     let [mut op] = ops;
     assert!(matches!(op.take_outcome(), Ok(Outcome::Stored { .. })));
+
     // A put that is planned after the clear is retried too.
     assert!(matches!(
         cluster.run_put(key("other"), entry, Level::Quorum),
         Ok(Outcome::Stored { .. })
     ));
-    assert!(cluster.reads("key", Level::All) && cluster.reads("other", Level::All));
+    assert!(cluster.reads("key", Level::All));
+    assert!(cluster.reads("other", Level::All));
 }

@@ -184,6 +184,7 @@ fn server_removal_is_crash_atomic() {
     };
     let mut rng = Rng::from_seed(1);
     let mut coin = move || rng.below(2) == 1;
+
     for servers in [&["a", "b"][..], &["a"]] {
         for step in 0.. {
             let memory = MemoryDisk::new();
@@ -193,6 +194,7 @@ fn server_removal_is_crash_atomic() {
             if servers.len() == 1 {
                 (0..8).for_each(|key| assert!(store.remove(format!("key{key}")).unwrap()));
             }
+
             faulty.crash_at(faulty.steps() + step, CrashEffect::Whole);
             if servers.len() == 1 {
                 let _ = store.remove_server("a");
@@ -201,6 +203,7 @@ fn server_removal_is_crash_atomic() {
             }
             let crashed = faulty.crashed();
             drop(store);
+
             let mut images = vec![
                 memory.after_kill(),
                 memory.after_power_loss(),
@@ -228,6 +231,7 @@ fn server_removal_is_crash_atomic() {
                     }
                 }
             }
+
             if !crashed {
                 break;
             }
@@ -245,6 +249,7 @@ fn reopen_resolves_join_stuck_on_full_disk() {
         let store = store_on(Arc::clone(&faulty) as Arc<dyn Disk>, SyncPolicy::Never);
         ["a", "b"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
         (0..20).for_each(|key| store.set(format!("key{key}"), "x").unwrap());
+
         faulty.set_room(Some(room));
         let added = store.add_server("c");
         joined = added.is_ok();
@@ -263,12 +268,14 @@ fn reopen_resolves_join_stuck_on_full_disk() {
                 );
             }
         }
+
         faulty.set_room(None);
         drop(store);
         let left = memory.after_kill();
         let when = format!("room for {room} bytes");
         let store = reopen(Arc::new(left.clone()), SyncPolicy::Never)
             .unwrap_or_else(|e| panic!("{when}: {e}"));
+
         assert!(store.servers() == ["a", "b"] || store.servers() == ["a", "b", "c"], "{when}");
         assert_eq!(left.list("").unwrap().len(), store.server_count(), "{when}");
         assert!((0..20).all(|key| store.exists(format!("key{key}")).unwrap()), "{when}");
@@ -276,7 +283,9 @@ fn reopen_resolves_join_stuck_on_full_disk() {
             break;
         }
     }
-    assert!(joined && kept > 0, "{kept}");
+
+    assert!(joined, "{kept}");
+    assert!(kept > 0, "{kept}");
 }
 
 /// The WAL of `a` is read first, but for a moment only the WAL of `b` records that `a` is joining.
@@ -294,7 +303,8 @@ fn interrupted_join_opens_in_any_name_order() {
         inner.driver.max_threads = 1;
         let store = KeyValueStore::start(inner);
         let mut expected = Expected::default();
-        assert!(expected.change(&store, "b", true) && expected.write(&store, "key", Some("x")));
+        assert!(expected.change(&store, "b", true));
+        assert!(expected.write(&store, "key", Some("x")));
         faulty.crash_at(faulty.steps() + step, CrashEffect::Nothing);
         let has_joined = expected.change(&store, "a", true);
 
@@ -420,6 +430,7 @@ fn reopen_hands_off_foreign_keys() {
     let store = store_with(Arc::new(memory.clone()), two_copies());
     ["a", "b", "c", "d"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
     (0..20).for_each(|key| store.set(format!("key{key}"), "old").unwrap());
+
     let inner = store.inner();
     let topology = inner.driver.topology().clone();
     // Mimic a WAL failure before the handover: the server has keys and versions that the owners
@@ -438,6 +449,7 @@ fn reopen_hands_off_foreign_keys() {
         stranger.store().put(stranger.store().epoch(), &key, &entry).unwrap();
     }
     drop(store);
+
     let store = reopen_with(Arc::new(memory.after_kill()), two_copies()).unwrap();
     assert!(
         store.inner().driver.nodes().iter().all(|replica| !replica.has_foreign_data()),
@@ -549,9 +561,11 @@ fn merge_only_after_possible_data_loss() {
         let store = store_on(Arc::new(memory.clone()), sync);
         ["a", "b"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
         store.set("key", "x").unwrap();
+
         let killed = memory.after_kill();
         drop(store);
         let left = if is_clean { memory.after_kill() } else { killed };
+
         let store =
             reopen_with(Arc::new(left), StoreSettings { boot: Some(boot), ..options(sync) })
                 .unwrap();
@@ -580,12 +594,14 @@ fn recovery_survives_second_crash() {
     let joining = (0..)
         .find(|crash| scene(*crash).1.servers == [vec!["a", "b"], vec!["a", "b", "c"]])
         .unwrap();
+
     for crash in [joining + 2, joining + 8, joining + 14] {
         for step in 0.. {
             let (memory, expected) = scene(crash);
             let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
             faulty.crash_at(step, CrashEffect::Half);
             drop(reopen(Arc::clone(&faulty) as Arc<dyn Disk>, SyncPolicy::Never));
+
             let when = format!("crash at step {crash}, again at step {step} of the recovery");
             let store = reopen(Arc::new(memory.after_kill()), SyncPolicy::Never).expect(&when);
             expected.check(&store, &when);
@@ -606,6 +622,7 @@ fn store_on_full_disk_is_readable() {
     }
     store.set("apple", "red").unwrap();
     drop(store);
+
     for room in [0, 1, 60, 61, 100, 150] {
         let below = filled.after_kill();
         let disk = FaultyDisk::new(Arc::new(below.clone()));
@@ -615,6 +632,7 @@ fn store_on_full_disk_is_readable() {
         let refused = store.set("apple", "green").unwrap_err().to_string();
         assert!(refused.starts_with("KV-E120 "), "{refused}");
         assert!(refused.contains("out of disk space"), "{refused}");
+
         drop(store);
         let store = reopen(Arc::new(below), SyncPolicy::Interval).unwrap();
         assert_eq!(store.get("apple").unwrap().as_deref(), Some(&b"red"[..]));
@@ -727,6 +745,7 @@ fn format_matches_servers_after_any_crash() {
             let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
             faulty.crash_at(step, effect);
             let _ = come_and_go(faulty);
+
             for left in [
                 below.after_kill(),
                 below.after_power_loss(),

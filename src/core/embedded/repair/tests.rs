@@ -33,5 +33,6 @@ fn gc_repairs_missed_write_first() {
 
     let again = inner.collect_garbage(&inner.ring_lock.wait(), equal).unwrap();
     assert_eq!(held(&store), [2, 2, 2]);
-    assert!(again.is_some() && again != equal);
+    assert!(again.is_some());
+    assert!(again != equal);
 }

@@ -43,12 +43,14 @@ fn marked_transaction_is_safe_to_repeat() {
             Ok::<_, Error>(())
         })
     };
+
     let mut indeterminate = 0;
     for room in (0..).step_by(100) {
         let (machine, store) = open_bank();
         machine.disk.set_room(Some(room));
         let Err(error) = pay_once(&store) else { break };
         indeterminate += u32::from(error.is_indeterminate());
+
         // A repeat before the store is opened again must be harmless too.
         machine.disk.clear_faults();
         let _ = pay_once(&store);
@@ -118,7 +120,8 @@ fn run_bank(seed: u64, transfers_per_thread: u64) {
         (done..=done + indeterminate).contains(&applied),
         "seed {seed}: {applied} applied, {done} acknowledged"
     );
-    assert!(done > 0 && failed > 0, "seed {seed}: a quiet run proves nothing");
+    assert!(done > 0, "seed {seed}: a quiet run proves nothing");
+    assert!(failed > 0, "seed {seed}: a quiet run proves nothing");
 }
 
 /// Takes an amount from one account and gives it to another, often in a way that fails.

@@ -65,11 +65,20 @@ struct SharedRead {
     /// When the read was first outvoted since its last success or its own last ballot.
     outvoted_at: Time,
     /// The latest competing ballot, and when it was first seen.
-    ballot: (Version, Time),
+    ballot: Version,
+    ballot_seen_at: Time,
     /// How long the last get took.
     round_trip: Duration,
     /// The number of times its update has yielded since the last success.
     defeats: u32,
+}
+
+impl SharedRead {
+    /// Returns how long to wait for an update that takes `round_trips`. Each defeat doubles it.
+    fn max_wait(&self, round_trips: u64) -> Duration {
+        let backoff = 1 << self.defeats.min(MAX_DOUBLINGS);
+        (self.round_trip * round_trips).max(MIN_PATIENCE) * backoff
+    }
 }
 
 impl SharedReads {
@@ -99,7 +108,8 @@ impl SharedReads {
                 served: Vec::new(),
                 waiting: vec![task.id],
                 outvoted_at: now.monotonic,
-                ballot: (Version::ZERO, now.monotonic),
+                ballot: Version::ZERO,
+                ballot_seen_at: now.monotonic,
                 round_trip: now.monotonic.since(task.started),
                 defeats: 0,
             };
@@ -132,7 +142,9 @@ impl SharedReads {
             let Some(read) = self.reads.get_mut(&id) else { continue };
             read.served.append(&mut read.waiting);
             read.served.retain(|task| tasks.contains(*task));
-            if let Some((oldest, _)) = read.served.first().and_then(|task| tasks.get(*task)) {
+            if let Some(&first) = read.served.first()
+                && let Some((oldest, _)) = tasks.get(first)
+            {
                 read.operation = oldest.operation();
             }
 
@@ -165,19 +177,24 @@ impl SharedReads {
         let Some(read) = self.reads.get_mut(&id) else { return false };
         read.round_trip = now.monotonic.since(task.started);
 
-        if read.ballot.0 != ballot {
-            read.ballot = (ballot, now.monotonic);
+        if read.ballot != ballot {
+            read.ballot = ballot;
+            read.ballot_seen_at = now.monotonic;
         }
 
-        let doubling = 1 << read.defeats.min(MAX_DOUBLINGS);
-        let patience = |round_trips| (read.round_trip * round_trips).max(MIN_PATIENCE) * doubling;
-        // A replica has a ballot for one round trip before the accept arrives.
-        let is_abandoned = now.monotonic.since(read.ballot.1) >= patience(2);
-        let members = local.replica.topology().record().members.len() as u64;
-        let waited = now.monotonic.since(read.outvoted_at);
-        if is_abandoned || waited >= patience((members / 2).max(2)) {
+        // A replica has a ballot for one round trip before the accept arrives, so a ballot that
+        // stays for two has been abandoned.
+        if now.monotonic.since(read.ballot_seen_at) >= read.max_wait(2) {
             return false;
         }
+
+        // The ballots keep changing. A larger cluster has more readers to compete, so wait longer.
+        let members = local.replica.topology().record().members.len() as u64;
+        let waited = now.monotonic.since(read.outvoted_at);
+        if waited >= read.max_wait((members / 2).max(2)) {
+            return false;
+        }
+
         self.timers.insert((now.monotonic + waited.clamp(FIRST_PAUSE, MAX_PAUSE), id));
         true
     }
@@ -200,10 +217,10 @@ impl SharedReads {
 
     /// Returns the requests that were waiting for a shared read's `task`, which could not start.
     pub(super) fn on_refusal(&mut self, task: &Task) -> Vec<TaskId> {
-        self.reads
-            .get_mut(&read_id(&task.request))
-            .map(|read| std::mem::take(&mut read.served))
-            .unwrap_or_default()
+        match self.reads.get_mut(&read_id(&task.request)) {
+            Some(read) => std::mem::take(&mut read.served),
+            None => Vec::new(),
+        }
     }
 
     /// Ends the shared read of `task`, unless a request still waits for it.

@@ -202,13 +202,13 @@ impl Task {
     /// Records the entry that the task is about to send.
     pub(super) fn note_entry(&mut self, local: &mut Local, entry: Entry) {
         if local.is_observed {
-            local.emit(NodeEvent::Versioned {
+            let operation = match self.owner {
+                TaskOwner::Client | TaskOwner::ClientOfExisting => self.operation,
                 // A step's entry is internal, not the write that the client requested.
-                operation: if matches!(self.owner, TaskOwner::Step(_) | TaskOwner::SharedRead) {
-                    OperationId::BACKGROUND
-                } else {
-                    self.operation
-                },
+                TaskOwner::Step(_) | TaskOwner::SharedRead => OperationId::BACKGROUND,
+            };
+            local.emit(NodeEvent::Versioned {
+                operation,
                 key: self.key().clone(),
                 entry: entry.clone(),
                 replicas: self.planned.all_replicas,
@@ -229,6 +229,7 @@ impl Task {
             operation.replan_update();
             return local.emit(NodeEvent::Replanned(topology.epoch()));
         }
+
         let token = self.key().token();
         let level = self.request.level;
 
@@ -274,9 +275,11 @@ impl Task {
     /// Plans a Paxos round at the task's level, or at quorum if that level is less than a majority.
     pub(super) fn majority_plan(&mut self, local: &Local) -> WritePlan {
         let topology = local.replica.topology();
-        let plan_at = |level| topology.next_write_plan(self.key().token(), level);
-        let plan = Some(plan_at(self.request.level)).filter(WritePlan::is_majority);
-        let plan = plan.unwrap_or_else(|| plan_at(Level::Quorum));
+        let token = self.key().token();
+        let mut plan = topology.next_write_plan(token, self.request.level);
+        if !plan.is_majority() {
+            plan = topology.next_write_plan(token, Level::Quorum);
+        }
         self.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
         plan
     }

@@ -188,7 +188,10 @@ impl Procedures {
 
     /// Returns the next procedure whose timer is due.
     pub(super) fn take_due(&mut self, now: &Now) -> Option<ProcedureId> {
-        self.timers.first().filter(|(at, _)| *at <= now.monotonic)?;
+        let (at, _) = self.timers.first()?;
+        if *at > now.monotonic {
+            return None;
+        }
         self.timers.pop_first().map(|(_, id)| id)
     }
 
@@ -223,7 +226,8 @@ impl Procedures {
                     return self.begin_steps(now, local, id, running, phase, steps);
                 }
                 Demand::Pause(time) => {
-                    self.timers.insert(((now.monotonic + time).min(running.deadline), id.clone()));
+                    let resume_at = (now.monotonic + time).min(running.deadline);
+                    self.timers.insert((resume_at, id.clone()));
                     self.running.insert(id, running);
                     return Next::Nothing;
                 }
@@ -235,6 +239,7 @@ impl Procedures {
                     self.deferred.push_back(clean_up);
                     self.start_deferred(now);
                 }
+                // The queue is full. A sweep does this work later.
                 Demand::Defer(_) => {}
                 Demand::Done(conclusion) => {
                     return self.conclude(now, local, &id, running.blocked, conclusion);
@@ -252,18 +257,16 @@ impl Procedures {
     ) -> Option<Box<StepFailure>> {
         let awaited = self.running.get(id)?.awaited.as_ref()?;
         let ProcedureId::Unblock { key, .. } = awaited else { return None };
-        let tasks = self
-            .running
-            .get(awaited)
-            .into_iter()
-            .flat_map(|running| running.tasks.iter().flatten());
-        Some(match tasks.copied().find_map(stall_of) {
-            Some((key, missing)) => Box::new(StepFailure {
-                key: key.clone(),
-                outcome: Ok(Outcome::Indeterminate(missing)),
-            }),
-            None => StepFailure::too_late(key.clone()),
-        })
+
+        let stall = match self.running.get(awaited) {
+            Some(cleanup) => cleanup.tasks.iter().flatten().copied().find_map(stall_of),
+            None => None,
+        };
+        let Some((stalled_key, missing)) = stall else {
+            return Some(StepFailure::too_late(key.clone()));
+        };
+        let outcome = Ok(Outcome::Indeterminate(missing));
+        Some(Box::new(StepFailure { key: stalled_key.clone(), outcome }))
     }
 
     fn begin_steps(
@@ -292,8 +295,8 @@ impl Procedures {
                 // Like a get, this step returns the key's entry.
                 KeyStep::Intent(change) => (ClientOp::Get, Some(Goal::Intent(change))),
             };
-            requests
-                .push((ClientRequest { key, op, level, cache: CacheMode::Peek, deadline }, goal));
+            let request = ClientRequest { key, op, level, cache: CacheMode::Peek, deadline };
+            requests.push((request, goal));
         }
         Next::Steps(operation, requests)
     }
@@ -333,6 +336,7 @@ impl Procedures {
             return;
         }
         self.schedule_sweep(now, local);
+
         let store = local.replica.store();
         let topology = local.replica.topology();
         let mut seen = store.unfinished();
@@ -346,8 +350,13 @@ impl Procedures {
         // Safe to ignore a read error: client requests will report it.
         let transactions = store.transactions_of(old).unwrap_or_default();
         self.swept = seen;
-        self.next_sweep = (!transactions.is_empty())
-            .then(|| Procedure::sweep(transactions, local.replica.limits().transaction_window));
+
+        let window = local.replica.limits().transaction_window;
+        self.next_sweep = if transactions.is_empty() {
+            None
+        } else {
+            Some(Procedure::sweep(transactions, window))
+        };
         self.start_deferred(now);
     }
 
@@ -359,15 +368,15 @@ impl Procedures {
 
     /// Starts the next procedure in the background, unless one is running.
     fn start_deferred(&mut self, now: &Now) {
-        if !self.running.contains_key(&ProcedureId::Background)
-            && let Some(procedure) = self.next_sweep.take().or_else(|| self.deferred.pop_front())
-        {
-            self.running.insert(
-                ProcedureId::Background,
-                RunningProcedure::new(procedure, OperationId::BACKGROUND),
-            );
-            self.resume_soon(now, ProcedureId::Background);
+        if self.running.contains_key(&ProcedureId::Background) {
+            return;
         }
+        let next = self.next_sweep.take().or_else(|| self.deferred.pop_front());
+        let Some(procedure) = next else { return };
+
+        let running = RunningProcedure::new(procedure, OperationId::BACKGROUND);
+        self.running.insert(ProcedureId::Background, running);
+        self.resume_soon(now, ProcedureId::Background);
     }
 
     /// Suspends the procedure `id` until the intents of `blocker` are resolved, or its deadline
@@ -379,11 +388,11 @@ impl Procedures {
         mut running: RunningProcedure,
         blocker: Blocker,
     ) {
-        let Some(key) = blocker.keys.first().cloned() else {
-            unreachable!("a blocker was met on a key")
-        };
+        let key = blocker.keys.first().expect("a blocker was met on a key").clone();
         let is_patient = blocker.max_wait > Duration::ZERO;
         let shared = ProcedureId::Unblock { transaction: blocker.transaction, key, is_patient };
+
+        // The first procedure that the intent blocks starts the cleanup, and the others share it.
         if !self.running.contains_key(&shared) && self.running.len() < MAX_PROCEDURES {
             let step_timeout = running.deadline.since(now.monotonic).max(SWEEP_EVERY);
             let unblock = RunningProcedure::new(Procedure::unblock(blocker), running.operation);

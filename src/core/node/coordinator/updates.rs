@@ -66,7 +66,8 @@ impl UpdateQueues {
         if next.is_none() {
             queue.remove();
         }
-        next.filter(|_| was_running)
+        // If the update timed out while it was queued, the first one is still running.
+        if was_running { next } else { None }
     }
 
     #[cfg(test)]

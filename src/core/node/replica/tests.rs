@@ -228,7 +228,8 @@ fn foreign_data_is_reported_until_discarded() {
     replica.absorb(Epoch(1), &[], &[keyed_entry("apple", Some("red"), 1)]).unwrap();
     for (epoch, stage) in [(2, None), (3, Some(Stage::Fencing)), (4, None)] {
         replica.adopt(&topology(epoch, 2, stage)).unwrap();
-        assert!(replica.has_foreign_data() && replica.store.stats().keys == 1, "epoch {epoch}");
+        assert!(replica.has_foreign_data(), "epoch {epoch}");
+        assert!(replica.store.stats().keys == 1, "epoch {epoch}");
     }
     replica
         .stage(Time(1), &Request::Discard { epoch: Epoch(4), ranges: [TokenRange::ALL].into() })

@@ -161,7 +161,10 @@ impl Replica {
             last_position = last_position.max(position);
 
             // An expired value counts too, because clocks disagree about expiry.
-            let Some(value) = entry.value.as_ref().filter(|_| !key.is_hidden()) else { continue };
+            let Some(value) = &entry.value else { continue };
+            if key.is_hidden() {
+                continue;
+            }
             let size = (key.bytes().len() + value.len()) as u64;
             arrived += 1;
             bytes += size;
@@ -210,6 +213,6 @@ impl Replica {
             return None;
         }
         let lookup = self.store.version(self.store.epoch(), key).ok()?;
-        (version <= lookup.floor).then_some(lookup.floor)
+        if version <= lookup.floor { Some(lookup.floor) } else { None }
     }
 }

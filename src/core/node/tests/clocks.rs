@@ -111,10 +111,12 @@ fn ttl_uses_monotonic_clock() {
     net.put_for("long", Duration::from_secs(4));
     net.put_for("short", Duration::from_secs(2));
     net.advance(Duration::SECOND);
+
     net.set_clock_back();
     net.begin_get(1, "over", Level::One);
     assert_eq!(net.value(1, "over"), None);
     net.put_for("after", Duration::from_secs(5));
+
     let left = |net: &Net| ["short", "long", "after"].map(|key| net.value(1, key).is_some());
     net.advance(Duration::SECOND - MOMENT);
     assert_eq!(left(&net), [true, true, true]);
@@ -167,6 +169,7 @@ fn copied_future_value_gets_deadline() {
             version: Version { time: entry.version.time - MOMENT, ..entry.version },
             ..entry.clone()
         };
+
         for entry in [older.clone(), entry.clone(), entry, older] {
             let (now, epoch, key) =
                 (net.now(), net.node(1).replica().topology_epoch(), key.clone());
@@ -178,6 +181,7 @@ fn copied_future_value_gets_deadline() {
             net.node(1).serve(&now, NodeId(1), RequestId::Agent, &request);
             net.advance(Duration::from_millis(100));
         }
+
         net.advance(Duration::from_millis(1_200) - MOMENT);
         assert!(net.value(1, "apple").is_some());
         net.advance(MOMENT);

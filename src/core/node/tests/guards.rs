@@ -80,6 +80,7 @@ fn voters_are_appointed_only_without_majority() {
         net.advance(DETECTION);
         voters.map(|_| net.node(1).replica().topology().record().voters.len())
     };
+
     assert_eq!(appoint(&[3], &[3]), Err(Rejection::Electing));
     assert_eq!(appoint(&[2], &[1]), Err(Rejection::Electing), "a live node leaves without force");
     assert!(matches!(appoint(&[], &[3]), Err(Rejection::SurvivorDown { node: NodeId(2), .. })));
@@ -254,7 +255,8 @@ fn removed_node_only_learns_the_ring() {
     else {
         panic!("{answers:?}")
     };
-    assert!(told.epoch() < epoch && net.node(1).replica().topology_epoch() < epoch);
+    assert!(told.epoch() < epoch);
+    assert!(net.node(1).replica().topology_epoch() < epoch);
 }
 
 #[test]
@@ -271,6 +273,7 @@ fn only_its_target_ends_a_hint() {
         entry,
     );
     let id = node.hints().counts().created;
+
     let mut is_kept_after = |from, answer: Result<Reply, Refusal>| {
         node.receive(
             &now,
@@ -285,6 +288,7 @@ fn only_its_target_ends_a_hint() {
     };
     let stored =
         |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None, ballot: Version::ZERO });
+
     assert!(is_kept_after(3, stored(&key)));
     assert!(is_kept_after(2, stored(&Key::new("pear").unwrap())));
     assert!(!is_kept_after(2, stored(&key)));
@@ -303,6 +307,7 @@ fn late_confirmation_ends_the_hint_of_its_put() {
         key.clone(),
         entry,
     );
+
     let mut is_kept_after = |from, task, attempt, answer: Result<Reply, Refusal>| {
         let id = RequestId::Task {
             run: node.run(),
@@ -316,6 +321,7 @@ fn late_confirmation_ends_the_hint_of_its_put() {
     };
     let stored =
         |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None, ballot: Version::ZERO });
+
     assert!(is_kept_after(3, 7, 1, stored(&key)));
     assert!(is_kept_after(2, 6, 1, stored(&key)));
     assert!(is_kept_after(2, 7, 0, stored(&key)), "an earlier attempt had another version");

@@ -164,6 +164,7 @@ fn lost_acknowledgement_does_not_count_after_restore() {
             ClientOp::Put { value: Some(b"1"[..].into()), expires: None },
         );
         let deadline = now.monotonic + SETTLED;
+
         net.node(4).request(
             &now,
             put,
@@ -188,6 +189,7 @@ fn lost_acknowledgement_does_not_count_after_restore() {
         );
         let (mut acks, puts): (Vec<_>, Vec<_>) = held.into_iter().partition(is_ack);
         assert_eq!(acks.len(), 1);
+
         if !is_late {
             net.deliver(acks.remove(0));
         }
@@ -253,18 +255,23 @@ fn rollback_to_backup_is_detected() {
     let backup = net.back_up(2);
     net.start_on(2, backup.after_kill());
     let third = net.back_up(3);
+
     assert!(net.put(1, "apple", "new", Level::Quorum));
     let first = net.back_up(1);
     net.start_on(3, third);
     net.advance(Duration::SECOND);
+
     net.kill(2);
     net.start_on(2, backup);
+
     // Both reads begin before any gossip.
     for get in [2, 3].map(|via| net.begin_get(via, "apple", Level::Quorum)) {
         let answer = net.await_answer(get);
         assert!(!matches!(answer, Ok(Outcome::Found { .. })), "{answer:?}");
     }
-    assert!(net.is_recovering(2) && net.node(2).agent().election().has_lost_vote());
+    assert!(net.is_recovering(2));
+    assert!(net.node(2).agent().election().has_lost_vote());
+
     net.start_on(1, first);
     net.advance(SETTLED);
     assert_eq!(net.value(2, "apple").as_deref(), Some("new"));
@@ -290,7 +297,8 @@ fn detected_rollback_survives_a_crash() {
     net.node(2).commit(|| now);
     let disk = net.back_up(2);
     net.start_on(2, disk);
-    assert!(net.is_recovering(2) && net.node(2).agent().election().has_lost_vote());
+    assert!(net.is_recovering(2));
+    assert!(net.node(2).agent().election().has_lost_vote());
 }
 
 /// Covers both process restarts and power losses.

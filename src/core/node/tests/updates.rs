@@ -194,13 +194,16 @@ fn deadline_outlasts_a_failed_read() {
         ..rewritten(10, 30)
     };
     net.store(1, entry, Origin::ReadRepair).unwrap();
+
     // Startup sets deadlines for values with future versions.
     net.kill(1);
     net.start(1, Arc::new(Topology::empty(3, 16)), None);
+
     net.process_disks[&NodeId(1)].fail_reads(ReadFault::Error);
     net.advance(Duration::SECOND);
     net.process_disks[&NodeId(1)].fail_reads(ReadFault::None);
     assert!(net.value(1, "apple").is_some());
+
     net.advance(Duration::SECOND);
     assert_eq!(net.value(1, "apple"), None);
 }

@@ -181,26 +181,42 @@ impl Agent {
         }
 
         let is_up = |node| self.membership.is_up(node);
-        let members = || record.members.iter().map(|member| member.id).filter(|&node| is_up(node));
-        let voters = record
-            .next_voters(&is_up, &|node| self.has_lost_vote(node))
-            .map(|_| LeaderTask::ReplaceVoters);
-        let foreign =
-            members().filter(|&node| self.membership.self_report(node).condition.has_foreign_data);
+        let live_members =
+            record.members.iter().map(|member| member.id).filter(|&node| is_up(node));
+
+        for node in live_members.clone() {
+            let task = LeaderTask::HandOff(node);
+            let has_foreign_data = self.membership.self_report(node).condition.has_foreign_data;
+            if has_foreign_data && !self.is_backing_off(task, now) {
+                return Some(task);
+            }
+        }
 
         // A leader that has left the ring is about to stop. A member that it restored would be left
         // without any voter, whereas an unrestored member regains its vote when it is started
         // alone.
         let stays = record.members.iter().any(|member| member.id == self.me);
-        let restorable = members()
-            .filter(|&node| stays && self.is_recovering(node) && self.awaited_by(node).is_empty());
+        if stays {
+            for node in live_members {
+                let task = LeaderTask::Restore(node);
+                let is_restorable = self.is_recovering(node) && self.awaited_by(node).is_empty();
+                if is_restorable && !self.is_backing_off(task, now) {
+                    return Some(task);
+                }
+            }
+        }
 
-        let is_backing_off = |task: &LeaderTask| {
-            now < self.backoff_until && self.backoffs.get(task) == Some(&self.incarnation_of(*task))
-        };
         // Voters come last, because a restore gives a voter its vote back.
-        let tasks = foreign.map(LeaderTask::HandOff).chain(restorable.map(LeaderTask::Restore));
-        tasks.chain(voters).find(|task| !is_backing_off(task))
+        let next_voters = record.next_voters(&is_up, &|node| self.has_lost_vote(node));
+        if next_voters.is_some() && !self.is_backing_off(LeaderTask::ReplaceVoters, now) {
+            return Some(LeaderTask::ReplaceVoters);
+        }
+        None
+    }
+
+    /// Returns true if `task` ran recently, and the node that it serves has not restarted since.
+    fn is_backing_off(&self, task: LeaderTask, now: Time) -> bool {
+        now < self.backoff_until && self.backoffs.get(&task) == Some(&self.incarnation_of(task))
     }
 
     /// Like [`awaited_by`], as far as this node knows from gossip.
@@ -306,7 +322,7 @@ impl Agent {
         self.abandon(out);
 
         let committed = Arc::clone(self.election.committed());
-        let resumed = committed.stage().map(|_| self.next_change());
+        let resumed = if committed.stage().is_some() { Some(self.next_change()) } else { None };
         out.events.push(AgentEvent::Leads { term, resumed });
         if resumed.is_some() {
             self.lead(now, RingChange::resume(committed, now), out);
@@ -438,11 +454,22 @@ pub fn awaited_by(
     let mut is_short = false;
     let mut down = BTreeSet::new();
     for (_, owners) in topology.ring().ranges().filter(|(_, owners)| owners.contains(node)) {
-        let fellows = || owners.as_slice().iter().copied().filter(|&owner| owner != node);
-        let sound = fellows().filter(|&fellow| is_up(fellow) && !is_recovering(fellow)).count();
+        let mut healthy = 0;
+        for &owner in owners.as_slice() {
+            if owner == node {
+                continue;
+            }
+            if !is_up(owner) {
+                down.insert(owner);
+            } else if !is_recovering(owner) {
+                healthy += 1;
+            }
+        }
+
         // It takes N - W + 1 healthy replicas to overlap every write quorum.
-        is_short |= sound <= owners.len() - Level::Quorum.need(owners.len());
-        down.extend(fellows().filter(|&fellow| !is_up(fellow)));
+        if healthy <= owners.len() - Level::Quorum.need(owners.len()) {
+            is_short = true;
+        }
     }
     if is_short { down.into_iter().collect() } else { Vec::new() }
 }

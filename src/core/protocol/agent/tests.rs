@@ -206,7 +206,9 @@ fn leader_commits_stages_in_order() {
     let leaver = (1..=4).map(NodeId).find(|node| *node != leader).unwrap();
     let change = world.remove(leader, leaver);
     world.until(|world| world.ended(change).is_some());
+
     assert!(matches!(world.ended(change), Some(ChangeOutcome::Complete(_))));
+
     let stages: Vec<Option<Stage>> = world
         .events
         .iter()
@@ -225,6 +227,7 @@ fn leader_commits_stages_in_order() {
             None
         ]
     );
+
     for (node, agent) in world.agents.iter().filter(|(node, _)| **node != leaver) {
         assert!(agent.adopted().label(leaver).is_none(), "{node:?}");
         assert!(agent.change().is_none());
@@ -279,7 +282,9 @@ fn self_removing_leader_announces_result() {
     let leader = world.leader();
     let change = world.remove(leader, leader);
     world.until(|world| world.ended(change).is_some());
+
     assert!(matches!(world.ended(change), Some(ChangeOutcome::Complete(_))));
+
     let told = |(node, agent): (&NodeId, &Agent)| {
         *node == leader || agent.adopted().label(leader).is_none()
     };
@@ -312,6 +317,7 @@ fn replies_to_other_changes_are_ignored() {
             });
         }
     }
+
     assert_eq!(world.mail.len(), open, "nothing follows from them");
     assert_eq!(world.events.len(), events);
 }
@@ -335,7 +341,9 @@ fn new_leader_does_not_resume_repair() {
         )
     });
     let ended = world.ended(change);
+
     assert!(left || matches!(ended, Some(ChangeOutcome::Aborted { .. })), "{ended:?}");
+
     let resumed = world.events.iter().rev().find_map(|(_, event)| match event {
         AgentEvent::Leads { resumed, .. } => Some(*resumed),
         _ => None,
@@ -365,8 +373,10 @@ fn removed_node_leave_gossip_is_ignored() {
     world.with(NodeId(1), |agent, now, rng, out| {
         agent.on_message(now, NodeId(3), farewell.unwrap(), rng, out)
     });
+
     assert!(world.agents[&NodeId(1)].view(world.now).iter().all(|member| member.node != NodeId(3)));
     assert!(world.agents[&NodeId(1)].membership().is_removed(NodeId(3)));
+
     let told =
         |event: &AgentEvent| matches!(event, AgentEvent::Membership(MembershipEvent::Left { .. }));
     assert!(
@@ -385,6 +395,7 @@ fn non_voter_learns_leader() {
     let leader = world.leader();
     let end = world.now + Duration::SECOND;
     world.until(|world| world.now >= end);
+
     assert!(world.agents.values().all(|agent| agent.leader() == Some(leader)));
 }
 
@@ -406,6 +417,7 @@ fn non_voter_fetches_missed_topology() {
     record.epoch = Epoch(1);
     world.start(NodeId(4), &Arc::new(Topology::new(record)));
     world.until(|world| world.now.since_start() >= Duration::SECOND);
+
     assert_eq!(world.agents[&NodeId(4)].adopted().epoch(), newer.epoch());
 }
 
@@ -429,6 +441,7 @@ fn non_voter_abandons_unfinished_change() {
         agent.lead(now, RingChange::resume(topology, now), out)
     });
     world.until(|world| world.agents[&NodeId(4)].change().is_none());
+
     assert!(
         matches!(world.events.last(), Some((_, AgentEvent::ChangeAbandoned { .. }))),
         "{:?}",
@@ -449,6 +462,7 @@ fn non_voter_completes_finished_change() {
     });
     world.until(|world| world.agents[&NodeId(4)].change().is_none());
     let mut own = world.events.iter().filter(|(node, _)| *node == NodeId(4));
+
     assert!(
         own.any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. })),
         "{:?}",
@@ -465,6 +479,7 @@ fn slow_commit_shortens_no_timeout() {
     world.until(|world| world.is_at(leader, Stage::Fencing));
     world.with(leader, |agent, now, _, out| agent.on_change_time(now, out));
     world.until(|world| world.ended(change).is_some());
+
     assert!(
         matches!(world.ended(change), Some(ChangeOutcome::Complete(_))),
         "{:?}",

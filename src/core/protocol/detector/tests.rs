@@ -64,6 +64,7 @@ fn irregular_heartbeats_use_mean_interval() {
         arrivals.record(now, &OPTIONS);
     }
     let means = conviction(&arrivals, now, &OPTIONS).as_micros() as f64 / 100_000.0;
+
     // The last interval is a long one, and has the highest weight.
     assert!((18.42..18.42 * 1.01).contains(&means), "{means}");
 }

@@ -76,7 +76,10 @@ impl HardState {
         }
 
         // Each state has one encoding: this refuses trailing bytes and padded numbers.
-        (state.encode() == bytes).then_some(state)
+        if state.encode() != bytes {
+            return None;
+        }
+        Some(state)
     }
 
     /// Decodes only the term, the vote and the position of the accepted topology, without building
@@ -101,7 +104,8 @@ impl HardState {
     /// the epoch `committed`.
     pub fn appointment_after(&self, committed: Epoch) -> Option<&Arc<Topology>> {
         let accepted = &self.accepted.as_ref()?.topology;
-        (accepted.epoch().0.saturating_sub(committed.0) >= APPOINTMENT_GAP).then_some(accepted)
+        let gap = accepted.epoch().0.saturating_sub(committed.0);
+        if gap >= APPOINTMENT_GAP { Some(accepted) } else { None }
     }
 
     /// Returns the position of the accepted topology, or that of `committed` if none was accepted.

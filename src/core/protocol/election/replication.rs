@@ -128,7 +128,8 @@ impl Election {
     fn send_heartbeats(&self, peers: Vec<NodeId>, out: &mut ElectionOutbox) {
         // Announce no commit while a proposal is open, because it replaces the voters' previous
         // accepted topology.
-        let committed = self.is_ready_to_propose().then(|| self.committed.epoch());
+        let committed =
+            if self.is_ready_to_propose() { Some(self.committed.epoch()) } else { None };
         for peer in peers {
             out.messages.push((peer, Heartbeat { term: self.state.term, committed }));
         }

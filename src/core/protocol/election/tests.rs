@@ -69,10 +69,8 @@ fn minority_cannot_elect_or_raise_term() {
         }
         world.run(ELECTION_BOUND.as_micros());
         let leaders = world.leaders();
-        assert!(
-            leaders.len() == 1 && majority.contains(&NodeId(leaders[0])),
-            "seed {seed}: {leaders:?}"
-        );
+        assert!(leaders.len() == 1, "seed {seed}: {leaders:?}");
+        assert!(majority.contains(&NodeId(leaders[0])), "seed {seed}: {leaders:?}");
         assert!(!world.propose(leader, 1, None), "seed {seed}: the old one has let go");
         let term = world.election(minority[0].0).term();
         world.run(20 * SECOND);
@@ -178,6 +176,7 @@ fn proposal_is_atomic_across_leader_crash() {
             }
         }
     }
+
     assert_eq!(outcomes, BTreeSet::from([3, 5]), "both ends were met");
 }
 

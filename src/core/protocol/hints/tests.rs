@@ -105,7 +105,8 @@ fn empty_queue_is_removed() {
     let mut hints = hints(6);
     hints.keep(NodeId(1), key(0), entry(1), PUT, Time(0));
     hints.end(1, HintOutcome::Delivered).unwrap();
-    assert!(hints.queues.is_empty() && hints.by_put.is_empty());
+    assert!(hints.queues.is_empty());
+    assert!(hints.by_put.is_empty());
 }
 
 #[test]
@@ -128,6 +129,7 @@ fn hint_bytes_are_limited() {
         |time, bytes: usize| Entry { value: Some(vec![0; bytes - 2].into()), ..entry(time) };
     let mut keep = |target, name, entry| hints.keep(NodeId(target), key(name), entry, PUT, Time(0));
     let no_room = Some(HintOutcome::NoRoom);
+
     assert_eq!(
         [keep(1, 0, sized(1, 100)), keep(1, 1, sized(1, 100)), keep(1, 2, sized(1, 2))],
         [None, None, no_room]
@@ -141,6 +143,7 @@ fn hint_bytes_are_limited() {
         [keep(1, 0, sized(2, 101)), keep(1, 0, sized(2, 50)), keep(3, 0, sized(1, 50))],
         [no_room, None, None]
     );
+
     hints.end(2, HintOutcome::Delivered).unwrap();
     assert_eq!(hints.keep(NodeId(1), key(2), sized(1, 100), PUT, Time(0)), None);
 }

@@ -106,7 +106,8 @@ fn restart_never_reuses_version() {
         again.observe(Time(0), known);
         again.restart(salt);
         let given = [again.next(Time(3)), again.next(Time(3)), again.next(Time(10))];
-        assert!(known < given[0] && given.is_sorted(), "{given:?}");
+        assert!(known < given[0], "{given:?}");
+        assert!(given.is_sorted(), "{given:?}");
         assert!(given.iter().all(|version| !lost.contains(version)), "{given:?} {lost:?}");
         lost.push(given[0]);
     }
@@ -122,6 +123,7 @@ fn two_runs_that_meet_an_own_version_late_issue_different_versions() {
         clock.observe(Time(3), version(10, 4, 7));
         clock.next(Time(3))
     });
+
     assert_ne!(first, second);
 }
 
@@ -150,8 +152,10 @@ fn step_back_repeats_no_skipped_counter() {
 fn clock_does_not_follow_future_version() {
     let (mut clock, future) = (HybridClock::new(NodeId(4)), version(HOUR, 9, 9));
     let above = [clock.next_above(Time(10), future), clock.next_above(Time(10), future)];
-    assert!(future < above[0] && above[0] < above[1], "{above:?}");
+    assert!(future < above[0], "{above:?}");
+    assert!(above[0] < above[1], "{above:?}");
     assert_eq!(clock.next(Time(10)), version(10, 4, 0));
+
     clock.observe(Time(HOUR), above[0]);
     assert_ne!(clock.next(Time(HOUR)), above[1]);
 }
@@ -161,8 +165,10 @@ fn known_future_disables_skew_allowance() {
     let mut clock = HybridClock::new(NodeId(4));
     clock.observe_time(Time(0), Time::after_start(MAX_AHEAD));
     assert_eq!((clock.future(), clock.horizon(Time(0))), (None, Time::after_start(MAX_AHEAD)));
+
     clock.observe(Time(0), version(HOUR, 9, 9));
     assert_eq!((clock.future(), clock.horizon(Time(HOUR - 1))), (Some(Time(HOUR)), Time(HOUR - 1)));
+
     clock.observe(Time(HOUR), Version::ZERO);
     assert_eq!((clock.future(), clock.horizon(Time(HOUR))), (None, Time(HOUR) + MAX_AHEAD));
 }
@@ -176,5 +182,6 @@ fn newest_outlives_a_clock_that_passes_it_and_returns() {
     clock.observe(at(1), ahead);
     clock.observe(at(200), Version::ZERO);
     clock.next(at(2));
+
     assert_eq!(clock.newest(), ahead);
 }

@@ -136,7 +136,10 @@ impl RemoteMember {
             self.ended_at = now;
         }
         if self.record.removed {
-            return (!old.removed).then_some(MembershipEvent::Removed { node: self.node });
+            if old.removed {
+                return None;
+            }
+            return Some(MembershipEvent::Removed { node: self.node });
         }
         self.event(before, now, options)
     }

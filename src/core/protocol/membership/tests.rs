@@ -23,6 +23,7 @@ fn joiner_discovers_all_members() {
     world.start(7, &[4]);
     let took = world.run_until(SECOND, World::all_agree).expect("the seventh is not known to all");
     assert!(took <= world.options.dissemination(7).as_micros() + 200 * MS, "{took} us");
+
     let joined = |node| MembershipEvent::Joined { node: NodeId(node) };
     for node in 1..=6 {
         assert!(world.events(node).any(|event| event == joined(7)), "n{node}");
@@ -142,10 +143,13 @@ fn isolated_observer_does_not_spread_suspicion() {
         assert!(!world.hosts[&2].membership.is_up(NodeId(other)));
         assert_eq!(world.state(other, 2), Some(MemberState::Up));
     }
+
     assert!(accusations(&world).iter().all(|(node, ..)| *node == 2));
+
     world.cut.clear();
     let took = world.run_until(SECOND, World::all_agree).expect("it hears again");
     assert!(took < 300 * MS, "{took}");
+
     world.run(5 * SECOND);
     assert!(accusations(&world).iter().all(|(node, ..)| *node == 2));
     assert!(
@@ -161,6 +165,7 @@ fn mute_node_is_declared_dead_and_refutes_once() {
     world.run(10 * SECOND);
     assert_eq!(world.state(1, 2), Some(MemberState::Down));
     assert_eq!(world.disks[&2], 2, "one update, one refutation");
+
     world.cut.clear();
     assert!(
         world.run_until(world.options.healing_bound(4).as_micros(), World::all_agree).is_some()
@@ -187,6 +192,7 @@ fn suspect_refutes_suspicion() {
             "n{node}"
         );
     }
+
     assert!(world.all_agree());
 }
 
@@ -230,6 +236,7 @@ fn partition_sides_mark_each_other_dead() {
     for (a, b) in [(1, 3), (2, 5), (4, 1)] {
         assert_eq!(world.state(a, b), Some(MemberState::Down), "n{b} at n{a}");
     }
+
     assert_eq!(world.state(4, 5), Some(MemberState::Up));
 }
 
@@ -272,7 +279,9 @@ fn departed_node_is_marked_left_then_forgotten() {
         assert_eq!(of_3, [MembershipEvent::Left { node: NodeId(3) }]);
     }
     world.run(world.options.forget_after.as_micros());
+
     assert_eq!(world.state(1, 3), None);
+
     world.start(3, &[5]);
     assert!(world.run_until(SECOND, World::all_agree).is_some(), "it may come back");
 }
@@ -288,17 +297,22 @@ fn removed_node_cannot_rejoin() {
     world.call(1, |membership, now, _, out| membership.remove(NodeId(5), now, out));
     world.removed.insert(5);
     world.run(2 * SECOND);
+
     assert_eq!(world.state(4, 5), Some(MemberState::Suspect), "the fourth did not hear");
+
     world.cut.clear();
     world.start(5, &[2]);
     assert!(
         world.run_until(world.options.healing_bound(5).as_micros(), World::all_agree).is_some()
     );
+
     world.run(30 * SECOND);
     assert!(world.all_agree());
+
     for node in [1, 2, 3, 4] {
         let membership = &world.hosts[&node].membership;
-        assert!(membership.is_removed(NodeId(5)) && !membership.is_up(NodeId(5)), "n{node}");
+        assert!(membership.is_removed(NodeId(5)), "n{node}");
+        assert!(!membership.is_up(NodeId(5)), "n{node}");
         assert!(!membership.is_removed(NodeId(node)), "n{node}");
     }
     let itself = &world.hosts[&5].membership;
@@ -342,7 +356,9 @@ fn mass_failure_is_detected_within_bound() {
     }
     let bound = world.options.detection_bound(100).as_micros();
     let took = world.run_until(bound, World::all_agree);
+
     assert!(took.is_some(), "not seen in {bound} us");
+
     let unfair = accusations(&world).into_iter().filter(|(.., event)| {
         matches!(
             event,
@@ -424,6 +440,7 @@ fn same_seed_gives_same_history() {
         world.run(8 * SECOND);
         (world.delivered, format!("{:?}", world.all_events().collect::<Vec<_>>()))
     };
+
     assert_eq!(history(), history());
 }
 

@@ -347,16 +347,19 @@ impl Get {
 
         // A replica that was slow to answer the read gets the write-back too, whether or not it
         // lacked the winner.
-        let was_stale = |node: &NodeId| {
-            let newest = self.winner.as_ref().map(|winner| winner.version);
-            self.read.versions().any(|(read, version)| read == *node && version < newest)
-        };
-        let repaired = self.written_back.as_slice().iter().copied().filter(was_stale).collect();
+        let written_back = self.written_back.as_slice().iter().copied();
+        let repaired = written_back.filter(|&node| self.was_stale(node)).collect();
         Step::Answer(Outcome::Found {
             entry: self.winner.clone(),
             acks: self.read.progress.acks,
             repaired,
         })
+    }
+
+    /// Returns `true` if `node` replied to the read with an older version than the winner.
+    fn was_stale(&self, node: NodeId) -> bool {
+        let newest = self.winner.as_ref().map(|winner| winner.version);
+        self.read.versions().any(|(read, version)| read == node && version < newest)
     }
 
     /// Answers without a quorum. Repairs stop too.
@@ -513,7 +516,8 @@ impl Get {
         }
 
         // Replicas that were asked just now get as much time as the first ones.
-        self.retry_at = now + (if widened { self.hedge.min(RETRY_EVERY) } else { RETRY_EVERY });
+        let wait = if widened { self.hedge.min(RETRY_EVERY) } else { RETRY_EVERY };
+        self.retry_at = now + wait;
         if now < self.hedge_at {
             self.retry_at = self.retry_at.min(self.hedge_at);
         }

@@ -173,10 +173,10 @@ impl Operation {
 }
 
 impl Put {
-    /// Returns the next step.
+    /// Returns the next step. Usually a put sends to each replica, waits for a quorum, answers the
+    /// client, and then drains the remaining replies.
     ///
-    /// The order of the checks matters. Replanning precedes giving up, because the put may still
-    /// succeed under the new topology. Giving up precedes sending, because a put that was never
+    /// The order of the checks matters. Giving up precedes sending, because a put that was never
     /// sent can fail cleanly. Sending precedes answering, because the driver may be slow to poll
     /// again once the client has its answer.
     #[inline]
@@ -185,45 +185,11 @@ impl Put {
             return Step::Drained;
         }
 
-        let verdict = self.write.progress.tally.verdict();
         // A quorum is not enough for a hidden put: reads would return the version from the future
         // instead (KV-10).
+        let verdict = self.write.progress.tally.verdict();
         let won = verdict == VoteResult::Won && !self.is_hidden;
-        if !won
-            && !self.timed_out
-            && let Some(topology) = self.replan.topology.take()
-        {
-            return Step::Replan(topology);
-        }
-
-        // Replicas with a higher ballot do not count. The others get one retry interval to form a
-        // quorum without them.
-        if (verdict == VoteResult::Lost || self.has_waited && !won)
-            && self.state == PutState::Open
-            && !self.timed_out
-            && self.write.is_outvoted()
-            && let Request::Put { entry, .. } = &self.write.request
-        {
-            self.state = PutState::Closed;
-            return Step::Outvoted(Goal::Put(entry.clone()));
-        }
-
-        // A hidden put starts over only when a quorum has answered. Fewer replicas might all lack
-        // the highest version.
-        if self.is_hidden
-            && self.may_start_over()
-            && let Some(floor) = self.write.floor
-            && self.write.has_heard_quorum()
-        {
-            self.state = PutState::AwaitingVersion;
-            self.is_above_quorum = true;
-            let above = self.write.newer.map_or(floor, |newer| newer.max(floor));
-            return Step::NewVersion { above };
-        }
-
-        let is_lost = self.state == PutState::Open
-            && (verdict == VoteResult::Lost || (self.timed_out && !won));
-        if is_lost && let Some(step) = self.give_up() {
+        if !won && let Some(step) = self.poll_rare_cases(verdict) {
             return step;
         }
 
@@ -244,41 +210,6 @@ impl Put {
         }
     }
 
-    #[inline]
-    pub(super) fn on_reply(&mut self, from: NodeId, mut answer: Result<Reply, Refusal>) {
-        if let Some(floor) = self.future_version_in(&answer) {
-            // Treat this like a refusal by a floor: the replica has not applied the put, but
-            // accepts a higher version.
-            answer = Err(Refusal::BelowFloor { floor });
-            self.is_hidden = true;
-            self.write.floor = self.write.floor.max(Some(floor));
-        }
-        self.write.on_reply(from, answer, &mut self.replan);
-    }
-
-    /// Returns the version or the floor in a reply, if it is from the future and hides a put that
-    /// is still open.
-    #[inline]
-    fn future_version_in(&self, answer: &Result<Reply, Refusal>) -> Option<Version> {
-        let own = self.write.version;
-        let version = match *answer {
-            Ok(Reply::Stored { newer: Some(newer), .. })
-                if !self.is_above_quorum || is_from_future(newer, own.time) =>
-            {
-                newer
-            }
-            Err(Refusal::BelowFloor { floor }) => floor,
-            _ => return None,
-        };
-
-        let hides_put = version >= own && version.time > self.horizon;
-        (self.state == PutState::Open && hides_put).then_some(version)
-    }
-
-    fn may_start_over(&self) -> bool {
-        self.state == PutState::Open && !self.timed_out && self.new_versions < MAX_NEW_VERSIONS
-    }
-
     /// Asks for hints for the replicas that are believed dead, then reports success.
     #[inline]
     fn answer(&mut self) -> Step<'static> {
@@ -289,6 +220,93 @@ impl Put {
         self.state = PutState::Answered;
         let QuorumWrite { version, newer, .. } = self.write;
         Step::Answer(Outcome::Stored { version, acks: self.write.progress.acks, newer })
+    }
+
+    /// After the answer: waits for the remaining replicas, then asks for hints for those that lack
+    /// the entry.
+    #[inline]
+    fn drain(&mut self) -> Step<'static> {
+        if let Some(step) = self.replan_if_outdated() {
+            return step;
+        }
+        if !self.timed_out && !self.write.progress.is_quiet() {
+            return Step::Wait;
+        }
+        if let Some(target) = self.write.next_hint(true) {
+            return Step::Hint { target };
+        }
+
+        self.state = PutState::Closed;
+        Step::Drained
+    }
+
+    /// Checks a put that has not won for the rare cases. Returns `None` if it should keep sending
+    /// and waiting.
+    ///
+    /// Replanning precedes giving up, because the put may still succeed under the new topology.
+    #[inline]
+    fn poll_rare_cases(&mut self, verdict: VoteResult) -> Option<Step<'static>> {
+        if let Some(step) = self.replan_if_outdated() {
+            return Some(step);
+        }
+        if let Some(step) = self.close_if_outvoted(verdict) {
+            return Some(step);
+        }
+        if let Some(step) = self.restart_if_hidden() {
+            return Some(step);
+        }
+        if self.state == PutState::Open && (verdict == VoteResult::Lost || self.timed_out) {
+            return self.give_up();
+        }
+        None
+    }
+
+    /// Asks for a new plan if a replica has refused with a newer topology, and time remains.
+    #[inline]
+    fn replan_if_outdated(&mut self) -> Option<Step<'static>> {
+        if self.timed_out {
+            return None;
+        }
+        let topology = self.replan.topology.take()?;
+        Some(Step::Replan(topology))
+    }
+
+    /// Hands the put over to Paxos if a higher ballot keeps it from its quorum.
+    #[inline]
+    fn close_if_outvoted(&mut self, verdict: VoteResult) -> Option<Step<'static>> {
+        // Replicas with a higher ballot do not count. The others get one retry interval to form a
+        // quorum without them.
+        if verdict != VoteResult::Lost && !self.has_waited {
+            return None;
+        }
+        if self.state != PutState::Open || self.timed_out || !self.write.is_outvoted() {
+            return None;
+        }
+
+        let Request::Put { entry, .. } = &self.write.request else { return None };
+        self.state = PutState::Closed;
+        Some(Step::Outvoted(Goal::Put(entry.clone())))
+    }
+
+    /// Asks for a version above the version from the future that hides the put.
+    #[inline]
+    fn restart_if_hidden(&mut self) -> Option<Step<'static>> {
+        if !self.is_hidden || !self.may_start_over() {
+            return None;
+        }
+        let floor = self.write.floor?;
+        // Fewer replicas than a quorum might all lack the highest version.
+        if !self.write.has_heard_quorum() {
+            return None;
+        }
+
+        self.state = PutState::AwaitingVersion;
+        self.is_above_quorum = true;
+        let above = match self.write.newer {
+            Some(newer) => newer.max(floor),
+            None => floor,
+        };
+        Some(Step::NewVersion { above })
     }
 
     /// Returns the next step of a put that cannot reach its quorum, or `None` if outstanding
@@ -337,22 +355,39 @@ impl Put {
         Some(Step::Answer(outcome))
     }
 
-    /// After the answer: waits for the remaining replicas, then asks for hints for those that lack
-    /// the entry.
+    fn may_start_over(&self) -> bool {
+        self.state == PutState::Open && !self.timed_out && self.new_versions < MAX_NEW_VERSIONS
+    }
+
     #[inline]
-    fn drain(&mut self) -> Step<'static> {
-        if !self.timed_out
-            && let Some(topology) = self.replan.topology.take()
-        {
-            Step::Replan(topology)
-        } else if !self.timed_out && !self.write.progress.is_quiet() {
-            Step::Wait
-        } else if let Some(target) = self.write.next_hint(true) {
-            Step::Hint { target }
-        } else {
-            self.state = PutState::Closed;
-            Step::Drained
+    pub(super) fn on_reply(&mut self, from: NodeId, mut answer: Result<Reply, Refusal>) {
+        if let Some(floor) = self.future_version_in(&answer) {
+            // Treat this like a refusal by a floor: the replica has not applied the put, but
+            // accepts a higher version.
+            answer = Err(Refusal::BelowFloor { floor });
+            self.is_hidden = true;
+            self.write.floor = self.write.floor.max(Some(floor));
         }
+        self.write.on_reply(from, answer, &mut self.replan);
+    }
+
+    /// Returns the version or the floor in a reply, if it is from the future and hides a put that
+    /// is still open.
+    #[inline]
+    fn future_version_in(&self, answer: &Result<Reply, Refusal>) -> Option<Version> {
+        let own = self.write.version;
+        let version = match *answer {
+            Ok(Reply::Stored { newer: Some(newer), .. })
+                if !self.is_above_quorum || is_from_future(newer, own.time) =>
+            {
+                newer
+            }
+            Err(Refusal::BelowFloor { floor }) => floor,
+            _ => return None,
+        };
+
+        let hides_put = version >= own && version.time > self.horizon;
+        if self.state == PutState::Open && hides_put { Some(version) } else { None }
     }
 
     pub(super) fn wake_at(&self) -> Time {

@@ -203,7 +203,7 @@ impl QuorumRead {
         let answered = self.progress.iter().filter(|replica| replica.vote.has_replied);
         answered.map(|replica| {
             let version = replica.vote.version;
-            (replica.node, (version > self.floor).then_some(version))
+            if version > self.floor { (replica.node, Some(version)) } else { (replica.node, None) }
         })
     }
 
@@ -218,16 +218,16 @@ impl QuorumRead {
     pub fn ensure_value(&mut self) -> bool {
         let newest = self.newest();
         // `None` is below every version: if no replica has an entry, there is no value to wait for.
-        let has_value = newest <= self.best.as_ref().map(|(entry, _)| entry.version);
-        if !has_value
-            && !self
-                .progress
-                .iter()
-                .any(|replica| replica.has(newest) && replica.is_asked_for_value())
-        {
+        if newest <= self.best.as_ref().map(|(entry, _)| entry.version) {
+            return true;
+        }
+
+        let is_fetching =
+            self.progress.iter().any(|replica| replica.has(newest) && replica.is_asked_for_value());
+        if !is_fetching {
             self.fetch_newest();
         }
-        has_value
+        false
     }
 
     /// Asks one more replica that has the newest version for its value. Returns `false` if there is
@@ -374,10 +374,10 @@ impl QuorumRead {
     /// Handles a refusal. A newer topology in it goes to `replan`.
     pub fn on_refusal(&mut self, from: NodeId, refusal: Refusal, replan: &mut PendingReplan) {
         let planned = self.progress.plan.epoch;
-        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done)
-        else {
+        let Some(replica) = self.progress.asked(from) else { return };
+        if replica.state == Done {
             return;
-        };
+        }
 
         let reason = match refusal {
             Refusal::Behind { epoch } if epoch < planned => return replica.on_behind(),

@@ -128,6 +128,7 @@ fn operation_without_live_quorum_is_unavailable() {
         let is_alive = |node: NodeId| !dead.contains(&node.0);
         believed_dead(&current, Some(&next), is_alive).map(|dead| dead.as_slice().to_vec())
     };
+
     assert_eq!(dead(&[]), Ok(vec![]));
     assert_eq!(dead(&[1, 5]), Ok(vec![NodeId(1), NodeId(5)]));
     assert_eq!(dead(&[1, 2]), Err(Unavailable::TooFewAlive(current)));
@@ -138,13 +139,12 @@ fn operation_without_live_quorum_is_unavailable() {
 fn node_list_dedups_in_insertion_order() {
     let mut list: NodeList = [3, 1, 3].into_iter().map(NodeId).collect();
     assert_eq!(list.as_slice(), [3, 1].map(NodeId));
+
     list.extend([1, 2].map(NodeId));
-    assert!(
-        list.contains(NodeId(2))
-            && !list.contains(NodeId(4))
-            && list.len() == 3
-            && !list.is_empty()
-    );
+    assert!(list.contains(NodeId(2)));
+    assert!(!list.contains(NodeId(4)));
+    assert_eq!(list.len(), 3);
+    assert!(!list.is_empty());
     assert_ne!(list, [1, 2, 3].into_iter().map(NodeId).collect());
 }
 

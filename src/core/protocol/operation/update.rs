@@ -234,6 +234,8 @@ impl Update {
     pub(super) fn poll(&mut self) -> Step<'_> {
         let is_late = self.now >= self.deadline;
         let verdict = self.progress.tally.verdict();
+
+        // An accepted update succeeds even at its deadline, so check for success first.
         match &self.round {
             Round::Closed => return Step::Drained,
             Round::Answered(_) if is_late || self.progress.is_quiet() => return Step::Drained,
@@ -253,6 +255,7 @@ impl Update {
             return Step::Replan(topology);
         }
 
+        // If the votes have decided the current round, move on to the next one.
         match (&self.round, verdict) {
             (Round::Prepare { newest, floor }, VoteResult::Won) => {
                 let newest = newest.clone().filter(|entry| entry.version > *floor);
@@ -260,16 +263,7 @@ impl Update {
                     self.round = Round::Closed;
                     return Step::Answer(Outcome::Contended { may_have_written: true });
                 };
-                let took = self.now.since(self.prepared_at);
-                self.round_trip = Some(self.round_trip.map_or(took, |shortest| shortest.min(took)));
-                let plan = self.progress.plan;
-                let key = self.key.clone();
-                self.allow_time_for(&entry);
-                self.send(
-                    plan,
-                    Request::Put { epoch: plan.epoch, key, entry, origin: Origin::Accept },
-                );
-                self.round = Round::Accept { effect, is_announced: false };
+                self.start_accept(entry, effect);
             }
             (Round::Prepare { .. } | Round::Accept { .. }, VoteResult::Lost) => {
                 // A higher ballot helps only if a majority remains after the permanent failures.
@@ -281,6 +275,7 @@ impl Update {
             _ => {}
         }
 
+        // Tell the driver what the round, which may be a new one, needs.
         match &mut self.round {
             Round::NeedsBallot => Step::NewBallot { above: self.highest },
             Round::BackingOff if self.gives_way => self.give_up(),
@@ -296,6 +291,21 @@ impl Update {
         }
     }
 
+    /// Ends a prepare that has reached a majority, and schedules `entry` for the replicas.
+    fn start_accept(&mut self, entry: Entry, effect: Effect) {
+        let took = self.now.since(self.prepared_at);
+        self.round_trip = match self.round_trip {
+            Some(shortest) => Some(shortest.min(took)),
+            None => Some(took),
+        };
+
+        let plan = self.progress.plan;
+        let key = self.key.clone();
+        self.allow_time_for(&entry);
+        self.send(plan, Request::Put { epoch: plan.epoch, key, entry, origin: Origin::Accept });
+        self.round = Round::Accept { effect, is_announced: false };
+    }
+
     fn next_send(&mut self) -> Step<'_> {
         match (self.progress.next_send(true), &self.request) {
             (Some(replica), Some(request)) => replica.step(request),
@@ -306,13 +316,10 @@ impl Update {
     /// Begins a round: schedules `request` for the replicas that are not believed dead.
     fn send(&mut self, plan: WritePlan, request: Request) {
         // A replica that has just answered is alive, whatever the driver believed.
-        let absent = self
-            .progress
-            .absent
-            .as_slice()
-            .iter()
-            .filter(|node| !self.progress.acks.contains(**node));
-        let absent: NodeList = absent.copied().collect();
+        let believed_dead = self.progress.absent.as_slice().iter().copied();
+        let absent: NodeList =
+            believed_dead.filter(|&node| !self.progress.acks.contains(node)).collect();
+
         self.progress = ProgressTracker::new(plan, absent, ());
         self.progress.set_state(Due, |replica| !absent.contains(replica.node));
         self.request = Some(request);
@@ -342,24 +349,25 @@ impl Update {
         }
         let kept = Entry { version: self.ballot, lineage: Some(lineage.clone()), ..old.clone() };
 
-        let written = |(id, value): &(Version, Option<Value>)| Effect::Written {
-            id: *id,
-            value: value.clone(),
-        };
         // An earlier attempt took effect after all. Report its result instead of applying the
         // change again.
-        if let Some(own) = self.sent.iter().find(|(id, _)| lineage.ids().contains(id)) {
-            return Some((kept, written(own)));
+        if let Some((id, value)) = self.sent.iter().find(|(id, _)| lineage.ids().contains(id)) {
+            return Some((kept, Effect::Written { id: *id, value: value.clone() }));
         }
-        if let Some(first) = self.sent.first().filter(|(id, _)| !lineage.reaches(*id)) {
+
+        // The lineage does not go back to the first attempt, so that attempt may have taken effect.
+        if let Some((id, value)) = self.sent.first().filter(|(id, _)| !lineage.reaches(*id)) {
             // A put does not depend on the old value, so it can count as overwritten by a newer
             // plain put. That does not hold for a put from the future, which may have been
             // acknowledged long before this one began.
             let is_overwritten = is_plain && !is_from_future(old.version, self.expiry_clock);
-            return (is_overwritten && matches!(self.goal, Goal::Put(_)))
-                .then(|| (kept, written(first)));
+            if is_overwritten && matches!(self.goal, Goal::Put(_)) {
+                return Some((kept, Effect::Written { id: *id, value: value.clone() }));
+            }
+            return None;
         }
 
+        // No earlier attempt took effect, so it is safe to apply the goal now.
         let next = match &self.goal {
             Goal::Change { .. } if old.intent().is_some() => return Some((kept, Effect::Read)),
             Goal::Intent(change) => {
@@ -371,20 +379,21 @@ impl Update {
             Goal::Put(entry) => Ok((entry.value.clone(), entry.expires)),
             Goal::Get { .. } => return Some((kept, Effect::Read)),
         };
-        Some(match next {
-            Ok((value, expires)) => {
-                let id = self.ballot;
-                self.sent.push((id, value.clone()));
-                let entry = Entry {
-                    value: value.clone(),
-                    version: id,
-                    expires,
-                    lineage: Some(lineage.followed_by(id)),
-                };
-                (entry, Effect::Written { id, value })
-            }
-            Err(reason) => (kept, Effect::Unchanged(reason)),
-        })
+        let (value, expires) = match next {
+            Ok(next) => next,
+            Err(reason) => return Some((kept, Effect::Unchanged(reason))),
+        };
+
+        // Remember the write, so that a later attempt can look for it in the lineage.
+        let id = self.ballot;
+        self.sent.push((id, value.clone()));
+        let entry = Entry {
+            value: value.clone(),
+            version: id,
+            expires,
+            lineage: Some(lineage.followed_by(id)),
+        };
+        Some((entry, Effect::Written { id, value }))
     }
 
     /// Ends an outvoted attempt. The first retry is immediate, because the ballot may simply have
@@ -392,9 +401,11 @@ impl Update {
     fn back_off(&mut self) {
         self.round = if self.defeats == 0 { Round::NeedsBallot } else { Round::BackingOff };
         self.defeats += 1;
+
         // No two coordinators have the same ballot, so its hash is as good as a random number.
         let Version { time, coordinator, .. } = self.ballot;
         let random = xxh3_64_with_seed(&time.0.to_le_bytes(), coordinator.0.into());
+
         // A competitor needs two undisturbed round trips. With shorter backoffs, neither side would
         // ever finish.
         let round_trips =
@@ -410,26 +421,34 @@ impl Update {
         let is_waiting_for_others =
             matches!(self.round, Round::Queued | Round::BackingOff) || self.is_outvoted();
         self.round = Round::Closed;
-        if is_waiting_for_others && !is_refused || !is_asking && self.request.is_none() {
+
+        let has_never_asked = !is_asking && self.request.is_none();
+        if (is_waiting_for_others && !is_refused) || has_never_asked {
             return Step::Answer(Outcome::Contended { may_have_written });
         }
 
         let mut missing = self.progress.missing(|replica| replica.state != Done);
-        if may_have_written || matches!(self.goal, Goal::Get { .. }) && !is_refused {
+        if may_have_written || (matches!(self.goal, Goal::Get { .. }) && !is_refused) {
             return Step::Answer(Outcome::Indeterminate(missing));
         }
-        for (_, reason) in
-            missing.missing.iter_mut().filter(|(_, reason)| *reason == NoAnswer && !is_refused)
-        {
-            *reason = TimedOut;
+
+        // Unless refusals have ended the update early, the silent replicas ran out of time.
+        if !is_refused {
+            for (_, reason) in &mut missing.missing {
+                if *reason == NoAnswer {
+                    *reason = TimedOut;
+                }
+            }
         }
         Step::Answer(Outcome::Failed(missing))
     }
 
     pub(super) fn missing(&self) -> Option<MissingReplicas> {
         let is_asking = matches!(self.round, Round::Prepare { .. } | Round::Accept { .. });
-        (is_asking && !self.is_outvoted())
-            .then(|| self.progress.missing(|replica| replica.state != Done))
+        if !is_asking || self.is_outvoted() {
+            return None;
+        }
+        Some(self.progress.missing(|replica| replica.state != Done))
     }
 
     fn is_outvoted(&self) -> bool {
@@ -443,9 +462,10 @@ impl Update {
             self.allow_time_for(entry);
         }
         let planned = self.progress.plan.epoch;
-        let Some(replica) = self.progress.asked(from).filter(|replica| replica.is_pending()) else {
+        let Some(replica) = self.progress.asked(from) else { return };
+        if !replica.is_pending() {
             return;
-        };
+        }
 
         // `rival` is the version that our ballot must reach for this reply to count as a vote.
         let rival = match (answer, &mut self.round) {
@@ -465,7 +485,7 @@ impl Update {
                 if rival <= self.ballot {
                     *floor = own_floor.max(*floor);
                     if let Some(entry) = entry
-                        .filter(|it| newest.as_ref().is_none_or(|newest| it.supersedes(newest)))
+                        && newest.as_ref().is_none_or(|newest| entry.supersedes(newest))
                     {
                         *newest = Some(entry);
                     }

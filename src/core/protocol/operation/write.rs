@@ -104,13 +104,18 @@ impl QuorumWrite {
     /// permanently. Returns each replica once. Without `is_over`, returns only replicas that were
     /// not asked.
     pub fn next_hint(&mut self, is_over: bool) -> Option<NodeId> {
-        let needs_hint = |replica: &&ReplicaProgress| match replica.state {
-            Done | Floored | Outvoted | Failed(Refused) => false,
-            state => (is_over || state == Idle) && !self.hinted.contains(replica.node),
-        };
-        let target = self.progress.iter().find(needs_hint)?.node;
-        self.hinted.push(target);
-        Some(target)
+        for replica in self.progress.iter() {
+            let needs_hint = match replica.state {
+                Done | Floored | Outvoted | Failed(Refused) => false,
+                Idle => true,
+                _ => is_over,
+            };
+            if needs_hint && !self.hinted.contains(replica.node) {
+                self.hinted.push(replica.node);
+                return Some(replica.node);
+            }
+        }
+        None
     }
 
     /// Counts `node` towards the quorum, because it is known to have this version or a newer one.
@@ -156,10 +161,10 @@ impl QuorumWrite {
     fn on_outvoted(&mut self, from: NodeId) {
         // An acknowledgement from before the prepare still counts, because the prepare has seen the
         // entry.
-        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done)
-        else {
+        let Some(replica) = self.progress.asked(from) else { return };
+        if replica.state == Done {
             return;
-        };
+        }
         replica.state = Outvoted;
         self.progress.tally.fail(from);
         // The replica has stored the entry anyway, so the write can no longer fail cleanly.
@@ -169,7 +174,9 @@ impl QuorumWrite {
     #[inline]
     fn on_stored(&mut self, from: NodeId, newer: Option<Version>) {
         let Some(replica) = self.progress.asked(from) else { return };
-        self.newer = self.newer.max(newer.filter(|newer| *newer > self.version));
+        if newer > Some(self.version) {
+            self.newer = self.newer.max(newer);
+        }
         if replica.state != Done {
             self.count(from);
             self.progress.acks.push(from);
@@ -178,10 +185,10 @@ impl QuorumWrite {
 
     fn on_refusal(&mut self, from: NodeId, refusal: Refusal, replan: &mut PendingReplan) {
         let planned = self.progress.plan.epoch;
-        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done)
-        else {
+        let Some(replica) = self.progress.asked(from) else { return };
+        if replica.state == Done {
             return;
-        };
+        }
 
         replica.state = match refusal {
             Refusal::Behind { epoch } if epoch < planned => return replica.on_behind(),
@@ -247,7 +254,8 @@ impl QuorumWrite {
                 continue;
             };
             // An acknowledgement may stop counting, but the replica has still applied the entry.
-            replica.open_sends = before.open_sends.max(u8::from(is_done(before)));
+            replica.open_sends =
+                if is_done(before) { before.open_sends.max(1) } else { before.open_sends };
             replica.asked = answers_stay && before.asked;
             replica.state = if answers_stay && is_done(before) { Done } else { Idle };
         }

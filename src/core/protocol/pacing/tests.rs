@@ -31,6 +31,7 @@ fn busy_node_gets_one_request_at_a_time() {
         [NODE, NODE, NodeId(3)].map(|node| pace.admit(at(1_000), node)),
         [true, false, true]
     );
+
     pace.on_answer(at(1_100), NODE, Duration::from_millis(100));
     assert_eq!([1_499, 1_500, 1_999].map(|now| pace.admit(at(now), NODE)), [false, true, false]);
     // A second has passed since the last slow client request.

@@ -23,6 +23,7 @@ fn naive(sets: &[Need], votes: &[Vote]) -> VoteResult {
         .iter()
         .filter_map(|vote| if let Vote::Fail(n) = vote { Some(*n) } else { None })
         .collect();
+
     let one = |set: &Need| {
         let members: BTreeSet<u32> = set.replicas.as_slice().iter().map(|node| node.0).collect();
         let have = members.intersection(&acked).count();
@@ -36,6 +37,7 @@ fn naive(sets: &[Need], votes: &[Vote]) -> VoteResult {
             VoteResult::Pending
         }
     };
+
     let each: Vec<VoteResult> = sets.iter().map(one).collect();
     if each.contains(&VoteResult::Lost) {
         VoteResult::Lost
@@ -121,6 +123,7 @@ fn final_votes_match_naive_tally() {
                     _ => votes.extend([Vote::Fail(node), Vote::Ack(node), Vote::Fail(node)]),
                 }
             }
+
             for needs in 0..25u8 {
                 let sets = [need(0..3, needs / 5), need(3 - shared..nodes, needs % 5)];
                 let mut tally = Tally::joint(&sets[0], Some(&sets[1]));
@@ -134,9 +137,11 @@ fn final_votes_match_naive_tally() {
 #[test]
 fn pending_replica_does_not_count_for_old_set() {
     let mut tally = Tally::joint(&need([1, 2, 3], 2), Some(&need([2, 3, 4], 2)));
+
     tally.ack(NodeId(3));
     tally.ack(NodeId(4));
     assert_eq!((tally.verdict(), tally.lacking()), (VoteResult::Pending, Some(2)));
+
     tally.ack(NodeId(1));
     assert_eq!((tally.verdict(), tally.lacking()), (VoteResult::Won, None));
 }
@@ -145,6 +150,7 @@ fn pending_replica_does_not_count_for_old_set() {
 fn lacking_reports_first_short_set() {
     let mut tally = Tally::joint(&need([1], 1), Some(&need([1, 2, 3], 3)));
     assert_eq!(tally.lacking(), Some(1));
+
     tally.ack(NodeId(1));
     assert_eq!(tally.lacking(), Some(3));
 }

@@ -47,6 +47,7 @@ fn busy_replica_gets_only_its_share() {
     );
     assert_eq!(retry(&mut budget, &mut waiting, ms(80)), 10);
     assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 0);
+
     ask(&mut budget, 55);
     assert_eq!(retry(&mut budget, &mut waiting, ms(150)), 5);
 }
@@ -58,6 +59,7 @@ fn idle_replica_gets_every_resend() {
     budget.on_answer(ms(2), REPLICA, ms(1));
     // This reply arrives out of order.
     budget.on_answer(ms(45), REPLICA, ms(0));
+
     assert_eq!(retry(&mut budget, &mut waiting, ms(50)), 100);
     assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 100);
 }
@@ -119,6 +121,7 @@ fn silent_replica_is_probed_until_it_answers() {
     budget.on_answer(ms(1), REPLICA, ms(0));
     assert_eq!(retry(&mut budget, &mut waiting, ms(300)), 1 + 10);
     assert_eq!(retry(&mut budget, &mut waiting, ms(350)), 1);
+
     budget.on_answer(ms(351), REPLICA, ms(350));
     assert_eq!(retry(&mut budget, &mut waiting, ms(400)), 100);
 }

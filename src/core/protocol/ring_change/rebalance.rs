@@ -106,11 +106,11 @@ impl Rebalance {
             && let Some(node) = missing_at_fence(run)
         {
             // From ReadBoth on, the change only goes forward, so it has to wait for the node.
-            let can_abort = matches!(stage, Some(Stage::Fencing | Stage::Copying));
-            if can_abort {
-                self.abort(run, node);
+            if !can_abort(run) {
+                return false;
             }
-            return can_abort;
+            self.abort(run, node);
+            return true;
         }
         if let Some(node) = staying_without_vote(run) {
             self.abort(run, node);
@@ -170,8 +170,11 @@ impl Rebalance {
         if is_last_node_leaving(run) {
             // The last node must stay if it holds a value, or may have lost one.
             let has_value = digests.iter().any(|digest| digest.versions > digest.tombstones);
-            let stays = has_value || run.recovering.contains(&node);
-            if stays { self.abort(run, node) } else { run.stream(StreamPlan::default()) }
+            if has_value || run.recovering.contains(&node) {
+                self.abort(run, node);
+            } else {
+                run.stream(StreamPlan::default());
+            }
         } else if let Request::Digest { groups, .. } = request {
             let ranges = groups.iter().flat_map(|group| group.iter().copied());
             self.digests.entry(node).or_default().extend(ranges.zip(digests));
@@ -196,7 +199,9 @@ impl Rebalance {
                 if run.silent.contains(&gainer) {
                     return Err(gainer);
                 }
-                let donors = choose_donors(run, &moved.old, losers.as_slice().get(index))?;
+                let replaced = losers.as_slice().get(index);
+                let donors = choose_donors(run, &moved.old, replaced)?;
+
                 // Both kinds send every entry. `Merge` counts only new keys, because some may
                 // arrive twice.
                 let kind = if donors.len() == 1 && !self.has_copied {
@@ -261,19 +266,27 @@ impl Rebalance {
     fn push_differences(&self, run: &mut ChangeRun) {
         let mut plan = StreamPlan::default();
         for moved in run.topology.moves() {
-            let digest = |node: NodeId| self.digests.get(&node)?.get(&moved.range);
             for &loser in moved.old.without(&moved.new).as_slice() {
                 for &owner in moved.new.as_slice() {
-                    let is_equal = digest(loser)
-                        .zip(digest(owner))
-                        .is_some_and(|(old, new)| old.holds_same(new));
-                    if !is_equal {
+                    if !self.digests_match(loser, owner, moved.range) {
                         plan.add(StreamKind::Push, &[loser], &[owner], moved.range);
                     }
                 }
             }
         }
         run.stream(plan);
+    }
+
+    /// Returns true if both nodes have sent a digest of `range`, and hold the same entries in it.
+    fn digests_match(&self, loser: NodeId, owner: NodeId, range: TokenRange) -> bool {
+        match (self.digest(loser, range), self.digest(owner, range)) {
+            (Some(old), Some(new)) => old.holds_same(new),
+            _ => false,
+        }
+    }
+
+    fn digest(&self, node: NodeId, range: TokenRange) -> Option<&RangeDigest> {
+        self.digests.get(&node)?.get(&range)
     }
 
     /// Makes the receivers fsync. Nodes that only sent digests are asked too, to detect whether
@@ -333,32 +346,44 @@ impl Rebalance {
 /// others after a restart. With none, the decision would be lost, and files that the WALs still
 /// refer to would be deleted.
 fn missing_at_fence(run: &ChangeRun) -> Option<NodeId> {
-    let lacks = |set: &Replicas, node| set.contains(node) && !run.has_majority(set);
-    let is_short = |node| {
-        run.topology
-            .moves()
-            .iter()
-            .any(|moved| lacks(&moved.new, node) || !is_forced(run) && lacks(&moved.old, node))
-    };
-    run.silent_targets().find(|&node| match run.topology.stage() {
-        Some(_) => is_leaving(run, node) || is_short(node),
-        None => run.fenced.is_empty(),
-    })
+    if run.topology.stage().is_some() {
+        run.silent_targets()
+            .find(|&node| is_leaving(run, node) || is_needed_for_majority(run, node))
+    } else if run.fenced.is_empty() {
+        run.silent_targets().next()
+    } else {
+        None
+    }
+}
+
+/// Returns true if `node` is among the old or the new owners of a moving range, and those owners
+/// lack a majority.
+fn is_needed_for_majority(run: &ChangeRun, node: NodeId) -> bool {
+    for moved in run.topology.moves() {
+        if moved.new.contains(node) && !run.has_majority(&moved.new) {
+            return true;
+        }
+        // A forced removal may have taken away most of the old owners.
+        if !is_forced(run) && moved.old.contains(node) && !run.has_majority(&moved.old) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns a remaining node if the new ring would have no voter and the change can still abort. A
 /// node may not vote after losing its election state.
 fn staying_without_vote(run: &ChangeRun) -> Option<NodeId> {
     let record = run.topology.record();
-    let stage = run.topology.stage();
-    let can_abort =
-        matches!(stage, Some(Stage::Fencing | Stage::Copying)) && !record.voters.is_empty();
-    let staying = || record.next_members().iter().map(|member| member.id);
-    if can_abort && staying().all(|node| run.lost_vote.contains(&node)) {
-        staying().next()
-    } else {
-        None
+    if !can_abort(run) || record.voters.is_empty() {
+        return None;
     }
+
+    let staying = record.next_members();
+    if staying.iter().any(|member| !run.lost_vote.contains(&member.id)) {
+        return None;
+    }
+    staying.first().map(|member| member.id)
 }
 
 /// Chooses the `old` owners that a new owner copies from, so that every new quorum has all
@@ -389,20 +414,21 @@ fn request_digests(run: &mut ChangeRun) {
     let mut ranges: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
     for moved in run.topology.moves() {
         let losers = run.answering(&moved.old.without(&moved.new));
-        if !losers.is_empty() {
-            for &node in losers.as_slice().iter().chain(run.answering(&moved.new).as_slice()) {
-                ranges.entry(node).or_default().push(Arc::from([moved.range]));
-            }
+        if losers.is_empty() {
+            continue;
+        }
+        let owners = run.answering(&moved.new);
+        for &node in losers.as_slice().iter().chain(owners.as_slice()) {
+            ranges.entry(node).or_default().push(Arc::from([moved.range]));
         }
     }
 
     let epoch = run.topology.epoch();
     let mut requests = Vec::new();
     for (node, ranges) in ranges {
-        let batches = ranges.chunks(run.limits.digest_ranges);
-        requests.extend(
-            batches.map(|groups| (node, Request::Digest { epoch, groups: groups.to_vec() })),
-        );
+        for groups in ranges.chunks(run.limits.digest_ranges) {
+            requests.push((node, Request::Digest { epoch, groups: groups.to_vec() }));
+        }
     }
     run.enter(ChangePhase::Digest, requests);
 }
@@ -414,42 +440,56 @@ fn is_last_node_leaving(run: &ChangeRun) -> bool {
 
 /// Returns true during the final handover, which cannot be aborted.
 pub fn is_handing_over(run: &ChangeRun) -> bool {
-    run.topology.stage() == Some(Stage::Retiring)
-        && match run.phase {
-            ChangePhase::Digest => !is_last_node_leaving(run),
-            ChangePhase::Stream | ChangePhase::Sync => true,
-            _ => false,
-        }
+    if run.topology.stage() != Some(Stage::Retiring) {
+        return false;
+    }
+    match run.phase {
+        ChangePhase::Digest => !is_last_node_leaving(run),
+        ChangePhase::Stream | ChangePhase::Sync => true,
+        _ => false,
+    }
 }
 
 /// Fences the skipped nodes again if the final handover lacks a majority. One of them may have
 /// recovered, whereas the node that the change is waiting for may never return.
 pub fn probe_silent_nodes(run: &mut ChangeRun) {
-    if is_handing_over(run) && !new_owners_answer(run) {
-        let left_out =
-            run.silent_targets().filter(|&node| run.inflight.values().all(|sent| sent.to != node));
-        for node in left_out.collect::<Vec<_>>() {
-            run.send(node, fence_request(&run.topology), None);
-        }
+    if !is_handing_over(run) || new_owners_answer(run) {
+        return;
+    }
+
+    let left_out: Vec<NodeId> = run
+        .silent_targets()
+        .filter(|&node| run.inflight.values().all(|sent| sent.to != node))
+        .collect();
+    for node in left_out {
+        run.send(node, fence_request(&run.topology), None);
     }
 }
 
 /// Returns true if enough new owners of every moving range answer, so that the old ones may
 /// discard: a majority, or all that were not given up.
 fn new_owners_answer(run: &ChangeRun) -> bool {
-    let is_awaited = |node: &NodeId| run.silent.contains(node) && !run.given_up.contains(node);
-    run.topology
-        .moves()
-        .iter()
-        .all(|moved| run.has_majority(&moved.new) || !moved.new.as_slice().iter().any(is_awaited))
+    for moved in run.topology.moves() {
+        if run.has_majority(&moved.new) {
+            continue;
+        }
+        for node in moved.new.as_slice() {
+            if run.silent.contains(node) && !run.given_up.contains(node) {
+                return false;
+            }
+        }
+    }
+    true
 }
 
 fn discard_lost_ranges(run: &mut ChangeRun) {
     let mut lost: BTreeMap<NodeId, Vec<TokenRange>> = BTreeMap::new();
-    // If all new owners were given up, the old ones have the only copies. They keep them for the
-    // ring that follows.
-    let is_handed_over = |new: &Replicas| new.is_empty() || !run.answering(new).is_empty();
-    for moved in run.topology.moves().iter().filter(|moved| is_handed_over(&moved.new)) {
+    for moved in run.topology.moves() {
+        // If all new owners were given up, the old ones have the only copies. They keep them for
+        // the ring that follows.
+        if !moved.new.is_empty() && run.answering(&moved.new).is_empty() {
+            continue;
+        }
         for &loser in moved.old.without(&moved.new).as_slice() {
             lost.entry(loser).or_default().push(moved.range);
         }
@@ -464,21 +504,27 @@ fn publish_stage(run: &mut ChangeRun, stage: Stage) {
 
 fn publish_new_ring(run: &mut ChangeRun) {
     let record = run.topology.next_record();
-    let record = TopologyRecord {
+    let mut record = TopologyRecord {
         members: record.next_members().to_vec(),
         change: None,
         dead: Vec::new(),
         ..record
     };
+
     // A node that has left the ring no longer votes.
-    run.publish(TopologyRecord {
-        voters: next_voters(run, &record).unwrap_or(record.voters),
-        ..record
-    });
+    if let Some(voters) = next_voters(run, &record) {
+        record.voters = voters;
+    }
+    run.publish(record);
 }
 
 fn next_voters(run: &ChangeRun, record: &TopologyRecord) -> Option<Vec<NodeId>> {
     record.next_voters(&|node| !run.silent.contains(&node), &|node| run.lost_vote.contains(&node))
+}
+
+/// Returns true in the stages before any read depends on the new owners.
+fn can_abort(run: &ChangeRun) -> bool {
+    matches!(run.topology.stage(), Some(Stage::Fencing | Stage::Copying))
 }
 
 fn is_forced(run: &ChangeRun) -> bool {
@@ -488,7 +534,7 @@ fn is_forced(run: &ChangeRun) -> bool {
 /// Returns true if `node` leaves without force, and the change can still abort. It may hold the
 /// only copy of a write.
 fn is_leaving(run: &ChangeRun, node: NodeId) -> bool {
-    matches!(run.topology.stage(), Some(Stage::Fencing | Stage::Copying))
+    can_abort(run)
         && !is_forced(run)
         && run.topology.record().next_members().iter().all(|member| member.id != node)
 }

@@ -127,17 +127,17 @@ impl Rejoin {
             return;
         }
 
-        // A hand-off ends with a discard, so a majority of the owners of each range must have the
-        // data by then.
-        let has_majorities =
-            || self.ranges(&run.topology).all(|(_, owners)| run.has_majority(owners));
-        match self.kind {
-            RejoinKind::HandOff if has_majorities() => run.leave_out(silent),
-            RejoinKind::HandOff => run.give_up(silent),
-            _ if is_new && run.unfinished_streams().any(|stream| stream.donor == silent) => {
-                self.start_restoring(run)
+        if self.kind == RejoinKind::HandOff {
+            // A hand-off ends with a discard, so a majority of the owners of each range must have
+            // the data by then.
+            if self.ranges(&run.topology).all(|(_, owners)| run.has_majority(owners)) {
+                run.leave_out(silent);
+            } else {
+                run.give_up(silent);
             }
-            _ => {}
+        } else if is_new && run.unfinished_streams().any(|stream| stream.donor == silent) {
+            // Plan the restore again, with other donors.
+            self.start_restoring(run);
         }
     }
 
@@ -187,14 +187,12 @@ impl Rejoin {
             return;
         }
 
-        if is_online {
-            // Fence off concurrent writes first (see the module docs). This function runs again
-            // after that fence.
-            if !self.has_raised_epoch {
-                self.has_raised_epoch = true;
-                run.publish(run.topology.next_record());
-                return;
-            }
+        // Fence off concurrent writes first (see the module docs). This function runs again after
+        // that fence.
+        if is_online && !self.has_raised_epoch {
+            self.has_raised_epoch = true;
+            run.publish(run.topology.next_record());
+            return;
         }
 
         run.moved.possible_loss = is_short;

@@ -221,7 +221,10 @@ impl Repair {
 
     /// Requests digests for all ranges of the selected groups.
     fn compare_groups(&mut self, run: &mut ChangeRun, selects: impl Fn(&OwnerGroup) -> bool) {
-        for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| selects(group)) {
+        for (index, group) in self.groups.iter().enumerate() {
+            if !selects(group) {
+                continue;
+            }
             // A sole owner has nothing to compare with, but its digest also reports its clock and
             // its tombstones.
             let chunks = group.ranges.chunks(run.limits.digest_ranges);
@@ -235,11 +238,11 @@ impl Repair {
         let mut batches: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
         let mut full = Vec::new();
         for part in self.parts.values() {
-            for owner in self.groups[part.group]
-                .owners
-                .iter()
-                .filter(|owner| !part.digests.contains_key(owner))
-            {
+            for owner in &self.groups[part.group].owners {
+                if part.digests.contains_key(owner) {
+                    continue;
+                }
+
                 let batch = batches.entry(*owner).or_default();
                 let batched: usize = batch.iter().map(|ranges| ranges.len()).sum();
                 if batched + part.ranges.len() > run.limits.digest_ranges {
@@ -312,11 +315,11 @@ impl Repair {
             }
 
             // An owner without entries lacks all of them, so there is nothing to locate.
-            let is_located =
-                digests.iter().all(|digest| digest.versions <= run.limits.repair_versions)
-                    || digests.iter().any(|digest| digest.versions == 0);
+            let has_empty_owner = digests.iter().any(|digest| digest.versions == 0);
+            let is_small =
+                digests.iter().all(|digest| digest.versions <= run.limits.repair_versions);
             let pieces = cut(&part.ranges, run.limits.repair_parts);
-            if is_located || pieces.len() < 2 {
+            if is_small || has_empty_owner || pieces.len() < 2 {
                 self.unequal.push(part);
             } else {
                 self.parts
@@ -368,14 +371,16 @@ fn cut(ranges: &[TokenRange], max: usize) -> Vec<Arc<[TokenRange]>> {
     // A single range is cut by tokens. The last piece may end at the highest token, so the sums
     // must not overflow.
     let width = (last.0 - first.0) / max as u64 + 1;
-    let starts = std::iter::successors(Some(first.0), |start| {
-        start.checked_add(width).filter(|next| *next <= last.0)
-    });
-    let piece = |start: u64| TokenRange {
-        first: Token(start),
-        last: Token(start.saturating_add(width - 1).min(last.0)),
-    };
-    starts.map(|start| Arc::from([piece(start)])).collect()
+    let mut pieces: Vec<Arc<[TokenRange]>> = Vec::new();
+    let mut start = first.0;
+    loop {
+        let end = start.saturating_add(width - 1).min(last.0);
+        pieces.push(Arc::from([TokenRange { first: Token(start), last: Token(end) }]));
+        match start.checked_add(width) {
+            Some(next) if next <= last.0 => start = next,
+            _ => return pieces,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -209,11 +209,14 @@ impl ChangeRun {
 
     /// Sends the topology to all nodes, except those that are removed by force.
     pub fn fence_all(&mut self) {
-        let nodes = self.topology.nodes().into_iter().map(|member| member.id);
-        let is_gone = |node: &NodeId| {
-            self.topology.record().dead.contains(node) || self.given_up.contains(node)
-        };
-        self.fence(nodes.filter(|node| !is_gone(node)).collect());
+        let dead = &self.topology.record().dead;
+        let mut targets = Vec::new();
+        for member in self.topology.nodes() {
+            if !dead.contains(&member.id) && !self.given_up.contains(&member.id) {
+                targets.push(member.id);
+            }
+        }
+        self.fence(targets);
     }
 
     /// Starts the streams of `plan`, except those from or to a silent node.
@@ -367,15 +370,15 @@ impl ChangeRun {
     /// Continues without `node`: withdraws its requests and ends its streams.
     pub fn leave_out(&mut self, node: NodeId) {
         self.inflight.retain(|_, sent| {
-            let ended = sent
-                .stream
-                .map(|index| &self.streams[index])
-                .filter(|stream| stream.involves(node));
-            if let Some(stream) = ended {
-                self.stream_queue.end(stream);
+            // A stream ends if either side is left out, whichever of them has its request.
+            if let Some(index) = sent.stream
+                && self.streams[index].involves(node)
+            {
+                self.stream_queue.end(&self.streams[index]);
                 self.finished += 1;
+                return false;
             }
-            sent.to != node && ended.is_none()
+            sent.to != node
         });
 
         // A cancelled stream has no first request, so it counts as finished when its turn comes.

@@ -159,7 +159,11 @@ impl Stream {
             }
             (Request::Page { .. }, Reply::Versions { versions, more }) => {
                 self.turn_page(versions.last().map(|(key, _)| key), more);
-                (!versions.is_empty()).then_some((confirmer, Request::Confirm { epoch, versions }))
+                if versions.is_empty() {
+                    None
+                } else {
+                    Some((confirmer, Request::Confirm { epoch, versions }))
+                }
             }
             (Request::Confirm { .. }, Reply::Missing { keys, deleted }) => {
                 if self.kind != StreamKind::Prune {

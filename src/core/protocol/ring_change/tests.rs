@@ -166,6 +166,7 @@ fn removal_aborts_if_no_voter_would_stay() {
             ChangeStep::Done(outcome) => break outcome,
         }
     };
+
     assert_eq!(outcome, ChangeOutcome::Aborted { silent: NodeId(2) });
 }
 

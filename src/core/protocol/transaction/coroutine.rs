@@ -214,8 +214,11 @@ impl Context {
 
     pub async fn unblock(&self, blocker: Blocker) -> Result<(), Box<StepFailure>> {
         self.wait_for(Demand::Unblock(blocker)).await;
-        let failure = self.mailbox().results.pop().and_then(Result::err);
-        failure.map_or(Ok(()), Err)
+        let result = self.mailbox().results.pop();
+        match result {
+            Some(Err(failure)) => Err(failure),
+            Some(Ok(_)) | None => Ok(()),
+        }
     }
 
     pub async fn defer(&self, clean_up: Procedure<Conclusion>) {

@@ -324,6 +324,7 @@ fn each_kind_takes_its_round_trips() {
         conclusion.unwrap();
         phases.iter().map(|(_, round_trips)| round_trips).sum::<u8>()
     };
+
     assert_eq!(
         [round_trips(&[], &[]), round_trips(&["x"], &[]), round_trips(&["x", "y"], &[])],
         [0, 1, 2]

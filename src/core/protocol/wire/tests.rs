@@ -155,6 +155,7 @@ fn consecutive_frames_decode() {
         left -= frame.len();
         assert_eq!(frames.rest().len(), left);
     }
+
     assert!(frames.next().is_none());
     assert!(Frames::new(&[]).next().is_none());
 }
@@ -165,6 +166,7 @@ fn decoding_stops_at_first_error() {
     let mut bytes = one.repeat(3);
     bytes[one.len() + HEADER] ^= 1;
     let mut frames = Frames::new(&bytes);
+
     assert!(frames.next().is_some_and(|read| read.is_ok()));
     assert!(matches!(frames.next(), Some(Err(FrameError::Damaged))));
     assert!(frames.next().is_none());
@@ -233,7 +235,9 @@ fn size_limit_allows_largest_page() {
         envelope_with(body)
     };
     let mut bytes = encoded(&put(crate::types::Limits::DEFAULT.page_bytes + MAX_VALUE_CAP));
+
     assert!(first(&bytes).is_ok());
+
     let before = bytes.clone();
     assert_eq!(put(MAX_CONTENT_BYTES).encode(&mut bytes), Err(FrameError::TooLong));
     assert_eq!(bytes, before);
@@ -256,6 +260,7 @@ fn forged_lengths_are_handled_safely() {
         assert_eq!(flaw(&sealed(kind, &[content, &[0]].concat())), Some(FrameError::Unsound));
         assert_eq!(flaw(&sealed(3, content)), Some(FrameError::Unsound));
     }
+
     // Decoding preallocates a list's claimed length if that many bytes follow. This is the largest
     // element type.
     assert!(size_of::<(Key, Entry)>() <= 88);
@@ -280,6 +285,7 @@ fn decode_enforces_key_and_topology_limits() {
     let mut record = topology.encode();
     record[1] = 0;
     let bytes = postcard::to_stdvec(&record).unwrap();
+
     assert!(postcard::from_bytes::<crate::ring::topology::Topology>(&bytes).is_err(), "no copies");
 }
 
@@ -314,6 +320,7 @@ fn invalid_messages_fail_encode_and_decode() {
             "{book:?}"
         );
     }
+
     assert!(bytes.is_empty());
     PeerList((0..MAX_NODES).map(listing).collect()).encode(&mut bytes).unwrap();
     assert!(first(&bytes).is_ok());

@@ -43,7 +43,8 @@ proptest! {
 
     #[test]
     fn both_rings_follow_the_rule(members in members_in_zones(), copies in 1_u8..=7) {
-        let (ring, naive) = (Ring::from_members(&members, copies), NaiveRing::new(&members, copies));
+        let ring = Ring::from_members(&members, copies);
+        let naive = NaiveRing::new(&members, copies);
         for token in borders(&[&ring]) {
             let expected = by_the_rule(&ring, &members, token, copies);
             prop_assert_eq!(ring.owners(token), &expected);
@@ -75,7 +76,8 @@ proptest! {
     ) {
         let mut joined = members.clone();
         joined.push(Member { zone, ..member(77, "newcomer", vnodes) });
-        for moved in Ring::from_members(&members, copies).diff(&Ring::from_members(&joined, copies)) {
+        let before = Ring::from_members(&members, copies);
+        for moved in before.diff(&Ring::from_members(&joined, copies)) {
             prop_assert_eq!(moved.new.without(&moved.old), replicas(&[77]));
         }
         check_diff(&members, &joined, copies, &[])?;
@@ -128,7 +130,8 @@ fn node_without_a_zone_joins_the_smallest() {
     for (name, zone) in [("n1", "west"), ("n2", "north"), ("n3", "north"), ("n4", "east")] {
         assert!(ring.add_node_in_zone(name, 1.0, zone));
     }
-    assert!(ring.add_node("n5", 1.0) && ring.add_node("n6", 1.0));
+    assert!(ring.add_node("n5", 1.0));
+    assert!(ring.add_node("n6", 1.0));
     assert_eq!(["n5", "n6", "n7"].map(|name| ring.zone(name)), [Some("east"), Some("west"), None]);
 }
 

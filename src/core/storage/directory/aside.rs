@@ -112,7 +112,8 @@ impl Directory {
         let is_free = |name: &String| {
             !names.iter().any(|taken| taken.trim_end_matches('/').eq_ignore_ascii_case(name))
         };
-        let aside = (1..).map(|number| aside_name(label, number)).find(is_free).unwrap_or_default();
+        let mut candidates = (1..).map(|number| aside_name(label, number));
+        let aside = candidates.find(is_free).expect("the candidates never end");
 
         self.update(&aside, |disk| {
             disk.sync_dir(label)?;

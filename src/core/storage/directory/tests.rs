@@ -40,7 +40,8 @@ fn missing_or_empty_directory_is_initialized() {
     let root = tempfile::tempdir().unwrap();
     for path in [root.path().to_owned(), root.path().join("missing/deeper")] {
         let (directory, labels) = Directory::open(&path, &FRESH).unwrap();
-        assert!(directory.is_new && labels.is_empty());
+        assert!(directory.is_new);
+        assert!(labels.is_empty());
         directory.finish_creation().unwrap();
         drop(directory);
         let other = Manifest { copies: 5, vnodes: 7, cluster_uid: 9, ..FRESH };
@@ -113,6 +114,7 @@ fn lock_error_reports_holder_pid() {
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
     assert_eq!(error.code(), "KV-E110");
     #[cfg(unix)]
+
     insta::assert_snapshot!(
         shown(&error, root.path()),
         @"KV-E110 DIR is in use by process PID"
@@ -158,6 +160,7 @@ fn conflicting_flags_are_refused() {
     let copies = directory.check_flags(Some(2), Some(128)).unwrap_err();
     let vnodes = directory.check_flags(None, Some(64)).unwrap_err();
     assert_eq!([copies.code(), vnodes.code()], ["KV-E140"; 2]);
+
     insta::assert_snapshot!(
         shown(&copies, root.path()),
         @"KV-E140 DIR was created with replicas = 3, not 2"
@@ -219,6 +222,7 @@ fn missing_format_file_is_reported() {
         fs::create_dir(root.path().join(label)).unwrap();
     }
     assert!(matches!(Directory::open(root.path(), &FRESH), Err(StorageError::Foreign { .. })));
+
     fs::write(root.path().join("node1/00000000000000000001.wal"), "").unwrap();
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
     insta::assert_snapshot!(
@@ -325,6 +329,7 @@ fn start(disk: Arc<FaultyDisk>) -> Result<Vec<String>, StorageError> {
 fn creation_is_atomic_across_crashes() {
     let states = crash_states(&MemoryDisk::new(), start, start, 2);
     assert!(states.len() > 20, "{} states", states.len());
+
     let (mut new, mut whole) = (0, 0);
     for (context, image) in states {
         let names = image.list("").unwrap();
@@ -349,7 +354,8 @@ fn creation_is_atomic_across_crashes() {
             }
         }
     }
-    assert!(new > 0 && whole > 0, "{new} new, {whole} whole");
+    assert!(new > 0, "{new} new, {whole} whole");
+    assert!(whole > 0, "{new} new, {whole} whole");
 }
 
 /// Node directories count as leftovers of an interrupted creation only if the temporary FORMAT file
@@ -374,7 +380,9 @@ fn interrupted_creation_needs_valid_temp_format() {
         let before = names(root.path());
         match Directory::open(root.path(), &Manifest { copies: 2, ..FRESH }) {
             Ok((directory, labels)) => {
-                assert!(is_ours && directory.is_new && labels.is_empty(), "{temporary:?}");
+                assert!(is_ours, "{temporary:?}");
+                assert!(directory.is_new, "{temporary:?}");
+                assert!(labels.is_empty(), "{temporary:?}");
                 assert_eq!(directory.format.copies, 2, "the new start says how");
                 assert!(!root.path().join("node1").exists());
                 assert_eq!(

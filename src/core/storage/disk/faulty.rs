@@ -96,14 +96,15 @@ impl FaultyDisk {
     /// Simulates bit rot: reads of an open file see one flipped bit. The file itself is unchanged.
     pub fn set_rot(&self, name: &str, offset: u64, bit: u64) {
         let mut state = lock(&self.state);
-        state.rot = state.files.get(name).map(|file| (Arc::clone(file), offset, bit));
+        state.rot =
+            state.files.get(name).map(|file| BitFlip { file: Arc::clone(file), offset, bit });
     }
 
     /// Clears the bit rot. Returns its file, offset and bit, unless the file has since been removed
     /// or replaced.
     pub fn take_rot(&self) -> Option<(String, u64, u64)> {
         let mut state = lock(&self.state);
-        let (rotten, offset, bit) = state.rot.take()?;
+        let BitFlip { file: rotten, offset, bit } = state.rot.take()?;
         let (name, _) = state.files.iter().find(|(_, file)| Arc::ptr_eq(file, &rotten))?;
         Some((name.clone(), offset, bit))
     }
@@ -294,13 +295,22 @@ struct FaultState {
     sync: (u64, SyncFault),
     /// The number of reads that still succeed, and the fault after them.
     read: (u64, ReadFault),
-    /// The file, the offset and the number of the bit that reads see flipped.
-    rot: Option<(Arc<Mutex<SyncState>>, u64, u64)>,
+    rot: Option<BitFlip>,
     hides_read_faults: bool,
     crash: Option<(u64, CrashEffect)>,
     steps: u64,
     has_crashed: bool,
     files: BTreeMap<String, Arc<Mutex<SyncState>>>,
+}
+
+/// A bit that reads see flipped, although the file is unchanged.
+#[derive(Debug)]
+struct BitFlip {
+    file: Arc<Mutex<SyncState>>,
+    /// The offset of the byte in the file.
+    offset: u64,
+    /// The number of the bit in that byte.
+    bit: u64,
 }
 
 impl FaultState {
@@ -352,8 +362,11 @@ impl FaultState {
 
     /// Returns the offset and the bit that a read of `file` sees flipped.
     fn rot_in(&self, file: &Arc<Mutex<SyncState>>) -> Option<(u64, u64)> {
-        let (rotten, offset, bit) = self.rot.as_ref()?;
-        (!self.hides_read_faults && Arc::ptr_eq(rotten, file)).then_some((*offset, *bit))
+        let rot = self.rot.as_ref()?;
+        if self.hides_read_faults || !Arc::ptr_eq(&rot.file, file) {
+            return None;
+        }
+        Some((rot.offset, rot.bit))
     }
 
     fn next_sync(&mut self) -> io::Result<()> {

@@ -112,6 +112,7 @@ fn kill_keeps_unsynced_writes() {
     disk.create("b").unwrap();
     assert_eq!(image.dump(), dump(&[("a", "one")]), "an image shares nothing");
     assert_eq!(image.after_power_loss().dump(), dump(&[]), "and is no more durable than before");
+
     disk.sync_dir("").unwrap();
     disk.open("b").unwrap().sync().unwrap();
     let (again, also) = (disk.after_kill(), disk.after_kill().after_kill());
@@ -139,12 +140,15 @@ fn power_loss_keeps_only_synced_data() {
         dump(&[]),
         "a synced file without a durable name is gone"
     );
+
     disk.sync_dir("").unwrap();
     file.append(b"two").unwrap();
     assert_eq!(disk.after_power_loss().dump(), dump(&[("a", "one")]));
+
     disk.create("b").unwrap().append(b"unsynced").unwrap();
     assert_eq!(disk.after_power_loss_keeping_names().dump(), dump(&[("a", "one"), ("b", "")]));
     assert_eq!(disk.after_power_loss().dump(), dump(&[("a", "one")]));
+
     disk.sync_dir("").unwrap();
     assert_eq!(
         disk.after_power_loss().dump(),
@@ -167,6 +171,7 @@ fn power_loss_undoes_unsynced_rename_and_remove() {
     disk.remove("c").unwrap();
     assert_eq!(disk.after_power_loss().dump(), before);
     assert_eq!(disk.after_power_loss_keeping_names().dump(), dump(&[("b", "one")]));
+
     disk.sync_dir("").unwrap();
     assert_eq!(disk.after_power_loss().dump(), dump(&[("b", "one")]));
 }
@@ -186,6 +191,7 @@ fn power_loss_may_keep_some_directory_changes() {
     assert_eq!(kept([false, true, false]), dump(&[("a", "one")]), "no file to rename");
     assert_eq!(kept([true, false, true]), dump(&[("b", "")]));
     assert_eq!(kept([true, true, true]), dump(&[("c", "")]));
+
     disk.sync_dir("").unwrap();
     assert_eq!(disk.after_power_loss().dump(), dump(&[("c", "")]));
 }
@@ -201,6 +207,7 @@ fn power_loss_undoes_unsynced_truncate() {
     file.append(b"Z").unwrap();
     assert_eq!(disk.dump(), dump(&[("a", "abZ")]));
     assert_eq!(disk.after_power_loss().dump(), dump(&[("a", "abcdef")]));
+
     file.sync().unwrap();
     assert_eq!(disk.after_power_loss().dump(), dump(&[("a", "abZ")]));
 }
@@ -249,11 +256,13 @@ fn failed_sync_then_reports_false_success() {
     file.sync().unwrap_err();
     file.sync().unwrap();
     assert_eq!(below.after_power_loss().dump(), dump(&[("a", "one ")]));
+
     let other = disk.create("b").unwrap();
     other.append(b"honest").unwrap();
     other.sync().unwrap();
     disk.sync_dir("").unwrap();
     assert_eq!(below.after_power_loss().dump(), dump(&[("a", "one "), ("b", "honest")]));
+
     disk.fail_syncs(SyncFault::Always);
     for _ in 0..3 {
         other.sync().unwrap_err();
@@ -370,7 +379,8 @@ fn torn_power_loss_leaves_partial_tail() {
         let mut rng = Rng::from_seed(seed);
         disk.power_loss_torn(&mut || rng.next_u64()).unwrap();
         let bytes = below.dump()["a"].clone();
-        assert!(bytes.starts_with(b"one ") && bytes.len() <= 7);
+        assert!(bytes.starts_with(b"one "));
+        assert!(bytes.len() <= 7);
         outcomes.insert((bytes.len(), b"one two".starts_with(&bytes)));
     }
     let all = [(4, true), (5, false), (5, true), (6, false), (6, true), (7, false), (7, true)];
@@ -391,15 +401,18 @@ fn real_disk_never_leaves_its_directory() {
     let disk = RealDisk::new(&root).unwrap();
     disk.create("own").unwrap();
     assert!(disk.open("link").is_err());
+
     for name in ["../victim", "up/victim", victim.to_str().unwrap()] {
         assert!(disk.open(name).is_err(), "{name}");
         assert!(disk.create(&format!("{name}.new")).is_err(), "{name}");
         assert!(disk.create_dir(&format!("{name}.new")).is_err(), "{name}");
-        assert!(disk.rename("own", name).is_err() && disk.rename(name, "own").is_err(), "{name}");
+        assert!(disk.rename("own", name).is_err(), "{name}");
+        assert!(disk.rename(name, "own").is_err(), "{name}");
         assert!(disk.remove(name).is_err(), "{name}");
     }
     for dir in ["..", "up", "up/data"] {
-        assert!(disk.list(dir).is_err() && disk.remove_dir_all(dir).is_err(), "{dir}");
+        assert!(disk.list(dir).is_err(), "{dir}");
+        assert!(disk.remove_dir_all(dir).is_err(), "{dir}");
     }
     assert_eq!(fs::read_to_string(&victim).unwrap(), "mine");
     assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 2);

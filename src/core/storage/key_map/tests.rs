@@ -52,7 +52,8 @@ fn removals_free_memory() {
     let mut map = KeyMap::default();
     (0..1_000).for_each(|number| _ = map.get_or_insert_with(&key(number), || ()));
     (10..1_000).for_each(|number| _ = map.remove(&key(number)));
-    assert!(map.entries.capacity() < 100 && map.positions.capacity() < 100);
+    assert!(map.entries.capacity() < 100);
+    assert!(map.positions.capacity() < 100);
 }
 
 #[test]
@@ -60,8 +61,7 @@ fn extraction_leaves_the_other_entries() {
     let mut map = KeyMap::default();
     (0..300).for_each(|number| _ = map.get_or_insert_with(&key(number), || number));
     let extracted = map.extract_if(|_, number| number % 3 > 0);
-    assert!(
-        extracted.len() == 200 && extracted.iter().all(|(found, number)| *found == key(*number))
-    );
+    assert_eq!(extracted.len(), 200);
+    assert!(extracted.iter().all(|(found, number)| *found == key(*number)));
     assert!((0..300).all(|number| map.get(&key(number)) == (number % 3 == 0).then_some(&number)));
 }

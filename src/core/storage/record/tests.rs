@@ -110,6 +110,7 @@ fn records_of_updates_are_pinned() {
         RecordBody::Version { key: key.clone(), entry: Entry { lineage, ..entry.clone() } };
     let ballot = RecordBody::Version { key: key.ballot(), entry };
     assert!(shown(&ballot).ends_with(" 01 0807060504030201090000000a0000000805006170706c65"));
+
     let (newest, zero) = ("0807060504030201090000000a000000", "00".repeat(16));
     assert!(shown(&accepted).ends_with(&format!(" 01 {newest}0402{newest}{zero}05006170706c65")));
 
@@ -171,6 +172,7 @@ fn header_encoding_and_hashes_are_pinned() {
         format!("{:016x} {:016x}", seed(0, 1), seed(u64::MAX, 1)),
         @"2fbc593564db792e 7928e38151286e3c"
     );
+
     // Test vectors from the reference implementation: the empty input with seed 0, and with another
     // seed.
     assert_eq!(xxh3_64_with_seed(b"", 0), 0x2d06_8005_38d3_94c2);

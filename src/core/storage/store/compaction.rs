@@ -47,9 +47,8 @@ pub struct CompactionState {
     pub running: Option<Compaction>,
     /// The record capacity of a segment, in bytes.
     room: u64,
-    /// The segments, [`ControlRecords::changes`] and the open segment's approximate size at the
-    /// last search for a run. Searching again is pointless until one of them changes.
-    last_search: Option<(Vec<u32>, u64, u64)>,
+    /// The WAL at the last search for a run. Searching again is pointless until it changes.
+    last_search: Option<WalShape>,
     /// The live entry bytes at the last search. This detects deletes, which free a lot but barely
     /// grow the WAL.
     last_live: u64,
@@ -60,6 +59,16 @@ impl CompactionState {
         let room = u64::from(segment_bytes).saturating_sub(HEADER_BYTES as u64);
         CompactionState { running: None, room, last_search: None, last_live: 0 }
     }
+}
+
+/// The properties of a WAL that decide whether a search for a run can find something new.
+#[derive(Debug, PartialEq)]
+struct WalShape {
+    ordinals: Vec<u32>,
+    /// See [`ControlRecords::changes`].
+    changes: u64,
+    /// The size of the open segment, in steps of 1 / [`SEARCHES`] of its capacity.
+    filled: u64,
 }
 
 /// A compaction in progress.
@@ -150,11 +159,12 @@ impl Store {
         let Some(mut compaction) = compacting.running.take() else { return Ok(()) };
         if compaction.records.shards_scanned < self.table.shards() {
             self.find_live_records(&mut compaction);
-        } else if self
-            .copy_records(&mut compaction)
-            .inspect_err(|error| self.wal.stop_if_damaged(error))?
-        {
-            return self.finish_compaction(compaction);
+        } else {
+            let copied = self.copy_records(&mut compaction);
+            let is_done = copied.inspect_err(|error| self.wal.stop_if_damaged(error))?;
+            if is_done {
+                return self.finish_compaction(compaction);
+            }
         }
         compacting.running = Some(compaction);
         Ok(())
@@ -200,11 +210,14 @@ impl Store {
     fn segment_usage(&self, compacting: &mut CompactionState) -> Option<Vec<SegmentUsage>> {
         let segments = self.wal.segments();
         let changes = self.control().changes;
-        let grown = segments
-            .last()
-            .map_or(0, |open| u64::from(open.bytes) / (compacting.room / SEARCHES).max(1));
+        let step_bytes = (compacting.room / SEARCHES).max(1);
+        let filled = match segments.last() {
+            Some(open) => u64::from(open.bytes) / step_bytes,
+            None => 0,
+        };
         let ordinals = segments.iter().map(|info| info.segment).collect();
-        let last = compacting.last_search.replace((ordinals, changes, grown));
+        let last = compacting.last_search.replace(WalShape { ordinals, changes, filled });
+
         let live = self.table.kept_bytes();
         let has_shrunk = live < compacting.last_live - compacting.last_live / SHRINK_PARTS;
         if last == compacting.last_search && !has_shrunk {
@@ -215,24 +228,27 @@ impl Store {
         let entries = self.table.usage();
         let mut control = self.control();
         // Floors and promises become outdated only through another discard, floor or promise.
-        if last.is_none_or(|(_, last_changes, _)| last_changes != changes) {
+        if last.is_none_or(|last| last.changes != changes) {
             control.find_outdated(|body| is_in_force(&self.table, body));
         }
 
         let controls = control.usage();
-        let usage = |info: &SegmentInfo| SegmentUsage {
-            segment: info.segment,
-            closed: info.closed,
-            payload: u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64),
-            kept: segment_total(&entries, info).kept
-                + segment_total(&controls, info)
-                    .kept
-                    .saturating_sub(segment_total(&control.outdated, info)),
-            droppable: segment_total(&entries, info).droppable,
-            discards: segment_total(&controls, info).droppable,
-            hidden: control.hidden_bytes(info, &entries),
-        };
-        Some(segments.iter().map(usage).collect())
+        let mut usages = Vec::with_capacity(segments.len());
+        for info in &segments {
+            let entry_usage = segment_total(&entries, info);
+            let control_usage = segment_total(&controls, info);
+            let outdated = segment_total(&control.outdated, info);
+            usages.push(SegmentUsage {
+                segment: info.segment,
+                closed: info.closed,
+                payload: u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64),
+                kept: entry_usage.kept + control_usage.kept.saturating_sub(outdated),
+                droppable: entry_usage.droppable,
+                discards: control_usage.droppable,
+                hidden: control.hidden_bytes(info, &entries),
+            });
+        }
+        Some(usages)
     }
 
     /// Scans the next shards for records in the run. After the last shard, adds the control records
@@ -243,9 +259,10 @@ impl Store {
             && records.shards_scanned < self.table.shards()
         {
             let shard = self.table.lock_shard(records.shards_scanned);
-            for (key, slot) in
-                shard.within(TokenRange::ALL).filter(|(_, slot)| run.contains(&slot.at.segment))
-            {
+            for (key, slot) in shard.within(TokenRange::ALL) {
+                if !run.contains(&slot.at.segment) {
+                    continue;
+                }
                 if shard.is_droppable(key, &slot) && *drops_entries {
                     records.newest_dropped = records.newest_dropped.max(slot.version.time);
                     records.dropped_entries.push((slot.at, key.clone()));
@@ -265,50 +282,59 @@ impl Store {
     }
 
     /// Copies the next records that a replay needs. Returns `true` at the end of the run.
-    fn copy_records(
-        &self,
-        Compaction { writer, drops_discards, records, .. }: &mut Compaction,
-    ) -> Result<bool, StorageError> {
+    fn copy_records(&self, compaction: &mut Compaction) -> Result<bool, StorageError> {
         let mut count = 0;
         let mut bytes = 0;
         while count < self.compaction_records && bytes < STEP_BYTES {
-            let Some((at, key)) = records.pending.pop() else { return Ok(true) };
+            let Some((at, key)) = compaction.records.pending.pop() else { return Ok(true) };
             count += 1;
             bytes += at.length;
 
             let record = match key {
                 Some(key) => MovedRecord::Entry(key),
-                None => match self.wal.read(at)?.body {
-                    body @ (RecordBody::Discard { .. }
-                    | RecordBody::Floor { .. }
-                    | RecordBody::Promise { .. }) => {
-                        let is_needed = if is_full_discard(&body) {
-                            !*drops_discards
-                        } else {
-                            is_in_force(&self.table, &body)
-                        };
-                        if !is_needed {
-                            records.dropped_controls.push((at, body));
-                            continue;
-                        }
-                        // A later discard may limit this floor or promise, so the discards stay
-                        // from here on.
-                        if is_floor(&body) {
-                            *drops_discards = false;
-                        }
-                        MovedRecord::Control(Box::new(body))
-                    }
-                    body if self.latest(body.kind()) == Some(at) => {
-                        MovedRecord::Control(Box::new(body))
-                    }
-                    // A newer record has superseded it during the compaction.
-                    _ => continue,
+                None => match self.sift_control(compaction, at)? {
+                    Some(body) => MovedRecord::Control(Box::new(body)),
+                    None => continue,
                 },
             };
-            records.copied.push((at, record));
-            writer.keep(at)?;
+            compaction.records.copied.push((at, record));
+            compaction.writer.keep(at)?;
         }
         Ok(false)
+    }
+
+    /// Reads the control record at `at`. Returns it if a replay needs it, and drops it otherwise.
+    fn sift_control(
+        &self,
+        compaction: &mut Compaction,
+        at: Location,
+    ) -> Result<Option<RecordBody>, StorageError> {
+        let body = self.wal.read(at)?.body;
+        let has_range = matches!(
+            body,
+            RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. }
+        );
+        if !has_range {
+            // A newer record may have superseded it during the compaction.
+            let is_latest = self.latest(body.kind()) == Some(at);
+            return Ok(if is_latest { Some(body) } else { None });
+        }
+
+        let is_needed = if is_full_discard(&body) {
+            !compaction.drops_discards
+        } else {
+            is_in_force(&self.table, &body)
+        };
+        if !is_needed {
+            compaction.records.dropped_controls.push((at, body));
+            return Ok(None);
+        }
+
+        // A later discard may limit this floor or promise, so the discards stay from here on.
+        if is_floor(&body) {
+            compaction.drops_discards = false;
+        }
+        Ok(Some(body))
     }
 
     fn finish_compaction(

@@ -112,7 +112,10 @@ impl ControlRecords {
     /// `entries`.
     pub fn hidden_bytes(&self, info: &SegmentInfo, entries: &BTreeMap<u32, Usage>) -> u64 {
         let found = self.usage.0.binary_search_by_key(&info.segment, |(segment, _)| *segment);
-        let live_controls = found.map_or(0, |index| self.usage.0[index].1.bytes());
+        let live_controls = match found {
+            Ok(index) => self.usage.0[index].1.bytes(),
+            Err(_) => 0,
+        };
         let controls = live_controls + segment_total(&self.superseded, info);
         let live_entries = segment_total(entries, info).bytes();
         // The table and the control records count staged records too, which the segment's length

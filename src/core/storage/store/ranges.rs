@@ -27,8 +27,9 @@ impl Store {
         limit: usize,
         now: Time,
     ) -> (Vec<KeyListing>, bool) {
-        let listing =
-            |key: &Key, slot| (!key.is_hidden()).then(|| KeyListing::new(key.clone(), slot, now));
+        let listing = |key: &Key, slot| {
+            if key.is_hidden() { None } else { Some(KeyListing::new(key.clone(), slot, now)) }
+        };
         self.table.page_of(ranges, after, limit, listing)
     }
 
@@ -109,9 +110,11 @@ impl Store {
                 return Ok((entries, true));
             }
             // A key that was discarded since the page was taken may be left out.
-            if let Some(entry) =
-                was_read(&key, slot).map_or_else(|| self.newest(&key), |entry| Ok(Some(entry)))?
-            {
+            let entry = match was_read(&key, slot) {
+                Some(entry) => Some(entry),
+                None => self.newest(&key)?,
+            };
+            if let Some(entry) = entry {
                 entries.push((key, entry));
             }
         }

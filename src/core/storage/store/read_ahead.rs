@@ -110,7 +110,13 @@ impl Store {
             ahead.fill(&self.wal, wanted, limits.read_ahead_bytes);
         }
 
-        let mut own = (ahead.ranges == ranges && ahead.cursor.as_ref() == after).then_some(ahead);
+        // The buffer may belong to another stream, which must not wait for this page's reads.
+        let mut own = if ahead.ranges == ranges && ahead.cursor.as_ref() == after {
+            Some(ahead)
+        } else {
+            drop(ahead);
+            None
+        };
         let (entries, is_cut) =
             self.read_page(page, limits.page_bytes, |key, slot| own.as_mut()?.take(key, slot))?;
         let more = more || is_cut;

@@ -94,16 +94,16 @@ impl NaiveReplay {
                 self.write(table.index(key.token()), &key, Slot::new(&entry, at));
             }
             RecordBody::Discard { ranges, upto } => {
-                let stays = |key: &Key| {
+                let is_kept_ballot = |key: &Key| {
                     upto == Version::MAX
                         && key.is_ballot()
                         && ranges.contains(&TokenRange::single(key.token()))
                 };
                 for (shard, part) in ranges.iter().flat_map(|range| table.parts(*range)) {
-                    let goes = |key: &Key, slot: &Slot| {
-                        part.contains(key.token()) && slot.version <= upto && !stays(key)
+                    let is_discarded = |key: &Key, slot: &Slot| {
+                        part.contains(key.token()) && slot.version <= upto && !is_kept_ballot(key)
                     };
-                    for (_, slot) in self.entries[shard].extract_if(goes) {
+                    for (_, slot) in self.entries[shard].extract_if(is_discarded) {
                         add_bytes(&mut self.hidden, slot.at);
                     }
                 }
@@ -188,7 +188,9 @@ impl StoreCheck<'_> {
         for (key, logged) in self.wal.entries.iter().flat_map(KeyMap::iter) {
             let name = key.bytes().escape_ascii();
             let held = self.shards[self.store.table.index(key.token())].get(key);
-            found += usize::from(held.is_some());
+            if held.is_some() {
+                found += 1;
+            }
             match held {
                 None => report(Violation::new(
                     Invariant::Wal3,
@@ -216,8 +218,10 @@ impl StoreCheck<'_> {
         if found == self.shards.iter().map(|shard| shard.len()).sum::<usize>() {
             return;
         }
+        // The table has entries that the WAL lacks. Report them in key order.
         let keys = self.slots().map(|(key, _)| key);
-        for key in keys.filter(|key| self.logged(key).is_none()).collect::<BTreeSet<_>>() {
+        let unlogged: BTreeSet<_> = keys.filter(|key| self.logged(key).is_none()).collect();
+        for key in unlogged {
             report(Violation::new(
                 Invariant::Wal3,
                 format!("{} in the table", key.bytes().escape_ascii()),
@@ -257,7 +261,9 @@ impl StoreCheck<'_> {
             for (key, slot) in entries.iter() {
                 let floor = self.wal.floor(key.token());
                 let bytes = usage.entry(slot.at.segment).or_default();
-                tombstones += u64::from(slot.tombstone);
+                if slot.tombstone {
+                    tombstones += 1;
+                }
                 if slot.is_dead(floor.time) && slot.version <= floor && !slot.has_intent {
                     bytes.droppable += u64::from(slot.at.length);
                     continue;
@@ -270,19 +276,22 @@ impl StoreCheck<'_> {
                     sum,
                     floors: 0,
                 });
-                keys += u64::from(!slot.tombstone && !key.is_hidden());
-                expiring += u64::from(!slot.tombstone && slot.expires.is_some());
+                if !slot.tombstone && !key.is_hidden() {
+                    keys += 1;
+                }
+                if !slot.tombstone && slot.expires.is_some() {
+                    expiring += 1;
+                }
             }
 
             let shard = &self.shards[index];
-            let held = (
-                shard.keys(),
-                shard.expiring,
-                shard.tombstones,
-                shard.digest(Time(0)),
-                shard.usage.0.clone(),
-            );
-            if held != (keys, expiring, tombstones, digest, usage.into_iter().collect::<Vec<_>>()) {
+            let usage: Vec<_> = usage.into_iter().collect();
+            let agrees = shard.keys() == keys
+                && shard.expiring == expiring
+                && shard.tombstones == tombstones
+                && shard.digest(Time(0)) == digest
+                && shard.usage.0 == usage;
+            if !agrees {
                 report(Violation::new(
                     Invariant::Wal3,
                     format!("shard {index}"),

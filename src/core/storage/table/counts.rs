@@ -88,8 +88,9 @@ impl Table {
                 shard.add_digests(ranges, now, &mut digests);
             }
             for (range, group) in ranges {
-                digests[*group].floors +=
-                    self.clip(*range, index).map_or(0, |part| shard.floors.area(part));
+                if let Some(part) = self.clip(*range, index) {
+                    digests[*group].floors += shard.floors.area(part);
+                }
             }
         }
         digests
@@ -129,7 +130,10 @@ impl Shard {
     /// Returns the digest in O(1), or `None` if any entry has a TTL or a lineage. Such an entry can
     /// change without a new version, so equal digests would not imply equal entries.
     pub fn plain_digest(&self) -> Option<RangeDigest> {
-        (self.updated == 0 && !self.slots.any_expires()).then(|| self.digest(Time(0)))
+        if self.updated != 0 || self.slots.any_expires() {
+            return None;
+        }
+        Some(self.digest(Time(0)))
     }
 
     /// Adds each entry in `ranges` (ascending, disjoint) to the digest of its range's group.

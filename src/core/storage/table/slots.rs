@@ -41,7 +41,8 @@ impl Slots {
         let old = mem::replace(self.map.get_or_insert_with(key, || packed), packed);
 
         // Remove the old expiry time before inserting the new one under the same key.
-        let old = (self.len() == len).then(|| self.take_expiry(key, old));
+        let was_present = self.len() == len;
+        let old = if was_present { Some(self.take_expiry(key, old)) } else { None };
         if let Some(at) = slot.expires {
             self.expiries.insert(key.clone(), at);
         }

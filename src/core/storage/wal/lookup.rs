@@ -29,7 +29,8 @@ impl Wal {
         visit: &mut dyn FnMut(Record),
     ) -> Result<(), StorageError> {
         self.read_chunks(locations, |nth, segment, bytes| {
-            decode_whole(bytes, segment, locations[nth]).map(&mut *visit)
+            visit(decode_whole(bytes, segment, locations[nth])?);
+            Ok(())
         })
     }
 
@@ -41,9 +42,11 @@ impl Wal {
         visit: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<(), StorageError> {
         self.read_chunks(locations, |nth, segment, bytes| {
-            let damaged =
-                |error| StorageError::damaged(&segment.name, locations[nth].offset, error);
-            record::verify(bytes, segment.seed).map(|()| visit(nth, bytes)).map_err(damaged)
+            record::verify(bytes, segment.seed).map_err(|error| {
+                StorageError::damaged(&segment.name, locations[nth].offset, error)
+            })?;
+            visit(nth, bytes);
+            Ok(())
         })
     }
 
@@ -55,6 +58,7 @@ impl Wal {
         let mut bytes = Vec::new();
         let mut done = 0;
         while let Some(&first) = locations.get(done) {
+            // Extend the chunk for as long as one read is cheaper than two.
             let is_near = |[previous, at]: &&[Location; 2]| {
                 at.segment == first.segment
                     && at.offset - first.offset < READ_CHUNK_BYTES
@@ -62,14 +66,12 @@ impl Wal {
             };
             let last = done + locations[done..].array_windows().take_while(is_near).count();
             let length = locations[last].offset - first.offset + locations[last].length;
+
             bytes.resize(length as usize, 0);
             let segment = self.read_bytes(Location { length, ..first }, &mut bytes)?;
             for (nth, at) in (done..).zip(&locations[done..=last]) {
-                visit(
-                    nth,
-                    &segment,
-                    &bytes[(at.offset - first.offset) as usize..][..at.length as usize],
-                )?;
+                let start = (at.offset - first.offset) as usize;
+                visit(nth, &segment, &bytes[start..][..at.length as usize])?;
             }
             done = last + 1;
         }
@@ -113,7 +115,10 @@ impl Wal {
         let (written, staged) =
             locations.split_at(locations.partition_point(|at| WalPosition::from(*at) <= written));
         self.read_each(written, visit)?;
-        staged.iter().try_for_each(|at| self.peek(*at).map(&mut *visit))
+        for at in staged {
+            visit(self.peek(*at)?);
+        }
+        Ok(())
     }
 
     /// Passes every record that is not written yet to `visit`, in order.
@@ -161,16 +166,16 @@ impl Wal {
         }
 
         let StagedBatch { bytes, rolls } = &staging.batch;
-        let starts = [(0, &writer.end.segment)]
-            .into_iter()
-            .chain(rolls.iter().map(|(start, next)| (*start, next)));
-        let ends = rolls.iter().map(|(start, _)| *start).chain([bytes.len()]);
-        look(
-            &starts
-                .zip(ends)
-                .map(|((start, segment), end)| (segment.clone(), &bytes[start..end]))
-                .collect::<Vec<_>>(),
-        )
+        let mut parts = Vec::with_capacity(rolls.len() + 1);
+        let mut segment = &writer.end.segment;
+        let mut start = 0;
+        for (roll_at, next) in rolls {
+            parts.push((segment.clone(), &bytes[start..*roll_at]));
+            segment = next;
+            start = *roll_at;
+        }
+        parts.push((segment.clone(), &bytes[start..]));
+        look(&parts)
     }
 }
 

@@ -130,14 +130,19 @@ pub(super) fn recover(
         Some(_) => Some(LossMarker::Promises),
         None => files.loss,
     };
+
     // After a failed fsync the page cache can lose data without a reboot, so the boot id would not
     // reveal the loss. The previous run may also have used a weaker sync policy than this one.
     let may_be_acked = has_acked_unsynced || options.sync != SyncPolicy::Always;
     let is_dropped = files.is_unsynced && report.torn.is_some() && may_be_acked;
     // Do not overwrite the record of a worse loss.
     let has_lost_writes = is_dropped && known_loss == LostData::Nothing;
-    let loss = loss.max(has_lost_writes.then_some(LossMarker::Writes));
-    let unproven = segments.last().map(|last| read_end(disk, last, &unproven)).transpose()?;
+    let loss = if has_lost_writes { loss.max(Some(LossMarker::Writes)) } else { loss };
+
+    let unproven = match segments.last() {
+        Some(last) => Some(read_end(disk, last, &unproven)?),
+        None => None,
+    };
 
     // Validation has passed. No file is modified before this point.
     remove(disk, &files.temporaries)?;
@@ -156,16 +161,20 @@ pub(super) fn recover(
     disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
     remove(disk, &superseded)?;
 
-    let last = segments.last_mut().zip(unproven);
-    let last_file =
-        last.map(|(last, end)| make_durable(disk, last, &end, &mut report)).transpose()?;
-    if let Some(full) = report.failure.take_if(|_| loss.is_some()) {
+    let last_file = match (segments.last_mut(), unproven) {
+        (Some(last), Some(end)) => Some(make_durable(disk, last, &end, &mut report)?),
+        _ => None,
+    };
+    if loss.is_some()
+        && let Some(full) = report.failure.take()
+    {
         // The loss could not be logged.
         return Err(full);
     }
     if files.is_unsynced && report.failure.is_none() {
         remove(disk, &[unsynced_name(directory)])?;
     }
+
     // A compacted segment takes no appends.
     let open_segment = segments.pop_if(|last| last.header.compacted_upto.is_none());
     let (file, segment) = match last_file.zip(open_segment) {

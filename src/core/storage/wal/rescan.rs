@@ -173,6 +173,7 @@ impl WalFollower {
             if continues && let Some(old) = known.get(index) {
                 reader.offset = old.bytes;
             }
+
             count += reader.skip_all_but(last).unwrap_or(0);
             while let Ok(ScanItem::Record(_, record)) = reader.next() {
                 count += 1;
@@ -180,6 +181,7 @@ impl WalFollower {
                     break;
                 }
             }
+
             self.invalid_bytes -= u64::from(reader.offset);
             self.read.push(Segment { bytes: reader.offset, ..reader.segment });
             // Continuing with the next segment would leave a gap in the records.
@@ -200,9 +202,8 @@ impl WalFollower {
     /// its file. Only the last segment is checked, because closed segments are fully fsynced.
     pub fn last_within(&self, disk: &dyn Disk, length: impl Fn(&str) -> Option<u64>) -> u64 {
         let Some(last) = self.read.last() else { return 0 };
-        let bytes = length(&last.name)
-            .unwrap_or(u64::MAX)
-            .clamp(HEADER_BYTES as u64, last.bytes.into()) as u32;
+        let length = length(&last.name).unwrap_or(u64::MAX);
+        let bytes = length.clamp(HEADER_BYTES as u64, last.bytes.into()) as u32;
         let found =
             SegmentReader::open(disk, Segment { bytes, ..last.clone() }).and_then(|mut reader| {
                 reader.skip_all_but(1)?;

@@ -34,6 +34,7 @@ fn committed_records_replay_in_order() {
         }
     }
     assert!(places.is_sorted());
+
     for (at, body) in places.iter().zip(&all_bodies(50)) {
         assert_eq!(wal.read(*at).unwrap().body, *body);
     }
@@ -48,6 +49,7 @@ fn committed_records_replay_in_order() {
             .iter()
             .all(|(_, record)| record.epoch == Epoch(3) && record.synced < record.sequence)
     );
+
     for (at, record) in &replayed {
         assert_eq!(again.read(*at).unwrap(), *record);
     }
@@ -76,9 +78,11 @@ fn group_commit_writes_once() {
     let places: Vec<Location> =
         (1..=100).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
     assert_eq!(faulty.steps(), before);
+
     wal.commit(places[3].into()).unwrap();
     assert_eq!(faulty.steps(), before + 2, "one append, one sync");
     assert!(places.iter().all(|at| !wal.is_staged(*at)));
+
     for at in &places {
         wal.commit((*at).into()).unwrap();
     }
@@ -133,6 +137,7 @@ fn sync_interval_starts_at_last_sync() {
     assert!(synced_at(1_100_000));
     assert!(synced_at(500_000), "set back: due at once");
     assert!(!synced_at(550_000));
+
     let steps = faulty.steps();
     wal.maintain(Time(2_000_000)).unwrap();
     wal.maintain(Time(3_000_000)).unwrap();
@@ -148,6 +153,7 @@ fn records_carry_synced_sequence() {
         wal.read(at).unwrap().synced
     };
     assert_eq!([synced(&wal, 1), synced(&wal, 2)], [0, 0]);
+
     wal.sync().unwrap();
     assert_eq!([synced(&wal, 3), synced(&wal, 4)], [2, 2]);
     drop(wal);
@@ -164,6 +170,7 @@ fn read_does_not_commit_under_sync_always() {
     assert_eq!(wal.read(at).unwrap().body, body(1));
     assert!(wal.is_staged(at));
     assert_eq!(wal.synced_sequence(), 0);
+
     wal.commit(at.into()).unwrap();
     assert!(!wal.is_staged(at));
     assert_eq!(
@@ -263,6 +270,7 @@ fn damaged_read_reports_file_and_offset() {
     );
     assert!(wal.read(replayed[3].0).is_ok());
     assert_eq!(wal.failure(), None, "the log still writes");
+
     let longer = Location { length: replayed[3].0.length + replayed[4].0.length, ..replayed[3].0 };
     assert_eq!(wal.read(longer).unwrap_err().code(), "KV-E101");
 }
@@ -484,6 +492,7 @@ fn segment_creation_error_fails_log() {
     faulty.set_room(Some(fitting.iter().map(|at| u64::from(at.length)).sum::<u64>() + 10));
     let failure = wal.commit(places[3].into()).unwrap_err();
     assert_eq!(failure.code(), "KV-E120");
+
     faulty.set_room(None);
     refuses_everything(&wal, places[0], &failure);
     let (_, _, replayed) = open(&below, options(SyncPolicy::Interval, 200)).unwrap();
@@ -503,6 +512,7 @@ fn refuses_everything(wal: &Wal, committed: Location, failure: &StorageError) {
 fn recovery_note_reports_dropped_data() {
     let mut recovered = WalRecovery { records: 214, last_sequence: 214, ..WalRecovery::default() };
     assert_eq!(recovered.note("node1"), None);
+
     recovered.torn = Some(TornTail { bytes: 37, after: 214, is_one_record: true });
     insta::assert_snapshot!(
         recovered.note("node1").unwrap(),

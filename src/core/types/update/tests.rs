@@ -50,9 +50,8 @@ fn lineage_forgets_its_oldest_ids() {
     let lineage =
         (2..=10).fold(Lineage::new(version(1)), |lineage, time| lineage.followed_by(version(time)));
     assert_eq!(lineage.ids(), (3..=10).rev().map(version).collect::<Vec<_>>());
-    assert!(lineage.reaches(version(3)) && !lineage.reaches(version(2)));
-    assert!(
-        Lineage::try_from((Vec::new(), None)).is_err()
-            && Lineage::try_from((vec![version(1); 9], None)).is_err()
-    );
+    assert!(lineage.reaches(version(3)));
+    assert!(!lineage.reaches(version(2)));
+    assert!(Lineage::try_from((Vec::new(), None)).is_err());
+    assert!(Lineage::try_from((vec![version(1); 9], None)).is_err());
 }

@@ -57,11 +57,13 @@ fn abort_drops_only_pending_ranges() {
     // node3 leaves: with two copies, node1 and node2 each gain what it shared with the other.
     let (members, left) = (&[1, 2, 3][..], &[1, 2][..]);
     let old = topology(8, members, None);
+
     for stage in [Fencing, Copying] {
         let known = topology(7, members, Some((stage, left)));
         let dropped = dropped_ranges(NodeId(1), &known, &old);
         let foreign: Vec<TokenRange> = old.foreign_ranges(NodeId(1)).collect();
-        assert!(covers(&foreign, &dropped) && covers(&dropped, &foreign), "{stage:?}");
+        assert!(covers(&foreign, &dropped), "{stage:?}");
+        assert!(covers(&dropped, &foreign), "{stage:?}");
         assert_eq!(dropped_ranges(NodeId(3), &known, &old), [], "it gains nothing");
         assert_eq!(
             dropped_ranges(NodeId(1), &known, &topology(8, left, None)),
@@ -73,6 +75,7 @@ fn abort_drops_only_pending_ranges() {
             []
         );
     }
+
     let known = topology(7, members, Some((ReadBoth, left)));
     assert_eq!(dropped_ranges(NodeId(1), &known, &old), [], "from here on nothing is called off");
 }

@@ -52,6 +52,7 @@ fn foreign_data_triggers_one_handoff() {
     let seen = world.events.len();
     world.says(node, OWING);
     world.run(BACKOFF * 3);
+
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
     assert_eq!(
         world.agents[&leader].membership().self_report(node).condition,
@@ -71,6 +72,7 @@ fn restore_waits_for_handoffs() {
         world.agents[&leader].membership().self_report(lost).condition == RECOVERING
     });
     world.run(Duration::SECOND);
+
     assert_eq!(
         world.begun(seen),
         [(leader, LeaderTask::HandOff(owing)), (leader, LeaderTask::Restore(lost))]
@@ -88,8 +90,10 @@ fn restore_waits_for_down_replicas() {
     let seen = world.events.len();
     world.says(lost, RECOVERING);
     world.run(BACKOFF * 3);
+
     assert_eq!(world.begun(seen), []);
     assert_eq!(world.agents[&leader].awaited_by(lost), [dead]);
+
     world.cut = None;
     world.until(|world| world.begun(seen) == [(leader, LeaderTask::Restore(lost))]);
 }
@@ -103,12 +107,14 @@ fn failed_task_retries_after_backoff() {
     world.until(|world| world.agents[&leader].membership().self_report(node).condition == OWING);
     let seen = world.events.len();
     world.run_losing_requests(SILENCE_TIMEOUT + Duration::SECOND);
+
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
     assert_eq!(world.agents[&leader].next_task(world.now), None, "it backs off");
     assert_eq!(
         world.agents[&leader].next_task(world.now + BACKOFF),
         Some(LeaderTask::HandOff(node))
     );
+
     world.until(|world| {
         world.agents[&leader].membership().self_report(node).condition == DataHealth::default()
     });
@@ -173,6 +179,7 @@ fn new_leader_starts_pending_handoff() {
     world.says(node, OWING);
     world.until(|world| !world.begun(0).is_empty());
     let begun = world.begun(0);
+
     assert!(
         matches!(
             begun[..],
@@ -192,10 +199,13 @@ fn task_waits_for_operator_change() {
     world.says(owing, OWING);
     world.until(|world| world.is_at(leader, Stage::Fencing));
     world.says(leader, OWING);
+
     assert_eq!(world.agents[&leader].next_task(world.now), None);
+
     world.says(leader, DataHealth::default());
     world.until(|world| world.ended(change).is_some());
     assert_eq!(world.begun(0), [], "one change at a time");
+
     world.until(|world| world.begun(0) == [(leader, LeaderTask::HandOff(owing))]);
 }
 
@@ -206,8 +216,11 @@ fn idle_leader_repairs_periodically() {
     let elected = world.now;
     let every = AgentOptions::default().repair_every;
     world.until(|world| !world.begun(0).is_empty());
+
     assert_eq!(world.begun(0), [(leader, LeaderTask::Repair)]);
-    assert!(world.now >= elected + every && world.now < elected + every + Duration::SECOND);
+    assert!(world.now >= elected + every);
+    assert!(world.now < elected + every + Duration::SECOND);
+
     let node = world.other_than(leader);
     world.run(every - Duration::from_secs(5));
     world.says(node, OWING);
@@ -234,6 +247,7 @@ fn down_node_gets_no_task() {
     world.until(|world| world.agents[&leader].membership().self_report(node).condition == OWING);
     world.cut = Some(node);
     world.until(|world| !world.agents[&leader].membership().is_up(node));
+
     assert_eq!(world.agents[&leader].next_task(world.now + BACKOFF), None);
 }
 
@@ -248,6 +262,7 @@ fn restore_ignores_nodes_without_shared_ranges() {
     let dead = world.other_than(leader);
     world.cut = Some(dead);
     world.until(|world| !world.agents[&leader].membership().is_up(dead));
+
     assert_eq!(world.agents[&leader].awaited_by(leader), []);
 }
 
@@ -261,6 +276,7 @@ fn next_task_starts_immediately() {
     world.says(leader, OWING);
     let first = world.agents[&leader].next_change();
     world.until(|world| world.ended(first).is_some());
+
     assert_eq!(
         world.begun(0),
         [(leader, LeaderTask::HandOff(leader)), (leader, LeaderTask::Restore(lost))]
@@ -279,7 +295,9 @@ fn voter_outside_ring_starts_no_restore() {
     record.members.retain(|member| member.id != leader);
     record.voters = vec![leader];
     let without_leader = Arc::new(Topology::new(record));
+
     assert_eq!(world.agents[&leader].next_task(world.now), Some(LeaderTask::Restore(lost)));
+
     world.with(leader, |agent, now, rng, out| agent.on_adopted(now, &without_leader, rng, out));
     assert_ne!(world.agents[&leader].next_task(world.now), Some(LeaderTask::Restore(lost)));
 }

@@ -97,6 +97,7 @@ fn election_is_safe_and_live_under_chaos() {
         assert_sound(&world, seed);
         committed += newest.0;
     }
+
     assert!(
         committed > 3_000,
         "only {committed} topologies were agreed on: a quiet run proves nothing"
@@ -156,6 +157,7 @@ fn disk_loss_preserves_election_safety() {
         assert!(lost.iter().all(|node| !world.election(node.0).is_leader()), "seed {seed}");
         led += u64::from(!lost.is_empty() && world.ready().is_some());
     }
+
     assert!(led > 100, "{led} of 200 had lost promises and a leader");
 }
 

@@ -253,7 +253,8 @@ fn led() -> State {
 #[ignore = "slow"]
 fn campaign_with_crash_is_safe() {
     let (states, leaders, _) = explore(State::new(), (1, 1, 0), MOST);
-    assert!(states < MOST && leaders == 1, "{states} states, {leaders} leaders");
+    assert!(states < MOST, "{states} states, {leaders} leaders");
+    assert!(leaders == 1, "{states} states, {leaders} leaders");
 }
 
 /// Explores the event orders of two campaigns, up to the state limit.

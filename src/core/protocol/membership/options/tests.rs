@@ -17,6 +17,7 @@ fn default_bounds_match_readme() {
 fn bounds_follow_options() {
     let slow = MembershipOptions { interval: Duration::from_millis(200), ..DEFAULT() };
     assert_eq!(slow.dissemination(100), Duration::from_millis(1_800));
+
     let patient = MembershipOptions { suspicion: Duration::SECOND, ..DEFAULT() };
     assert_eq!(
         patient.detection_bound(2) - DEFAULT().detection_bound(2),
@@ -29,12 +30,17 @@ fn bounds_follow_options() {
 fn default_options_are_consistent() {
     let MembershipOptions { interval, detector, suspicion, isolation, probe_one_in, forget_after } =
         DEFAULT();
-    assert!(Duration::from_millis(1) <= interval && interval <= Duration::from_secs(60));
-    assert!(suspicion >= interval * 4 && forget_after >= suspicion);
-    assert!(isolation >= interval * 2 && isolation < DEFAULT().conviction());
+    assert!(Duration::from_millis(1) <= interval);
+    assert!(interval <= Duration::from_secs(60));
+    assert!(suspicion >= interval * 4);
+    assert!(forget_after >= suspicion);
+    assert!(isolation >= interval * 2);
+    assert!(isolation < DEFAULT().conviction());
     assert!(probe_one_in > 0);
+
     let DetectorOptions { convict_at, first_interval, least_mean, most_mean, longest_interval } =
         detector;
-    assert!(convict_at.is_finite() && convict_at > 0.0);
+    assert!(convict_at.is_finite());
+    assert!(convict_at > 0.0);
     assert!([interval, least_mean, first_interval, most_mean, longest_interval].is_sorted());
 }

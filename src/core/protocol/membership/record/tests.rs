@@ -77,8 +77,10 @@ proptest! {
 fn removal_overrides_any_incarnation() {
     let removed = MemberRecord { removed: true, ..MemberRecord::default() };
     let reborn = MemberRecord { incarnation: u64::MAX, ..MemberRecord::default() };
-    assert!(merged(reborn, removed).removed && merged(removed, reborn).removed);
-    assert!(removed.has_news_for(&reborn) && !reborn.has_news_for(&removed));
+    assert!(merged(reborn, removed).removed);
+    assert!(merged(removed, reborn).removed);
+    assert!(removed.has_news_for(&reborn));
+    assert!(!reborn.has_news_for(&removed));
 }
 
 #[test]

@@ -63,6 +63,7 @@ fn invalid_content_is_rejected() {
     let bytes = message().encode(&[]);
     let other = Gossip::decode(NodeId(6), &bytes, &mut Vec::new());
     assert_eq!(other, Err(InvalidGossip::Content));
+
     for nodes in [&[2, 1][..], &[1, 1], &[5]] {
         let updates: Vec<MemberUpdate> = nodes.iter().copied().map(update).collect();
         assert_eq!(decode(&message().encode(&updates)), Err(InvalidGossip::Content), "{nodes:?}");
@@ -72,6 +73,7 @@ fn invalid_content_is_rejected() {
     assert!(decode(&narrow.encode(&[2, 8].map(update))).is_ok());
     assert_eq!(decode(&narrow.encode(&[update(1)])), Err(InvalidGossip::Content));
     assert_eq!(decode(&narrow.encode(&[update(9)])), Err(InvalidGossip::Content));
+
     let mut unprintable = message();
     unprintable.labels = vec![(NodeId(1), "\u{1b}[31m")];
     assert_eq!(decode(&unprintable.encode(&[])), Err(InvalidGossip::Content));
@@ -104,6 +106,7 @@ fn largest_message_fits_limit() {
     message.labels = vec![(NodeId(u32::MAX), label); MAX_LABELS];
     message.wants = vec![NodeId(u32::MAX); MAX_LABELS];
     let bytes = message.encode(&updates);
+
     assert!(bytes.len() <= MAX_MESSAGE_BYTES, "{}", bytes.len());
     assert!(decode(&bytes).is_ok());
 }

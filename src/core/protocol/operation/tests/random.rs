@@ -94,5 +94,6 @@ fn random_worlds_cover_every_outcome() {
         "stage",
         "stored",
     ];
+
     assert!(all.iter().all(|what| met.contains_key(what)), "only {met:?}");
 }

@@ -21,6 +21,7 @@ fn cut_parts_cover_range() {
 fn cut_keeps_listed_ranges_whole() {
     let ranges: Vec<TokenRange> = (0..33).map(|index| range(index * 10, index * 10 + 4)).collect();
     let cuts = cut(&ranges, 16);
-    assert!(cuts.len() <= 16 && cuts.iter().all(|part| part.len() <= 3));
+    assert!(cuts.len() <= 16);
+    assert!(cuts.iter().all(|part| part.len() <= 3));
     assert_eq!(cuts.concat(), ranges);
 }

@@ -53,6 +53,7 @@ fn compaction_keeps_only_newest_versions() {
     );
     assert_eq!(contents(&store), before);
     assert_sound(&store);
+
     let store = reopened(&disk);
     assert_eq!(contents(&store), before);
     assert_eq!(store.digests(&[[TokenRange::ALL]], Time(0)), digest);
@@ -69,6 +70,7 @@ fn compaction_steps_interleave_with_writes() {
     }
     store.sync().unwrap();
     assert_eq!(store.wal.segments().len(), 3);
+
     fill(&store, 14_000);
     store.sync().unwrap();
     let mut steps = 0;
@@ -85,6 +87,7 @@ fn compaction_steps_interleave_with_writes() {
             .unwrap();
     }
     assert!((10..1_000).contains(&steps), "compacted in {steps} steps");
+
     let before = contents(&store);
     assert_sound(&store);
     store.sync().unwrap();
@@ -112,6 +115,7 @@ fn partial_compaction_keeps_tombstone() {
     assert_eq!(store.wal.segments()[0].segment, oldest, "the oldest segment was to stay");
     assert_eq!((get(&store, 0), store.stats().tombstones), (None, 1));
     assert_sound(&store);
+
     let store = reopened(&disk);
     assert_eq!((get(&store, 0), store.stats().tombstones), (None, 1), "deleted, and back again");
 }
@@ -186,13 +190,16 @@ fn compaction_purges_tombstones_below_floor() {
     waste(&store, 1_000, 1_000);
     compact_all(&store);
     assert_eq!(store.stats().tombstones, 40, "without a floor they stay");
+
     // Only raising the floor turns the compacted records into garbage.
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(219)).unwrap();
     assert!(compact_all(&store) > 0);
+
     waste(&store, 1_000, 2_000);
     compact_all(&store);
     assert_eq!(store.stats().tombstones, 20);
     assert_sound(&store);
+
     store.sync().unwrap();
     for store in [store, open(&disk.after_power_loss(), SEGMENT).0] {
         assert_eq!(get(&store, 0), None);
@@ -225,6 +232,7 @@ fn compaction_drops_obsolete_control_records() {
         store.log_ballot(format!("ballot {epoch}").as_bytes()).unwrap();
         store.log_incarnation(epoch).unwrap();
     }
+
     // Topology, cleared, discards, floors, notes.
     waste(&store, 1_000, 1_000);
     waste(&store, 1_000, 1_500);
@@ -235,6 +243,7 @@ fn compaction_drops_obsolete_control_records() {
         [1, 1, 0, 0, 5],
         "the newest of each kind, and the compaction's own clock record"
     );
+
     for floor in 60..65 {
         store.raise_floor(store.epoch(), &[upper_half()], version(floor)).unwrap();
     }
@@ -249,10 +258,12 @@ fn compaction_drops_obsolete_control_records() {
         "moved, and still found"
     );
     assert_sound(&store);
+
     let (store, restored) = open(&disk.after_kill(), 4 * SEGMENT);
     assert_eq!(store.epoch(), Epoch(5));
     assert_eq!(restored.topology.as_deref(), Some(b"topology 5".as_slice()));
-    assert!(restored.recovering && restored.clock == Time(5));
+    assert!(restored.recovering);
+    assert!(restored.clock == Time(5));
     assert_eq!(restored.ballot.as_deref(), Some(b"ballot 5".as_slice()));
     assert_eq!(restored.incarnation, 5);
     assert_sound(&store);
@@ -291,6 +302,7 @@ fn compaction_does_not_restore_discarded_floor() {
     }
     assert!(compact_all(&store) > 0);
     assert_sound(&store);
+
     let store = reopened(&disk);
     let number = (0..).find(|number| upper_half().contains(key(*number).token())).unwrap();
     assert!(
@@ -316,6 +328,7 @@ fn power_loss_after_compaction_keeps_synced_keys() {
     }
     assert_eq!(store.wal.segments().len(), 3, "the new versions were to be in the open segment");
     assert_eq!(compact_all(&store), 1);
+
     let (store, _) = open(&disk.after_power_loss(), SEGMENT);
     for number in 0..12 {
         assert!(get(&store, number).is_some(), "key{number} was synced, and is gone");
@@ -355,6 +368,7 @@ fn discard_racing_compaction_keeps_clock() {
         store.compacting.lock().unwrap().running.is_some(),
         "the next step ends the compaction"
     );
+
     let place = || store.table.lock(key(0).token()).get(&key(0)).map(|slot| slot.at);
     let before = place();
     std::thread::scope(|scope| {
@@ -370,6 +384,7 @@ fn discard_racing_compaction_keeps_clock() {
     });
     store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
     assert!(compact_all(&store) > 0);
+
     let (_, restored) = open(&disk.after_kill(), SEGMENT);
     assert!(restored.newest < Some(version(900_000)), "its record is still in the log");
     assert_eq!(restored.clock, Time(900_000));
@@ -388,9 +403,11 @@ fn failed_compaction_keeps_data_and_backs_off() {
     let failures = (0..20).filter(|_| store.maintain(Time(0)).is_err()).count();
     assert_eq!(failures, 1);
     assert!(store.failure().is_none(), "the log itself was not written to");
+
     faulty.set_room(None);
     assert_eq!(contents(&store), before);
     assert_sound(&store);
+
     waste(&store, 3, 1_000);
     assert!(compact_all(&store) > 0, "a changed log is another matter");
     assert_sound(&store);
@@ -411,10 +428,8 @@ fn damage_found_by_a_read_or_a_compaction_stops_the_log() {
         file.truncate(0).unwrap();
         file.append(&bytes).unwrap();
 
-        assert!(
-            store.peek(&key(100)).is_err() && store.failure().is_none(),
-            "looking changes nothing"
-        );
+        assert!(store.peek(&key(100)).is_err(), "looking changes nothing");
+        assert!(store.failure().is_none(), "looking changes nothing");
         if is_read {
             store.get(store.epoch(), &key(100), CacheMode::Fill).unwrap_err();
         } else {

@@ -12,6 +12,7 @@ fn staged_put_is_visible_before_commit() {
     };
     let found = store.version(Epoch(0), &key(1)).unwrap();
     assert_eq!((found.found, found.staged), (Some(version(10)), Some(position)));
+
     let found = store.get(Epoch(0), &key(1), CacheMode::Fill).unwrap();
     assert_eq!((found.found, found.staged), (Some(entry(10)), Some(position)));
     assert_eq!(
@@ -23,6 +24,7 @@ fn staged_put_is_visible_before_commit() {
         put(&store, 1, &entry(10)),
         PutResult::Superseded { held: version(10), staged: None }
     );
+
     let PutResult::Applied { position, .. } = put(&store, 2, &tombstone(10)) else {
         panic!("not applied")
     };
@@ -38,6 +40,7 @@ fn staged_put_is_visible_before_commit() {
         PutResult::Superseded { held: version(10), staged: None }
     );
     assert!(matches!(put(&store, 1, &tombstone(11)), PutResult::Applied { known: true, .. }));
+
     let deleted = store.get(Epoch(0), &key(1), CacheMode::Fill).unwrap();
     assert_eq!(deleted.found, Some(tombstone(11)));
     assert!(deleted.staged.is_some());
@@ -92,6 +95,7 @@ fn raise_epoch_discards_clears_and_persists() {
         [position, position],
         "not newer: nothing done, but still to be waited for"
     );
+
     let kept = |number: &u64| *number > 20 && !upper_half().contains(key(*number).token());
     let mut expected: Vec<_> =
         (0..40).filter(kept).map(|number| (key(number), entry(10 + number))).collect();
@@ -106,6 +110,7 @@ fn raise_epoch_discards_clears_and_persists() {
     assert_eq!(restored.topology.as_deref(), Some(b"three".as_slice()));
     assert_eq!(restored.newest, Some(version(49)));
     assert_eq!(contents(&store), expected);
+
     let refused = store.put(Epoch(3), &key(0), &entry(30));
     assert!(
         matches!(refused, Err(StoreRefusal::BelowFloor(floor)) if floor == version(30)),
@@ -134,12 +139,14 @@ fn floor_refuses_old_versions() {
         matches!(put(&store, 1, &entry(10)), PutResult::Superseded { .. }),
         "it changes nothing"
     );
+
     let absorbed = store.absorb(Epoch(0), &key(1), &entry(11)).unwrap();
     assert!(matches!(absorbed, PutResult::Applied { known: true, .. }));
     assert!(matches!(
         store.absorb(Epoch(0), &key(2), &entry(20)),
         Err(StoreRefusal::BelowFloor(_))
     ));
+
     for (time, refused) in [(19, true), (20, true), (21, false)] {
         let put = store.put(Epoch(0), &key(2), &entry(time));
         assert_eq!(
@@ -149,6 +156,7 @@ fn floor_refuses_old_versions() {
         );
     }
     assert_sound(&store);
+
     store.sync().unwrap();
     let (store, restored) = open(&disk.after_power_loss(), 4_096);
     assert!(matches!(store.put(Epoch(0), &key(3), &entry(20)), Err(StoreRefusal::BelowFloor(_))));
@@ -189,6 +197,7 @@ fn promise_refuses_put_but_allows_absorb() {
         store.promise(Epoch(1), &[TokenRange::ALL], version(30)),
         Err(StoreRefusal::Epoch(_))
     ));
+
     store.sync().unwrap();
     for store in [store, open(&disk.after_power_loss(), 4_096).0] {
         for (number, time) in [(1, 11), (2, 20)] {
@@ -218,6 +227,7 @@ fn tombstone_below_floor_is_hidden() {
     put(&store, 2, &tombstone(30));
     let before = store.digests(&[[TokenRange::ALL]], Time(0))[0];
     assert_eq!((before.versions, before.tombstones), (2, 2));
+
     store.raise_floor(Epoch(0), &[TokenRange::ALL], version(20)).unwrap();
     let after = store.digests(&[[TokenRange::ALL]], Time(0))[0];
     assert_eq!((after.versions, after.tombstones), (1, 1));
@@ -253,6 +263,7 @@ fn drop_deleted_prevents_resurrection() {
         store.drop_deleted(Epoch(1), &key(3), version(20)),
         Err(StoreRefusal::Epoch(Epoch(0)))
     ));
+
     store.sync().unwrap();
     for store in [store, open(&disk.after_power_loss(), 4_096).0] {
         assert_eq!(
@@ -309,22 +320,23 @@ fn inherit_drops_entries_below_donor_floor() {
         (None, Some(entry(19))),
         "there is no floor below it"
     );
+
     for number in [number, other] {
         assert!(matches!(
             heir.put(Epoch(0), &key(number), &entry(30)),
             Err(StoreRefusal::BelowFloor(_))
         ));
     }
+
     // The donor's entries arrive afterwards, and a repeated call keeps them.
     heir.absorb(Epoch(0), &key(number), &entry(18)).unwrap();
     heir.inherit(Epoch(0), &floors).unwrap();
     assert_eq!(get(&heir, number), Some(entry(18)));
     assert!(heir.holds_any(|range| upper_half().contains(range.last)));
+
     heir.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
-    assert!(
-        !heir.holds_any(|_| true) && heir.floors(&[TokenRange::ALL]).is_empty(),
-        "they go with the range"
-    );
+    assert!(!heir.holds_any(|_| true), "they go with the range");
+    assert!(heir.floors(&[TokenRange::ALL]).is_empty(), "they go with the range");
     assert_sound(&heir);
 }
 
@@ -366,7 +378,8 @@ fn each_entry_gives_the_same_as_pages() {
     let mut entries = Vec::new();
     store.each_entry(&mut |key, entry| entries.push((key, entry))).unwrap();
     entries.sort_by(|(one, _), (other, _)| one.cmp(other));
-    assert!(entries.len() == 200 && entries == contents(&store));
+    assert_eq!(entries.len(), 200);
+    assert_eq!(entries, contents(&store));
 }
 
 /// A crash may end the WAL right after the discard, so recovering the ballot must not depend on a
@@ -384,6 +397,7 @@ fn discard_of_one_token_keeps_its_ballot() {
 
     let (store, _) = open(&disk.after_power_loss(), 4_096);
     assert_eq!((get(&store, 1), store.key_ballot(&key(1))), (None, version(30)));
+
     store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
     assert!(!store.holds_any(|_| true), "it goes with its range");
 }
@@ -418,6 +432,7 @@ fn clock_and_recovering_flag_are_restored() {
     let disk = MemoryDisk::new();
     let (store, restored) = open(&disk, 4_096);
     assert_eq!((restored.clock, restored.recovering, restored.newest), (Time(0), false, None));
+
     store.log_clock(Time(70)).unwrap();
     store.log_clock(Time(60)).unwrap();
     store.set_recovering(true).unwrap();
@@ -431,6 +446,7 @@ fn clock_and_recovering_flag_are_restored() {
         (Time(70), true, Some(version(41)))
     );
     assert_eq!(restored.wal.records, 4);
+
     store.set_recovering(false).unwrap();
     store.sync().unwrap();
     let (store, restored) = open(&disk.after_power_loss(), 4_096);
@@ -458,11 +474,13 @@ fn cache_counts_reads_and_follows_writes() {
     assert_eq!(get(&store, 0), Some(entry(10)));
     assert_eq!(get(&store, 0), Some(entry(10)));
     assert_eq!(get(&store, 99), None);
+
     put(&store, 0, &entry(20));
     assert_eq!(get(&store, 0), Some(entry(20)), "not the value cached before the repair");
     put(&store, 0, &tombstone(30));
     assert_eq!(store.cached(&key(0)), None);
     assert_eq!(get(&store, 0), Some(tombstone(30)));
+
     let before = store.stats();
     store.peek(&key(1)).unwrap();
     contents(&store);
@@ -497,6 +515,7 @@ fn page_respects_byte_and_key_limits() {
     assert!(page(None, 500, 3_500).1);
     assert_eq!(page(None, 500, 10).0.len(), 1);
     assert_eq!(page(None, 4, usize::MAX).0.len(), 4);
+
     let mut after = None;
     let mut walked = Vec::new();
     loop {
@@ -510,6 +529,7 @@ fn page_respects_byte_and_key_limits() {
     assert_eq!(walked, contents(&store));
     assert_eq!(walked.len(), 10);
     assert_eq!(store.stats().reads, 0);
+
     let (versions, more) = store.versions(&[upper_half()], None, 500);
     assert!(!more);
     let upper = walked.iter().filter(|(key, _)| upper_half().contains(key.token()));
@@ -530,7 +550,8 @@ fn failed_log_refuses_writes() {
     assert!(matches!(store.put(Epoch(0), &key(3), &entry(12)), Err(StoreRefusal::Wal(_))));
     assert!(matches!(store.discard(Epoch(0), &[TokenRange::ALL]), Err(StoreRefusal::Wal(_))));
     assert_eq!(get(&store, 1), Some(entry(10)), "what was committed can be read");
-    assert!(store.maintain(Time(0)).is_err() && store.verify().is_err());
+    assert!(store.maintain(Time(0)).is_err());
+    assert!(store.verify().is_err());
 }
 
 #[test]
@@ -676,7 +697,8 @@ fn rolled_back_store_absorbs_below_floor() {
         store.put(Epoch(1), &key(2), &entry(5)).is_err(),
         "a late put is no copy from a replica"
     );
-    assert!(absorbs(&store, 1, 7) && absorbs(&store, 2, 5));
+    assert!(absorbs(&store, 1, 7));
+    assert!(absorbs(&store, 2, 5));
 
     store.set_recovering(false).unwrap();
     assert!(!absorbs(&store, 3, 5));
@@ -692,7 +714,9 @@ fn shard_digest_is_missing_while_a_value_can_expire() {
     let digest = || store.shard_digest(key(1).token());
     let empty = digest();
     put(&store, 1, &entry(1));
-    assert!(empty.is_some() && digest().is_some() && digest() != empty);
+    assert!(empty.is_some());
+    assert!(digest().is_some());
+    assert!(digest() != empty);
     put(&store, 1, &Entry { expires: Some(Time(9)), ..entry(2) });
     assert_eq!(digest(), None);
 }

@@ -65,10 +65,12 @@ fn versions_are_monotonic_under_concurrent_compactions() {
         let seen = store.version(Epoch(0), &key(number)).unwrap().found;
         let read = get(&store, number).map(|entry| entry.version);
         reads.fetch_add(1, Ordering::Relaxed);
-        assert!(Some(written) <= seen && seen <= read, "{written} then {seen:?} then {read:?}");
+        assert!(Some(written) <= seen, "{written} then {seen:?} then {read:?}");
+        assert!(seen <= read, "{written} then {seen:?} then {read:?}");
     });
     assert_eq!(store.stats().reads, reads.into_inner() as u64);
     assert_sound(&store);
+
     let before = contents(&store);
     let (store, _) = open(&disk.after_kill(), 4_096);
     assert_eq!(contents(&store), before);
@@ -99,6 +101,7 @@ fn log_matches_table_after_concurrent_operations() {
         }
     });
     assert_sound(&store);
+
     let before = contents(&store);
     let (store, _) = open(&disk.after_kill(), 4_096);
     assert_eq!(contents(&store), before);
@@ -135,6 +138,7 @@ fn raise_epoch_fences_concurrent_puts() {
         }
         stop.store(true, Ordering::Relaxed);
     });
+
     // A put applied after its epoch ended would appear in the WAL after the next topology.
     store.sync().unwrap();
     let mut epoch = Epoch(0);

@@ -97,7 +97,7 @@ pub fn remove_markers(disk: &dyn Disk, directory: &str) -> Result<(), StorageErr
 /// Returns the name for the next copy of `file`.
 fn unused_name(wal: &WalFiles, file: &str) -> String {
     let mut names = (1_u64..).map(|number| format!("{file}.damaged-{number}"));
-    names.find(|name| !wal.set_aside.contains(name)).unwrap_or_default()
+    names.find(|name| !wal.set_aside.contains(name)).expect("the names never end")
 }
 
 /// Copies a file and fsyncs the copy, but not its directory.

@@ -52,10 +52,10 @@ impl WalScan {
     ) -> Result<WalScan, StorageError> {
         // Load all headers first, so that a foreign file or a newer format is rejected before any
         // record is replayed.
-        let load = |(index, first): (usize, &u64)| {
-            Segment::load(disk, identity, wal::ordinal(index), *first)
-        };
-        let segments = firsts.iter().enumerate().map(load).collect::<Result<Vec<_>, _>>()?;
+        let mut segments = Vec::new();
+        for (index, first) in firsts.iter().enumerate() {
+            segments.push(Segment::load(disk, identity, wal::ordinal(index), *first)?);
+        }
 
         let mut scan = WalScan::default();
         for (index, segment) in segments.into_iter().enumerate() {
@@ -122,19 +122,20 @@ impl WalScan {
             // A compacted segment may skip sequence numbers.
             let next = self.report.last_sequence + 1;
             let expected = next..=header.compacted_upto.unwrap_or(next);
-            match reader.next()? {
-                _ if self.report.records >= SHORT_WAL_RECORDS
-                    && interrupt.load(Ordering::Relaxed) =>
-                {
-                    return Err(StorageError::Interrupted);
-                }
+            let item = reader.next()?;
+            if self.report.records >= SHORT_WAL_RECORDS && interrupt.load(Ordering::Relaxed) {
+                return Err(StorageError::Interrupted);
+            }
+
+            match item {
                 ScanItem::Record(at, record) if expected.contains(&record.sequence) => {
                     self.report.last_sequence = record.sequence;
                     self.epoch = record.epoch;
                     self.report.records += 1;
-                    while self.unproven.len() as u64
-                        >= record.sequence.saturating_sub(record.synced).max(1)
-                    {
+
+                    // This record proves that those up to its `synced` field were fsynced.
+                    let unsynced = record.sequence.saturating_sub(record.synced).max(1);
+                    while self.unproven.len() as u64 >= unsynced {
                         self.unproven.pop_front();
                     }
                     self.unproven.push_back(at.offset);
@@ -147,7 +148,8 @@ impl WalScan {
         };
 
         let why = match error {
-            None => reader.segment.lacks_trailer.then(|| "the file is truncated".to_owned()),
+            None if reader.segment.lacks_trailer => Some("the file is truncated".to_owned()),
+            None => None,
             // A crash cannot produce a record that passes its checksum but is malformed or out of
             // sequence.
             Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => {
@@ -182,8 +184,10 @@ impl WalScan {
         }
 
         // A tail shorter than a header counts as one partial record.
-        let length =
-            RecordHeader::read(rest).map_or(Ok(FRAME_BYTES), |header| header.checked_length());
+        let length = match RecordHeader::read(rest) {
+            Ok(header) => header.checked_length(),
+            Err(_) => Ok(FRAME_BYTES),
+        };
         let is_one_record = length.is_ok_and(|length| rest.len() <= length);
         self.report.torn = Some(TornTail { bytes: rest.len() as u64, after, is_one_record });
         None

@@ -213,6 +213,7 @@ fn recovery_survives_repeated_crashes() {
     let leftovers = with_file(&torn, "node1/00000000000000000031.tmp", b"kvsim");
     let found = bodies(&open(&leftovers.after_kill(), one_segment()).unwrap().2);
     assert_eq!(found, all_bodies(29));
+
     for (what, start, expected) in [
         ("new", MemoryDisk::new(), all_bodies(0)),
         ("sound", durable(&written(30, 400, &[])), all_bodies(30)),

@@ -71,6 +71,7 @@ fn compaction_preserves_sequence_numbers_and_order() {
         }
     }
     assert!(now.is_sorted_by_key(|(at, _)| *at), "locations are ordered as the log");
+
     for (at, record) in &now {
         assert_eq!(wal.read(*at).unwrap(), *record);
         assert!(!wal.is_staged(*at));
@@ -105,10 +106,12 @@ fn follower_resumes_until_compaction() {
         (new.continues, new.last.iter().map(|record| record.sequence).collect::<Vec<_>>())
     };
     assert_eq!(read(), (false, (1..=60).collect()));
+
     for number in 61..=80 {
         wal.append(Epoch(7), &body(number)).unwrap();
     }
     assert_eq!(read(), (true, Vec::new()), "they are only staged");
+
     wal.write().unwrap();
     assert_eq!(read(), (true, (61..=80).collect()));
     compaction(&wal, &closed(&wal)[1..4], even).unwrap();
@@ -179,6 +182,7 @@ fn repeated_compactions_can_empty_segment() {
         assert_eq!(closed(&wal).len(), 1);
     }
     assert_eq!(wal.segments()[0].bytes, HEADER_BYTES as u32);
+
     let (again, recovered, replayed) = open(&disk, small()).unwrap();
     assert_eq!((bodies(&replayed), recovered.last_sequence), (tail, 60));
     compaction(&again, &closed(&again), even).unwrap();
@@ -196,6 +200,7 @@ fn abandoned_compaction_leaves_no_trace() {
     }
     assert!(replayed.iter().all(|(at, record)| wal.read(*at).as_ref() == Ok(record)));
     assert!(disk.dump().keys().any(|name| name.ends_with(".tmp")));
+
     let (_, _, again) = open(&disk, small()).unwrap();
     assert_eq!(again, replayed);
     assert!(!disk.dump().keys().any(|name| name.ends_with(".tmp")));
@@ -219,6 +224,7 @@ fn appends_continue_during_compaction() {
     let (_, recovered, replayed) = open(&disk, small()).unwrap();
     assert_eq!(recovered.last_sequence, number);
     assert!(replayed.iter().is_sorted_by_key(|(_, record)| record.sequence));
+
     let late = replayed.iter().filter(|(_, record)| record.sequence > 60);
     assert!(late.map(|(_, record)| record.body.clone()).eq((61..=number).map(body)));
 }
@@ -275,6 +281,7 @@ fn damaged_record_fails_compaction_only_if_kept() {
     let damaged = StorageError::Damaged { file: name.to_owned(), offset: bad.offset.into(), why };
     assert_eq!(keep(&first), Err(damaged));
     assert_eq!(keep(good), Ok(()));
+
     let (_, _, again) = open(&disk, small()).unwrap();
     let kept = replayed.iter().filter(|(at, _)| at != bad);
     assert!(again.iter().map(|(_, record)| record).eq(kept.map(|(_, record)| record)));
@@ -301,7 +308,9 @@ fn compaction_copies_large_and_sparse_records() {
     chosen.iter().for_each(|at| compaction.keep(*at).unwrap());
     let mut moved = Vec::new();
     wal.finish_compaction(compaction, &mut |from, to| moved.push((from, to))).unwrap();
-    assert!(moved.iter().map(|(from, _)| from).eq(&chosen) && chosen.len() > 50);
+    assert!(moved.iter().map(|(from, _)| from).eq(&chosen));
+    assert!(chosen.len() > 50);
+
     let after: Vec<Record> = moved.iter().map(|(_, to)| wal.read(*to).unwrap()).collect();
     assert_eq!(after, before);
 }
@@ -344,7 +353,8 @@ fn compaction_is_atomic_across_crashes() {
     for (context, image) in crash_states(&start, scenario, reopen, 3) {
         check(&context, &image);
     }
-    assert!(inputs >= 5 && outputs >= 3, "{inputs} with the inputs, {outputs} with the output");
+    assert!(inputs >= 5, "{inputs} with the inputs, {outputs} with the output");
+    assert!(outputs >= 3, "{inputs} with the inputs, {outputs} with the output");
 }
 
 #[test]
@@ -359,9 +369,11 @@ fn error_from_rename_onward_fails_log() {
         let outcome = compaction(&wal, &closed(&wal)[..3], even);
         (outcome.err(), wal.failure(), faulty.steps() - opened)
     };
+
     // Remove a leftover temporary file, create, append, fsync; then rename, fsync, remove twice,
     // fsync.
     assert_eq!(attempt(None), (None, None, 9));
+
     for step in 0..9 {
         let (error, failure, _) = attempt(Some(step));
         assert_eq!(error.as_ref().map(|error| error.code().name()), Some("KV-E121"));

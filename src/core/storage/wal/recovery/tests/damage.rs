@@ -170,11 +170,13 @@ fn overwritten_header_is_damage() {
 fn newer_format_is_refused() {
     let mut newer = made(header(1, None), 1..=2);
     newer[8] = 6;
+
     // A newer kvsim has computed its own checksum. With ours, the version would be a flipped bit.
     newer[HEADER_BYTES - 1] ^= 1;
     let disk = planted(&[(FIRST, newer)]);
     is_refused("newer", &disk, "KV-E104");
     assert_eq!(error(&disk, recover_prefix()).code(), "KV-E104");
+
     insta::assert_snapshot!(
         error(&disk, one_segment()),
         @"KV-E104 node1/00000000000000000001.wal has format version 6, but this kvsim supports \
@@ -190,6 +192,7 @@ fn log_of_other_node_is_refused() {
     let opened = Wal::open(Arc::new(disk.clone()), identity, recover_prefix(), &mut |_, _| {});
     let error = opened.map(|_| ()).unwrap_err();
     assert_eq!(disk.dump(), before);
+
     insta::assert_snapshot!(
         error,
         @"KV-E105 node1/00000000000000000001.wal belongs to another log (its id is \
@@ -359,6 +362,7 @@ fn stale_temp_files_are_removed() {
     }
     open(&disk, one_segment()).unwrap();
     assert_eq!(disk.list("node1").unwrap(), [FIRST]);
+
     let bytes = disk.dump()["node1/00000000000000000001.wal"].clone();
     disk.plant("node1/00000000000000000001.wal", &bytes[..bytes.len() - 1]);
     disk.plant("node1/00000000000000000003.tmp", b"anything");
@@ -387,6 +391,7 @@ fn missing_newest_segment_is_refused() {
     let segments: Vec<String> =
         disk.dump().into_keys().filter(|name| name.ends_with(".wal")).collect();
     assert!(segments.len() > 2, "{segments:?}");
+
     let shortened = without_file(&disk, &segments[segments.len() - 1]);
     assert_eq!(error(&shortened, one_segment()).code(), "KV-E102");
 
@@ -399,6 +404,7 @@ fn missing_newest_segment_is_refused() {
     assert!(bodies(&replayed).contains(&crate::storage::record::RecordBody::Recovering {
         lost: record::LostData::Synced
     }));
+
     let (_, again, _) = open(&shortened, one_segment()).unwrap();
     assert_eq!(again.note("node1"), None);
 }

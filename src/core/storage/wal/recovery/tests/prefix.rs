@@ -217,6 +217,7 @@ fn crash_keeps_data_and_loss_marker() {
         for (context, image) in crash_states(&start, attempt, attempt, 2) {
             check(&context, &image);
         }
-        assert!(refused > 0 && opened > 0, "{refused} refused, {opened} opened");
+        assert!(refused > 0, "{refused} refused, {opened} opened");
+        assert!(opened > 0, "{refused} refused, {opened} opened");
     }
 }
