@@ -281,16 +281,14 @@ impl Cluster {
         value: &[u8],
         options: &RequestOptions,
     ) -> Result<OperationId, Error> {
-        if value.len() > self.world.config.max_value {
-            return Err(
-                LimitError::Value { len: value.len(), max: self.world.config.max_value }.into()
-            );
+        let max = self.world.config.max_value;
+        if value.len() > max {
+            return Err(LimitError::Value { len: value.len(), max }.into());
         }
-        self.start_op(
-            Key::new(key)?,
-            ClientOp::Put { value: Some(value.into()), expires: None },
-            options,
-        )
+
+        let key = Key::new(key)?;
+        let put = ClientOp::Put { value: Some(value.into()), expires: None };
+        self.start_op(key, put, options)
     }
 
     /// Starts a get without waiting, like [`Cluster::start_put`].
@@ -340,10 +338,8 @@ impl Cluster {
 
     /// Checks every invariant against the current state. `kvsim guide testing` lists them.
     pub fn check(&mut self) -> CheckReport {
-        let report =
-            session::check_state(&self.world, &self.changes, &mut self.observers, &mut |_| true);
-        let Some(report) = report else { unreachable!("nothing stops it") };
-        report
+        session::check_state(&self.world, &self.changes, &mut self.observers, &mut |_| true)
+            .expect("only the callback can stop a check")
     }
 
     /// Fsyncs and closes every healthy WAL, and returns how many there were.

@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use kvsim_core::ring::{Member, Ring};
-use kvsim_core::types::{DEFAULT_COPIES, DEFAULT_VNODES, Key, MAX_VNODES, NodeId, Token};
+use kvsim_core::ring::{Member, Ring, weighted_vnodes};
+use kvsim_core::types::{DEFAULT_COPIES, DEFAULT_VNODES, Key, NodeId, Token};
 use serde::Serialize;
 
 use super::Error;
@@ -177,14 +177,15 @@ impl BalanceInput {
         let mut held = BTreeMap::new();
         let mut moved = 0_u64;
         for &token in &tokens {
-            for node in owners_by_modulo(&before, self.counted_replicas().into(), token).as_slice()
-            {
+            let owners = owners_by_modulo(&before, self.counted_replicas().into(), token);
+            for node in owners.as_slice() {
                 *held.entry(*node).or_default() += 1.0;
             }
             if owners_by_modulo(&before, 1, token) != owners_by_modulo(&after, 1, token) {
                 moved += 1;
             }
         }
+
         // `hash mod N` treats all nodes alike.
         let fair = vec![1.0 / self.members.len() as f64; self.members.len()];
         self.row(None, &held, &fair, moved as f64 / tokens.len() as f64)
@@ -227,8 +228,7 @@ impl BalanceInput {
     /// nodes.
     fn scaled(&self, member: &Member, vnodes: u16) -> Member {
         let weight = f64::from(member.vnodes) / f64::from(self.vnodes);
-        let scaled = (weight * f64::from(vnodes)).round() as u16;
-        Member { vnodes: scaled.clamp(1, MAX_VNODES), ..member.clone() }
+        Member { vnodes: weighted_vnodes(vnodes, weight), ..member.clone() }
     }
 
     /// Returns the next `nodeN` whose label is free.

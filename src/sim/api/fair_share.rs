@@ -46,7 +46,9 @@ fn replicas_by_zone(zones: &[Vec<f64>], replicas: usize) -> Vec<f64> {
         let open: Vec<usize> = (0..zones.len()).filter(|zone| zones[*zone].len() > rank).collect();
         if open.len() <= left {
             left -= open.len();
-            open.into_iter().for_each(|zone| counts[zone] += 1.0);
+            for zone in open {
+                counts[zone] += 1.0;
+            }
             continue;
         }
 

@@ -84,8 +84,15 @@ impl Latency {
     /// The position in the error is a line number.
     pub fn measured(name: &str, text: &str) -> Result<Latency, LatencyParseError> {
         let mut times = Vec::new();
-        let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
-        for (line, at) in lines.zip(1..).filter(|(line, _)| !line.is_empty()) {
+        for (line, at) in text.lines().zip(1..) {
+            let line = match line.split_once('#') {
+                Some((before_comment, _)) => before_comment.trim(),
+                None => line.trim(),
+            };
+            if line.is_empty() {
+                continue;
+            }
+
             let ms = parse_ms(line, 0.0, MILLISECONDS)
                 .map_err(|(_, expected)| LatencyParseError { at, expected })?;
             // The cast drops a fraction of a microsecond.
@@ -137,8 +144,8 @@ impl Latency {
                 parts.last().map_or(0.0, |(_, part)| part.sample_us(rng))
             }
             Latency::Measured { times, .. } => {
-                times.get(rng.below(times.len() as u64) as usize).copied().unwrap_or_default()
-                    as f64
+                let index = rng.below(times.len() as u64) as usize;
+                times.get(index).copied().unwrap_or_default() as f64
             }
         }
     }
@@ -223,9 +230,10 @@ fn split_pair<'a>(
     separator: char,
     expected: &'static str,
 ) -> LatencyResult<'a, (&'a str, &'a str)> {
-    text.split_once(separator)
-        .filter(|(_, second)| !second.contains(separator))
-        .ok_or((text, expected))
+    match text.split_once(separator) {
+        Some((first, second)) if !second.contains(separator) => Ok((first, second)),
+        _ => Err((text, expected)),
+    }
 }
 
 /// Parses a time of at least `min` milliseconds. Without a unit the number is in milliseconds.
@@ -247,7 +255,10 @@ fn parse_number<'a>(
 ) -> LatencyResult<'a, f64> {
     // The parser of `f64` also accepts signs, exponents, "inf" and "NaN".
     let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    text.parse().ok().filter(|number| is_plain && range.contains(number)).ok_or((text, expected))
+    match text.parse::<f64>() {
+        Ok(number) if is_plain && range.contains(&number) => Ok(number),
+        _ => Err((text, expected)),
+    }
 }
 
 /// Draws from the exponential distribution with a mean of 1.

@@ -115,9 +115,10 @@ impl MoveTracker {
         let named_keys = keys.iter().filter(is_moved).take(NAMED_KEYS + 1);
         let mut named_keys: Vec<Vec<u8>> = named_keys.map(|key| key.bytes().to_vec()).collect();
         named_keys.sort_unstable();
+        if named_keys.len() > NAMED_KEYS {
+            named_keys.clear();
+        }
 
-        let tokens =
-            |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
         let shares = larger.iter().zip(fair_shares_of_members(larger, copies.into()));
         let fair_share =
             shares.filter(|(member, _)| members.contains(member)).map(|(_, share)| share).sum();
@@ -134,9 +135,9 @@ impl MoveTracker {
         let expected = RingChangeReport {
             zone,
             nodes: members.iter().map(|member| member.label.to_string()).collect(),
-            tokens: tokens(&members),
+            tokens: members.iter().map(|member| u32::from(member.vnodes)).sum(),
             moved_keys,
-            named_keys: if named_keys.len() > NAMED_KEYS { Vec::new() } else { named_keys },
+            named_keys,
             minimum,
             // The nodes' own counts would include the copies that a paused node has yet to drop.
             copies: (keys.len() * old.copies.max(new.copies)) as u64,
@@ -240,8 +241,6 @@ impl MoveTracker {
         report.lost_keys = Some(lost.len() as u64);
         report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
 
-        let counted =
-            |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
         report.notes.extend(lost_keys_note(&list(&report.nodes), lost));
 
         let wanted = usize::from(topology.record().copies);
@@ -305,6 +304,12 @@ impl MoveTracker {
     fn transferred(&self, pairs: &[PairReport]) -> u64 {
         total_copies(pairs).saturating_sub(self.expired.len() as u64)
     }
+}
+
+/// Returns `count` followed by the text for `one` or for `many`.
+fn counted(count: usize, one: &str, many: &str) -> String {
+    let noun = if count == 1 { one } else { many };
+    format!("{count} {noun}")
 }
 
 fn total_copies(pairs: &[PairReport]) -> u64 {
@@ -381,11 +386,14 @@ impl MemberSet {
         for (key, keys) in groups(keys, arc) {
             let (old, new) = (self.ring.owners(key.token()), after.ring.owners(key.token()));
             let copies = gained(old, new);
-            moves.moved_keys += if copies > 0 || old.len() != new.len() { keys } else { 0 };
+            if copies > 0 || old.len() != new.len() {
+                moves.moved_keys += keys;
+            }
             moves.minimum += copies * keys;
             count(&mut moves.primaries.on_ring, old, new, keys);
         }
 
+        // Both remainders repeat after this many hashes.
         let period = (self.members.len().max(1) * after.members.len().max(1)) as u64;
         for (key, keys) in groups(keys, |token| (token.0 % period) as usize) {
             let (old, new) = (self.by_modulo(key), after.by_modulo(key));
@@ -441,34 +449,38 @@ impl RingPlan {
             unreachable!("nodes join or leave")
         };
         let joins = matches!(change, Change::Add(_));
+
+        // The plan lists `all` nodes that are members before or after the change.
         let before = &topology.record().members;
         let mut all: Vec<&Member> = before.iter().collect();
+        let mut after: Vec<Member> = before.to_vec();
         if joins {
             all.extend(&tracker.members);
+            after.extend_from_slice(&tracker.members);
+        } else {
+            after.retain(|member| !tracker.members.contains(member));
         }
-        let after: Vec<Member> = all
-            .iter()
-            .copied()
-            .filter(|member| joins || !tracker.members.contains(member))
-            .cloned()
-            .collect();
         let ring = Ring::from_members(&after, topology.record().copies);
 
+        // Add up the copies that each donor would send to each receiver.
         let mut moved = TransferStats::default();
         for key in &stored.keys {
-            for (donor, receiver) in
-                transfers(topology.replicas(key.token()), ring.owners(key.token()), is_up)
-            {
+            let old = topology.replicas(key.token());
+            let new = ring.owners(key.token());
+            for (donor, receiver) in transfers(old, new, is_up) {
                 let pair = moved.pairs.entry((donor, receiver)).or_default();
                 pair.keys += 1;
-                pair.bytes += value_of(donor, key)?
-                    .map_or(0, |value| (key.bytes().len() + value.len()) as u64);
+                if let Some(value) = value_of(donor, key)? {
+                    pair.bytes += (key.bytes().len() + value.len()) as u64;
+                }
             }
         }
 
+        // A joiner has no share before the change, and a leaving node has none after it.
         let shares_before = primary_shares(topology.ring());
         let shares_after = primary_shares(&ring);
-        let members = all.iter().map(|member| {
+        let mut members = Vec::new();
+        for member in &all {
             let status = if !before.contains(member) {
                 PlannedStatus::Joining
             } else if !after.contains(member) {
@@ -480,9 +492,8 @@ impl RingPlan {
             };
             let ring = shares_before.get(&member.id).copied().unwrap_or_default();
             let pending = shares_after.get(&member.id).copied().unwrap_or_default();
-            PlannedMember { id: member.label.to_string(), status, ring, pending }
-        });
-        let mut members: Vec<PlannedMember> = members.collect();
+            members.push(PlannedMember { id: member.label.to_string(), status, ring, pending });
+        }
         members.sort_by(|one, other| one.id.cmp(&other.id));
 
         let label = |id: NodeId| {
@@ -491,12 +502,14 @@ impl RingPlan {
         };
         let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
             let held = members.iter().map(|member| {
+                // A joiner is not up yet, but will be.
                 let is_counted = is_up(member.id) || !before.contains(member);
                 let copies = is_counted.then(|| copies.get(&member.id).copied().unwrap_or(0));
                 NodeLoad { tokens: member.vnodes, zone: Some(&member.zone), copies }
             });
             balance(held, topology.record().copies.into())
         };
+
         let mut report = tracker.with_transfers(PairReport::all(&moved, label), topology.epoch());
         // The range of an empty ring has no owners, and no keys.
         let are_all_down = |owners: &Replicas| {
@@ -508,6 +521,7 @@ impl RingPlan {
                 .notes
                 .push(format!("these numbers leave out keys whose replicas are all down{loss}"));
         }
+
         Ok(RingPlan {
             joins,
             is_forced: matches!(change, Change::ForceRemove(_)),
@@ -559,15 +573,18 @@ fn transfers(
     let losers = old.without(new);
     let gainers = new.without(old);
     let up = |node: &&NodeId| is_up(**node);
-    let donor = |nth: usize| {
-        losers.as_slice().get(nth).filter(up).or_else(|| old.as_slice().iter().filter(up).min())
-    };
-    gainers
-        .as_slice()
-        .iter()
-        .enumerate()
-        .filter_map(|(nth, gainer)| Some((*donor(nth)?, *gainer)))
-        .collect()
+
+    let mut transfers = Vec::new();
+    for (nth, &gainer) in gainers.as_slice().iter().enumerate() {
+        let donor = match losers.as_slice().get(nth) {
+            Some(replaced) if is_up(*replaced) => Some(replaced),
+            _ => old.as_slice().iter().filter(up).min(),
+        };
+        if let Some(&donor) = donor {
+            transfers.push((donor, gainer));
+        }
+    }
+    transfers
 }
 
 impl PairReport {

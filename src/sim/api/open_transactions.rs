@@ -15,8 +15,8 @@ pub struct OpenTransactions {
     /// The indeterminate commits by name, oldest first. They accept no more steps, because a retry
     /// must send the same transaction.
     indeterminate: Vec<(String, Transaction)>,
-    /// The commits that `goto` left in flight, as (name, is a retry).
-    in_flight: Vec<(String, bool)>,
+    /// The commits that `goto` left in flight.
+    in_flight: Vec<InFlightCommit>,
     /// The counter for generated names.
     unnamed: u64,
     changes: u64,
@@ -31,6 +31,14 @@ pub struct OpenTransaction {
     pub failed_step: Option<FailedStep>,
     /// True for a placeholder created by a failed `begin`.
     is_stand_in: bool,
+}
+
+/// A commit that outlives its command.
+#[derive(Debug)]
+struct InFlightCommit {
+    name: String,
+    /// True if it retries an indeterminate commit.
+    is_repeat: bool,
 }
 
 /// The transactions that a failed line spoils.
@@ -89,10 +97,12 @@ impl OpenTransactions {
         if self.position(&name).is_some() {
             return None;
         }
+
         // From now on `commit NAME` means the new one.
         self.take_indeterminate(&name);
         // A successful `begin` replaces the placeholders of failed ones.
         self.open.retain(|open| !open.is_stand_in);
+
         let draft = TransactionDraft::default();
         self.open.push(OpenTransaction {
             name: name.clone(),
@@ -101,7 +111,8 @@ impl OpenTransactions {
             is_stand_in: false,
         });
         self.changes += 1;
-        Some(self.current.insert(name).clone())
+        self.current = Some(name.clone());
+        Some(name)
     }
 
     /// Sets or clears the current transaction. Returns `false` if `name` is not open.
@@ -164,16 +175,16 @@ impl OpenTransactions {
     /// Records a commit that outlives its command. Its name stays reserved, because a retry hint
     /// may refer to it.
     pub fn keep_in_flight(&mut self, name: String, is_repeat: bool) {
-        self.in_flight.push((name, is_repeat));
+        self.in_flight.push(InFlightCommit { name, is_repeat });
     }
 
     pub fn is_in_flight(&self, name: &str) -> bool {
-        self.in_flight.iter().any(|(kept, _)| kept == name)
+        self.in_flight.iter().any(|commit| commit.name == name)
     }
 
     /// Forgets a commit that is no longer in flight. Returns `true` if it was a repeat.
     pub fn take_in_flight(&mut self, name: &str) -> bool {
-        self.in_flight.extract_if(.., |(kept, _)| kept == name).any(|(_, is_repeat)| is_repeat)
+        self.in_flight.extract_if(.., |commit| commit.name == name).any(|commit| commit.is_repeat)
     }
 
     /// Removes the indeterminate commit of this name, and returns it.

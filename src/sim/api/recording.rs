@@ -506,7 +506,11 @@ impl ShortValue {
     /// Keeps the beginning of `value`.
     pub(crate) fn text(value: &Value) -> AsText<ShortValue> {
         // One byte more than is shown lets `write_short` see that the value goes on.
-        AsText(ShortValue(value.get(..=MAX_TEXT).map_or_else(|| value.clone(), Value::from)))
+        let kept = match value.get(..=MAX_TEXT) {
+            Some(prefix) => Value::from(prefix),
+            None => value.clone(),
+        };
+        AsText(ShortValue(kept))
     }
 }
 
@@ -524,7 +528,8 @@ fn write_short(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
 
     // Backslashes are doubled, so that they cannot be taken for the start of an escape.
     let parts = bytes.get(..end).unwrap_or(bytes).split(|byte| *byte == b'\\');
-    f.write_str(&parts.map(escape::escaped).collect::<Vec<_>>().join("\\\\"))?;
+    let parts: Vec<_> = parts.map(escape::escaped).collect();
+    f.write_str(&parts.join("\\\\"))?;
     f.write_str(if bytes.len() > MAX_TEXT { ".." } else { "" })
 }
 
@@ -554,7 +559,7 @@ pub fn figures_event(node: &Node, label: impl Fn(NodeId) -> Label) -> RecordedEv
     }
     let hints = Some(hints.into_iter().map(|(target, count)| (label(target), count)).collect());
 
-    let expiring = Some(stats.expiring).filter(|count| *count > 0);
+    let expiring = if stats.expiring > 0 { Some(stats.expiring) } else { None };
     RecordedEvent::Figures {
         node: label(node.id()),
         keys: stats.keys,

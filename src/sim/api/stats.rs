@@ -20,7 +20,10 @@ pub enum OpStatus {
 
 impl OpStatus {
     pub fn from_result<T>(answer: &Result<T, Error>) -> OpStatus {
-        answer.as_ref().err().map_or(OpStatus::Ok, OpStatus::from_error)
+        match answer {
+            Ok(_) => OpStatus::Ok,
+            Err(error) => OpStatus::from_error(error),
+        }
     }
 
     pub(crate) fn from_error(error: &Error) -> OpStatus {
@@ -103,14 +106,18 @@ impl OpStats {
 
     /// Returns the counts and the latency quantiles, labelled as `kind`.
     pub fn report(&self, kind: OperationKind) -> OperationMetrics {
-        let of = |figure: &dyn Fn(&Histogram<u64>) -> u64| {
-            Duration::from_micros(self.latencies.as_ref().map_or(0, figure))
-        };
         let [ok, failed, indeterminate] = self.counts;
-        let [p50, p95, p99] = [0.5, 0.95, 0.99]
-            .map(|quantile| of(&|latencies| latencies.value_at_quantile(quantile)));
-        let mean = of(&|latencies| latencies.mean() as u64);
-        let max = of(&Histogram::max);
+        let micros = match &self.latencies {
+            Some(latencies) => [
+                latencies.mean() as u64,
+                latencies.value_at_quantile(0.5),
+                latencies.value_at_quantile(0.95),
+                latencies.value_at_quantile(0.99),
+                latencies.max(),
+            ],
+            None => [0; 5],
+        };
+        let [mean, p50, p95, p99, max] = micros.map(Duration::from_micros);
         OperationMetrics { kind, ok, failed, indeterminate, mean, p50, p95, p99, max }
     }
 }

@@ -35,19 +35,19 @@ impl StatsReport {
     ) -> StatsReport {
         let all = stored.keys.len() as u64;
         let primaries_by_node = copies_by_node(&stored.keys, ring, 1);
-        let counted = |(id, node): (NodeId, NodeReport)| {
+
+        let mut down_ids = Vec::new();
+        let mut counted = Vec::new();
+        for (id, node) in nodes {
+            if node.state == NodeState::Down {
+                down_ids.push(id);
+            }
             let keys = stored.copies.get(&id).copied().unwrap_or(0);
             let primaries = primaries_by_node.get(&id).copied().unwrap_or(0);
-            NodeReport { keys, primaries, share: primaries as f64 / all.max(1) as f64, ..node }
-        };
-
-        let nodes: Vec<_> = nodes.collect();
-        let down_ids: Vec<NodeId> = nodes
-            .iter()
-            .filter(|(_, node)| node.state == NodeState::Down)
-            .map(|(id, _)| *id)
-            .collect();
-        let mut nodes: Vec<NodeReport> = nodes.into_iter().map(counted).collect();
+            let share = primaries as f64 / all.max(1) as f64;
+            counted.push(NodeReport { keys, primaries, share, ..node });
+        }
+        let mut nodes = counted;
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
 
         // A node without tokens has no share, so it is left out.
@@ -135,8 +135,10 @@ impl ReplicaCopy {
 impl StatusReport {
     /// Reports a node with its share of `ring`. A node that is still joining has none.
     pub fn new(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
-        let owner = ring.owners.iter().find(|owner| owner.id == node.id);
-        let (primary, owns) = owner.map_or((0.0, 0.0), |owner| (owner.primary, owner.effective));
+        let (primary, owns) = match ring.owners.iter().find(|owner| owner.id == node.id) {
+            Some(owner) => (owner.primary, owner.effective),
+            None => (0.0, 0.0),
+        };
         StatusReport { node, primary, owns, host_id }
     }
 }
@@ -164,13 +166,14 @@ impl RingReport {
 
         let labels: BTreeMap<NodeId, &str> =
             members.iter().map(|member| (member.id, &*member.label)).collect();
-        let replicas = |token| {
-            ring.owners(token).as_slice().iter().filter_map(|id| Some(labels.get(id)?.to_string()))
-        };
-        let tokens = ring
-            .tokens()
-            .map(|(token, _)| TokenReport { token: token.0, replicas: replicas(token).collect() });
-        RingReport { owners, tokens: tokens.collect(), epoch, hash: ring.fingerprint() }
+        let mut tokens = Vec::new();
+        for (token, _) in ring.tokens() {
+            let ids = ring.owners(token).as_slice();
+            let replicas =
+                ids.iter().filter_map(|id| labels.get(id)).map(|label| label.to_string());
+            tokens.push(TokenReport { token: token.0, replicas: replicas.collect() });
+        }
+        RingReport { owners, tokens, epoch, hash: ring.fingerprint() }
     }
 }
 
@@ -240,9 +243,10 @@ pub(super) fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
 /// Returns the number of `keys` for which each node is among the first `copies` replicas.
 pub fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<NodeId, u64> {
     let mut counts = BTreeMap::new();
-    for node in keys.iter().flat_map(|key| ring.owners(key.token()).as_slice().iter().take(copies))
-    {
-        *counts.entry(*node).or_default() += 1;
+    for key in keys {
+        for node in ring.owners(key.token()).as_slice().iter().take(copies) {
+            *counts.entry(*node).or_default() += 1;
+        }
     }
     counts
 }
@@ -261,6 +265,7 @@ pub(super) fn balance<'a>(
     members: impl Iterator<Item = NodeLoad<'a>>,
     replicas: usize,
 ) -> (f64, f64) {
+    // Nodes that are down still claim their share, so they are dropped only after it is known.
     let (claims, copies): (Vec<_>, Vec<_>) =
         members.map(|node| ((f64::from(node.tokens), node.zone), node.copies)).unzip();
     let nodes = copies.into_iter().zip(fair_shares(&claims, replicas));

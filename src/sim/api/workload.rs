@@ -124,6 +124,7 @@ impl Workload {
                 Err(Error::Setting { setting, given, least, most })
             }
         };
+
         if options.value_size > max_value {
             return Err(LimitError::Value { len: options.value_size, max: max_value }.into());
         }
@@ -131,25 +132,22 @@ impl Workload {
             Load::Clients(clients) => check("clients", clients as u64, 1, MAX_CLIENTS)?,
             Load::Rate(rate) => {
                 check("`--rate`", rate as u64, 1, MAX_RATE)?;
-                check(
-                    "`--rate` with this `--value-size`",
-                    rate as u64,
-                    1,
-                    MAX_BYTES_PER_SECOND / options.value_size.max(1),
-                )?;
+                let max_rate = MAX_BYTES_PER_SECOND / options.value_size.max(1);
+                check("`--rate` with this `--value-size`", rate as u64, 1, max_rate)?;
             }
         }
+
         check("`--keys`", options.keys, 1, MAX_KEYS)?;
         check("`--retries`", options.retries as u64, 0, MAX_RETRIES)?;
-        check(
-            "`--backoff` in ms",
-            options.backoff.as_micros().div_ceil(1_000),
-            0,
-            (MAX_BACKOFF.as_micros() / 1_000) as usize,
-        )?;
-        let intervals = options
-            .every
-            .map_or(1, |every| options.duration.as_micros().div_ceil(every.as_micros().max(1)));
+
+        let backoff_ms = options.backoff.as_micros().div_ceil(1_000);
+        let max_backoff_ms = (MAX_BACKOFF.as_micros() / 1_000) as usize;
+        check("`--backoff` in ms", backoff_ms, 0, max_backoff_ms)?;
+
+        let intervals = match options.every {
+            Some(every) => options.duration.as_micros().div_ceil(every.as_micros().max(1)),
+            None => 1,
+        };
         check("`--for` divided by `--every`", intervals, 1, MAX_INTERVALS)
     }
 
@@ -210,6 +208,7 @@ impl Workload {
         } else {
             existing
         };
+
         let reads_next = !is_write || self.options.ycsb == Some(Ycsb::F);
         let probe = if is_write && self.options.has_probes { Probe::draw(rng) } else { None };
         WorkloadRequest {
@@ -231,6 +230,7 @@ impl Workload {
         if request.reads_next {
             return (key, KeyAction::Get);
         }
+
         self.writes_begun += 1;
         let unique = format!("{}.{}", self.started.0, self.writes_begun);
         match request.probe {
@@ -255,14 +255,17 @@ impl Workload {
         rng: &mut Rng,
     ) -> Option<(WorkloadRequest, Duration)> {
         let error = match answer {
+            // The read of a read-modify-write has succeeded, so its write follows at once.
             Ok(_) if request.is_write && request.reads_next => {
                 return Some((WorkloadRequest { reads_next: false, ..request }, Duration::ZERO));
             }
             Ok(report) => {
-                self.empty_reads +=
-                    u64::from(matches!(report, OpReport::Read(read) if read.value.is_none()));
-                self.retry_tokens = MAX_RETRY_TOKENS
-                    .min(self.retry_tokens + self.options.retry_budget.unwrap_or(0.0));
+                if matches!(report, OpReport::Read(read) if read.value.is_none()) {
+                    self.empty_reads += 1;
+                }
+                if let Some(earned) = self.options.retry_budget {
+                    self.retry_tokens = MAX_RETRY_TOKENS.min(self.retry_tokens + earned);
+                }
                 if request.is_write {
                     self.keys.on_written(request.key);
                 }
@@ -282,6 +285,7 @@ impl Workload {
             request.retries += 1;
             return Some((request, Duration::from_micros(rng.below(limit.as_micros()))));
         }
+
         // Count only the last error, so that retries do not inflate the tally.
         self.errors.add(error);
         self.end(&request, status, now);
@@ -339,6 +343,7 @@ impl Workload {
         let overall = all.report(OperationKind::Any);
         let threshold = (overall.p50 * STALL_FACTOR).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
+
         let is_closed = matches!(self.options.load, Load::Clients(_));
         // A closed loop keeps the cluster busy until its last answer. The load of an open loop ends
         // with its arrivals.
@@ -353,17 +358,16 @@ impl Workload {
         } else {
             OperationKind::Put
         };
-        let writes = self.writes.report(kind);
-        let increments =
-            self.options.has_probes.then(|| self.increments.report(OperationKind::Increment));
+        let mut operations = vec![self.writes.report(kind)];
+        if self.options.has_probes {
+            operations.push(self.increments.report(OperationKind::Increment));
+        }
+        operations.push(self.reads.report(OperationKind::Get));
+
         ClientsReport {
             options: self.options,
             took,
-            operations: [writes]
-                .into_iter()
-                .chain(increments)
-                .chain([self.reads.report(OperationKind::Get)])
-                .collect(),
+            operations,
             stall: (is_closed && requests > 0).then_some(Stall { requests, threshold, waited }),
             stale: None,
             write_backs: None,

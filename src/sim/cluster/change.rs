@@ -99,7 +99,9 @@ impl ChangeLog {
 
     /// Keeps the progress of a change whose leader gives it up or dies.
     pub(super) fn on_abandoned(&mut self, id: ChangeId, moved: TransferStats, percent: u8) {
-        if let Some(running) = self.running.as_mut().filter(|running| running.id == id) {
+        if let Some(running) = &mut self.running
+            && running.id == id
+        {
             running.moved_before.add_earlier(moved);
             running.percent_before = percent;
         }
@@ -120,7 +122,11 @@ impl ChangeLog {
     }
 
     fn current(&self) -> Option<&ObservedChange> {
-        self.running.as_ref().or(self.retiring.as_ref().map(|(change, _)| change))
+        match (&self.running, &self.retiring) {
+            (Some(running), _) => Some(running),
+            (None, Some((retiring, _))) => Some(retiring),
+            (None, None) => None,
+        }
     }
 
     /// Returns true if no change is in progress or waiting to be retried, and no node has yet to be
@@ -183,8 +189,10 @@ impl ChangeLog {
         let joins = matches!(change, Change::Add(_));
         let observed = ObservedChange::new(id, leader, ChangeOrigin::Operator(change), world.now);
         let observed = ObservedChange { tracker, waiter: Some(waiter), ..observed };
-        for node in observed.nodes().into_iter().filter(|_| !joins) {
-            observers.observe(world, Observation::Leaving(node));
+        if !joins {
+            for node in observed.nodes() {
+                observers.observe(world, Observation::Leaving(node));
+            }
         }
         self.running = Some(observed);
     }
@@ -200,9 +208,11 @@ impl ChangeLog {
     ) -> Option<ObservedChange> {
         let found =
             resumed.map(|id| ObservedChange::new(id, leader, ChangeOrigin::Resumed, world.now));
-        // The new leader finds out by itself which tasks are still needed.
-        let mut change =
-            mem::replace(&mut self.running, found).filter(|orphan| !orphan.origin.is_task())?;
+        let mut change = mem::replace(&mut self.running, found)?;
+        if change.origin.is_task() {
+            // The new leader finds out by itself which tasks are still needed.
+            return None;
+        }
         observers.observe(world, Observation::ChangeTakenOver { leader, from: change.leader });
 
         // An old leader that is paused or partitioned has not abandoned the change yet.
@@ -250,7 +260,10 @@ impl ChangeLog {
         self.has_former_members = world.nodes.keys().any(|id| topology.has_removed(*id))
             && !topology.nodes().is_empty()
             && !world.is_topology_durable();
-        (!self.has_former_members).then(|| world.remove_former_members(observers))
+        if self.has_former_members {
+            return None;
+        }
+        Some(world.remove_former_members(observers))
     }
 
     /// Finds a node that is about to die, and saves the progress of a change that it leads.
@@ -264,9 +277,13 @@ impl ChangeLog {
 
     /// Takes the repair that was lost with its leader, if the present leader is idle.
     pub(super) fn take_retry(&mut self, world: &World) -> Option<(NodeId, ChangeWaiter)> {
-        let is_free = self.running.is_none() && world.topology.stage().is_none();
-        let leader =
-            world.ready_leader().filter(|leader| is_free && world.takes_commands(*leader))?;
+        if self.running.is_some() || world.topology.stage().is_some() {
+            return None;
+        }
+        let leader = world.ready_leader()?;
+        if !world.takes_commands(leader) {
+            return None;
+        }
         Some((leader, self.retry.take()?))
     }
 
@@ -294,7 +311,9 @@ impl ChangeLog {
         );
 
         match (origin, outcome) {
-            (ChangeOrigin::Task(task), outcome) => _ = self.tasks.insert(*task, outcome),
+            (ChangeOrigin::Task(task), outcome) => {
+                self.tasks.insert(*task, outcome);
+            }
             (ChangeOrigin::Resumed, _) => {}
             (ChangeOrigin::Operator(asked), ChangeOutcome::Aborted { silent }) => {
                 let error = aborted(world, &change, asked, silent);
@@ -302,8 +321,8 @@ impl ChangeLog {
             }
             (ChangeOrigin::Operator(asked), ChangeOutcome::Complete(moved)) => {
                 let confirmed = outcome::check_confirmed(asked, &moved, &|node| world.label(node));
-                if confirmed.is_ok() && change.tracker.is_some() && !matches!(asked, Change::Add(_))
-                {
+                let is_removal = change.tracker.is_some() && !matches!(asked, Change::Add(_));
+                if confirmed.is_ok() && is_removal {
                     let nodes = change.nodes();
                     let mut lost = Vec::new();
                     if matches!(asked, Change::ForceRemove(_)) {
@@ -349,11 +368,8 @@ impl ChangeLog {
         observers: &mut Observers,
     ) -> bool {
         let Some((change, _)) = &self.retiring else { return false };
-        if change
-            .nodes()
-            .into_iter()
-            .any(|node| world.clients.coordinated_by(node).next().is_some())
-        {
+        let has_clients = |node| world.clients.coordinated_by(node).next().is_some();
+        if change.nodes().into_iter().any(has_clients) {
             return false;
         }
 
@@ -435,7 +451,7 @@ impl ObservedChange {
 /// it.
 pub(super) fn machine<'a>(world: &'a World, change: &ObservedChange) -> Option<&'a RingChange> {
     let (id, machine) = world.agent(change.leader)?.change()?;
-    (id == change.id).then_some(machine)
+    if id == change.id { Some(machine) } else { None }
 }
 
 /// Starts tracking a change, if nodes join or leave in it.
@@ -494,11 +510,13 @@ mod tests {
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         await_leader(&mut cluster).unwrap();
         cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
+
         let removal = AdminCommand::RemoveNodes { labels: vec!["node1".to_owned()], force: false };
         let mut job = cluster.start_admin(removal).unwrap();
         assert!(job.poll(&mut cluster).is_pending());
         cluster.restart_process("node2").unwrap();
         cluster.advance(Duration::from_secs(10));
+
         let std::task::Poll::Ready(Err(error)) = job.poll(&mut cluster) else {
             panic!("the job has not failed")
         };

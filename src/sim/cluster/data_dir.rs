@@ -92,6 +92,8 @@ impl ClusterDir {
         } else {
             logs.into_iter().map(open).collect()
         };
+
+        // Whether an incomplete log matters is known only once the newest topology is.
         for (label, opened) in opened {
             if let Err(error) = opened.and_then(|(store, state)| scan.add(&label, store, state)) {
                 incomplete.defer(&label, error)?;
@@ -103,7 +105,9 @@ impl ClusterDir {
         let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
         incomplete.refuse_needed(&members)?;
         if scan.newest.is_none() {
-            if let Some(label) = scan.emptied.take().filter(|_| self.directory.has_nodes()) {
+            if let Some(label) = scan.emptied.take()
+                && self.directory.has_nodes()
+            {
                 return Err(StorageError::NothingIntact { label });
             }
             directory::expect_empty_cluster(Some(&self.directory), &without_wal)?;
@@ -128,25 +132,30 @@ impl ClusterScan {
         self.time = self.time.max(state.time);
         self.clock = self.clock.max(state.clock);
         let vote = state.ballot.as_deref().and_then(HardState::decode);
-        self.term = self.term.max(vote.as_ref().map_or(0, |vote| vote.term));
+        if let Some(vote) = &vote {
+            self.term = self.term.max(vote.term);
+        }
 
         let topology = state.topology.as_deref().and_then(|encoded| self.cache.decode(encoded));
         if let Some(topology) = &topology {
             let end = WalState::new(topology.epoch(), &topology.encode(), state.wal.last_sequence);
             self.closed.check(label, end, state.recovering)?;
-            let appointment =
-                vote.as_ref().and_then(|vote| vote.appointment_after(topology.epoch())).cloned();
-            self.appointment =
-                self.appointment.take().into_iter().chain(appointment).max_by_key(|it| it.epoch());
+            if let Some(vote) = &vote
+                && let Some(appointment) = vote.appointment_after(topology.epoch())
+            {
+                let known = self.appointment.as_ref();
+                if known.is_none_or(|known| known.epoch() <= appointment.epoch()) {
+                    self.appointment = Some(Arc::clone(appointment));
+                }
+            }
         } else if state.recovering {
             self.emptied = Some(label.to_owned());
         }
 
-        // `None` is below every epoch, so a log without a topology never wins.
-        if self.newest.as_ref().map(|newest| newest.epoch())
-            < topology.as_ref().map(|topology| topology.epoch())
+        if let Some(topology) = topology
+            && self.newest.as_ref().is_none_or(|newest| newest.epoch() < topology.epoch())
         {
-            self.newest = topology;
+            self.newest = Some(topology);
         }
         self.logs.insert(label.to_owned(), state.wal.clone());
         // An empty log may yet be marked as lost, which only the next opening sees.
@@ -163,8 +172,8 @@ impl ClusterScan {
         let record = newest.record();
         // The former voters start too. They must know of the appointment, or they would elect a
         // leader of their own.
-        if let Some(appointment) =
-            self.appointment.take().filter(|it| it.epoch() > record.epoch.next())
+        if let Some(appointment) = self.appointment.take()
+            && appointment.epoch() > record.epoch.next()
         {
             self.newest = Some(appointment);
         } else if record.voters.is_empty() && !record.members.is_empty() {
@@ -236,13 +245,7 @@ pub(super) fn recover(
     }
 
     let Some(newest) = scan.newest else { return Ok(()) };
-    // The next leader may also commit a change that was only proposed.
-    let proposals = cluster
-        .world
-        .agents()
-        .filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
-    let current = proposals.chain([&newest]).filter(|topology| topology.epoch() >= newest.epoch());
-    let unfinished = current.filter(|it| it.stage().is_some()).max_by_key(|it| it.epoch()).cloned();
+    let unfinished = unfinished_change(&cluster.world, &newest);
     hurry_election(cluster);
     // All nodes have the newest topology now, which completes a clearing that only some logs had.
     cluster.observers.checkers.acks.on_cleared(newest.record().cleared_before);
@@ -261,9 +264,9 @@ pub(super) fn recover(
     }
     let mut timer = WaitTimer::new(cluster.world.now);
     cluster.run_until(|cluster| poll_change(cluster, &mut timer, cluster.changes.is_idle()))?;
-    report
-        .notes
-        .extend(unfinished.into_iter().flat_map(|found| resumed_change_notes(cluster, &found)));
+    if let Some(found) = unfinished {
+        report.notes.extend(resumed_change_notes(cluster, &found));
+    }
 
     let nodes = cluster.world.ids_where(|_, _| true);
     let mut timer = WaitTimer::new(cluster.world.now);
@@ -272,13 +275,26 @@ pub(super) fn recover(
     Ok(())
 }
 
+/// Returns the latest topology from `newest` on in which a ring change is in progress.
+fn unfinished_change(world: &World, newest: &Arc<Topology>) -> Option<Arc<Topology>> {
+    // The next leader may also commit a change that was only proposed.
+    let proposals =
+        world.agents().filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
+    proposals
+        .chain([newest])
+        .filter(|topology| topology.epoch() >= newest.epoch() && topology.stage().is_some())
+        .max_by_key(|topology| topology.epoch())
+        .cloned()
+}
+
 /// Says how the ring change has ended that was in progress in the topology that was `found`.
 fn resumed_change_notes(cluster: &mut Cluster, found: &Topology) -> Vec<String> {
     let TopologyRecord { members: old, change: Some((_, new)), dead, .. } = found.record() else {
         return Vec::new();
     };
     let changed = found.nodes().into_iter().filter(|node| old.contains(node) != new.contains(node));
-    let nodes = list(&changed.map(|node| node.label).collect::<Vec<_>>());
+    let labels: Vec<_> = changed.map(|node| node.label).collect();
+    let nodes = list(&labels);
     let change = if new.len() > old.len() { "join" } else { "removal" };
     if cluster.world.ring_members() != new {
         return vec![format!("the unfinished {change} of {nodes} was rolled back")];
@@ -286,10 +302,8 @@ fn resumed_change_notes(cluster: &mut Cluster, found: &Topology) -> Vec<String> 
 
     let mut notes = vec![format!("the unfinished {change} of {nodes} is now complete")];
     if !dead.is_empty() {
-        notes.extend(lost_keys_note(
-            &nodes,
-            &cluster.observers.checkers.write_off(&cluster.world, dead),
-        ));
+        let lost = cluster.observers.checkers.write_off(&cluster.world, dead);
+        notes.extend(lost_keys_note(&nodes, &lost));
     }
     notes
 }
@@ -304,12 +318,8 @@ fn find_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Resu
 
         // A member's log holds at least a topology, so an empty log is not the one that it left,
         // unless recovery has just set all of it aside, and recorded that loss.
-        match scan
-            .logs
-            .get(label)
-            .filter(|log| log.records > 0 || log.set_aside.is_some() || is_joiner)
-        {
-            Some(log) => {
+        match scan.logs.get(label) {
+            Some(log) if log.records > 0 || log.set_aside.is_some() || is_joiner => {
                 report.notes.extend(log.note(label));
                 report.recovered.push((label.to_owned(), log.records));
             }
@@ -320,7 +330,7 @@ fn find_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Resu
             {
                 world.dir.directory.vacate_if_removed(label)?;
             }
-            None => report.notes.push(world.replace_log(label)?),
+            _ => report.notes.push(world.replace_log(label)?),
         }
     }
     Ok(())
@@ -389,11 +399,8 @@ fn start_recovered(
 /// still serve.
 fn fence(cluster: &mut Cluster, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
     cluster.with_node(id, |node, now| node.adopt(now, topology));
-    let is_durable = cluster
-        .world
-        .process(id)
-        .is_none_or(|process| process.replica().commit(Durability::Synced).is_ok());
-    if is_durable {
+    let Some(process) = cluster.world.process(id) else { return Ok(()) };
+    if process.replica().commit(Durability::Synced).is_ok() {
         return Ok(());
     }
 

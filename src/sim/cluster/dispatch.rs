@@ -62,9 +62,11 @@ impl Cluster {
                     self.world.queue.schedule(self.world.now + down_for, SimEvent::Reboot { node });
                 }
             }
-            // The node may have been started or removed meanwhile, and its disk may fail.
             SimEvent::Reboot { node } => {
-                drop(self.start_admin(AdminCommand::Restart { label: self.world.label(node) }))
+                let restart = AdminCommand::Restart { label: self.world.label(node) };
+                // An error is expected: the node may have been started or removed meanwhile, and
+                // its disk may fail.
+                drop(self.start_admin(restart));
             }
             SimEvent::ClientTimeout(id) => {
                 self.end_request(|clients| clients.on_client_timeout(id))
@@ -179,9 +181,8 @@ impl Cluster {
         }
         self.world.ready_term = term;
 
-        if let Some(complete) =
-            self.changes.take_over(&self.world, &mut self.observers, leader, resumed)
-        {
+        let complete = self.changes.take_over(&self.world, &mut self.observers, leader, resumed);
+        if let Some(complete) = complete {
             self.end_change(complete, ChangeOutcome::Complete(TransferStats::default()));
         }
 
@@ -191,15 +192,16 @@ impl Cluster {
     }
 
     fn end_change(&mut self, change: ObservedChange, outcome: ChangeOutcome) {
-        if let Some(removal) =
-            self.changes.end(&mut self.world, &mut self.observers, change, outcome)
-        {
+        let removal = self.changes.end(&mut self.world, &mut self.observers, change, outcome);
+        if let Some(removal) = removal {
             for id in &removal.nodes {
                 if let Some(host) = self.world.nodes.get_mut(id) {
                     host.is_retiring = true;
                 }
                 self.with_node(*id, Node::leave);
             }
+
+            // The removal ends only when the leaving nodes have answered their clients.
             self.changes.retire(&self.world, &mut self.observers, removal);
             if !self.changes.finish_retirement(&mut self.world, &mut self.observers) {
                 return;
@@ -262,15 +264,16 @@ impl Cluster {
 
         // A coordinator can refuse a request at once. The caller then gets the error instead of an
         // id.
-        self.replies.take_error(id).map_or(Ok(id), Err)
+        match self.replies.take_error(id) {
+            Some(error) => Err(error),
+            None => Ok(id),
+        }
     }
 
     /// Gives a request to its coordinator, unless the client has given up.
     fn on_client_request(&mut self, id: OperationId) {
-        let Some(coordinator) = self.world.clients.open.get(&id).map(|client| client.coordinator)
-        else {
-            return;
-        };
+        let Some(client) = self.world.clients.open.get(&id) else { return };
+        let coordinator = client.coordinator;
         let now = self.world.now_at(coordinator);
 
         let Some(client) = self.world.clients.open.get_mut(&id) else { return };
@@ -283,17 +286,17 @@ impl Cluster {
         }
 
         let request = client.request.clone();
-        if self.with_node(coordinator, |node, now| node.request(now, id, request)).is_none() {
+        let delivered = self.with_node(coordinator, |node, now| node.request(now, id, request));
+        if delivered.is_none() {
             self.end_request(|clients| clients.finish(id, Err(Error::NoNodes)));
         }
     }
 
     /// Calls `reply`, which returns true if it has answered a client.
     fn end_request(&mut self, reply: impl FnOnce(&mut Clients) -> bool) {
+        let has_answered = reply(&mut self.clients());
         // This may have been the last client of a node that has left the ring.
-        if reply(&mut self.clients())
-            && self.changes.finish_retirement(&mut self.world, &mut self.observers)
-        {
+        if has_answered && self.changes.finish_retirement(&mut self.world, &mut self.observers) {
             self.retry_change();
         }
     }

@@ -94,12 +94,8 @@ pub(super) fn is_electing(world: &World) -> bool {
         world.agent(id).and_then(Agent::leader).is_some_and(|leader| world.is_ready_to_lead(leader))
     };
     let is_writing = |id| world.store(id).is_some_and(|store| !store.staged_records().is_empty());
-    world
-        .topology
-        .record()
-        .voters
-        .iter()
-        .any(|&id| world.is_readable(id) && (!follows(id) || is_writing(id)))
+    let voters = &world.topology.record().voters;
+    voters.iter().any(|&id| world.is_readable(id) && (!follows(id) || is_writing(id)))
 }
 
 pub(super) fn find_misjudged(world: &World) -> Option<(NodeId, NodeId)> {

@@ -135,9 +135,13 @@ impl<'a> Inspector<'a> {
         let world = self.world;
         let leaders = observers(world).filter(|(_, agent)| agent.election().is_leader());
         let leader = leaders.map(|(id, _)| id).max_by_key(|id| world.term_of(*id));
-        let newest =
-            observers(world).map(|(id, _)| world.term_of(id)).max().unwrap_or(world.ready_term);
-        let term = leader.map_or(newest, |id| world.term_of(id));
+        let term = match leader {
+            Some(leader) => world.term_of(leader),
+            None => {
+                let terms = observers(world).map(|(id, _)| world.term_of(id));
+                terms.max().unwrap_or(world.ready_term)
+            }
+        };
 
         // The term must match too, because one node may lead in several terms.
         let knows = |agent: &Agent| {
@@ -160,7 +164,7 @@ impl<'a> Inspector<'a> {
             lost_votes: world.labels_of(members.filter(|id| world.has_lost_vote(**id))),
             known_to: world.labels_of(informed.iter().map(|(id, _)| id)),
             others: others.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
-            absence: leader.is_none().then(|| no_leader_reason(world)),
+            absence: if leader.is_none() { Some(no_leader_reason(world)) } else { None },
         }
     }
 
@@ -171,9 +175,8 @@ impl<'a> Inspector<'a> {
     /// E133 for an unknown node, E136 for one that is down or paused.
     pub(crate) fn member_views(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         let world = self.world;
-        let only = seen_by.map(|label| find_observer(world, label)).transpose()?;
-        let observers: Vec<_> = match only {
-            Some(only) => vec![only],
+        let observers: Vec<_> = match seen_by {
+            Some(label) => vec![find_observer(world, label)?],
             None => observers(world).collect(),
         };
 
@@ -182,7 +185,10 @@ impl<'a> Inspector<'a> {
             for MemberView { node, label, state, phi, incarnation, epoch, .. } in
                 agent.view(world.monotonic())
             {
-                let id = label.map_or_else(|| world.label(node), |label| label.to_string());
+                let id = match label {
+                    Some(label) => label.to_string(),
+                    None => world.label(node),
+                };
                 let as_seen_by = world.label(observer);
                 rows.insert(
                     (node, observer),
@@ -200,16 +206,15 @@ impl<'a> Inspector<'a> {
                 "its view is not shown",
                 "their views are not shown",
             );
-            let paused = world.processes().filter(|(id, _)| world.faults.is_paused(*id));
-            notes.extend(
-                paused.map(|(id, _)| {
-                    format!("{} is paused, so its view is not shown", world.label(id))
-                }),
-            );
+            for (id, _) in world.processes() {
+                if world.faults.is_paused(id) {
+                    notes.push(format!("{} is paused, so its view is not shown", world.label(id)));
+                }
+            }
         }
-        notes.extend(
-            observers.iter().filter_map(|(id, _)| outage_note(&world.label(*id), world.state(*id))),
-        );
+        for &(id, _) in &observers {
+            notes.extend(outage_note(&world.label(id), world.state(id)));
+        }
 
         Ok(MembersReport {
             members: rows.into_values().collect(),
@@ -289,39 +294,26 @@ impl<'a> Inspector<'a> {
         };
         let limit = limit.min(MAX_ROWS);
 
-        let mut obsolete = ObsoleteRecords::default();
-        let mut tail = VecDeque::new();
-        let mut last = 0;
-        let mut position: usize = 0;
-        let mut hidden = 0;
-        let mut add = |record: Record| {
-            obsolete.push(&record.body);
-            last = record.sequence;
-            if all || matches!(&record.body, RecordBody::Version { key, .. } if !key.is_ballot()) {
-                tail.push_back((position, record));
-            } else {
-                hidden += 1;
-            }
-            position += 1;
-            if tail.len() > limit {
-                tail.pop_front();
-            }
-        };
+        // Read the records on the disk, then those that are staged but not written yet.
+        let mut scan = LogScan { limit, shows_all: all, ..LogScan::default() };
         let mut follower = WalFollower::default();
         follower.read_each(
             &*world.dir.disk(),
             &world.wal_identity(host),
             usize::MAX,
             &mut |record| {
-                add(record);
+                scan.add(record);
                 world.check_interrupt().is_ok()
             },
         );
         world.check_interrupt()?;
         let staged = world.store(id).map(Store::staged_records).unwrap_or_default();
         let unwritten = staged.len() as u64;
-        staged.into_iter().for_each(add);
+        for record in staged {
+            scan.add(record);
+        }
 
+        let LogScan { obsolete, tail, last, hidden, .. } = scan;
         let obsolete = obsolete.finish();
         let written = last - unwritten;
         Ok(LogReport {
@@ -404,20 +396,20 @@ impl<'a> Inspector<'a> {
         kind: Option<&str>,
     ) -> Result<Vec<EventReport>, Error> {
         let node = node.map(|label| self.world.find(label)).transpose()?;
-        let named = |name: &str| {
-            EventKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name))
+        let kind = match kind {
+            Some(name) => {
+                let named =
+                    EventKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name));
+                if named.is_none() {
+                    return Ok(Vec::new());
+                }
+                named
+            }
+            None => None,
         };
-        let kind = match kind.map(named) {
-            Some(None) => return Ok(Vec::new()),
-            kind => kind.flatten(),
-        };
-        Ok(self
-            .observers
-            .trace
-            .latest(limit, node, kind)
-            .into_iter()
-            .map(|event| event_report(self.world, event))
-            .collect())
+
+        let events = self.observers.trace.latest(limit, node, kind);
+        Ok(events.into_iter().map(|event| event_report(self.world, event)).collect())
     }
 
     /// Returns the messages of all operations on `key` that are still in the trace, in the order of
@@ -464,6 +456,43 @@ impl<'a> Inspector<'a> {
     }
 }
 
+/// A pass over the records of a log, for [`Inspector::log_report`].
+#[derive(Default)]
+struct LogScan {
+    /// The most records that the tail keeps.
+    limit: usize,
+    /// False if the tail keeps only writes.
+    shows_all: bool,
+    obsolete: ObsoleteRecords,
+    /// The last records, each with its position in the log.
+    tail: VecDeque<(usize, Record)>,
+    /// The sequence number of the last record.
+    last: u64,
+    /// The position of the next record.
+    position: usize,
+    /// The number of records that were left out because they are not writes.
+    hidden: u64,
+}
+
+impl LogScan {
+    fn add(&mut self, record: Record) {
+        self.obsolete.push(&record.body);
+        self.last = record.sequence;
+
+        let is_write = matches!(&record.body, RecordBody::Version { key, .. } if !key.is_ballot());
+        if self.shows_all || is_write {
+            self.tail.push_back((self.position, record));
+        } else {
+            self.hidden += 1;
+        }
+        self.position += 1;
+
+        if self.tail.len() > self.limit {
+            self.tail.pop_front();
+        }
+    }
+}
+
 pub(super) fn stats_of(world: &World, stored: &StoredKeys) -> StatsReport {
     let members = world.topology.nodes();
     let has_zones = has_zones(&members);
@@ -499,8 +528,8 @@ pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String>
     let owned = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
     let mut by_reason = BTreeMap::<_, Vec<String>>::new();
     for (id, label, _) in world.running() {
-        let [owned, held] =
-            [&owned, &stored.copies].map(|counts| counts.get(&id).copied().unwrap_or(0));
+        let owned = owned.get(&id).copied().unwrap_or(0);
+        let held = stored.copies.get(&id).copied().unwrap_or(0);
         let copies = if owned.abs_diff(held) == 1 { "copy" } else { "copies" };
         let difference = match held.cmp(&owned) {
             Ordering::Less => format!("{label} lacks {} {copies}", owned - held),

@@ -69,9 +69,13 @@ impl Cluster {
 
         let mut acknowledged = 0;
         for id in puts {
-            let reply =
-                self.run_until(|it| it.clients().poll(id).map_or(Poll::Pending, Poll::Ready));
-            acknowledged += u64::from(reply.is_ok());
+            let reply = self.run_until(|cluster| match cluster.clients().poll(id) {
+                Some(reply) => Poll::Ready(reply),
+                None => Poll::Pending,
+            });
+            if reply.is_ok() {
+                acknowledged += 1;
+            }
         }
         acknowledged
     }

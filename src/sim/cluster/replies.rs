@@ -105,7 +105,9 @@ impl Replies {
         answer: Result<OpReport, Error>,
     ) {
         match self.in_flight.remove(&id) {
-            None => _ = self.ready.insert(id, Box::new(answer)),
+            None => {
+                self.ready.insert(id, Box::new(answer));
+            }
             Some(request) => {
                 history.on_answer(id, &answer, world.now);
                 self.ended.push_back((request, answer));
@@ -115,35 +117,44 @@ impl Replies {
 
     /// Describes the requests that are still in flight, the oldest first.
     pub(super) fn describe_in_flight(&self, world: &World, trace: &Trace) -> Vec<InFlightReport> {
-        let describe = |(id, request): (&OperationId, &StoppedRequest)| {
-            let coordinator = world.clients.open.get(id)?.coordinator;
-            let mut intents: Vec<IntentReport> = match &request.action {
-                KeyAction::Transaction(transaction) => transaction
-                    .writes
-                    .iter()
-                    .map(|(key, write)| intents_of(world, key, write))
-                    .collect(),
-                _ => Vec::new(),
-            };
-            intents.sort_by(|a, b| a.key.cmp(&b.key));
-            let is_running =
-                world.process(coordinator).is_some_and(|process| process.node.owes_answer(*id));
-            Some(InFlightReport {
-                operation: request.operation,
-                key: request.key.bytes().to_vec(),
-                transaction: if let Some(RequestSender::Commit(name)) = &request.sender {
-                    Some(name.clone())
-                } else {
-                    None
-                },
-                coordinator: world.label(coordinator),
-                is_orphan: !is_running && !world.faults.is_paused(coordinator),
-                phase: trace.phases(*id).pop().map(|last| last.phase.name()),
-                intents,
-            })
-        };
-        self.in_flight.iter().filter_map(describe).collect()
+        self.in_flight
+            .iter()
+            .filter_map(|(id, request)| describe_request(world, trace, *id, request))
+            .collect()
     }
+}
+
+/// Describes a stopped request. Returns `None` if its client no longer waits.
+fn describe_request(
+    world: &World,
+    trace: &Trace,
+    id: OperationId,
+    request: &StoppedRequest,
+) -> Option<InFlightReport> {
+    let coordinator = world.clients.open.get(&id)?.coordinator;
+
+    let mut intents = Vec::new();
+    if let KeyAction::Transaction(transaction) = &request.action {
+        for (key, write) in &transaction.writes {
+            intents.push(intents_of(world, key, write));
+        }
+    }
+    intents.sort_by(|a, b| a.key.cmp(&b.key));
+
+    let transaction = match &request.sender {
+        Some(RequestSender::Commit(name)) => Some(name.clone()),
+        _ => None,
+    };
+    let is_running = world.process(coordinator).is_some_and(|process| process.node.owes_answer(id));
+    Some(InFlightReport {
+        operation: request.operation,
+        key: request.key.bytes().to_vec(),
+        transaction,
+        coordinator: world.label(coordinator),
+        is_orphan: !is_running && !world.faults.is_paused(coordinator),
+        phase: trace.phases(id).pop().map(|last| last.phase.name()),
+        intents,
+    })
 }
 
 fn intents_of(world: &World, key: &Key, write: &KeyWrite) -> IntentReport {

@@ -44,16 +44,14 @@ impl Clients<'_> {
         let id = OperationId(self.world.clients.next_operation);
         let is_write = op.is_write();
         let levels = self.world.config.levels;
-        let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read });
+        let default_level = if is_write { levels.write } else { levels.read };
+        let level = options.level.unwrap_or(default_level);
+
         let coordinator =
             choose_coordinator(self.world, &key, is_write, level, options.via.as_deref());
+        // The history names the coordinator even if it is too busy to take the request.
         self.observers.history.coordinator = coordinator.as_ref().ok().copied();
-        let coordinator = coordinator.and_then(|node| match self.world.nodes.get(&node) {
-            Some(host) if host.in_flight >= MAX_IN_FLIGHT => {
-                Err(Error::Busy { in_flight: host.in_flight })
-            }
-            _ => Ok(node),
-        });
+        let coordinator = coordinator.and_then(|node| check_not_busy(self.world, node));
 
         // A wrong name or an empty cluster is the user's mistake, and does not count as a failed
         // operation.
@@ -69,11 +67,10 @@ impl Clients<'_> {
         self.world.clients.next_operation += 1;
         self.world.clients.counts.issued += 1;
 
-        let epoch = self
-            .world
-            .process(coordinator)
-            .map(|process| process.replica().topology_epoch())
-            .unwrap_or_default();
+        let epoch = match self.world.process(coordinator) {
+            Some(process) => process.replica().topology_epoch(),
+            None => Default::default(),
+        };
         let timeout = op.timeout(self.world.config.timeout);
         let request = ClientRequest {
             key,
@@ -149,14 +146,17 @@ impl Clients<'_> {
         let Some(client) = self.world.clients.open.get(&id) else { return false };
         let took = self.world.now.duration_since(client.started);
         let facts = CoordinatorFacts { world: self.world, coordinator: node };
-        let report =
-            conclusion.map(|values| OpReport::Committed(TransactionReport { values, took }));
-        self.finish(id, report.map_err(|error| outcome::transaction_error(error, node, &facts)))
+        let report = match conclusion {
+            Ok(values) => Ok(OpReport::Committed(TransactionReport { values, took })),
+            Err(error) => Err(outcome::transaction_error(error, node, &facts)),
+        };
+        self.finish(id, report)
     }
 
     /// Ends an operation whose coordinator has not replied by the deadline. Its effect is unknown.
     pub(super) fn on_client_timeout(&mut self, id: OperationId) -> bool {
-        timeout_error(self.world, id).is_some_and(|error| self.finish(id, Err(error)))
+        let Some(error) = timeout_error(self.world, id) else { return false };
+        self.finish(id, Err(error))
     }
 
     /// Counts and records an answer, and delivers it to the client. Returns false if the client has
@@ -178,6 +178,7 @@ impl Clients<'_> {
         self.observers
             .observe(self.world, Observation::Answered { id, client: &client, answer: &answer });
 
+        // An answer that no simulated client takes belongs to the caller.
         if !self.workload.on_answer(self.world, self.observers, id, &answer, took) {
             self.replies.insert(self.world, &mut self.observers.history, id, answer);
         }
@@ -219,17 +220,38 @@ fn choose_coordinator(
     }
 
     let replicas = world.topology.replicas(key.token()).as_slice();
-    let serving =
-        || replicas.iter().filter(|id| world.nodes.get(id).is_some_and(|host| host.is_serving()));
-    match serving().find(|id| !world.is_known_to_hang(**id)).or_else(|| serving().next()) {
-        Some(first) => Ok(*first),
-        None if replicas.is_empty() => Err(Error::NoNodes),
-        None => {
-            let missing = replicas
-                .iter()
-                .map(|&id| (world.label(id), why_silent(world, id, None).unwrap_or(Absence::Down)));
-            let needed = level.need(replicas.len());
-            Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect() })
+    if replicas.is_empty() {
+        return Err(Error::NoNodes);
+    }
+
+    let mut first_hanging = None;
+    for &id in replicas {
+        if !world.nodes.get(&id).is_some_and(|host| host.is_serving()) {
+            continue;
         }
+        if !world.is_known_to_hang(id) {
+            return Ok(id);
+        }
+        first_hanging.get_or_insert(id);
+    }
+    if let Some(id) = first_hanging {
+        return Ok(id);
+    }
+
+    let missing = replicas
+        .iter()
+        .map(|&id| (world.label(id), why_silent(world, id, None).unwrap_or(Absence::Down)))
+        .collect();
+    let needed = level.need(replicas.len());
+    Err(Error::NoQuorum { is_write, needed, reachable: 0, missing })
+}
+
+/// Returns `node`, unless it already coordinates [`MAX_IN_FLIGHT`] operations.
+fn check_not_busy(world: &World, node: NodeId) -> Result<NodeId, Error> {
+    match world.nodes.get(&node) {
+        Some(host) if host.in_flight >= MAX_IN_FLIGHT => {
+            Err(Error::Busy { in_flight: host.in_flight })
+        }
+        _ => Ok(node),
     }
 }

@@ -37,7 +37,10 @@ impl Cluster {
     /// Runs events until a started operation has finished.
     #[doc(hidden)]
     pub fn wait(&mut self, id: OperationId) -> Result<OpReport, Error> {
-        self.run_until(|cluster| cluster.take_answer(id).map_or(Poll::Pending, Poll::Ready))
+        self.run_until(|cluster| match cluster.take_answer(id) {
+            Some(answer) => Poll::Ready(answer),
+            None => Poll::Pending,
+        })
     }
 
     /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event. An
@@ -120,29 +123,31 @@ impl Cluster {
                 break;
             }
         }
-        self.inspect()
-            .last_events((self.observers.trace.total() - before) as usize, None, None)
-            .unwrap_or_default()
+
+        let added = (self.observers.trace.total() - before) as usize;
+        self.inspect().last_events(added, None, None).expect("only a node filter can fail")
     }
 
     /// Runs events until the current operations have heard from all their replicas or timed out.
     #[doc(hidden)]
     pub fn finish_operations(&mut self) {
-        let running = |cluster: &Cluster| {
-            let processes =
-                cluster.world.processes().filter(|(id, _)| cluster.world.is_responsive(*id));
-            let operations = processes.flat_map(|(_, process)| process.node.operations());
-            operations.filter(|operation| *operation != OperationId::BACKGROUND).collect::<Vec<_>>()
-        };
-
         // Operations that start later are not waited for. Simulated clients would keep starting new
         // ones.
-        let newest = running(self).into_iter().max();
-        while running(self).into_iter().any(|operation| Some(operation) <= newest) {
+        let Some(newest) = self.running_operations().max() else { return };
+        while self.running_operations().any(|operation| operation <= newest) {
             if !self.step_until_stop() {
                 break;
             }
         }
+    }
+
+    /// Returns the client operations that the responsive nodes coordinate.
+    fn running_operations(&self) -> impl Iterator<Item = OperationId> {
+        self.world
+            .processes()
+            .filter(|(id, _)| self.world.is_responsive(*id))
+            .flat_map(|(_, process)| process.node.operations())
+            .filter(|operation| *operation != OperationId::BACKGROUND)
     }
 
     /// Stops the simulated clients from sending, and runs events until their last request has
@@ -167,19 +172,18 @@ impl Cluster {
             *self.observers.effects.get_or_insert_with(Effects::for_opening);
         let deadline = self.world.now + MAX_WAIT;
 
-        let awaits_replica = |Cluster { world, observers, workload, .. }: &Cluster| {
-            observers
-                .effects
-                .as_ref()
-                .is_some_and(|effects| effects.awaits_replica(world, workload.is_running()))
-        };
         // Like the wait for the client's answer, this short one ignores Ctrl-C.
-        while awaits_replica(self) && self.step_before(deadline) {}
-        while needs_leader
-            && is_electing(&self.world)
-            && !self.is_interrupted()
-            && self.step_before(deadline)
-        {}
+        while self.awaits_replica() {
+            if !self.step_before(deadline) {
+                break;
+            }
+        }
+
+        while needs_leader && is_electing(&self.world) {
+            if self.is_interrupted() || !self.step_before(deadline) {
+                break;
+            }
+        }
 
         // A search takes O(nodes²), so it is not repeated after each event.
         while needs_gossip && let Some((observer, node)) = find_misjudged(&self.world) {
@@ -189,6 +193,11 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    fn awaits_replica(&self) -> bool {
+        let Some(effects) = &self.observers.effects else { return false };
+        effects.awaits_replica(&self.world, self.workload.is_running())
     }
 
     /// Stops the clients, gives requests, hints and a ring change up to ten virtual seconds to
@@ -216,12 +225,16 @@ impl Cluster {
             let _ = store.finish_compactions(|| self.is_interrupted());
         }
 
-        // A log on a full disk has synced what it acknowledged.
-        let failed = healthy.into_iter().filter(|id| self.world.has_real_disk_failure(*id));
-        let error = failed
-            .filter_map(|id| self.world.wal_error(id))
-            .find(|it| it.code() != ErrorCode::DiskFull);
-        error.map_or(Ok(()), |error| Err(error.into()))
+        for id in healthy {
+            // A log on a full disk has synced what it acknowledged.
+            if self.world.has_real_disk_failure(id)
+                && let Some(error) = self.world.wal_error(id)
+                && error.code() != ErrorCode::DiskFull
+            {
+                return Err(error.into());
+            }
+        }
+        Ok(())
     }
 
     fn has_unfinished_work(&self) -> bool {

@@ -122,16 +122,16 @@ impl WorkloadState {
             busiest: None,
         });
         if options.every.is_some() {
-            observers
-                .faults
-                .insert(FaultLog::new(world.now))
-                .update(world.now, world.disturbances());
+            let faults = observers.faults.insert(FaultLog::new(world.now));
+            faults.update(world.now, world.disturbances());
         }
 
         clients.schedule_interval_end(world);
         match options.load {
             Load::Clients(count) => {
-                (0..count).for_each(|_| clients.schedule(world, world.now, None))
+                for _ in 0..count {
+                    clients.schedule(world, world.now, None);
+                }
             }
             Load::Rate(rate) => clients.schedule_arrival(world, rate),
         }
@@ -156,7 +156,8 @@ impl WorkloadState {
     /// Returns the successes per second of the last run that has ended, unless it is one of the
     /// first `earlier_runs`.
     pub fn goodput_after(&self, earlier_runs: u64) -> Option<f64> {
-        self.last_goodput.filter(|(run, _)| *run > earlier_runs).map(|(_, goodput)| goodput)
+        let (run, goodput) = self.last_goodput?;
+        if run > earlier_runs { Some(goodput) } else { None }
     }
 
     /// Ends an interval of the clients' report.
@@ -191,7 +192,10 @@ impl WorkloadState {
         };
 
         let (key, action) = clients.workload.attempt(&request);
-        let key = clients.other_key(request.key).map_or_else(|| Key::new(key), Key::new);
+        let key = match clients.other_key(request.key) {
+            Some(other) => Key::new(other),
+            None => Key::new(key),
+        };
 
         let mut serving = world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
         serving.retain(|node| !world.is_known_to_hang(*node));
@@ -199,8 +203,10 @@ impl WorkloadState {
         // If the list is empty, the request names no coordinator, and the cluster chooses one or
         // refuses it.
         let node = serving.get(index).copied();
-        let travel =
-            node.map_or(Duration::ZERO, |node| world.network.round_trip(node, &mut clients.rng));
+        let travel = match node {
+            Some(node) => world.network.round_trip(node, &mut clients.rng),
+            None => Duration::ZERO,
+        };
         let via = node.map(|node| world.label(node));
         let options = RequestOptions {
             level: clients.workload.options.level,
@@ -223,7 +229,9 @@ impl WorkloadState {
     ) {
         let Some(clients) = &mut self.running else { return };
         match started {
-            Ok(id) => drop(clients.waiting.insert(id, attempt)),
+            Ok(id) => {
+                clients.waiting.insert(id, attempt);
+            }
             Err(error) => clients.on_answer(
                 world,
                 observers,
@@ -249,7 +257,9 @@ impl WorkloadState {
         };
 
         if let Ok(OpReport::Read(report)) = answer {
-            clients.stale += u64::from(report.missed.is_some());
+            if report.missed.is_some() {
+                clients.stale += 1;
+            }
             match report.source {
                 Some(ValueSource::Cache) => clients.cache.hits += 1,
                 Some(ValueSource::Disk) => clients.cache.misses += 1,
@@ -278,7 +288,8 @@ impl WorkloadState {
 
         let mut report = clients.workload.report(world.now.since(clients.workload.started));
         report.stale = Some(clients.stale);
-        report.write_backs = world.config.capacity.map(|_| clients.write_backs);
+        report.write_backs =
+            if world.config.capacity.is_some() { Some(clients.write_backs) } else { None };
         if !clients.other_keys.is_empty() {
             report.existing_keys = Some(report.options.keys + clients.other_keys.len() as u64);
         }
@@ -378,14 +389,16 @@ impl SimulatedClients {
     }
 
     fn schedule_interval_end(&mut self, world: &mut World) {
-        let end =
-            self.workload.interval_end().map_or(Time::NEVER, |end| self.workload.started + end);
+        let end = match self.workload.interval_end() {
+            Some(end) => self.workload.started + end,
+            None => Time::NEVER,
+        };
         world.queue.reset(&mut self.timer, end, SimEvent::ClientInterval);
     }
 
     fn end_interval(&mut self, world: &World) {
-        let busiest = std::mem::replace(&mut self.work_at_interval, WorkDone::capture(world))
-            .busiest_since(world);
+        let at_start = std::mem::replace(&mut self.work_at_interval, WorkDone::capture(world));
+        let busiest = at_start.busiest_since(world);
         self.workload.end_interval(world.now.since(self.workload.started), busiest);
         self.busiest = self.work_at_start.busiest_since(world);
     }
@@ -409,6 +422,8 @@ impl SimulatedClients {
         if let (None, Some(recorder)) = (&next, &mut observers.recorder) {
             recorder.count_request(world, status);
         }
+
+        // Only a closed loop sends a new request after an answer. Any load may retry.
         match (next, self.workload.options.load) {
             (Some((request, wait)), _) => self.schedule(world, back + wait, Some(request)),
             (None, Load::Clients(clients)) => {

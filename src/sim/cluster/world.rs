@@ -164,7 +164,10 @@ impl World {
     }
 
     pub(crate) fn label(&self, node: NodeId) -> String {
-        self.labels.get(&node).map_or_else(|| node.0.to_string(), |label| String::from(&**label))
+        match self.labels.get(&node) {
+            Some(label) => String::from(&**label),
+            None => node.0.to_string(),
+        }
     }
 
     pub(crate) fn labels_of<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<String> {
@@ -178,8 +181,10 @@ impl World {
 
     /// Returns the node with exactly this label, or E133.
     pub(crate) fn find(&self, label: &str) -> Result<NodeId, Error> {
-        let found = self.nodes.iter().find(|(_, host)| *host.label == *label).map(|(id, _)| *id);
-        found.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.members() })
+        match self.nodes.iter().find(|(_, host)| *host.label == *label) {
+            Some((id, _)) => Ok(*id),
+            None => Err(Error::UnknownNode { label: label.to_owned(), known: self.members() }),
+        }
     }
 
     /// Like [`World::find`], but returns E136 if the node is down.

@@ -77,7 +77,9 @@ impl Anomalies {
             operations.iter().enumerate().filter(|(_, it)| matches!(it.action, Action::Read(_)));
         let last_try = tries.max_by_key(|(_, read)| read.start).map(|(index, _)| index);
         let last_read = accesses.iter().find(|access| Some(access.index) == last_try);
-        self.unread_keys += u64::from(last_read.is_none());
+        if last_read.is_none() {
+            self.unread_keys += 1;
+        }
 
         let mut found = match counter::findings(accesses, last_read) {
             Some(found) => found,
@@ -92,6 +94,7 @@ impl Anomalies {
             self.max_staleness = self.max_staleness.max(Some(staleness));
         }
 
+        // Initial values are accesses too, but no client has written them.
         let is_write = |index: &usize| operations[*index].action.is_write();
         found.lost.retain(is_write);
         let lost = found.lost.len() as u64;
@@ -126,6 +129,7 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
     let writes = WritesByValue::new(accesses);
     let reads = reads_with_origins(accesses, &writes);
 
+    // A read is wrong if no write could have stored its value, or if the value was replaced.
     let mut found = KeyFindings::default();
     let mut wrong = Vec::new();
     for Read { access, stored_by, .. } in &reads {
@@ -133,36 +137,51 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
             wrong.push(vec![*access]);
             continue;
         };
-        if let Some(newer) =
-            done_writes.first_after(stored_by).filter(|write| write.end < access.start)
+        if let Some(newer) = done_writes.first_after(stored_by)
+            && newer.end < access.start
         {
             found.stale.push((access.index, newer.index));
             wrong.push(vec![*access, *newer]);
         }
     }
 
+    // The last read shows which writes are lost, and which one is kept.
     if let Some(last) = reads.iter().find(|read| Some(&read.access) == last_read)
         && let Some(stored_by) = last.stored_by
     {
         let is_newer = |write: &&Access| write.start > stored_by;
-        found.lost.extend(
-            done_writes.before(last.access.start).iter().filter(is_newer).map(|write| write.index),
-        );
+        let acknowledged = done_writes.before(last.access.start);
+        found.lost.extend(acknowledged.iter().filter(is_newer).map(|write| write.index));
+
         let origin =
             writes.with_value(last.value).iter().rfind(|write| write.start <= last.access.end);
-        found.kept.extend(origin.filter(|write| write.is_done()).map(|write| write.index));
+        if let Some(origin) = origin
+            && origin.is_done()
+        {
+            found.kept.push(origin.index);
+        }
 
         let earlier_reads = reads.iter().filter(|read| read.access.end < last.access.start);
         let seen: BTreeSet<ValueId> = earlier_reads.map(|read| read.value).collect();
-        let has_vanished = |value: &&ValueId| {
-            ![ValueId::Nil, last.value].contains(value)
-                && writes.with_value(**value).first().filter(is_newer).is_some()
-        };
-        found.vanished = seen.iter().filter(has_vanished).count() as u64;
+        for value in seen {
+            if value == ValueId::Nil || value == last.value {
+                continue;
+            }
+            // The value has vanished if even its first write is newer than the last read's value.
+            if let Some(first_write) = writes.with_value(value).first()
+                && is_newer(&first_write)
+            {
+                found.vanished += 1;
+            }
+        }
     }
 
     let first_wrong = wrong.into_iter().min_by_key(|accesses| accesses[0].start);
-    found.evidence = first_wrong.or((found.vanished > 0).then(Vec::new)).map(Evidence::WrongRead);
+    found.evidence = match first_wrong {
+        Some(accesses) => Some(Evidence::WrongRead(accesses)),
+        None if found.vanished > 0 => Some(Evidence::WrongRead(Vec::new())),
+        None => None,
+    };
     found
 }
 
@@ -198,12 +217,12 @@ fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> 
 
         for access in reads {
             let begun = writes.partition_point(|write| write.start <= access.end);
-            let initial = (value == ValueId::Nil).then_some(0);
-            all.push(Read {
-                access,
-                value,
-                stored_by: latest_ends[..begun].last().copied().or(initial),
-            });
+            let stored_by = match latest_ends[..begun].last() {
+                Some(&end) => Some(end),
+                None if value == ValueId::Nil => Some(0),
+                None => None,
+            };
+            all.push(Read { access, value, stored_by });
         }
     }
     all

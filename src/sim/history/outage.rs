@@ -8,7 +8,6 @@
 //! *calm* period: a second or more in which some request succeeds, and none of the measured kind
 //! fails.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use kvsim_core::types::{Duration, Time, Value};
@@ -43,15 +42,17 @@ pub(super) fn longest_outage(
             parts.entry((key, calm_times)).or_default().push(operation);
         }
     }
-    let outage = |((key, _), part): ((Option<&Value>, usize), Vec<&RecordedOp>)| {
-        Some(Outage { key: key.cloned(), ..longest_of(&part)? })
-    };
-    parts
-        .into_iter()
-        .collect::<BTreeMap<_, _>>()
-        .into_iter()
-        .filter_map(outage)
-        .min_by_key(|outage| Reverse(outage.length))
+
+    // Visit the parts in order, so that a tie always has the same winner.
+    let parts: BTreeMap<_, _> = parts.into_iter().collect();
+    let mut longest: Option<Outage> = None;
+    for ((key, _), part) in parts {
+        let Some(outage) = longest_of(&part) else { continue };
+        if longest.as_ref().is_none_or(|longest| outage.length > longest.length) {
+            longest = Some(Outage { key: key.cloned(), ..outage });
+        }
+    }
+    longest
 }
 
 /// Returns the start of each `measured` failure that ends a calm period.
@@ -90,6 +91,7 @@ fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
     let mut periods =
         by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok).rev().peekable();
     while let Some(period) = periods.next() {
+        // A period is a run of failures and the success that ends it. The last may lack a success.
         let last_success =
             periods.peek().and_then(|earlier| earlier.last()).map(|operation| operation.end);
         let (last, failures) = period.split_last()?;
@@ -98,7 +100,9 @@ fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
             failures.iter().map(|operation| operation.start).chain([waiting_since]).min();
 
         let until = match failures.last() {
+            // The history ends during the outage.
             _ if last.is_unavailable => last.end,
+            // No client was waiting after the last failure.
             Some(failure) if failure.end < waiting_since => failure.end,
             Some(_) => last.end,
             None => continue,

@@ -58,7 +58,9 @@ fn shrink(mut chosen: Vec<Access>, key: &KeyAccesses, budget: &mut Budget) -> Ve
             if budget.0 == 0 {
                 return proof;
             }
-            let rest = [&chosen[..first], &chosen[chosen.len().min(first + run)..]].concat();
+
+            let end = chosen.len().min(first + run);
+            let rest = [&chosen[..first], &chosen[end..]].concat();
             let attempt = with_sources(&rest, key);
             // Removing a write can turn many older ones into sources, which enlarges the proof.
             if fails(&attempt, budget) && attempt.len() <= proof.len() {
@@ -85,25 +87,17 @@ fn fails(accesses: &[Access], budget: &mut Budget) -> bool {
 fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
     let is_chosen: BTreeSet<usize> = chosen.iter().map(|access| access.index).collect();
     let mut all = chosen.to_vec();
-    let source = |write: &Access| Access {
-        reads: None,
-        adds: write.adds.filter(|_| !write.is_done()),
-        ..*write
-    };
 
     let last_end =
         chosen.iter().filter(|access| access.is_done()).map(|access| access.end).max().unwrap_or(0);
     if key.first_unknown_sum.is_some_and(|start| start <= last_end) {
-        let is_source = |access: &&Access| {
-            (access.writes.is_some() || access.adds.is_some()) && access.start <= last_end
-        };
-        all.extend(
-            key.all
-                .iter()
-                .filter(is_source)
-                .filter(|write| !is_chosen.contains(&write.index))
-                .map(source),
-        );
+        // An indeterminate increment may have read any number, so every earlier write is a source.
+        for access in key.all {
+            let is_write = access.writes.is_some() || access.adds.is_some();
+            if is_write && access.start <= last_end && !is_chosen.contains(&access.index) {
+                all.push(as_source(access));
+            }
+        }
         return all;
     }
 
@@ -113,13 +107,12 @@ fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
     let mut windows: BTreeMap<ValueId, Vec<(u64, u64)>> = BTreeMap::new();
     for access in chosen {
         for value in access.found() {
-            windows
-                .entry(value)
-                .or_default()
-                .push((chosen_writes.latest_start_before(access.start), access.end));
+            let from = chosen_writes.latest_start_before(access.start);
+            windows.entry(value).or_default().push((from, access.end));
         }
     }
 
+    // A write is a source if it overlaps a window of its value.
     for (value, mut windows) in windows {
         windows.sort_unstable();
         let latest_ends = running_max(windows.iter().map(|(_, end)| *end));
@@ -127,11 +120,18 @@ fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
             let opened = windows.partition_point(|(from, _)| *from <= write.end);
             let is_source = latest_ends[..opened].last().is_some_and(|end| write.start <= *end);
             if is_source && !is_chosen.contains(&write.index) {
-                all.push(source(write));
+                all.push(as_source(write));
             }
         }
     }
     all
+}
+
+/// Returns `write` without its condition. Only an indeterminate increment keeps its amount, because
+/// its sum is unknown.
+fn as_source(write: &Access) -> Access {
+    let adds = if write.is_done() { None } else { write.adds };
+    Access { reads: None, adds, ..*write }
 }
 
 /// One attempt may spend the remaining budget divided by this.

@@ -97,6 +97,7 @@ impl HistoryRecorder {
             begins_late: true,
             ..new
         };
+
         let old = std::mem::replace(self, new);
         let now = old.last.map(|last| last.time).unwrap_or_default();
         for (index, mut operation) in old.operations.into_iter().enumerate() {
@@ -105,7 +106,8 @@ impl HistoryRecorder {
             }
             // Its outage belongs to the old history.
             operation.is_unavailable = false;
-            (operation.start, operation.end) = (self.next_moment(now), self.next_moment(now));
+            operation.start = self.next_moment(now);
+            operation.end = self.next_moment(now);
             // The expected version's value is no longer known, so drop the condition.
             if old.expected_versions.contains_key(&index) {
                 operation.action = Action::Write(operation.action.written().flatten());
@@ -136,6 +138,7 @@ impl HistoryRecorder {
             }
             return None;
         }
+
         let key = Value::clone(self.keys.get_or_insert_with(key, || {
             self.bytes += KEY_BYTES + key.bytes().len();
             key.bytes().into()
@@ -143,6 +146,7 @@ impl HistoryRecorder {
         if ttl.is_some() {
             self.inexpressible.insert(key.clone());
         }
+
         let action = match action {
             KeyAction::Get => Action::Read(None),
             KeyAction::Delete => Action::Write(None),
@@ -213,6 +217,7 @@ impl HistoryRecorder {
             return;
         }
         let Some(index) = self.unanswered(ticket) else { return };
+
         let end = self.next_moment(now);
         let operation = &mut self.operations[index];
         operation.end = end;
@@ -253,13 +258,9 @@ impl HistoryRecorder {
 
     /// Returns the keys of the operations, in byte order.
     pub fn keys(&self) -> Vec<Value> {
-        self.keys
-            .iter()
-            .map(|(_, bytes)| bytes)
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .cloned()
-            .collect()
+        let mut keys: Vec<Value> = self.keys.iter().map(|(_, bytes)| bytes.clone()).collect();
+        keys.sort_unstable();
+        keys
     }
 
     /// Returns the history so far. A request without a response is indeterminate.
@@ -287,22 +288,26 @@ impl HistoryRecorder {
         if self.expected_versions.is_empty() {
             return Vec::new();
         }
-        let answers = self
-            .operations
-            .iter()
-            .zip(&self.versions)
-            .filter(|(_, version)| **version != Version::ZERO);
-        let values: HashMap<(&Value, Version), Option<Value>> = answers
-            .filter_map(|(it, version)| {
-                Some(((&it.key, *version), it.action.written().or_else(|| it.action.found())?))
-            })
-            .collect();
+
+        // Learn the value of each version from the operations that wrote or read it.
+        let mut values: HashMap<(&Value, Version), Option<Value>> = HashMap::new();
+        for (operation, &version) in self.operations.iter().zip(&self.versions) {
+            if version == Version::ZERO {
+                continue;
+            }
+            let action = &operation.action;
+            if let Some(value) = action.written().or_else(|| action.found()) {
+                values.insert((&operation.key, version), value);
+            }
+        }
 
         let mut unknown = Vec::new();
         for (index, version) in &self.expected_versions {
             let operation = &mut operations[*index];
-            match (values.get(&(&self.operations[*index].key, *version)), &mut operation.action) {
+            let value = values.get(&(&self.operations[*index].key, *version));
+            match (value, &mut operation.action) {
                 (Some(value), Action::CompareAndSet { expected, .. }) => expected.clone_from(value),
+                // A failed write had no effect, so its condition does not matter.
                 _ if operation.outcome == OpStatus::Failed => {}
                 _ => unknown.push(operation.key.clone()),
             }
@@ -313,20 +318,19 @@ impl HistoryRecorder {
     /// Makes unanswered operations end last, and assigns line numbers.
     fn number_lines(&self, operations: &mut [RecordedOp]) {
         let Some(last) = self.last else { return };
-        for operation in operations.iter_mut().filter(|operation| operation.end == operation.start)
-        {
-            operation.end = Moment { tick: last.tick + operation.start.tick, ..last };
+        for operation in operations.iter_mut() {
+            if operation.end == operation.start {
+                operation.end = Moment { tick: last.tick + operation.start.tick, ..last };
+            }
         }
+
         let mut ticks: Vec<u64> =
             operations.iter().flat_map(|it| [it.start.tick, it.end.tick]).collect();
         // The start and the end of a fault take a line too.
-        ticks.extend(
-            self.faults
-                .iter()
-                .flat_map(|it| [Some(it.from), it.to])
-                .flatten()
-                .map(|moment| moment.tick),
-        );
+        for fault in &self.faults {
+            ticks.push(fault.from.tick);
+            ticks.extend(fault.to.map(|to| to.tick));
+        }
         ticks.sort_unstable();
         for operation in operations {
             operation.line = ticks.partition_point(|tick| *tick <= operation.start.tick);
@@ -356,9 +360,13 @@ impl HistoryRecorder {
     }
 
     fn next_moment(&mut self, now: Time) -> Moment {
-        *self
-            .last
-            .insert(Moment { tick: self.last.map_or(FIRST_TICK, |last| last.tick + 1), time: now })
+        let tick = match self.last {
+            Some(last) => last.tick + 1,
+            None => FIRST_TICK,
+        };
+        let moment = Moment { tick, time: now };
+        self.last = Some(moment);
+        moment
     }
 }
 

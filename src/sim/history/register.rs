@@ -107,7 +107,7 @@ pub fn accesses(operations: &[&RecordedOp]) -> Vec<Access> {
                 (id_of(expected.as_ref()), id_of(new.as_ref()), None)
             }
             &Action::Increment { by, sum } => {
-                let sum = sum.filter(|_| end != NEVER);
+                let sum = if end == NEVER { None } else { sum };
                 // If this wraps, the increment overflows, and so can never take effect.
                 let before = sum.map(|sum| sum.wrapping_sub(by));
                 (before.map(ValueId::Number), sum.map(ValueId::Number), Some(by))
@@ -164,7 +164,8 @@ impl DoneWrites {
     /// Returns the latest start of a write that ended before `tick`, or 0. A read that starts at
     /// `tick` may not return the value of a write that ended earlier than this.
     pub fn latest_start_before(&self, tick: u64) -> u64 {
-        self.latest_starts[..self.before(tick).len()].last().copied().unwrap_or(0)
+        let ended = self.before(tick).len();
+        self.latest_starts[..ended].last().copied().unwrap_or(0)
     }
 
     /// Returns the first write to end among those that began after `tick`.
@@ -175,7 +176,9 @@ impl DoneWrites {
 
 /// Returns the maximum of each prefix of `numbers`.
 pub fn running_max<T: Ord + Copy>(numbers: impl Iterator<Item = T>) -> Vec<T> {
-    let mut highest: Option<T> = None;
-    let raise = |number: T| *highest.insert(highest.map_or(number, |highest| highest.max(number)));
-    numbers.map(raise).collect()
+    let mut maxima: Vec<T> = numbers.collect();
+    for index in 1..maxima.len() {
+        maxima[index] = maxima[index - 1].max(maxima[index]);
+    }
+    maxima
 }

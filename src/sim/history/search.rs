@@ -108,13 +108,8 @@ impl Search {
             } else if let Some(by) = access.adds {
                 search.increments.entry(by).or_default().push(access);
             } else if let Some(value) = access.writes {
-                search
-                    .indeterminate
-                    .entry(value)
-                    .or_default()
-                    .entry(access.reads)
-                    .or_default()
-                    .push(access);
+                let by_expected = search.indeterminate.entry(value).or_default();
+                by_expected.entry(access.reads).or_default().push(access);
             }
         }
         search
@@ -186,6 +181,8 @@ impl Search {
         let mut needed: Vec<ValueId> =
             open.iter().flat_map(|place| self.done[*place].found()).collect();
         let mut considered = BTreeSet::from([*value]);
+
+        // Returns the earliest unused one of some equivalent writes, if it can be next.
         let mut next_of = |alike: &[Access]| {
             // The used ones are always the earliest.
             let unused =
@@ -204,12 +201,14 @@ impl Search {
                     self.indeterminate.keys().take_while(|written| written.number().is_some()),
                 );
             }
-            let step = |it: &Access| {
-                Some(Step::Indeterminate { index: it.index, writes: it.apply(*value)? })
-            };
-            steps.extend(increments.iter().filter_map(step));
+            for increment in &increments {
+                if let Some(writes) = increment.apply(*value) {
+                    steps.push(Step::Indeterminate { index: increment.index, writes });
+                }
+            }
         }
 
+        // Work backwards from each needed value to the writes that could store it now.
         while let Some(writes) = needed.pop() {
             if !considered.insert(writes) {
                 continue;
@@ -246,8 +245,8 @@ impl Search {
     /// Opens the accesses that start before any open one has ended.
     fn admit(&self, position: &mut Position) {
         let mut deadline = self.deadline(&position.open);
-        while let Some(access) =
-            self.done.get(position.admitted).filter(|access| access.start <= deadline)
+        while let Some(access) = self.done.get(position.admitted)
+            && access.start <= deadline
         {
             deadline = deadline.min(access.end);
             position.open.push(position.admitted);

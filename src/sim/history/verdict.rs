@@ -67,10 +67,8 @@ impl Verdict {
         if !self.violated.is_empty() {
             return Some(false);
         }
-        (self.undecided.is_empty()
-            && self.observations > 0
-            && self.omissions == Omissions::default())
-        .then_some(true)
+        let is_complete = self.undecided.is_empty() && self.omissions == Omissions::default();
+        if is_complete && self.observations > 0 { Some(true) } else { None }
     }
 }
 
@@ -79,33 +77,53 @@ impl Verdict {
 /// Takes O(n log n) for a key with unique, unconditional writes. Other keys may take several
 /// seconds.
 pub fn judge(history: &[RecordedOp]) -> Verdict {
-    let requests =
-        || history.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)));
-    let writes = || requests().filter(|operation| operation.action.is_write());
-    let has = |outcome| move |operation: &&RecordedOp| operation.outcome == outcome;
-    let observations =
-        requests().filter(has(OpStatus::Ok)).filter(|it| !matches!(it.action, Action::Write(_)));
     let mut verdict = Verdict {
-        done_writes: writes().filter(has(OpStatus::Ok)).count() as u64,
-        indeterminate_writes: writes().filter(has(OpStatus::Indeterminate)).count() as u64,
-        done: requests().filter(has(OpStatus::Ok)).count() as u64,
-        failed: requests().filter(has(OpStatus::Failed)).count() as u64,
-        indeterminate: requests().filter(has(OpStatus::Indeterminate)).count() as u64,
-        observations: observations.count() as u64,
         read_outage: longest_outage(history, |action| matches!(action, Action::Read(_))),
         write_outage: longest_outage(history, Action::is_write),
         ..Verdict::default()
     };
+    for operation in history {
+        count(operation, &mut verdict);
+    }
 
     let mut by_key: HashMap<&Value, Vec<&RecordedOp>> = HashMap::new();
     for operation in history {
         by_key.entry(&operation.key).or_default().push(operation);
     }
 
-    for (key, operations) in by_key.into_iter().collect::<BTreeMap<_, _>>() {
+    // The verdict lists keys in byte order.
+    let by_key: BTreeMap<_, _> = by_key.into_iter().collect();
+    for (key, operations) in by_key {
         judge_key(key, &operations, &mut verdict);
     }
     verdict
+}
+
+/// Counts an operation by its outcome. An initial value is not a request, so it does not count.
+fn count(operation: &RecordedOp, verdict: &mut Verdict) {
+    if matches!(operation.action, Action::Initial(_)) {
+        return;
+    }
+    let is_write = operation.action.is_write();
+    match operation.outcome {
+        OpStatus::Ok => {
+            verdict.done += 1;
+            if is_write {
+                verdict.done_writes += 1;
+            }
+            // Everything but a plain write reveals the value that the key had.
+            if !matches!(operation.action, Action::Write(_)) {
+                verdict.observations += 1;
+            }
+        }
+        OpStatus::Failed => verdict.failed += 1,
+        OpStatus::Indeterminate => {
+            verdict.indeterminate += 1;
+            if is_write {
+                verdict.indeterminate_writes += 1;
+            }
+        }
+    }
 }
 
 fn judge_key(key: &Value, operations: &[&RecordedOp], verdict: &mut Verdict) {
@@ -124,22 +142,29 @@ fn judge_key(key: &Value, operations: &[&RecordedOp], verdict: &mut Verdict) {
         Decision::NotLinearizable => {
             verdict.violated.push(key.clone());
             if verdict.violations.len() < MAX_PROOFS {
-                let proof = match evidence {
-                    Some(Evidence::Counter(pair)) => {
-                        BTreeSet::from(pair.map(|access| access.index))
-                    }
-                    Some(Evidence::WrongRead(suspects)) => {
-                        with_origins(proof::find(&accesses, suspects), operations)
-                    }
-                    None => with_origins(proof::find(&accesses, Vec::new()), operations),
-                };
-                let mut operations: Vec<_> =
-                    proof.into_iter().map(|index| operations[index].clone()).collect();
-                operations.sort_by_key(|operation| operation.start);
+                let operations = prove(evidence, operations, &accesses);
                 verdict.violations.push(Proof { key: key.clone(), operations });
             }
         }
     }
+}
+
+/// Returns a few operations, sorted by start, that prove that their key is not linearizable.
+fn prove(
+    evidence: Option<Evidence>,
+    operations: &[&RecordedOp],
+    accesses: &[register::Access],
+) -> Vec<RecordedOp> {
+    let indices = match evidence {
+        Some(Evidence::Counter(pair)) => BTreeSet::from(pair.map(|access| access.index)),
+        Some(Evidence::WrongRead(suspects)) => {
+            with_origins(proof::find(accesses, suspects), operations)
+        }
+        None => with_origins(proof::find(accesses, Vec::new()), operations),
+    };
+    let mut proof: Vec<_> = indices.into_iter().map(|index| operations[index].clone()).collect();
+    proof.sort_by_key(|operation| operation.start);
+    proof
 }
 
 /// Adds the nearest write, even a failed one, of each value that `proof` reads but never writes.
@@ -152,8 +177,10 @@ fn with_origins(mut proof: BTreeSet<usize>, operations: &[&RecordedOp]) -> BTree
         if !shown.insert(value.clone()) {
             continue;
         }
+
         let writes = (0..operations.len())
             .filter(|index| operations[*index].action.written().as_ref() == Some(&value));
+        // Prefer a write that began before the read ended, then one that did not fail.
         let distance = |index: &usize| {
             let write = operations[*index];
             (

@@ -16,24 +16,27 @@ pub enum HistoryFormat {
 pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
     let mut events = Vec::new();
     for operation in &history.operations {
-        events.extend(
-            [operation.start, operation.end].map(|moment| (moment, Subject::RecordedOp(operation))),
-        );
+        events.push((operation.start, Subject::RecordedOp(operation)));
+        events.push((operation.end, Subject::RecordedOp(operation)));
     }
     for fault in &history.faults {
         events.push((fault.from, Subject::Nemesis(START_FAULT, &fault.fault)));
-        events.extend(fault.to.map(|moment| (moment, Subject::Nemesis(STOP_FAULT, &fault.fault))));
+        if let Some(to) = fault.to {
+            events.push((to, Subject::Nemesis(STOP_FAULT, &fault.fault)));
+        }
     }
+
     // Omissions go last, so that operations keep their line numbers.
     let Omissions { inexpressible_keys, shared_keys, is_full } = &history.omissions;
     let left_out: Vec<_> =
         inexpressible_keys.iter().chain(shared_keys).map(|key| escape::word(key)).collect();
     if let Some(last) = events.iter().map(|(moment, _)| *moment).max() {
         events.extend(left_out.iter().map(|key| (last, Subject::Nemesis(LEFT_OUT, key))));
-        events.extend(
-            is_full.then_some((last, Subject::Nemesis(FULL, "later requests are missing"))),
-        );
+        if *is_full {
+            events.push((last, Subject::Nemesis(FULL, "later requests are missing")));
+        }
     }
+
     // The sort is stable, so a replaced fault ends before its successor begins.
     events.sort_by_key(|(moment, _)| *moment);
 
@@ -132,12 +135,13 @@ fn literal(bytes: Option<&[u8]>, format: HistoryFormat) -> String {
     };
     // A text that begins with a quote is quoted too, or it could equal the quoted form of another
     // value.
-    let plain = str::from_utf8(bytes)
-        .ok()
-        .filter(|text| !text.starts_with('"') && !text.contains(char::is_control));
+    let text = match str::from_utf8(bytes) {
+        Ok(text) if !text.starts_with('"') && !text.contains(char::is_control) => text.to_owned(),
+        _ => escape::quoted(bytes),
+    };
     // Without control characters only quotes and backslashes need an escape, and EDN has the same
     // two.
-    Json::from(plain.map_or_else(|| escape::quoted(bytes), str::to_owned)).to_string()
+    Json::from(text).to_string()
 }
 
 /// The `f` field of kvsim's nemesis events. Their `value` is the fault's name.

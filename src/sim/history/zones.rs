@@ -20,7 +20,8 @@ pub fn is_linearizable(accesses: &[Access]) -> Option<bool> {
     // Model the initial nil as a write at tick 0.
     let mut zones = BTreeMap::from([(ValueId::Nil, ValueZone::default())]);
     for write in accesses.iter().filter(|access| access.writes.is_some() || access.adds.is_some()) {
-        let value = write.writes.filter(|_| write.reads.is_none())?;
+        // The check cannot handle a condition, or an increment whose sum is unknown.
+        let (None, Some(value)) = (write.reads, write.writes) else { return None };
         let zone = ValueZone {
             write_start: write.start,
             earliest_finish: write.end,
@@ -32,10 +33,12 @@ pub fn is_linearizable(accesses: &[Access]) -> Option<bool> {
     }
 
     // Reads need a pass of their own, since a read may come before its write in the history.
-    for (value, read) in accesses.iter().filter_map(|access| Some((access.reads?, access))) {
-        let Some(zone) = zones.get_mut(&value).filter(|zone| zone.write_start <= read.end) else {
+    for read in accesses {
+        let Some(value) = read.reads else { continue };
+        let Some(zone) = zones.get_mut(&value) else { return Some(false) };
+        if read.end < zone.write_start {
             return Some(false);
-        };
+        }
         zone.earliest_finish = zone.earliest_finish.min(read.end);
         zone.latest_start = zone.latest_start.max(read.start);
     }
@@ -56,14 +59,16 @@ fn contradict(zones: impl Iterator<Item = ValueZone>) -> bool {
     forward.sort_by_key(|zone| zone.earliest_finish);
 
     // In this order, if any two forward zones overlap, then two neighbours do.
-    let neighbours = forward.iter().zip(forward.iter().skip(1));
+    if forward.windows(2).any(|pair| pair[1].earliest_finish < pair[0].latest_start) {
+        return true;
+    }
+
     // If no forward zones overlap, only the last one that begins before a backward zone can
     // surround it.
-    let nested = backward.iter().filter_map(|inner| {
+    backward.iter().any(|inner| {
         let earlier = forward.partition_point(|zone| zone.earliest_finish < inner.latest_start);
-        Some((forward[..earlier].last()?, inner))
-    });
-    neighbours.chain(nested).any(|(one, other)| other.earliest_finish < one.latest_start)
+        forward[..earlier].last().is_some_and(|outer| inner.earliest_finish < outer.latest_start)
+    })
 }
 
 #[cfg(test)]
@@ -87,6 +92,7 @@ mod tests {
                     *read = value(rng.below(length + 1));
                 }
             }
+
             let expected = testing::is_linearizable(&history);
             assert_eq!(
                 is_linearizable(&accesses(&history.iter().collect::<Vec<_>>())),

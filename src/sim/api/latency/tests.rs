@@ -38,6 +38,7 @@ fn parsed_distributions_have_expected_means() {
         ("pareto:.235,10", pareto),
         ("mix:91.22%pareto:.235,10+8.78%exp:1.66", 0.9122 * pareto + 0.0878 / 1.66),
     ];
+
     for (text, ms) in cases {
         let latency = Latency::parse(text).unwrap();
         let mean = mean(&latency) / 1_000.0;
@@ -50,10 +51,8 @@ fn parsed_distributions_have_expected_means() {
 fn samples_are_clamped() {
     assert_eq!(samples(&Latency::parse("const:0").unwrap(), 1), [1]);
     let heavy = samples(&Latency::parse("pareto:1,0.000001").unwrap(), 100);
-    assert!(
-        heavy.iter().all(|time| *time <= MAX_LATENCY.as_micros())
-            && heavy.contains(&MAX_LATENCY.as_micros())
-    );
+    assert!(heavy.iter().all(|time| *time <= MAX_LATENCY.as_micros()));
+    assert!(heavy.contains(&MAX_LATENCY.as_micros()));
 }
 
 #[test]
@@ -63,7 +62,9 @@ fn measured_latency_samples_file_values() {
     let mut times = samples(&latency, 100);
     times.sort_unstable();
     times.dedup();
+
     assert_eq!((times, latency.to_string()), (vec![1_000, 2_500], "file:times.txt".to_owned()));
+
     let error = |text| Latency::measured("x", text).unwrap_err();
     assert_eq!(
         error("1\nfast\n"),
@@ -94,10 +95,13 @@ fn parse_errors_report_position() {
         ("mix:50%const:1+50%mix:1", 19, "const:MS"),
         ("mix:50%const:1+50%exp:é", 23, "a number above 0"),
     ];
+
     for (text, at, expected) in cases {
         let error = Latency::parse(text).unwrap_err();
-        assert!(error.at == at && error.expected.starts_with(expected), "{text}: {error:?}");
+        assert_eq!(error.at, at, "{text}: {error:?}");
+        assert!(error.expected.starts_with(expected), "{text}: {error:?}");
     }
     let many = format!("mix:{}", vec!["5%const:1"; 20].join("+"));
+
     assert_eq!(Latency::parse(&many).unwrap_err().expected, "no more than 16 parts");
 }

@@ -44,20 +44,26 @@ fn join_flags_unneeded_transfers() {
     let ring = NaiveRing::new(&new, 3);
     let (gained, rest): (Vec<Key>, Vec<Key>) =
         keys.into_iter().partition(|key| ring.owners(key.token()).contains(id("e")));
+
     assert_eq!(
         (tracker.expected.minimum, tracker.expected.moved_keys),
         (gained.len() as u64, gained.len() as u64)
     );
     assert!(tracker.expected.modulo_moved > tracker.expected.minimum);
+
     tracker.on_request(id("e"), &absorb(&gained, Some(b"v")), Time(0));
     tracker.on_request(id("e"), &absorb(&gained, Some(b"v")), Time(0));
     tracker.on_request(id("e"), &absorb(&rest, None), Time(0));
+
     assert_eq!((tracker.between_others.len(), tracker.caught_up.len()), (0, 0));
+
     tracker.on_request(id("e"), &absorb(&rest[..2], Some(b"v")), Time(0));
     assert_eq!(tracker.between_others.len(), 2, "it is not to have them");
+
     // Another node either had the key before, or has no business with it.
     tracker.on_request(id("a"), &absorb(&rest, Some(b"v")), Time(0));
     let had = rest.iter().filter(|key| ring.owners(key.token()).contains(id("a"))).count();
+
     assert_eq!(tracker.caught_up.len(), had);
     assert_eq!(tracker.between_others.len(), 2 + rest.len() - had);
 }
@@ -82,21 +88,26 @@ fn removal_flags_unneeded_transfers() {
         let gained = after.owners(key.token()).without(&before.owners(key.token()));
         gained.as_slice().first().copied()
     };
+
     assert_eq!(
         tracker.expected.minimum,
         keys.iter().filter(|key| heir_of(key).is_some()).count() as u64
     );
+
     for key in &keys {
         if let Some(heir) = heir_of(key) {
             tracker.on_request(heir, &absorb(std::slice::from_ref(key), Some(b"v")), Time(0));
         }
     }
+
     assert_eq!((tracker.between_others.len(), tracker.caught_up.len()), (0, 0));
+
     let unmoved = keys.iter().find(|key| heir_of(key).is_none()).unwrap();
     let owners = before.owners(unmoved.token());
     let stranger =
         ["a", "b", "c"].map(id).into_iter().find(|node| !owners.contains(*node)).unwrap();
     tracker.on_request(stranger, &absorb(std::slice::from_ref(unmoved), Some(b"v")), Time(0));
+
     assert_eq!(tracker.between_others.len(), 1);
 }
 
@@ -123,7 +134,9 @@ fn new_primaries_match_naive_count() {
     // As in every textbook: of 4 to 5 nodes four keys of five, where a ring moves one.
     let grown =
         track(&members(&five[..4]), &members(&five), 3, &keys).expected.new_primaries.unwrap();
-    assert!((3_900..4_100).contains(&grown.by_modulo) && grown.on_ring < 1_500, "{grown:?}");
+
+    assert!((3_900..4_100).contains(&grown.by_modulo), "{grown:?}");
+    assert!(grown.on_ring < 1_500, "{grown:?}");
 }
 
 #[test]
@@ -154,6 +167,7 @@ fn primary_comparison_skips_trivial_cases() {
     let compared = |old: &[&str], new: &[&str], copies, count| {
         track(&members(old), &members(new), copies, &keys(count)).expected.new_primaries.is_some()
     };
+
     assert!(compared(&["a", "b"], &["a", "b", "c"], 2, 100));
     assert!(!compared(&["a", "b"], &["a", "b", "c"], 3, 100), "each has every key");
     assert!(!compared(&["a", "b"], &["a", "b", "c"], 2, 99), "chance decides");
@@ -170,6 +184,7 @@ fn modulo_placement_follows_label_order() {
             [["a", "b"], ["b", "c"], ["c", "a"]][first].map(id).into_iter().collect();
         assert_eq!(modulo.by_modulo(&key), expected);
     }
+
     assert!(MemberSet::new(&[], 2).by_modulo(&keys(1)[0]).is_empty());
     assert_eq!(MemberSet::new(&members(&["a"]), 3).by_modulo(&keys(1)[0]).len(), 1);
 }

@@ -32,12 +32,16 @@ impl RingMember {
     pub fn all(members: &[Member], everyone: &[Member]) -> Vec<RingMember> {
         let mut hues: BTreeMap<NodeId, u8> = BTreeMap::new();
         if everyone.len() <= usize::from(HUES) {
-            for id in everyone.iter().map(|member| member.id).collect::<BTreeSet<_>>() {
+            // Older nodes choose first, so that they keep their usual hue.
+            let ids: BTreeSet<NodeId> = everyone.iter().map(|member| member.id).collect();
+            for id in ids {
                 let usual = (id.0.saturating_sub(1) % u32::from(HUES)) as u8 + 1;
                 let free = std::iter::once(usual)
                     .chain(1..=HUES)
                     .find(|hue| hues.values().all(|taken| taken != hue));
-                hues.extend(free.map(|hue| (id, hue)));
+                if let Some(hue) = free {
+                    hues.insert(id, hue);
+                }
             }
         }
         members
@@ -151,6 +155,14 @@ impl Movement {
         if primaries.on_ring.values().sum::<u64>() <= MAX_NAMED_KEYS as u64 {
             return None;
         }
+
+        let mut dots = Vec::new();
+        for key in &sample.keys {
+            if let Some(primaries) = tracker.primaries_of(key) {
+                dots.push((key.token(), primaries));
+            }
+        }
+
         let [before, after] = tracker.rings();
         let everyone = if before.len() > after.len() { before } else { after };
         Some(Movement {
@@ -161,11 +173,7 @@ impl Movement {
             is_comparable: report.new_primaries.is_some(),
             copies: (report.copied, report.copies),
             lost_keys: report.lost_keys.unwrap_or(0),
-            dots: sample
-                .keys
-                .iter()
-                .filter_map(|key| Some((key.token(), tracker.primaries_of(key)?)))
-                .collect(),
+            dots,
             zeros: sample.zeros,
         })
     }

@@ -76,6 +76,7 @@ fn ycsb_has_its_hottest_keys() {
     let mut shares: Vec<f64> =
         shares(played.iter().map(|attempts| attempts[0].0)).into_values().collect();
     shares.sort_by(|a, b| b.total_cmp(a));
+
     for (rank, share) in (1..=4).zip(shares) {
         assert_share(share, f64::from(rank).powf(-0.99) / 26.469_028_201_783_02);
     }
@@ -92,6 +93,7 @@ fn ycsb_mixes_match_its_files() {
         (Ycsb::D, "readproportion=0.95 insertproportion=0.05 requestdistribution=latest"),
         (Ycsb::F, "readproportion=0.5 readmodifywriteproportion=0.5 requestdistribution=zipfian"),
     ];
+
     for (ycsb, mix) in in_paper {
         let text = match std::env::var("KVSIM_TEST_DATA") {
             Ok(data) => ["workload_template", &ycsb.name().replace("ycsb-", "workload")]
@@ -166,13 +168,13 @@ fn backoff_doubles_with_full_jitter() {
     let mut workload = Workload::new(options, Time(0));
     let rng = &mut Rng::from_seed(1);
     let waits: Vec<Vec<Duration>> = (0..1_000).map(|_| fail(&mut workload, rng)).collect();
+
     assert!(waits.iter().all(|waits| waits.len() == 3));
+
     for (retry, limit) in [1_000, 2_000, 4_000].into_iter().enumerate() {
         let all = || waits.iter().map(|waits| waits[retry].as_micros());
-        assert!(
-            all().min() < Some(limit / 50)
-                && (limit * 49 / 50..limit).contains(&all().max().unwrap())
-        );
+        assert!(all().min() < Some(limit / 50));
+        assert!((limit * 49 / 50..limit).contains(&all().max().unwrap()));
     }
 }
 
@@ -181,6 +183,7 @@ fn successes_earn_retries() {
     let options = ClientsOptions { retries: 100, retry_budget: Some(0.25), ..open_loop() };
     let mut workload = Workload::new(options, Time(0));
     let rng = &mut Rng::from_seed(1);
+
     for (successes, retries) in [(0, 10), (3, 0), (5, 2), (1_000, 10)] {
         for _ in 0..successes {
             let request = workload.begin(Duration::ZERO, rng);
@@ -196,6 +199,7 @@ fn retried_request_counts_once() {
     let mut workload = Workload::new(options, Time(0));
     let rng = &mut Rng::from_seed(1);
     let timeout = Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() };
+
     for second in [Ok(&success()), Err(&Error::NoNodes)] {
         let request = workload.begin(Duration::from_micros(100), rng);
         let (_, first_try) = workload.attempt(&request);
@@ -229,7 +233,9 @@ fn late_arrival_counts_in_its_interval() {
         workload.begin(Duration::from_micros(at), rng);
     }
     workload.end_interval(workload.interval_end().unwrap(), None);
+
     assert_eq!(workload.interval_end(), None);
+
     let intervals = workload.report(Duration::SECOND).intervals;
     assert_eq!(
         intervals.iter().map(|it| (it.to.as_micros(), it.offered)).collect::<Vec<_>>(),
@@ -248,6 +254,7 @@ fn fault_log_cuts_spans_to_the_run() {
         from: Duration::from_micros(from),
         to: Duration::from_micros(to),
     };
+
     assert_eq!(
         log.until(Duration::from_micros(50)),
         [span("a", 0, 20), span("b", 10, 50), span("a", 30, 50)]
@@ -260,6 +267,7 @@ fn probes_are_never_overwritten() {
         Workload::new(ClientsOptions { reads: 0.0, has_probes: true, ..open_loop() }, Time(0));
     let rng = &mut Rng::from_seed(1);
     let mut new_keys = std::collections::BTreeSet::new();
+
     for _ in 0..DRAWS {
         let request = workload.begin(Duration::ZERO, rng);
         let (key, _) = workload.attempt(&request);
@@ -269,6 +277,7 @@ fn probes_are_never_overwritten() {
         }
         workload.on_answer(request, Ok(&success()), Duration::ZERO, rng);
     }
+
     assert_share(new_keys.len() as f64 / DRAWS as f64, 1.0 / 8.0);
     assert_share(
         workload.report(Duration::SECOND).operations[1].ok as f64 / DRAWS as f64,

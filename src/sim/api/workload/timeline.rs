@@ -35,7 +35,8 @@ impl Timeline {
     /// connection.
     pub fn on_arrival(&mut self, at: Duration) {
         let index = self.ended.partition_point(|interval| interval.to <= at);
-        self.ended.get_mut(index).unwrap_or(&mut self.current).offered += 1;
+        let interval = self.ended.get_mut(index).unwrap_or(&mut self.current);
+        interval.offered += 1;
     }
 
     pub fn on_attempt(&mut self) {
@@ -59,7 +60,10 @@ impl Timeline {
 
     pub fn interval_end(&self) -> Option<Duration> {
         let from = self.current.from;
-        (from < self.duration).then(|| (from + self.every).min(self.duration))
+        if from >= self.duration {
+            return None;
+        }
+        Some((from + self.every).min(self.duration))
     }
 
     pub fn end_interval(&mut self, now: Duration, busiest: Option<NodeUtilisation>) {
@@ -96,8 +100,11 @@ impl Timeline {
 }
 
 fn with_latencies(interval: LoadInterval, successes: &OpStats) -> LoadInterval {
-    let metrics = Some(successes.report(OperationKind::Any)).filter(|metrics| metrics.ok > 0);
-    LoadInterval { p50: metrics.map(|it| it.p50), p99: metrics.map(|it| it.p99), ..interval }
+    let metrics = successes.report(OperationKind::Any);
+    if metrics.ok == 0 {
+        return LoadInterval { p50: None, p99: None, ..interval };
+    }
+    LoadInterval { p50: Some(metrics.p50), p99: Some(metrics.p99), ..interval }
 }
 
 /// The faults during a run.
@@ -152,6 +159,7 @@ impl<T: Copy> FaultPeriod<T> {
                 has_ended_one = true;
             }
         }
+
         faults.truncate(MAX_SPANS.saturating_sub(periods.len()));
         let begins_one = !faults.is_empty();
         periods.extend(faults.into_iter().map(|fault| FaultPeriod { fault, from: now, to: None }));

@@ -85,7 +85,9 @@ impl AdminJob {
 
         match command {
             AdminCommand::AddNode { label, weight, zone, via } => {
-                job.contact = via.map(|via| cluster.world.find_coordinator(&via)).transpose()?;
+                if let Some(via) = via {
+                    job.contact = Some(cluster.world.find_coordinator(&via)?);
+                }
                 let member =
                     joiner(&cluster.world, &cluster.changes, &label, weight, zone.as_ref())?;
                 if cluster.world.topology.nodes().is_empty() {
@@ -154,7 +156,8 @@ impl AdminJob {
         }
 
         if let Some((id, report)) = &mut self.restarted {
-            report.notes.extend(ready!(poll_settled(cluster, &[*id], &mut self.timer))?);
+            let notes = ready!(poll_settled(cluster, &[*id], &mut self.timer))?;
+            report.notes.extend(notes);
             return Poll::Ready(Ok(AdminResult::Restarted(report.clone())));
         }
 
@@ -167,9 +170,11 @@ impl AdminJob {
         // If the job's own change has ended, its result counts, even if the wait for the tasks has
         // failed.
         let Some(mut result) = self.result.take() else {
-            return Poll::Ready(Err(waited
-                .err()
-                .unwrap_or_else(|| cluster.changes.no_leader(&cluster.world))));
+            let error = match waited {
+                Err(error) => error,
+                Ok(()) => cluster.changes.no_leader(&cluster.world),
+            };
+            return Poll::Ready(Err(error));
         };
         if let Ok(AdminResult::Repaired(report)) = &mut result {
             // Each new leader restarts a repair, so only the job knows the total duration.
@@ -186,6 +191,7 @@ impl AdminJob {
             self.state = AdminState::Queued;
             self.timer = WaitTimer::new(cluster.world.now);
 
+            // The change that was stuck may have removed the nodes already.
             if self.command.drop_removed(&cluster.world.topology) {
                 let notes = vec![format!(
                     "the change that was in progress has ended without {}",
@@ -242,8 +248,8 @@ impl AdminJob {
 
     /// Returns true if the job's own change has ended.
     fn has_ended(&mut self) -> bool {
-        if let Some(result) =
-            self.submitted.as_ref().and_then(|submitted| submitted.try_recv().ok())
+        if let Some(submitted) = &self.submitted
+            && let Ok(result) = submitted.try_recv()
         {
             self.result = Some(result);
         }
@@ -254,9 +260,14 @@ impl AdminJob {
 /// Returns the member through which a new node joins: the `named` one unless that has left, or else
 /// one that serves.
 fn choose_contact(world: &World, named: Option<NodeId>) -> Option<NodeId> {
+    if let Some(named) = named
+        && world.nodes.contains_key(&named)
+    {
+        return Some(named);
+    }
+
     let serving = world.ids_where(|_, host| host.is_serving());
-    let named = named.filter(|contact| world.nodes.contains_key(contact));
-    named.or_else(|| serving.into_iter().find(|node| !world.is_known_to_hang(*node)))
+    serving.into_iter().find(|node| !world.is_known_to_hang(*node))
 }
 
 /// Bootstraps the cluster, because an empty cluster has no leader to admit a node.
@@ -271,7 +282,7 @@ fn add_first_node(cluster: &mut Cluster, member: Member) -> Result<RingChangeRep
     hurry_election(cluster);
     cluster.world.remove_former_members(&mut cluster.observers);
 
-    let mut tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));
+    let mut tracker = tracker.expect("a join can be tracked");
     let report = move_report(
         &cluster.world,
         &mut tracker,

@@ -66,26 +66,25 @@ pub(in crate::cluster) fn poll_settled(
 /// Returns true if the leader has work left, or if it `may_hear` of a started node that it has not
 /// heard yet.
 fn is_settling(world: &World, changes: &ChangeLog, started: &[NodeId], may_hear: bool) -> bool {
-    let has_work = |leader: &Agent| {
-        let is_unheard = started.iter().any(|id| !is_heard_by(world, leader, *id));
-        leader.next_task(world.monotonic()).is_some() || (may_hear && is_unheard)
-    };
-
     if changes.progress(world).is_some() {
         return true;
     }
+    if world.processes().all(|(id, _)| world.is_settled(id)) {
+        return false;
+    }
+
     // Without a leader the wait continues, and `poll_change` ends it if none is elected.
-    world.processes().any(|(id, _)| !world.is_settled(id))
-        && world.leader_agent().is_none_or(has_work)
+    let Some(leader) = world.leader_agent() else { return true };
+    let is_unheard = started.iter().any(|id| !is_heard_by(world, leader, *id));
+    leader.next_task(world.monotonic()).is_some() || (may_hear && is_unheard)
 }
 
 /// Returns true if gossip has brought the node's own report to the leader, and the node has the
 /// current topology.
 fn is_heard_by(world: &World, leader: &Agent, id: NodeId) -> bool {
-    let own = world.agent(id).map(|agent| agent.membership().self_report(id));
-    own.is_some_and(|own| {
-        own == leader.membership().self_report(id) && own.epoch == world.topology.epoch()
-    })
+    let Some(agent) = world.agent(id) else { return false };
+    let own = agent.membership().self_report(id);
+    own == leader.membership().self_report(id) && own.epoch == world.topology.epoch()
 }
 
 /// Describes the outcome of a leader's task, if the operator should know it.
@@ -150,8 +149,10 @@ fn waiting_note(world: &World, id: NodeId) -> String {
     }
 
     let limited = limitation(world, id);
-    let leader = world.leader_agent().filter(|leader| is_heard_by(world, leader, id));
-    let awaited = world.labels_of(&leader.map(|leader| leader.awaited_by(id)).unwrap_or_default());
+    let awaited = match world.leader_agent() {
+        Some(leader) if is_heard_by(world, leader, id) => world.labels_of(&leader.awaited_by(id)),
+        _ => Vec::new(),
+    };
     let voters = world.labels_of(&world.missing_voters());
     let (nodes, why) = if !awaited.is_empty() {
         (awaited, NOBODY_KNOWS)

@@ -98,7 +98,8 @@ fn finish(cluster: &mut Cluster, mut jobs: Vec<AdminJob>) -> Vec<String> {
         if results.iter().all(Option::is_some) {
             return results.into_iter().flatten().collect();
         }
-        assert!(cluster.step() && cluster.now() < deadline, "a job does not end: {results:?}");
+        assert!(cluster.step(), "a job does not end: {results:?}");
+        assert!(cluster.now() < deadline, "a job does not end: {results:?}");
     }
 }
 

@@ -92,13 +92,11 @@ pub(super) fn check_restart(world: &World, label: &str) -> Result<(), Error> {
 /// ask for their restart.
 pub(super) fn check_none_given_up(world: &World, command: &AdminCommand) -> Result<(), Error> {
     let leavers = world.given_up();
-    let is_removed = |label| {
-        matches!(
-            command,
-            AdminCommand::RemoveNodes { labels, force: true } if labels.contains(label)
-        )
+    let removed = match command {
+        AdminCommand::RemoveNodes { labels, force: true } => labels.as_slice(),
+        _ => &[],
     };
-    match leavers.iter().find(|label| !is_removed(label)) {
+    match leavers.iter().find(|label| !removed.contains(label)) {
         Some(label) => Err(Error::NodeGivenUp { label: label.clone(), leavers: leavers.clone() }),
         None => Ok(()),
     }

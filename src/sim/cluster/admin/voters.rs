@@ -50,13 +50,16 @@ pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> R
 /// Returns true if only an appointment can give the cluster a leader that is able to remove the
 /// nodes that are `gone`.
 fn needs_voters(world: &World, gone: &BTreeSet<NodeId>) -> bool {
+    if !world.missing_voters().is_empty() || world.topology.record().loses_next_ring(gone) {
+        return true;
+    }
+
     // A node that has accepted a proposal needs a majority of its voters too.
-    let accepted =
-        world.agents().filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
-    let mut open = accepted.filter(|topology| topology.epoch() > world.topology.epoch());
-    !world.missing_voters().is_empty()
-        || world.topology.record().loses_next_ring(gone)
-        || open.any(|topology| !world.missing_of(&topology.record().voters).is_empty())
+    world.agents().any(|(_, agent)| {
+        let Some(proposal) = agent.election().uncommitted() else { return false };
+        let is_open = proposal.topology.epoch() > world.topology.epoch();
+        is_open && !world.missing_of(&proposal.topology.record().voters).is_empty()
+    })
 }
 
 /// Resubmits the forced removal of the `gone` nodes until a majority of voters is up and the
@@ -70,6 +73,8 @@ pub(super) fn poll_unstuck(
     let gone: BTreeSet<NodeId> =
         gone.iter().copied().filter(|id| cluster.world.topology.label(*id).is_some()).collect();
     let is_retry_due = timer.is_retry_due(cluster.world.now);
+
+    // The voters have a majority, so only the running change is left to wait for.
     if gone.is_empty() || !needs_voters(&cluster.world, &gone) {
         if is_retry_due && gone.iter().all(|id| cluster.world.is_down(*id)) {
             ask_to_give_up(cluster, &gone);
@@ -82,6 +87,7 @@ pub(super) fn poll_unstuck(
         };
     }
 
+    // No leader can be elected until a survivor appoints new voters.
     if is_retry_due {
         if !matches!(removal_of(&cluster.world, &gone, true)?, Change::ForceRemove(_)) {
             return Poll::Ready(Err(cluster.changes.no_leader(&cluster.world)));
@@ -178,17 +184,19 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
         if world.faults.is_paused(id) {
             return Err(Error::NodePaused { label });
         }
-        if world.wal_error(id).is_some() || survivors().any(|other| world.network.is_cut(other, id))
-        {
+        let is_cut_off = survivors().any(|other| world.network.is_cut(other, id));
+        if world.wal_error(id).is_some() || is_cut_off {
             return Err(Error::ChangeAborted { label });
         }
     }
 
     // The survivors choose the voters by the newest topology that one of them knows.
-    let informed =
-        survivors().filter(|id| knows_last_change(world, *id)).filter_map(|id| world.agent(id));
-    if let Some(known) =
-        informed.map(|agent| agent.election().committed()).max_by_key(|known| known.epoch())
+    let newest_known = survivors()
+        .filter(|id| knows_last_change(world, *id))
+        .filter_map(|id| world.agent(id))
+        .map(|agent| agent.election().committed())
+        .max_by_key(|known| known.epoch());
+    if let Some(known) = newest_known
         && let Some(first) = appointment(known)?.first()
     {
         return Ok(*first);
@@ -196,7 +204,7 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
 
     // A node that was given up may not start, so the hint names it only if there is no other.
     let (given_up, others): (Vec<_>, _) =
-        world.labels_of(gone).into_iter().partition(|it| world.given_up().contains(it));
+        world.labels_of(gone).into_iter().partition(|label| world.given_up().contains(label));
     Err(Error::ChangeForgotten { gone: if others.is_empty() { given_up } else { others } })
 }
 
@@ -207,24 +215,24 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
 /// [`Error::ChangeForgotten`] if that would undo a command. The node is stopped again then.
 pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), Error> {
     let world = &cluster.world;
-    let Some(election) = world.agent(id).map(|agent| agent.election()) else { return Ok(()) };
+    let Some(agent) = world.agent(id) else { return Ok(()) };
+    let election = agent.election();
     let own = election.committed().clone();
 
     // An accepted topology is not lost, because the node commits it again.
-    let accepted = election.uncommitted().map(|open| &open.topology);
-    let has_newest =
-        accepted.into_iter().chain([&own]).any(|known| known.record() == world.topology.record());
+    let newest = world.topology.record();
+    let has_accepted = election.uncommitted().is_some_and(|open| open.topology.record() == newest);
+    let has_newest = has_accepted || own.record() == newest;
     if has_newest && world.term_of(id) >= world.ready_term {
         return Ok(());
     }
-    if !has_newest
-        && (own.stage().or(world.topology.stage()).is_some() || !knows_last_change(world, id))
-    {
-        cluster.kill(&world.label(id))?;
-        return Err(Error::ChangeForgotten { gone: Vec::new() });
-    }
 
     if !has_newest {
+        let is_changing = own.stage().is_some() || world.topology.stage().is_some();
+        if is_changing || !knows_last_change(world, id) {
+            cluster.kill(&world.label(id))?;
+            return Err(Error::ChangeForgotten { gone: Vec::new() });
+        }
         cluster.world.topology = own;
     }
     // Without this reset, new leaders would look deposed and their changes would be ignored.
@@ -240,16 +248,15 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
 /// which gets every write before [`Stage::Retiring`], or continue to the new ring, which has all
 /// data from [`Stage::ReadBoth`] on.
 fn knows_last_change(world: &World, id: NodeId) -> bool {
-    let Some(own) = world.agent(id).map(|agent| agent.election().committed().record()) else {
-        return false;
-    };
+    let Some(agent) = world.agent(id) else { return false };
+    let own = agent.election().committed().record();
     let newest = world.topology.record();
     let can_go_on = if own.can_abort() {
         world.topology.stage() != Some(Stage::Retiring)
     } else {
         !newest.can_abort() && own.next_members() == newest.next_members()
     };
-    own.members.iter().map(|member| member.id).eq(newest.members.iter().map(|member| member.id))
-        && can_go_on
-        && own.cleared_before == newest.cleared_before
+    let own_ids = own.members.iter().map(|member| member.id);
+    let true_ids = newest.members.iter().map(|member| member.id);
+    own_ids.eq(true_ids) && can_go_on && own.cleared_before == newest.cleared_before
 }

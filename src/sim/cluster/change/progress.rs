@@ -20,7 +20,10 @@ impl ChangeLog {
 
         // Fencing is shown as soon as it is proposed, the other stages when they are committed.
         let proposed = machine.and_then(RingChange::stage).filter(|stage| *stage == Stage::Fencing);
-        let percent = machine.map_or(change.percent_before, RingChange::percent);
+        let percent = match machine {
+            Some(machine) => machine.percent(),
+            None => change.percent_before,
+        };
         Some((world.topology.stage().or(proposed), percent))
     }
 
@@ -83,11 +86,16 @@ impl ChangeLog {
         // A change whose leader is paused or gone waits for an election, and so for the voters that
         // are missing.
         let machine = if world.faults.is_paused(leader) { None } else { machine(world, running) };
-        let awaited = machine.map_or_else(|| world.missing_voters(), RingChange::waits_for);
+        let awaited = match machine {
+            Some(machine) => machine.waits_for(),
+            None => world.missing_voters(),
+        };
 
-        let has_failed = |id| world.is_down(id) || world.wal_error(id).is_some();
         let is_stuck = |&id: &NodeId| {
-            has_failed(id) || world.faults.is_paused(id) || world.are_partitioned(leader, id)
+            world.is_down(id)
+                || world.wal_error(id).is_some()
+                || world.faults.is_paused(id)
+                || world.are_partitioned(leader, id)
         };
         if awaited.is_empty() || !awaited.iter().all(is_stuck) {
             return None;

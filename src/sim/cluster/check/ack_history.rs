@@ -136,10 +136,14 @@ struct Holders {
 /// Every write is hashed twice, which SipHash would make 3 % of its cost.
 impl Hash for Holders {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let of = |hash, nodes: &NodeList| {
-            nodes.as_slice().iter().fold(scatter(hash), |hash, id| scatter(hash ^ u64::from(id.0)))
-        };
-        state.write_u64(of(of(of(1, &self.confirmed), &self.targets), &self.former_owners));
+        let mut hash = 1;
+        for nodes in [&self.confirmed, &self.targets, &self.former_owners] {
+            hash = scatter(hash);
+            for id in nodes.as_slice() {
+                hash = scatter(hash ^ u64::from(id.0));
+            }
+        }
+        state.write_u64(hash);
     }
 }
 
@@ -153,11 +157,14 @@ impl SharedHolders {
     fn change(&mut self, write: &mut AckedWrite, change: impl FnOnce(&mut Holders)) {
         let mut holders = *write.holders;
         change(&mut holders);
-        write.holders = self.0.get(&holders).cloned().unwrap_or_else(|| {
-            let new = Arc::new(holders);
-            self.0.insert(Arc::clone(&new));
-            new
-        });
+        write.holders = match self.0.get(&holders) {
+            Some(shared) => Arc::clone(shared),
+            None => {
+                let new = Arc::new(holders);
+                self.0.insert(Arc::clone(&new));
+                new
+            }
+        };
     }
 
     fn unconfirm(&mut self, write: &mut AckedWrite, node: NodeId) {
@@ -207,7 +214,7 @@ impl AckedWrite {
 
     /// Returns the hash of its value, or `None` for a delete.
     fn hash(&self) -> Option<u64> {
-        (!self.is_tombstone).then_some(self.value_hash)
+        if self.is_tombstone { None } else { Some(self.value_hash) }
     }
 
     /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node
@@ -298,7 +305,10 @@ fn hash(key: &Key, entry: &Entry) -> u64 {
     let fields =
         [key.token().0, key.kind().into(), time.0, coordinator.0.into(), counter.into(), expires.0];
     let seed = xxh3_64(fields.map(u64::to_le_bytes).as_flattened());
-    entry.value.as_ref().map_or(seed, |value| xxh3_64_with_seed(value, seed))
+    match &entry.value {
+        Some(value) => xxh3_64_with_seed(value, seed),
+        None => seed,
+    }
 }
 
 impl AckHistory {
@@ -306,7 +316,9 @@ impl AckHistory {
     pub(in crate::cluster) fn on_write(&mut self, key: &Key, entry: &Entry) {
         let history = self.keys.get_or_insert_with(key, KeyHistory::default);
         match (&entry.value, &entry.lineage) {
-            (None, None) => _ = history.special_mut().deleting.insert(entry.version),
+            (None, None) => {
+                history.special_mut().deleting.insert(entry.version);
+            }
             // An update may send several entries, and only the last one has an outcome.
             (None, Some(_)) => {
                 let special = history.special_mut();
@@ -320,7 +332,8 @@ impl AckHistory {
             if history.last_written == hash || self.overwritten.contains(&hash) {
                 return;
             }
-            if let earlier @ 1.. = mem::replace(&mut history.last_written, hash) {
+            let earlier = mem::replace(&mut history.last_written, hash);
+            if earlier != 0 {
                 self.overwritten.insert(earlier);
             }
         }
@@ -410,7 +423,9 @@ impl AckHistory {
                 AckedWrite::new(entry, holders, owners.iter().copied().collect()),
             );
             // The version may be known from other nodes.
-            holders.as_slice().iter().for_each(|node| self.on_confirmed(key, entry.version, *node));
+            for &node in holders.as_slice() {
+                self.on_confirmed(key, entry.version, node);
+            }
         }
     }
 
@@ -442,9 +457,9 @@ impl AckHistory {
             for &node in gainers.as_slice() {
                 // A node that confirmed the write as an owner and lost it has nothing to drop. Its
                 // loss must still count.
-                if !(write.holders.former_owners.contains(node)
-                    && self.has_lost(node, key, write.version))
-                {
+                let has_lost_as_owner = write.holders.former_owners.contains(node)
+                    && self.has_lost(node, key, write.version);
+                if !has_lost_as_owner {
                     dropped.push((key.clone(), node));
                 }
             }
@@ -460,11 +475,9 @@ impl AckHistory {
 
     /// Notes that a ring change is complete: the nodes that lost a key drop it.
     pub(in crate::cluster) fn on_moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
-        let moved = self
-            .keys
-            .iter_mut()
-            .filter_map(|(key, history)| Some((losers(key)?, history.acked.as_mut()?)));
-        for (losers, write) in moved {
+        for (key, history) in self.keys.iter_mut() {
+            let Some(losers) = losers(key) else { continue };
+            let Some(write) = &mut history.acked else { continue };
             self.holders.change(write, |holders| {
                 holders.former_owners.extend(losers.as_slice().iter().copied())
             });
@@ -532,10 +545,12 @@ impl AckHistory {
         key: &Key,
         version: Version,
     ) -> Option<usize> {
-        let is_current = |position: &usize| {
-            self.keys.at(*position).1.acked.as_ref().is_none_or(|write| write.version <= version)
-        };
-        self.keys.position(key).filter(is_current)
+        let position = self.keys.position(key)?;
+        let (_, history) = self.keys.at(position);
+        match &history.acked {
+            Some(write) if write.version > version => None,
+            _ => Some(position),
+        }
     }
 
     /// Returns the oldest version that a read starting now may return without being stale.
@@ -563,19 +578,29 @@ impl AckHistory {
     /// Returns true if a client wrote exactly this entry, or if entries are forgotten. A value that
     /// has expired by `now` may have become a tombstone.
     pub fn is_written(&self, key: &Key, entry: &Entry, now: Time) -> bool {
-        let has_expired =
-            |&(version, expires): &(Version, Time)| version == entry.version && expires <= now;
-        let special = || self.get(key)?.special.as_ref();
-        let is_known = |hash| {
-            self.get(key).is_some_and(|it| it.last_written == hash)
-                || self.overwritten.contains(&hash)
-        };
-        self.forgets_entries
-            || is_known(hash(key, entry))
-            // A ballot is a tombstone, and no client writes it.
-            || (entry.value.is_none()
-                && (key.is_ballot()
-                    || special().is_some_and(|special| special.expiring.iter().any(has_expired))))
+        if self.forgets_entries {
+            return true;
+        }
+        let hash = hash(key, entry);
+        let history = self.get(key);
+        if history.is_some_and(|history| history.last_written == hash)
+            || self.overwritten.contains(&hash)
+        {
+            return true;
+        }
+
+        // No client writes the tombstone of a ballot, or that of an expired value.
+        if entry.value.is_some() {
+            return false;
+        }
+        if key.is_ballot() {
+            return true;
+        }
+        let Some(KeyHistory { special: Some(special), .. }) = history else { return false };
+        special
+            .expiring
+            .iter()
+            .any(|&(version, expires)| version == entry.version && expires <= now)
     }
 
     /// Returns the power losses that took this version from a node.
@@ -624,10 +649,10 @@ impl AckHistory {
     ) -> bool {
         let had_confirmed = |node| newest.version != version || newest.confirmed().contains(node);
         let mut nodes = BTreeSet::new();
-        for loss in self
-            .losses(key, version)
-            .filter(|loss| had_confirmed(loss.node) || loss.was_only_replica)
-        {
+        for loss in self.losses(key, version) {
+            if !had_confirmed(loss.node) && !loss.was_only_replica {
+                continue;
+            }
             // One node can lose a version several times, and counts once.
             nodes.insert(loss.node);
             if nodes.len() >= loss.quorum || loss.is_unaware {
@@ -641,9 +666,9 @@ impl AckHistory {
     /// the key's only replica: the others that confirmed it have left the ring then.
     pub(in crate::cluster) fn is_destroyed(&self, key: &Key, write: &AckedWrite) -> bool {
         let confirmed = write.confirmed().as_slice();
-        (!confirmed.is_empty()
-            && confirmed.iter().all(|node| self.has_lost(*node, key, write.version)))
-            || self.losses(key, write.version).any(|loss| loss.was_only_replica)
+        let have_all_lost = !confirmed.is_empty()
+            && confirmed.iter().all(|node| self.has_lost(*node, key, write.version));
+        have_all_lost || self.losses(key, write.version).any(|loss| loss.was_only_replica)
     }
 }
 

@@ -72,7 +72,7 @@ impl Checkers {
 
         // The history trusts the node for the version only: the value comes from the client. That
         // of an update follows from the old value, and is judged by what clients see (KV-14).
-        let client = world.clients.open.get(&id).filter(|_| entry.lineage.is_none());
+        let client = if entry.lineage.is_none() { world.clients.open.get(&id) } else { None };
         let (value, expires) = match client.map(|client| &client.request.op) {
             Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
             Some(ClientOp::Delete | ClientOp::Get) => (None, None),
@@ -119,11 +119,8 @@ impl Checkers {
         else {
             return;
         };
-        let Some(process) = world.process(to).filter(|process| !process.is_late(request_id)) else {
-            return;
-        };
-
-        if !matches!(reply, Reply::Stored { .. }) {
+        let Some(process) = world.process(to) else { return };
+        if process.is_late(request_id) || !matches!(reply, Reply::Stored { .. }) {
             return;
         }
 
@@ -207,7 +204,10 @@ impl Checkers {
     fn record_write(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
         let Some(notes) = self.processes.get_mut(&node) else { return };
         let Some(start) = notes.write_starts.remove(&answer.operation) else { return };
-        let Some(entry) = answer.written.as_ref().filter(|_| answer.is_write) else { return };
+        if !answer.is_write {
+            return;
+        }
+        let Some(entry) = &answer.written else { return };
 
         let key = &answer.key;
         let now = world.now;
@@ -267,10 +267,12 @@ mod tests {
         let writes =
             keys.iter().map(|key| (key.clone(), KeyWrite::put(b"1"[..].into(), None))).collect();
         let transaction = Transaction { writes, ..Transaction::default() };
+
         let began = cluster.now();
         cluster
             .call(KeyRequest::transaction(transaction, &RequestOptions::default()).unwrap())
             .unwrap();
+
         assert!(cluster.observers.checkers.acks.newest(&keys[0]).unwrap().at() > began);
     }
 }

@@ -83,7 +83,7 @@ impl Checkers {
         for node in unreadable {
             for (key, version) in self.versions_while_down(world, node) {
                 if let Some(held) = surviving.get_mut(&key) {
-                    *held = Some(version).max(*held);
+                    *held = (*held).max(Some(version));
                 }
             }
         }
@@ -96,9 +96,10 @@ impl Checkers {
         let Some(store) = world.store(id) else { return BTreeMap::new() };
 
         let mut versions = world.versions_at(id);
-        for (key, _) in
-            self.acks.keys().filter(|(_, history)| history.may_be_gone(world.latest_clock()))
-        {
+        for (key, history) in self.acks.keys() {
+            if !history.may_be_gone(world.latest_clock()) {
+                continue;
+            }
             if let Ok(Lookup { found: None, floor, .. }) = store.version(store.epoch(), key) {
                 versions.insert(key.clone(), floor);
             }
@@ -154,9 +155,11 @@ impl Checkers {
     pub fn write_off(&mut self, world: &World, nodes: &[NodeId]) -> Vec<Key> {
         self.removed_by_force.clear();
         let mut remaining = world.newest_versions(nodes);
-        for &node in
-            world.nodes.keys().filter(|node| !nodes.contains(node) && world.store(**node).is_none())
-        {
+        for &node in world.nodes.keys() {
+            // The nodes that are up are counted already.
+            if nodes.contains(&node) || !world.is_down(node) {
+                continue;
+            }
             for (key, version) in self.versions_while_down(world, node) {
                 let newest = remaining.entry(key).or_insert(version);
                 *newest = version.max(*newest);
@@ -181,17 +184,18 @@ impl Checkers {
     /// before a power loss. Its restart accounts for those writes.
     fn versions_while_down(&self, world: &World, node: NodeId) -> Vec<(Key, Version)> {
         let store = world.dir.after_restart(&world.label(node), world.store_options());
-        let (mut versions, _) = store
-            .map(|store| store.versions(&[TokenRange::ALL], None, usize::MAX))
-            .unwrap_or_default();
+        let mut versions = match store {
+            Some(store) => store.versions(&[TokenRange::ALL], None, usize::MAX).0,
+            None => Vec::new(),
+        };
 
-        let held = self.acks.held_at_power_loss.get(&node).into_iter().flat_map(|(_, held)| held);
-        let has_confirmed =
-            |key| self.acks.newest(key).is_some_and(|write| write.confirmed().contains(node));
-        versions.extend(
-            held.filter(|(key, _)| has_confirmed(key))
-                .map(|(key, version)| (key.clone(), *version)),
-        );
+        if let Some((_, held)) = self.acks.held_at_power_loss.get(&node) {
+            for (key, version) in held {
+                if self.acks.newest(key).is_some_and(|write| write.confirmed().contains(node)) {
+                    versions.push((key.clone(), *version));
+                }
+            }
+        }
         versions
     }
 

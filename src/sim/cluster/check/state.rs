@@ -79,8 +79,12 @@ impl StateCheck<'_> {
     pub fn run(mut self, goes_on: &mut dyn FnMut(u8) -> bool) -> Option<CheckReport> {
         // Each log is read twice, and a last step compares the copies.
         let steps = 2 * self.world.processes().count() + 1;
-        let mut done = 0..;
-        let next_step = &mut || goes_on((100 * done.next()? / steps) as u8).then_some(());
+        let mut done = 0;
+        let next_step = &mut || {
+            let percent = (100 * done / steps) as u8;
+            done += 1;
+            if goes_on(percent) { Some(()) } else { None }
+        };
 
         // Violations that were found as they happened come first, since they are nearer to the
         // cause.
@@ -298,16 +302,14 @@ fn check_hints(world: &World, report: &mut CheckReport) {
             continue;
         }
         for (target, key) in process.node.hints().iter() {
-            let is_misplaced = !topology.is_replica(target, key.token());
-            results.push(is_misplaced.then(|| {
+            let violation = if topology.is_replica(target, key.token()) {
+                None
+            } else {
                 let subject = format!("{keeper}: keeps a hint for {}", shown(key));
-                Violation::new(
-                    Invariant::Hint2,
-                    subject,
-                    format!("the target {}", world.label(target)),
-                    "a replica of the key",
-                )
-            }));
+                let found = format!("the target {}", world.label(target));
+                Some(Violation::new(Invariant::Hint2, subject, found, "a replica of the key"))
+            };
+            results.push(violation);
         }
     }
     report.add_each("HINT-2", results);
@@ -321,8 +323,10 @@ fn unequal(
     expected: u64,
     source: &str,
 ) -> Option<Violation> {
-    (found != expected)
-        .then(|| Violation::new(invariant, counter, found, format!("{expected} ({source})")))
+    if found == expected {
+        return None;
+    }
+    Some(Violation::new(invariant, counter, found, format!("{expected} ({source})")))
 }
 
 fn failed_log(label: &str) -> String {

@@ -44,15 +44,15 @@ fn open_fails_if_all_logs_are_missing() {
         disk.remove_dir_all(label).unwrap();
     }
     let before = disk.dump();
+
     for recover_prefix in [false, true] {
         let config = ClusterConfig { recover_prefix, ..config() };
         let error = Cluster::open(config, Backing::Disk(Arc::new(disk.clone()))).unwrap_err();
-        assert!(
-            error.to_string().contains("KV-E102") && error.to_string().contains("all logs in"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("KV-E102"), "{error}");
+        assert!(error.to_string().contains("all logs in"), "{error}");
         assert_eq!(disk.dump(), before, "nothing was changed");
     }
+
     // Nor is what is left of a single one.
     disk.create_dir("node1").unwrap();
     assert_eq!(open(Arc::new(disk)).unwrap_err().code(), "KV-E102");
@@ -72,6 +72,7 @@ fn empty_cluster_opens() {
 fn format_matches_logs_after_any_crash() {
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     live(Arc::clone(&whole) as Arc<dyn Disk>, &assert_noted).unwrap();
+
     for step in 0..whole.steps() {
         for effect in [CrashEffect::Nothing, CrashEffect::Half, CrashEffect::Whole] {
             let below = MemoryDisk::new();
@@ -93,6 +94,7 @@ fn open_with_crashes(left: &MemoryDisk, when: &str) {
     let counted = Arc::new(FaultyDisk::new(Arc::new(left.after_kill())));
     let opened = open(Arc::clone(&counted) as Arc<dyn Disk>);
     assert_noted(&mut opened.unwrap_or_else(|error| panic!("{when}: {error}")), when);
+
     for step in 0..counted.steps() {
         let below = left.after_kill();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
@@ -111,6 +113,7 @@ fn sessions_share_no_run_or_counter() {
     let disk = MemoryDisk::new();
     let (mut runs, mut counters) =
         (std::collections::BTreeSet::new(), std::collections::BTreeSet::new());
+
     for _ in 0..3 {
         let config = ClusterConfig { nodes: 1, ..config() };
         let (mut cluster, _) =
@@ -125,6 +128,7 @@ fn sessions_share_no_run_or_counter() {
             cluster.restart("node1").unwrap();
         }
     }
+
     assert_eq!((runs.len(), counters.len()), (6, 6));
 }
 
@@ -151,9 +155,9 @@ fn reopening_finds_the_holders_of_each_key() {
     for (name, entries, _) in cases {
         for ((_, process), entry) in cluster.world.processes().zip(entries) {
             let store = process.replica().store();
-            entry.inspect(|entry| {
-                _ = store.put(store.epoch(), &Key::new(name).unwrap(), entry).unwrap()
-            });
+            if let Some(entry) = entry {
+                store.put(store.epoch(), &Key::new(name).unwrap(), entry).unwrap();
+            }
         }
     }
     cluster.close().unwrap();

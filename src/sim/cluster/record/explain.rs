@@ -27,18 +27,23 @@ impl Trace {
         let placement = world.locate(key)?;
         let (coordinator, messages) = self.messages_of(world, id);
 
-        let was_skipped = |label: &&String| {
-            let is_dead = |(coordinator, node)| !world.is_believed_alive(coordinator, node);
-            let was_never_asked = messages.iter().all(|message| message.to != **label);
-            was_never_asked && coordinator.zip(world.find(label).ok()).is_some_and(is_dead)
-        };
-        let hints = self
-            .latest(usize::MAX, None, Some(Kind::Hint))
-            .into_iter()
-            .filter(|event| event.number == id.0);
+        // The coordinator skips the replicas that it believes to be dead.
+        let mut taken_for_dead = Vec::new();
+        for label in &placement.replicas {
+            if messages.iter().all(|message| message.to != *label)
+                && let Some(coordinator) = coordinator
+                && let Ok(node) = world.find(label)
+                && !world.is_believed_alive(coordinator, node)
+            {
+                taken_for_dead.push(label.clone());
+            }
+        }
+
+        let hints = self.latest(usize::MAX, None, Some(Kind::Hint));
+        let hints = hints.into_iter().filter(|event| event.number == id.0);
         Ok(Explanation {
             phases: self.phases(id),
-            taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
+            taken_for_dead,
             hinted: world.labels_of(hints.flat_map(|event| &event.peer)),
             placement,
             levels: world.config.levels,
@@ -53,26 +58,27 @@ impl Trace {
 
     /// Returns the phases that a request has begun, as far as they are still in the trace.
     pub(crate) fn phases(&self, id: OperationId) -> Vec<TracedPhase> {
-        let events = self
-            .latest(usize::MAX, None, Some(Kind::Phase))
-            .into_iter()
-            .filter(|event| event.number == id.0);
-        let phase = |event: &TraceEvent| match event.what {
-            EventTopic::Phase(phase) => {
-                Some(TracedPhase { phase, started: event.at, round_trips: event.digest })
+        let mut phases = Vec::new();
+        for event in self.latest(usize::MAX, None, Some(Kind::Phase)) {
+            if event.number == id.0
+                && let EventTopic::Phase(phase) = event.what
+            {
+                phases.push(TracedPhase { phase, started: event.at, round_trips: event.digest });
             }
-            _ => None,
-        };
-        events.filter_map(phase).collect()
+        }
+        phases
     }
 
     /// Returns the messages of all operations on `key` that are still in the trace, in the order of
     /// sending.
     pub(crate) fn messages_about(&self, world: &World, key: &[u8]) -> Vec<TracedMessage> {
-        let starts = self.latest(usize::MAX, None, Some(Kind::Start)).into_iter();
-        let starts = starts.filter(|event| event.key.as_ref().is_some_and(|of| of.bytes() == key));
-        let mut messages: Vec<_> =
-            starts.flat_map(|event| self.messages_of(world, OperationId(event.number)).1).collect();
+        let mut messages = Vec::new();
+        for start in self.latest(usize::MAX, None, Some(Kind::Start)) {
+            if start.key.as_ref().is_some_and(|other| other.bytes() == key) {
+                let (_, of_operation) = self.messages_of(world, OperationId(start.number));
+                messages.extend(of_operation);
+            }
+        }
         messages.sort_by_key(|message| message.sent);
         messages
     }
@@ -81,15 +87,17 @@ impl Trace {
     fn messages_of(&self, world: &World, id: OperationId) -> (Option<NodeId>, Vec<TracedMessage>) {
         let mut coordinator = None;
         let mut messages = Vec::new();
-        for event in
-            self.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0)
-        {
+        for event in self.latest(usize::MAX, None, None) {
+            if event.number != id.0 {
+                continue;
+            }
             let &TraceEvent { at, node: Some(node), kind, what, version, .. } = event else {
                 continue;
             };
             if kind == Kind::Start {
                 coordinator = Some(node);
             }
+
             let EventTopic::Message(what) = what else { continue };
             let message = |from, to, end| TracedMessage {
                 sent: at,

@@ -76,8 +76,9 @@ impl Metrics {
         {
             // A read sends a put only to repair a replica. A duplicate of the answer must not count
             // again.
-            self.read_repairs +=
-                u64::from(task.write().is_none() && !task.has_confirmed(envelope.from));
+            if task.write().is_none() && !task.has_confirmed(envelope.from) {
+                self.read_repairs += 1;
+            }
         }
     }
 
@@ -122,20 +123,16 @@ impl Metrics {
         let label = |node| world.label(node);
         let stores: Vec<_> =
             world.processes().map(|(_, process)| process.replica().store().stats()).collect();
+
+        let mut kinds = vec![OperationKind::Put, OperationKind::Get, OperationKind::Delete];
         // Most sessions have no transactions.
-        let is_listed = |kind: &OperationKind| {
-            *kind != OperationKind::Transaction || of_kind(*kind).next().is_some()
-        };
-        let kinds = [
-            OperationKind::Put,
-            OperationKind::Get,
-            OperationKind::Delete,
-            OperationKind::Transaction,
-        ]
-        .into_iter()
-        .filter(is_listed);
+        if of_kind(OperationKind::Transaction).next().is_some() {
+            kinds.push(OperationKind::Transaction);
+        }
+        let operations = kinds.into_iter().map(|kind| OpStats::sum(of_kind(kind)).report(kind));
+
         MetricsReport {
-            operations: kinds.map(|kind| OpStats::sum(of_kind(kind)).report(kind)).collect(),
+            operations: operations.collect(),
             nodes: by_node
                 .into_iter()
                 .map(|(id, operations)| NodeMetrics { id: id.map(label), operations })

@@ -116,9 +116,13 @@ impl Recorder {
 
     /// Counts a request that has ended.
     pub fn count_request(&mut self, world: &World, status: OpStatus) {
-        let [ok, failed, indeterminate] = [OpStatus::Ok, OpStatus::Failed, OpStatus::Indeterminate]
-            .map(|counted| u64::from(status == counted));
-        self.tape.count(world.now, Activity { ok, failed, indeterminate, ..Activity::default() });
+        let mut activity = Activity::default();
+        match status {
+            OpStatus::Ok => activity.ok = 1,
+            OpStatus::Failed => activity.failed = 1,
+            OpStatus::Indeterminate => activity.indeterminate = 1,
+        }
+        self.tape.count(world.now, activity);
     }
 
     // Campaigns do not record, and are some percent slower with this code inside their loop.
@@ -139,25 +143,13 @@ impl Recorder {
 
             Observation::Sent { envelope, number } => self.on_send(world, envelope, number),
             Observation::Lost { envelope, number, cause } => {
-                self.on_arrive(
-                    world,
-                    envelope,
-                    number,
-                    if cause == LossCause::Cut { "cut" } else { "dropped" },
-                );
+                let fate = if cause == LossCause::Cut { "cut" } else { "dropped" };
+                self.on_arrive(world, envelope, number, fate);
             }
             Observation::Receiving { envelope, number, is_trusted, .. } => {
                 self.on_arrive(world, envelope, number, "delivered");
                 if is_trusted {
-                    self.pending_write = self.before_request(world, envelope);
-                    // Most puts under load become no pending write.
-                    if self.logs.commits_left == 0
-                        && matches!(envelope.body, Body::Request(Request::Put { .. }))
-                    {
-                        self.state.mark_uncounted(world, &mut self.tape, envelope.to);
-                    }
-                    self.active_agent =
-                        matches!(envelope.body, Body::Agent(_)).then_some(envelope.to);
+                    self.before_receiving(world, envelope);
                 }
             }
             Observation::Received(node) => {
@@ -231,6 +223,22 @@ impl Recorder {
         }
     }
 
+    /// Notes what a message may change, so that the change can be recorded once it is handled.
+    fn before_receiving(&mut self, world: &World, envelope: &Envelope) {
+        self.pending_write = self.before_request(world, envelope);
+
+        // Most puts under load become no pending write.
+        let is_put = matches!(envelope.body, Body::Request(Request::Put { .. }));
+        if is_put && self.logs.commits_left == 0 {
+            self.state.mark_uncounted(world, &mut self.tape, envelope.to);
+        }
+
+        self.active_agent = match envelope.body {
+            Body::Agent(_) => Some(envelope.to),
+            _ => None,
+        };
+    }
+
     fn on_node_event(&mut self, world: &World, node: NodeId, event: &NodeEvent) {
         match event {
             NodeEvent::Maintained(is_done) => self.on_disk_work(world, !is_done),
@@ -243,12 +251,8 @@ impl Recorder {
             }
             NodeEvent::RolledBack { .. } => self.is_state_stale = true,
             NodeEvent::Agent(AgentEvent::Elected { term }) => {
-                self.mark_node(
-                    world,
-                    node,
-                    MarkKind::Election,
-                    &format!("is elected leader of term {term}"),
-                );
+                let what = format!("is elected leader of term {term}");
+                self.mark_node(world, node, MarkKind::Election, &what);
             }
             NodeEvent::Agent(AgentEvent::Membership(
                 MembershipEvent::Joined { .. } | MembershipEvent::Raised { .. },
@@ -263,9 +267,8 @@ impl Recorder {
     fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport) {
         // A removal by force may have lost keys.
         self.sampler.reset_from(world);
-        if let Some(movement) =
-            Movement::new(tracker, report, self.sampler.sample(), world.topology.record().copies)
-        {
+        let replicas = world.topology.record().copies;
+        if let Some(movement) = Movement::new(tracker, report, self.sampler.sample(), replicas) {
             self.marks.push(RecordedEvent::Moved {
                 id: content_id(&movement),
                 movement: Arc::new(movement),
@@ -424,10 +427,12 @@ impl Recorder {
         let key = &request.key;
         // A preload is not counted, because its burst would dwarf the run on the timeline.
         let is_background = self.is_client_turn || world.clients.preload.contains(&op);
-        self.own_operations = self.own_operations.saturating_add((!is_background).into());
         if is_background {
             self.attempts.insert(op);
+        } else {
+            self.own_operations = self.own_operations.saturating_add(1);
         }
+
         let is_typed = !is_background && self.own_operations <= TYPED_PER_COMMAND;
         let replicas = world.topology.replicas(key.token()).as_slice();
         self.tape.start_operation(op, is_typed);
@@ -579,10 +584,13 @@ impl Recorder {
             return;
         }
 
-        let writer = |version: &Option<Version>| {
-            version.map_or(Some(op), |version| self.tape.writer_of(version))
-        };
-        let involved: Vec<Option<u64>> = versions.iter().map(writer).collect();
+        let mut involved: Vec<Option<u64>> = Vec::new();
+        for version in versions {
+            involved.push(match version {
+                Some(version) => self.tape.writer_of(*version),
+                None => Some(op),
+            });
+        }
         if let Some(rank) = rank {
             // With one rank they all leave the sample at the same time.
             for &op in involved.iter().flatten() {
@@ -620,8 +628,11 @@ fn text(key: &Key) -> AsText<ShortKey> {
 }
 
 fn written(write: &WriteSummary) -> String {
-    let otherwise = if write.is_deletion { "a delete" } else { "a long value" };
-    write.value.as_ref().map_or_else(|| otherwise.to_owned(), |value| escape::abbreviated(value))
+    match &write.value {
+        Some(value) => escape::abbreviated(value),
+        None if write.is_deletion => "a delete".to_owned(),
+        None => "a long value".to_owned(),
+    }
 }
 
 fn operation_of(envelope: &Envelope) -> Option<u64> {

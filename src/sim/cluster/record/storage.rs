@@ -56,11 +56,8 @@ impl StorageTracer {
     }
 
     fn before_request(&self, world: &World, envelope: &Envelope) -> Option<PendingRequest> {
-        let (RequestId::Task { operation, .. }, Body::Request(request)) =
-            (envelope.request_id, &envelope.body)
-        else {
-            return None;
-        };
+        let RequestId::Task { operation, .. } = envelope.request_id else { return None };
+        let Body::Request(request) = &envelope.body else { return None };
         if operation != self.operation || self.lookups.len() + self.appends.len() >= MAX_STEPS {
             return None;
         }
@@ -79,17 +76,17 @@ impl StorageTracer {
     }
 
     fn after_request(&mut self, world: &World, id: NodeId) {
-        let (Some(pending), Some(host), Some(store)) =
-            (self.pending.take(), world.nodes.get(&id), world.store(id))
-        else {
-            return;
-        };
+        let Some(pending) = self.pending.take() else { return };
+        let Some(host) = world.nodes.get(&id) else { return };
+        let Some(store) = world.store(id) else { return };
+
         let node = world.label(id);
         match pending {
             PendingRequest::Get { stats, oldest } => {
                 let Some(result) = cache_result(store, &self.key, stats) else { return };
                 // The simulated cache counts values, so a read evicts at most one.
-                let evicted = oldest.filter(|_| store.cache_stats().evictions > stats.evictions);
+                let has_evicted = store.cache_stats().evictions > stats.evictions;
+                let evicted = if has_evicted { oldest } else { None };
                 self.lookups.push(TracedLookup { node, result, evicted });
             }
             PendingRequest::Put { version, appended } => {

@@ -77,9 +77,14 @@ pub(super) fn read_report(
     };
 
     let missed = history.end_read(world, answer.operation, key, entry, started);
-    let missed = missed.map(|due| MissedWrite {
-        write: write_summary(world, &due.write),
-        before: (!due.is_recovered).then(|| started.duration_since(due.write.acknowledged)),
+    let missed = missed.map(|due| {
+        let write = write_summary(world, &due.write);
+        let before = if due.is_recovered {
+            None
+        } else {
+            Some(started.duration_since(due.write.acknowledged))
+        };
+        MissedWrite { write, before }
     });
 
     OpReport::Read(ReadReport {
@@ -113,8 +118,8 @@ pub(super) fn timeout_error(world: &World, id: OperationId) -> Option<Error> {
     }
 
     let why = if is_paused { Absence::CoordinatorPaused } else { Absence::CoordinatorDied };
-    let needed =
-        client.request.level.need(world.topology.replicas(client.request.key.token()).len());
+    let replicas = world.topology.replicas(client.request.key.token());
+    let needed = client.request.level.need(replicas.len());
     let missing = vec![(world.label(client.coordinator), why)];
     Some(match client.request.op {
         ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing },
@@ -139,16 +144,16 @@ impl NodeFacts for CoordinatorFacts<'_> {
     }
 
     fn why(&self, node: NodeId, known: Absence) -> Absence {
+        if let Some(fault) = why_silent(self.world, node, Some(self.coordinator)) {
+            return fault;
+        }
+
         let began = self.world.now - self.world.config.timeout;
         // Without a capacity, a request bypasses whatever is left in the queue.
         let is_overloaded = known == Absence::NoAnswer
             && self.world.config.capacity.is_some()
             && self.world.was_overloaded(node, began);
-        why_silent(self.world, node, Some(self.coordinator)).unwrap_or(if is_overloaded {
-            Absence::Overloaded
-        } else {
-            known
-        })
+        if is_overloaded { Absence::Overloaded } else { known }
     }
 
     fn is_recovering(&self, node: NodeId) -> bool {
@@ -173,11 +178,15 @@ pub(super) fn why_silent(
     id: NodeId,
     coordinator: Option<NodeId>,
 ) -> Option<Absence> {
-    let cut_off = coordinator.filter(|from| world.are_partitioned(*from, id));
     match world.nodes.get(&id) {
         Some(host) if host.process.is_none() => Some(Absence::Down),
         Some(host) if !host.is_serving() => Some(Absence::Starting),
         Some(_) if world.faults.is_paused(id) => Some(Absence::Paused),
-        _ => cut_off.map(|from| Absence::PartitionedFrom(world.label(from))),
+        _ => match coordinator {
+            Some(from) if world.are_partitioned(from, id) => {
+                Some(Absence::PartitionedFrom(world.label(from)))
+            }
+            _ => None,
+        },
     }
 }

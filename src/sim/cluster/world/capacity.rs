@@ -25,7 +25,8 @@ use kvsim_core::types::{Duration, Epoch, NodeId, Time, named_enum};
 
 use super::World;
 use super::event::SimEvent;
-use super::observation::{LossCause, Observation, Sink};
+use super::host::Host;
+use super::observation::{LossCause, Sink};
 use super::queue::EventId;
 use crate::api::latency::exponential;
 use crate::api::{MessageKind, QueueCounts};
@@ -74,9 +75,8 @@ impl Capacity {
     }
 
     fn transfer_us(&self, bytes: usize) -> f64 {
-        self.bandwidth.map_or(0.0, |bandwidth| {
-            bytes as f64 * Duration::SECOND.as_micros() as f64 / bandwidth.max(1) as f64
-        })
+        let Some(bandwidth) = self.bandwidth else { return 0.0 };
+        bytes as f64 * Duration::SECOND.as_micros() as f64 / bandwidth.max(1) as f64
     }
 }
 
@@ -173,8 +173,10 @@ impl World {
                 return Some(envelope);
             }
             // The last replica of a write may get it just after the client has its answer.
-            began =
-                Some(self.clients.open.get(operation).map_or(self.now, |client| client.started));
+            began = match self.clients.open.get(operation) {
+                Some(client) => Some(client.started),
+                None => Some(self.now),
+            };
         }
         let identity = (envelope.from, id, envelope.kind(), request.epoch());
 
@@ -183,28 +185,28 @@ impl World {
         self.queue_counts.arrived += 1;
         if queue.identities.contains(&identity) {
             self.queue_counts.copies += 1;
-        } else if queue.waiting.len() >= capacity.queue || queue.waiting_bytes >= MAX_QUEUED_BYTES {
-            self.queue_counts.overflowed += 1;
-            queue.overloaded_at = Some(self.now);
-        } else {
-            queue.identities.insert(identity);
-            queue.waiting_bytes += envelope.body.data_bytes();
-            queue.waiting.push_back(QueuedRequest {
-                envelope,
-                number,
-                identity,
-                arrived: self.now,
-                began,
-            });
-            if queue.in_service.is_none() {
-                self.serve_next(node, sink);
-            }
+            self.report_loss(&envelope, number, LossCause::Queue, sink);
             return None;
         }
-        sink.observe(
-            self,
-            Observation::Lost { envelope: &envelope, number, cause: LossCause::Queue },
-        );
+        if queue.waiting.len() >= capacity.queue || queue.waiting_bytes >= MAX_QUEUED_BYTES {
+            self.queue_counts.overflowed += 1;
+            queue.overloaded_at = Some(self.now);
+            self.report_loss(&envelope, number, LossCause::Queue, sink);
+            return None;
+        }
+
+        queue.identities.insert(identity);
+        queue.waiting_bytes += envelope.body.data_bytes();
+        queue.waiting.push_back(QueuedRequest {
+            envelope,
+            number,
+            identity,
+            arrived: self.now,
+            began,
+        });
+        if queue.in_service.is_none() {
+            self.serve_next(node, sink);
+        }
         None
     }
 
@@ -219,18 +221,15 @@ impl World {
             let QueuedRequest { identity, arrived, began, number, .. } = request;
             let bytes = request.envelope.body.data_bytes();
             queue.waiting_bytes -= bytes;
-            if began.zip(capacity.shed).is_some_and(|(began, limit)| now.since(began) > limit) {
+
+            if let Some(began) = began
+                && let Some(limit) = capacity.shed
+                && now.since(began) > limit
+            {
                 queue.identities.remove(&identity);
                 queue.overloaded_at = Some(now);
                 self.queue_counts.shed += 1;
-                sink.observe(
-                    self,
-                    Observation::Lost {
-                        envelope: &request.envelope,
-                        number,
-                        cause: LossCause::Queue,
-                    },
-                );
+                self.report_loss(&request.envelope, number, LossCause::Queue, sink);
                 continue;
             }
 
@@ -306,34 +305,32 @@ impl World {
         }
         for QueuedRequest { envelope, number, .. } in old.waiting {
             self.queue_counts.lost_by_kill += 1;
-            sink.observe(
-                self,
-                Observation::Lost { envelope: &envelope, number, cause: LossCause::Queue },
-            );
+            self.report_loss(&envelope, number, LossCause::Queue, sink);
         }
     }
 
     /// Returns true if, at the time `since` or later, a node's queue has dropped a request other
     /// than a copy, or has held one for longer than [`MAX_DELAY`].
     pub(crate) fn was_overloaded(&self, node: NodeId, since: Time) -> bool {
-        self.nodes.get(&node).map(|host| &host.queue).is_some_and(|queue| {
-            // The request in service is the oldest.
-            let is_late =
-                queue.in_service.as_ref().is_some_and(|it| self.now.since(it.arrived) > MAX_DELAY);
-            is_late || queue.overloaded_at >= Some(since)
-        })
+        let Some(Host { queue, .. }) = self.nodes.get(&node) else { return false };
+        // The request in service is the oldest.
+        let is_late = queue
+            .in_service
+            .as_ref()
+            .is_some_and(|service| self.now.since(service.arrived) > MAX_DELAY);
+        is_late || queue.overloaded_at >= Some(since)
     }
 
     /// Returns the fates of all requests that have reached a queue.
     pub(crate) fn queue_counts(&self) -> QueueCounts {
-        let unhandled = |queue: &RequestQueue| {
-            queue.in_service.iter().filter(|it| it.request.is_some()).count()
-        };
-        let queued = self
-            .nodes
-            .values()
-            .map(|host| (host.queue.len() + unhandled(&host.queue)) as u64)
-            .sum();
+        let mut queued = 0;
+        for Host { queue, .. } in self.nodes.values() {
+            queued += queue.len() as u64;
+            // A request in service counts as queued until its node has handled it.
+            if queue.in_service.as_ref().is_some_and(|service| service.request.is_some()) {
+                queued += 1;
+            }
+        }
         QueueCounts { queued, ..self.queue_counts }
     }
 }

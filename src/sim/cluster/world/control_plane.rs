@@ -48,9 +48,11 @@ impl World {
     /// Returns true if `node` is paused, and all running nodes have declared it dead. Clients avoid
     /// it from then on.
     pub(crate) fn is_known_to_hang(&self, node: NodeId) -> bool {
+        if !self.faults.is_paused(node) {
+            return false;
+        }
         let mut observers = self.nodes.keys().filter(|observer| self.is_responsive(**observer));
-        self.faults.is_paused(node)
-            && observers.all(|observer| !self.is_believed_alive(*observer, node))
+        observers.all(|observer| !self.is_believed_alive(*observer, node))
     }
 
     /// Returns true if `node` keeps a `key` that it has just confirmed.
@@ -81,9 +83,8 @@ impl World {
     /// Returns true if a leader runs no change, and has the newest topology. Without that it has
     /// been deposed.
     pub(crate) fn takes_commands(&self, leader: NodeId) -> bool {
-        let is_current =
-            |agent: &Agent| agent.election().committed().epoch() == self.topology.epoch();
-        self.agent(leader).is_some_and(|agent| agent.change().is_none() && is_current(agent))
+        let Some(agent) = self.agent(leader) else { return false };
+        agent.change().is_none() && agent.election().committed().epoch() == self.topology.epoch()
     }
 
     /// Returns the leader with the newest term among those that can propose and are not paused.
@@ -121,11 +122,9 @@ impl World {
 
     /// Returns true if the log of a member that is up has the current topology on its disk.
     pub(crate) fn is_topology_durable(&self) -> bool {
-        let mut members = self
-            .ring_members()
-            .iter()
-            .filter_map(|member| Some(self.process(member.id)?.replica()));
-        members.any(|replica| {
+        self.ring_members().iter().any(|member| {
+            let Some(process) = self.process(member.id) else { return false };
+            let replica = process.replica();
             replica.topology_epoch() >= self.topology.epoch() && replica.has_synced_epoch()
         })
     }

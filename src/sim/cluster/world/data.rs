@@ -70,9 +70,8 @@ impl World {
 
     /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
     pub(crate) fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
-        let node = node.map(|label| self.find_running(label)).transpose()?;
         let mut keys = match node {
-            Some(id) => self.live_keys(id),
+            Some(label) => self.live_keys(self.find_running(label)?),
             None => self.scan_keys()?.keys,
         };
         self.sort_by_bytes(&mut keys)?;
@@ -124,7 +123,8 @@ impl World {
         id: NodeId,
         show: &mut dyn FnMut(Key, Entry),
     ) -> Result<(), StorageError> {
-        self.store(id).map_or(Ok(()), |store| store.each_entry(show))
+        let Some(store) = self.store(id) else { return Ok(()) };
+        store.each_entry(show)
     }
 
     /// Returns the keys whose newest version has a visible value, and the number of copies on each
@@ -196,18 +196,26 @@ impl World {
     /// Returns true if the key has a value, given its newest listing. The intent of a committed
     /// transaction counts.
     fn has_value(&self, key: &Key, is_visible: bool, has_intent: bool) -> bool {
-        let newest = |key: &Key| {
-            let entries = self.nodes.keys().filter_map(|node| self.store(*node)?.peek(key).ok()?);
-            entries.max_by_key(|entry| entry.version)
-        };
-        let committed = || {
-            let intent = newest(key)?.intent()?.clone();
-            is_committed(&newest(&Key::record(intent.transaction))?.value?).then_some(intent)
-        };
-        match has_intent.then(committed).flatten() {
-            Some(intent) => intent.value.is_some() && intent.expires.is_none_or(|at| at > self.now),
-            None => is_visible,
+        if !has_intent {
+            return is_visible;
         }
+        let Some(entry) = self.newest_entry(key) else { return is_visible };
+        let Some(intent) = entry.intent() else { return is_visible };
+
+        // The transaction's record says whether its intents have taken effect.
+        let record = self.newest_entry(&Key::record(intent.transaction));
+        if let Some(Entry { value: Some(state), .. }) = record
+            && is_committed(&state)
+        {
+            return intent.value.is_some() && intent.expires.is_none_or(|at| at > self.now);
+        }
+        is_visible
+    }
+
+    /// Returns the newest entry of `key` on the nodes that can read it.
+    fn newest_entry(&self, key: &Key) -> Option<Entry> {
+        let entries = self.nodes.keys().filter_map(|node| self.store(*node)?.peek(key).ok()?);
+        entries.max_by_key(|entry| entry.version)
     }
 
     /// Returns the version of each key on a node that is up, including tombstones.

@@ -359,13 +359,15 @@ impl World {
     /// Returns a note on what a clock that was ahead has left behind.
     pub(crate) fn future_versions_note(&self) -> Option<String> {
         let ahead = self.newest.time.since(self.now);
+        if ahead <= MAX_AHEAD {
+            return None;
+        }
+
         let seconds = ahead.as_micros().div_ceil(Duration::SECOND.as_micros());
-        (ahead > MAX_AHEAD).then(|| {
-            format!(
-                "the skew has left versions up to {seconds} s in the future, so until then a \
-                 `put` of those keys takes two rounds and twice the capacity"
-            )
-        })
+        Some(format!(
+            "the skew has left versions up to {seconds} s in the future, so until then a \
+             `put` of those keys takes two rounds and twice the capacity"
+        ))
     }
 
     /// Implements [`Rig::skew_all`](crate::cluster::Rig::skew_all).
@@ -755,12 +757,13 @@ impl World {
             ));
         }
         let seconds = self.disk_busy_for(id).as_micros() / Duration::SECOND.as_micros();
-        (seconds > 0).then(|| {
-            format!(
-                "{label} is still busy with a slow disk write; `advance {}s` lets it finish",
-                seconds + 1
-            )
-        })
+        if seconds == 0 {
+            return None;
+        }
+        Some(format!(
+            "{label} is still busy with a slow disk write; `advance {}s` lets it finish",
+            seconds + 1
+        ))
     }
 
     /// Returns the active faults: network faults first, then each node's.

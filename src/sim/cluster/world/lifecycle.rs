@@ -38,7 +38,8 @@ impl World {
             return self.crash_process(id, crash, sink);
         };
         self.begin_damage(id, sink);
-        self.crash_process(id, if crash == Crash::Kill { Crash::Rollback } else { crash }, sink);
+        let crash = if crash == Crash::Kill { Crash::Rollback } else { crash };
+        self.crash_process(id, crash, sink);
         // The shared disk has no injected faults. If it fails, the node has lost less than the
         // checkers allow.
         let _ = self.dir.disk().open(&file).and_then(|file| flip_bit(&*file, offset, bit));
@@ -168,17 +169,17 @@ impl World {
 
         // This terminates, because a corrupt segment header is always detected.
         loop {
-            let mut below = |len: u64| self.crash_rng.below(len.max(1));
-            let Some(segment) = segments.get(below(segments.len() as u64) as usize) else {
+            let index = self.crash_rng.below(segments.len().max(1) as u64) as usize;
+            let Some(segment) = segments.get(index) else {
                 return Ok(());
             };
             let file = disk.open(&format!("{label}/{segment}"))?;
             let size = file.size()?;
-            let offset = below(size);
+            let offset = self.crash_rng.below(size.max(1));
             if size == 0 {
                 return Ok(());
             }
-            let bit = below(8);
+            let bit = self.crash_rng.below(8);
             flip_bit(&*file, offset, bit)?;
 
             let Some((_, state)) = self.dir.after_power_loss(label, self.store_options()) else {
@@ -187,6 +188,8 @@ impl World {
             if state.wal.set_aside.is_some() || state.wal.lacks_end || accepted(state) == before {
                 return Ok(());
             }
+
+            // This flip would lose an accepted topology unnoticed, so undo it and try another.
             flip_bit(&*file, offset, bit)?;
         }
     }
@@ -232,8 +235,13 @@ impl World {
         let generation = self.nodes.get(&id).map_or(0, |host| host.generation);
         // Generations begin anew in each session. With an earlier run's random numbers, a node
         // could repeat its versions.
-        let session =
-            self.reopened_after.map(|(time, term)| format!(" after {} in term {term}", time.0));
+        let stream = match self.reopened_after {
+            Some((time, term)) => {
+                format!("start {generation} of node {} after {} in term {term}", id.0, time.0)
+            }
+            None => format!("start {generation} of node {}", id.0),
+        };
+
         NodeConfig {
             disk: self.dir.disk_of(label),
             id,
@@ -250,12 +258,8 @@ impl World {
             is_alone: false,
             witness: Witness::default(),
             boot: self.dir.boot_id(label),
-            is_first: generation == 0 && session.is_none(),
-            rng: self.streams.stream(&format!(
-                "start {generation} of node {}{}",
-                id.0,
-                session.unwrap_or_default()
-            )),
+            is_first: generation == 0 && self.reopened_after.is_none(),
+            rng: self.streams.stream(&stream),
         }
     }
 
@@ -277,8 +281,8 @@ impl World {
         node.set_rare_branches(self.test_options.rare_branches);
 
         let newest = recovered.newest.unwrap_or(Version::ZERO);
-        self.newest =
-            self.newest.max(newest).max(node.replica().topology().record().cleared_before);
+        let cleared_before = node.replica().topology().record().cleared_before;
+        self.newest = self.newest.max(newest).max(cleared_before);
 
         self.faults.last_disruption = now;
         if let Some(host) = self.nodes.get_mut(&id) {
@@ -345,8 +349,8 @@ impl World {
                 let is_first_failure = store.failure().is_none();
                 // The log stops after a failed sync, because a later success would prove nothing.
                 let failure = store.stop_unsynced(&file, &error);
-                if is_first_failure {
-                    result = result.and(Err(failure.into()));
+                if is_first_failure && result.is_ok() {
+                    result = Err(failure.into());
                 }
             }
         }
@@ -365,7 +369,11 @@ impl World {
             .filter_map(|id| self.store(*id))
             .filter(|store| store.failure().is_none());
         let results: Vec<_> = stores.map(|store| self.seal(store)).collect();
-        Ok(results.into_iter().collect::<Result<Vec<()>, _>>()?.len())
+        let sealed = results.len();
+        for result in results {
+            result?;
+        }
+        Ok(sealed)
     }
 
     fn seal(&self, store: &Store) -> Result<(), StorageError> {

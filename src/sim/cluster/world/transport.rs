@@ -47,8 +47,8 @@ impl World {
         if process.timer.is_none_or(|timer| timer.at() > self.now) {
             // The node counts in monotonic time. A timer in the same microsecond could keep time
             // from moving.
-            let at =
-                (process.node.wake_at() - BOOTED_BEFORE).max(self.now + Duration::from_micros(1));
+            let wanted = process.node.wake_at() - BOOTED_BEFORE;
+            let at = wanted.max(self.now + Duration::from_micros(1));
             self.queue.reset(&mut process.timer, at, SimEvent::Timer { node: id, generation });
         }
     }
@@ -148,8 +148,7 @@ impl World {
         sink: &mut impl Sink,
     ) {
         if self.has_sender_ended(&envelope) {
-            let cause = LossCause::Unsent;
-            return sink.observe(self, Observation::Lost { envelope: &envelope, number, cause });
+            return self.report_loss(&envelope, number, LossCause::Unsent, sink);
         }
         self.release_reply(&envelope);
         self.transmit(envelope, number, sink);
@@ -175,6 +174,7 @@ impl World {
             self.network.reseed(self.streams.for_event(envelope.name(), &facts));
         }
 
+        // Only gossip travels as bytes, so only gossip can be corrupted.
         let mut is_damaged = false;
         if let Body::Agent(AgentMessage::Gossip { bytes, .. }) = &mut envelope.body
             && let Some(damaged) = self.network.damage(bytes)
@@ -191,19 +191,11 @@ impl World {
             _ => Traffic::Data,
         };
         let (delay, again) = match self.network.send(from, to, traffic) {
-            MessageFate::Dropped => {
-                return sink.observe(
-                    self,
-                    Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped },
-                );
-            }
-            MessageFate::Cut => {
-                return sink.observe(
-                    self,
-                    Observation::Lost { envelope: &envelope, number, cause: LossCause::Cut },
-                );
-            }
             MessageFate::InFlight { delay, again } => (delay, again),
+            MessageFate::Dropped => {
+                return self.report_loss(&envelope, number, LossCause::Dropped, sink);
+            }
+            MessageFate::Cut => return self.report_loss(&envelope, number, LossCause::Cut, sink),
         };
 
         if envelope.body.data_bytes() > self.test_options.limits.frame_bytes {
@@ -220,8 +212,9 @@ impl World {
             self.queue.schedule(leaves + delay, duplicate);
         }
 
-        let delay = match self.spring_trap(&envelope, leaves.since(self.now) + delay, number, sink)
-        {
+        // A trap may still delay, lose or hold the original.
+        let arrives_in = leaves.since(self.now) + delay;
+        let delay = match self.spring_trap(&envelope, arrives_in, number, sink) {
             TrapFate::Arrives(delay) => delay,
             TrapFate::Lost => {
                 return self.lose_message(&envelope, number, LossCause::Dropped, sink);
@@ -248,15 +241,11 @@ impl World {
         }
         // A node's message to itself never leaves its memory, so it cannot reach the next run.
         if is_down || (!envelope.travels() && self.has_sender_ended(&envelope)) {
-            sink.observe(
-                self,
-                Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped },
-            );
+            self.report_loss(&envelope, number, LossCause::Dropped, sink);
             return false;
         }
         if self.repeats_waiting_get(&envelope) {
-            let cause = LossCause::Redundant;
-            sink.observe(self, Observation::Lost { envelope: &envelope, number, cause });
+            self.report_loss(&envelope, number, LossCause::Redundant, sink);
             return false;
         }
         let Some(envelope) = self.enqueue(envelope, number, sink) else { return false };
@@ -298,6 +287,17 @@ impl World {
         sink: &mut impl Sink,
     ) {
         self.network.arrived(false);
+        self.report_loss(envelope, number, cause, sink);
+    }
+
+    /// Reports a lost message, without changing the network's counts.
+    pub(super) fn report_loss(
+        &self,
+        envelope: &Envelope,
+        number: u64,
+        cause: LossCause,
+        sink: &mut impl Sink,
+    ) {
         sink.observe(self, Observation::Lost { envelope, number, cause });
     }
 }

@@ -38,11 +38,11 @@ struct Step {
 impl Step {
     fn from_access(access: &Access) -> Option<Step> {
         let from = access.reads?.number()?;
-        Some(Step {
-            access: *access,
-            from,
-            to: access.writes.map_or(Some(from), |sum| sum.number())?,
-        })
+        let to = match access.writes {
+            Some(sum) => sum.number()?,
+            None => from,
+        };
+        Some(Step { access: *access, from, to })
     }
 }
 
@@ -50,20 +50,28 @@ impl Step {
 /// decreased.
 fn find_falls(steps: &mut [Step], found: &mut KeyFindings) -> Option<[Access; 2]> {
     steps.sort_by_key(|step| step.access.end);
-    let first_above = |steps: &[Step], highest: &[i64], later: &Step| {
-        let earlier = steps.get(highest.partition_point(|number| *number <= later.from))?;
-        (earlier.access.end < later.access.start).then_some([earlier.access, later.access])
-    };
 
     let increments: Vec<_> =
         steps.iter().copied().filter(|step| step.access.adds.is_some()).collect();
     let highest_sums = running_max(increments.iter().map(|step| step.to));
-    let reads = steps.iter().filter(|step| step.access.adds.is_none());
-    let stale = reads.filter_map(|read| first_above(&increments, &highest_sums, read));
-    found.stale.extend(stale.map(|[newer, read]| (read.index, newer.index)));
+    for read in steps.iter().filter(|step| step.access.adds.is_none()) {
+        if let Some([newer, _]) = first_above(&increments, &highest_sums, read) {
+            found.stale.push((read.access.index, newer.index));
+        }
+    }
 
     let highest = running_max(steps.iter().map(|step| step.to));
     steps.iter().find_map(|step| first_above(steps, &highest, step))
+}
+
+/// Finds the first of `steps` that counted beyond the value which `later` found. Returns both if it
+/// ended before `later` began. `steps` are sorted by end, and `highest` is their running maximum.
+fn first_above(steps: &[Step], highest: &[i64], later: &Step) -> Option<[Access; 2]> {
+    let earlier = steps.get(highest.partition_point(|number| *number <= later.from))?;
+    if earlier.access.end >= later.access.start {
+        return None;
+    }
+    Some([earlier.access, later.access])
 }
 
 /// Classifies increments as lost or kept. Returns two whose ranges overlap, if any.
@@ -79,17 +87,25 @@ fn find_losses(
     let mut repetition = None;
     let mut previous: Option<&Step> = None;
     for step in steps.iter().filter(|step| step.access.adds.is_some()) {
-        let last_read = last_read.filter(|read| read.access.start > step.access.end);
-        if let Some(other) = previous.filter(|other| other.to > step.from) {
+        // Two increments cannot cover the same number, so one of them is lost.
+        if let Some(other) = previous
+            && other.to > step.from
+        {
             repetition.get_or_insert([other.access, step.access]);
             found.lost.push(step.access.index);
             continue;
         }
         previous = Some(step);
-        match last_read {
-            Some(read) if read.from < step.to => found.lost.push(step.access.index),
-            Some(_) => found.kept.push(step.access.index),
-            None => {}
+
+        // Only a read that began after the increment can tell whether it is kept.
+        if let Some(read) = last_read
+            && read.access.start > step.access.end
+        {
+            if read.from < step.to {
+                found.lost.push(step.access.index);
+            } else {
+                found.kept.push(step.access.index);
+            }
         }
     }
     repetition

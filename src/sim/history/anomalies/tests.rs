@@ -69,6 +69,7 @@ fn only_the_last_write_is_checked() {
         let found = anomalies(history);
         [found.unchecked_writes, found.sole_writes, found.lost_sole_writes]
     };
+
     assert_eq!(checked(&[write(1, 1, 2), read(1, 3, 4), write(2, 5, 6), read(2, 7, 8)]), [1, 0, 0]);
     assert_eq!(checked(&[write(1, 1, 2), read(1, 3, 4), write(2, 5, 6)]), [1, 0, 0]);
     assert_eq!(checked(&[write(1, 1, 2)]), [1, 0, 0]);
@@ -87,6 +88,7 @@ fn counter_shows_lost_increments() {
     let with_read = |history: Vec<RecordedOp>, number| {
         [history, vec![increment(None, 1, 1), read(number, 50, 51)]].concat()
     };
+
     assert_eq!(counts(&with_read(to(&[1, 2, 3, 4]), 1)), [1, 3, 0]);
     assert_eq!(
         counts(&with_read(to(&[1, 2, 3, 2, 3, 4]), 4)),
@@ -113,5 +115,6 @@ fn linearizable_history_has_no_anomaly() {
             *sum += count;
         }
     }
+
     assert!(found.iter().all(|sum| *sum > 100), "{found:?}");
 }

@@ -51,9 +51,11 @@ impl Ownership {
             }
         }
 
+        // Visit the keys in order, so that the initial writes always get the same clients.
+        let by_key: BTreeMap<_, _> = by_key.into_iter().collect();
         let mut changed = BTreeSet::new();
         let mut initial = Vec::new();
-        for (key, operations) in by_key.into_iter().collect::<BTreeMap<_, _>>() {
+        for (key, operations) in by_key {
             let values = self.initial_values(&operations);
             if self.is_shared(key) && self.has_foreign_value(&operations, &values) {
                 changed.insert(key.clone());
@@ -88,13 +90,18 @@ impl Ownership {
     fn initial_values(&self, operations: &[&RecordedOp]) -> BTreeSet<Option<Value>> {
         let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
         let first_end = done().map(|operation| operation.end).min();
-        // An increment does not tell 0 from no value. On a store that the session has started, no
-        // value is likelier.
-        let found = |it: &&RecordedOp| match self {
-            Ownership::Host(_) if is_increment_from_zero(it) => Some(None),
-            _ => it.action.found(),
-        };
-        done().filter(|operation| Some(operation.start) <= first_end).filter_map(found).collect()
+
+        let mut values = BTreeSet::new();
+        for operation in done().filter(|operation| Some(operation.start) <= first_end) {
+            // An increment does not tell 0 from no value. On a store that the session has started,
+            // no value is likelier.
+            if matches!(self, Ownership::Host(_)) && is_increment_from_zero(operation) {
+                values.insert(None);
+            } else if let Some(value) = operation.action.found() {
+                values.insert(value);
+            }
+        }
+        values
     }
 
     /// Returns true if an operation observed a value that neither `initial` nor an attempted write
@@ -123,11 +130,17 @@ impl Ownership {
             // report.
             None => initial.is_empty() || initial.contains(&None),
         };
-        let is_explained = |it: &RecordedOp| {
-            it.action.found().is_none_or(|value| is_known(it, value))
-                || (is_increment_from_zero(it) && is_known(it, None))
-        };
-        !done().all(|operation| is_explained(operation))
+
+        for operation in done() {
+            let Some(value) = operation.action.found() else { continue };
+            // An increment from 0 may also have found no value.
+            let is_explained = is_known(operation, value)
+                || (is_increment_from_zero(operation) && is_known(operation, None));
+            if !is_explained {
+                return true;
+            }
+        }
+        false
     }
 }
 

@@ -44,6 +44,7 @@ fn timeout_is_indeterminate_and_retires_client() {
     }
     let seen: Vec<_> =
         recorder.history().operations.iter().map(|it| (it.client, it.outcome)).collect();
+
     assert_eq!(
         seen,
         [(0, OpStatus::Ok), (0, OpStatus::Failed), (0, OpStatus::Indeterminate), (1, OpStatus::Ok)]
@@ -140,6 +141,7 @@ fn any_early_read_may_show_the_initial_value() {
     record(&mut recorder, "a", &KeyAction::Get, &found(b"new"));
     recorder.end(write, written().as_ref(), Time(1));
     recorder.end(slow, found(b"old").as_ref(), Time(1));
+
     assert_eq!(recorder.history().judge().is_linearizable(), Some(true));
 }
 
@@ -157,6 +159,7 @@ fn condition_on_a_version_is_judged_by_its_value() {
         record(&mut recorder, "a", &KeyAction::Change(change), &written());
         recorder.history().judge().is_linearizable()
     };
+
     assert_eq!([1, 2, 3].map(decision), [Some(false), Some(true), None]);
 }
 
@@ -202,6 +205,7 @@ fn restart_keeps_only_faults_that_are_on() {
     recorder.note_faults(vec!["pause a".to_owned(), "pause b".to_owned()], Time(1));
     recorder.note_faults(vec!["pause b".to_owned()], Time(2));
     recorder.restart();
+
     assert_eq!(
         recorder.history().faults.into_iter().map(|it| it.fault).collect::<Vec<_>>(),
         ["pause b"]

@@ -29,6 +29,7 @@ fn matches_search_of_all_orders() {
         assert_eq!(decision(&history), expected, "{history:#?}");
         violated += u32::from(expected == Decision::NotLinearizable);
     }
+
     assert!((4_000..16_000).contains(&violated), "{violated}");
 }
 
@@ -43,6 +44,7 @@ fn indeterminate_writes_form_chain() {
         )
     };
     let first = ended(OpStatus::Indeterminate, write(1, 1, 2));
+
     assert_eq!(decision(&[cas(2, 3), cas(1, 2), first, read(3, 8, 9)]), Decision::Linearizable);
     assert_eq!(decision(&[cas(2, 3), cas(1, 2), read(3, 8, 9)]), Decision::NotLinearizable);
 }

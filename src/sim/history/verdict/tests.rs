@@ -66,6 +66,7 @@ fn other_writes_cannot_refute_proof() {
         );
         proofs += 1;
     }
+
     assert!(proofs > 2_000, "{proofs}");
 }
 
@@ -103,6 +104,7 @@ fn history_without_a_read_is_undecided() {
     {
         assert_eq!(judge(history).is_linearizable(), None, "{history:?}");
     }
+
     assert_eq!(judge(&[increment(Some(1), 1, 2)]).is_linearizable(), Some(true));
 }
 

@@ -90,9 +90,10 @@ fn overwrites_take_bounded_memory() {
     assert_eq!(history.special.as_ref().unwrap().expiring.len(), 1);
     let may_be_gone =
         |time, now| history.may_be_deleted_since(entry(time, None).version, Time(now));
-    assert!(
-        may_be_gone(10, 15) && may_be_gone(20, 25) && !may_be_gone(10, 14) && !may_be_gone(21, 99)
-    );
+    assert!(may_be_gone(10, 15));
+    assert!(may_be_gone(20, 25));
+    assert!(!may_be_gone(10, 14));
+    assert!(!may_be_gone(21, 99));
 }
 
 #[test]

@@ -41,8 +41,8 @@ impl StateCheck<'_> {
             checker.on_disk(id, logged.unwrap_or(u64::MAX));
             // Other nodes may remember an incarnation from a disk that was corrupted or removed
             // since.
-            checker
-                .on_disk(id, self.checkers.had_incarnations.get(&id).copied().unwrap_or_default());
+            let earlier = self.checkers.had_incarnations.get(&id).copied().unwrap_or_default();
+            checker.on_disk(id, earlier);
         }
 
         // Views must be equal only after gossip has had time to spread the last change.
@@ -77,14 +77,12 @@ impl StateCheck<'_> {
         let results = world.running().map(|(id, label, process)| {
             let heard = self.checkers.processes.get(&id).map_or(0, |notes| notes.damaged_heard);
             let dropped = process.agent().membership().dropped();
-            (heard != dropped).then(|| {
-                Violation::new(
-                    Invariant::Mem5,
-                    format!("{label}: has received damaged gossip"),
-                    format!("{dropped} messages dropped"),
-                    heard,
-                )
-            })
+            if heard == dropped {
+                return None;
+            }
+            let subject = format!("{label}: has received damaged gossip");
+            let found = format!("{dropped} messages dropped");
+            Some(Violation::new(Invariant::Mem5, subject, found, heard))
         });
         report.add_each("MEM-5", results);
     }

@@ -185,27 +185,24 @@ impl CopyCensus<'_> {
         };
 
         let mut pending: BTreeMap<NodeId, u64> = BTreeMap::new();
-        let copies = self
-            .elsewhere
-            .iter()
-            .flat_map(|(key, holders)| holders.iter().map(move |(id, _)| (key, *id)));
-        let orphans = copies.filter(|(key, id)| !world.topology.is_replica(*id, key.token()));
-        let violations = orphans.filter_map(|(key, id)| {
-            if world.process(id).is_some_and(|process| is_behind(process.replica())) {
-                *pending.entry(id).or_default() += 1;
-                None
-            } else {
+        let mut violations = Vec::new();
+        for (key, holders) in &self.elsewhere {
+            for &(id, _) in holders {
+                if world.topology.is_replica(id, key.token()) {
+                    continue;
+                }
+                if world.process(id).is_some_and(|process| is_behind(process.replica())) {
+                    *pending.entry(id).or_default() += 1;
+                    continue;
+                }
+
+                let replicas = world.labels_of(world.topology.replicas(key.token()).as_slice());
                 let subject = format!("{}: holds {}", world.label(id), shown(key));
-                let replicas =
-                    world.labels_of(world.topology.replicas(key.token()).as_slice()).join(" ");
-                Some(Violation::new(
-                    Invariant::Move6,
-                    subject,
-                    "a copy that it does not own",
-                    format!("copies only on {replicas}"),
-                ))
+                let found = "a copy that it does not own";
+                let expected = format!("copies only on {}", replicas.join(" "));
+                violations.push(Violation::new(Invariant::Move6, subject, found, expected));
             }
-        });
+        }
         report.add("MOVE-6 (no orphans)", self.total, violations);
 
         for (id, keys) in pending {
@@ -222,28 +219,24 @@ impl CopyCensus<'_> {
         // A replica that cannot be read may hold one of the copies.
         let due = due.saturating_sub(replicas.len() - self.readable(key).count());
         // A later joiner cannot get a write that power losses destroyed.
-        let is_short = copies < due && !self.acks.is_destroyed(key, write);
-        is_short.then(|| {
-            let subject = format!("version {} of {}", write.version, shown(key));
-            Violation::new(
-                Invariant::Move6,
-                subject,
-                format!("it on {copies} of {} replicas", replicas.len()),
-                due,
-            )
-        })
+        if copies >= due || self.acks.is_destroyed(key, write) {
+            return None;
+        }
+
+        let subject = format!("version {} of {}", write.version, shown(key));
+        let found = format!("it on {copies} of {} replicas", replicas.len());
+        Some(Violation::new(Invariant::Move6, subject, found, due))
     }
 
     /// Returns true for a delete that a majority has confirmed, and of which no power loss has
     /// taken a copy.
     fn is_lasting_delete(&self, key: &Key, write: &AckedWrite) -> bool {
-        write.is_tombstone
-            && write.guarantee.is_some_and(|(_, level)| is_majority(level))
-            && !write
-                .confirmed()
-                .as_slice()
-                .iter()
-                .any(|node| self.acks.has_lost(*node, key, write.version))
+        if !write.is_tombstone {
+            return false;
+        }
+        let Some((_, level)) = write.guarantee else { return false };
+        let has_lost = |node: &NodeId| self.acks.has_lost(*node, key, write.version);
+        is_majority(level) && !write.confirmed().as_slice().iter().any(has_lost)
     }
 
     /// KV-7: checks that no quorum could return a value from before a delete.
@@ -305,19 +298,17 @@ impl CopyCensus<'_> {
         let keeping = self.readable(key).filter(|node| !has_purged(node));
         let versions: BTreeSet<Option<Version>> =
             keeping.map(|node| self.version(node, key)).collect();
-        (versions.len() > 1).then(|| {
-            let copy = |node: NodeId| {
-                format!("{} on {}", shown_version(self.version(node, key)), self.world.label(node))
-            };
-            let copies: Vec<String> = self.readable(key).map(copy).collect();
-            let subject = format!("the replicas of {} after a repair", shown(key));
-            Violation::new(
-                Invariant::Rep2,
-                subject,
-                copies.join(" and "),
-                "the same version on all",
-            )
-        })
+        if versions.len() <= 1 {
+            return None;
+        }
+
+        let copy = |node: NodeId| {
+            format!("{} on {}", shown_version(self.version(node, key)), self.world.label(node))
+        };
+        let copies: Vec<String> = self.readable(key).map(copy).collect();
+        let subject = format!("the replicas of {} after a repair", shown(key));
+        let found = copies.join(" and ");
+        Some(Violation::new(Invariant::Rep2, subject, found, "the same version on all"))
     }
 
     /// Checks that the replicas serving reads during a ring change have an acknowledged write

@@ -45,24 +45,18 @@ impl StateCheck<'_> {
             // Most nodes share the topology itself, which spares the comparison of all tokens.
             let is_same =
                 Arc::ptr_eq(&topology, &world.topology) || topology.ring() == world.topology.ring();
-            results.push(if own == newest && !is_same {
-                Some(Violation::new(
-                    Invariant::Ring7,
-                    format!("{label}: is at epoch {own}"),
-                    "a different ring",
-                    "the ring of that epoch",
-                ))
+            let violation = if own > newest {
+                let subject = format!("{label}: has adopted a topology");
+                let expected = format!("at most {newest}, the newest");
+                Some(Violation::new(Invariant::Ring7, subject, format!("epoch {own}"), expected))
+            } else if own == newest && !is_same {
+                let subject = format!("{label}: is at epoch {own}");
+                let expected = "the ring of that epoch";
+                Some(Violation::new(Invariant::Ring7, subject, "a different ring", expected))
             } else {
-                (own > newest).then(|| {
-                    let subject = format!("{label}: has adopted a topology");
-                    Violation::new(
-                        Invariant::Ring7,
-                        subject,
-                        format!("epoch {own}"),
-                        format!("at most {newest}, the newest"),
-                    )
-                })
-            });
+                None
+            };
+            results.push(violation);
         }
         report.add_each("RING-7", results);
     }
@@ -129,19 +123,20 @@ fn probes(ring: &Ring) -> Vec<Token> {
 
 /// RING-1: checks that tokens ascend, and that the order of joining makes no difference.
 fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<Violation> {
-    let is_sorted = ring.tokens().is_sorted_by(|(one, _), (other, _)| one < other);
+    let mut violations = Vec::new();
+    if !ring.tokens().is_sorted_by(|(one, _), (other, _)| one < other) {
+        let subject = "the tokens of the ring";
+        let found = "one out of order or repeated";
+        violations.push(Violation::new(Invariant::Ring1, subject, found, "ascending order"));
+    }
+
     let reversed: Vec<Member> = members.iter().rev().cloned().collect();
-    let is_same = Ring::from_members(&reversed, copies) == *ring;
-    let rules = [
-        (is_sorted, "the tokens of the ring", "one out of order or repeated", "ascending order"),
-        (is_same, "the members join in reverse order", "a different ring", "the same ring"),
-    ];
-    let broken = rules.into_iter().filter(|(holds, ..)| !holds);
-    broken
-        .map(|(_, subject, found, expected)| {
-            Violation::new(Invariant::Ring1, subject, found, expected)
-        })
-        .collect()
+    if Ring::from_members(&reversed, copies) != *ring {
+        let subject = "the members join in reverse order";
+        let found = "a different ring";
+        violations.push(Violation::new(Invariant::Ring1, subject, found, "the same ring"));
+    }
+    violations
 }
 
 /// RING-2 and RING-3: checks that every probe has the `wanted` number of owners: those of the naive
@@ -173,24 +168,23 @@ fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Ve
 fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) -> Vec<Violation> {
     let Some((last, others)) = members.split_last() else { return Vec::new() };
     let earlier = NaiveRing::new(others, copies);
-    let wrong = probes.iter().filter(|token| {
-        let before = earlier.owners(**token);
-        let after = naive.owners(**token);
+
+    let mut violations = Vec::new();
+    for &token in probes {
+        let before = earlier.owners(token);
+        let after = naive.owners(token);
         let gained = after.without(&before);
         let displaced = before.without(&after);
-        gained.as_slice().iter().any(|node| *node != last.id) || displaced.len() > gained.len()
-    });
-    let describe = |token: &Token| {
-        let subject =
-            format!("{}: joins and changes the replicas of token {:016x}", last.label, token.0);
-        let expected = format!(
-            "{} with at most one replaced by node {}",
-            shown_ids(&earlier.owners(*token)),
-            last.id.0
-        );
-        Violation::new(Invariant::Ring4, subject, shown_ids(&naive.owners(*token)), expected)
-    };
-    wrong.map(describe).collect()
+        let has_other_gained = gained.as_slice().iter().any(|node| *node != last.id);
+        if has_other_gained || displaced.len() > gained.len() {
+            let subject =
+                format!("{}: joins and changes the replicas of token {:016x}", last.label, token.0);
+            let expected =
+                format!("{} with at most one replaced by node {}", shown_ids(&before), last.id.0);
+            violations.push(Violation::new(Invariant::Ring4, subject, shown_ids(&after), expected));
+        }
+    }
+    violations
 }
 
 /// RING-5: checks that each node's share of the ring, which is Beta distributed, is within six
@@ -253,6 +247,7 @@ mod tests {
         let ring = Ring::from_members(&right, 2);
         let (naive, other) = (NaiveRing::new(&right, 2), NaiveRing::new(&wrong, 2));
         let probes = probes(&ring);
+
         assert_eq!(probes.len(), 2 + 3 * 128);
         assert_eq!(owners(&ring, &naive, &probes, 2), []);
         assert!(!owners(&ring, &other, &probes, 2).is_empty());

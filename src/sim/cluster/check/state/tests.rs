@@ -173,10 +173,8 @@ fn detects_ring_mismatch() {
     record.members.pop();
     cluster.world.topology = Arc::new(Topology::new(record));
     let found = found(&mut cluster);
-    assert!(
-        found.contains(&"RING-7".to_owned()) && found.contains(&"MOVE-6".to_owned()),
-        "{found:?}"
-    );
+    assert!(found.contains(&"RING-7".to_owned()), "{found:?}");
+    assert!(found.contains(&"MOVE-6".to_owned()), "{found:?}");
 }
 
 #[test]
@@ -277,7 +275,8 @@ fn detects_externally_modified_files() {
         let violations: Vec<_> =
             cluster.check().violations.iter().map(ToString::to_string).collect();
         let named = |found: &String| words.iter().all(|word| found.contains(word));
-        assert!(!violations.is_empty() && violations.iter().all(named), "{case}: {violations:?}");
+        assert!(!violations.is_empty(), "{case}: {violations:?}");
+        assert!(violations.iter().all(named), "{case}: {violations:?}");
     }
 }
 

@@ -69,6 +69,7 @@ impl HeldVersions {
     /// Removes and returns the outdated events of `key`. A node that is down is checked after it
     /// restarts.
     pub fn take_replaced(&mut self, world: &World, key: &Key) -> Vec<HeldVersion> {
+        let Some(all) = self.by_key.get_mut(key) else { return Vec::new() };
         let is_replaced = |held: &mut HeldVersion| {
             // Another node may take the name of one that is removed.
             let Some(host) = world.nodes.get(&held.node) else { return true };
@@ -80,10 +81,7 @@ impl HeldVersions {
             host.process.is_some()
                 && (is_stuck || found.map(|(version, _)| version) != held.version)
         };
-        self.by_key
-            .get_mut(key)
-            .map(|all| all.extract_if(.., is_replaced).collect())
-            .unwrap_or_default()
+        all.extract_if(.., is_replaced).collect()
     }
 
     /// Drops unneeded events whenever the number of keys has doubled.

@@ -37,7 +37,10 @@ impl TypedKeys {
 
     /// Returns the sequence number of the first of the last `count` events; 0 if there are fewer.
     fn start_of_last(&self, count: usize) -> u64 {
-        self.events.len().checked_sub(count).map_or(0, |first| self.events[first].sequence)
+        match self.events.len().checked_sub(count) {
+            Some(first) => self.events[first].sequence,
+            None => 0,
+        }
     }
 }
 
@@ -66,9 +69,10 @@ impl Recorder {
         for &node in replicas {
             // An event that is dropped soon is recorded again.
             let recent = self.typed.start_of_last(MAX_EVENTS / 2);
-            let is_old =
-                |(version, sequence): (Option<_>, _)| version.is_some() && sequence < recent;
-            if self.held.typed(node, key).is_some_and(is_old) && world.store(node).is_some() {
+            if let Some((Some(_), sequence)) = self.held.typed(node, key)
+                && sequence < recent
+                && world.store(node).is_some()
+            {
                 self.held.remove_typed(node, key);
             }
             self.record_key(world, node, key, None, "earlier");
@@ -83,13 +87,17 @@ impl Recorder {
         all.truncate(MAX_COMMIT_KEYS);
         let keys = all.iter().map(|key| self.follow_on_ring(world, key)).collect();
 
-        let stores = all
-            .iter()
-            .flat_map(|key| world.processes().filter_map(|(node, _)| self.held.typed(node, key)));
-        let first_store = stores
-            .filter_map(|(version, sequence)| version.and(Some(sequence)))
-            .min()
-            .unwrap_or(self.tape.sequence);
+        // The picture of the commit needs the `store` events of its keys, from this one on.
+        let mut sequences = Vec::new();
+        for key in &all {
+            for (node, _) in world.processes() {
+                if let Some((Some(_), sequence)) = self.held.typed(node, key) {
+                    sequences.push(sequence);
+                }
+            }
+        }
+        let first_store = sequences.into_iter().min().unwrap_or(self.tape.sequence);
+
         self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Commit {
             op,
             keys,
@@ -228,8 +236,12 @@ impl Recorder {
 
         // The entry that has just arrived is preferred, since the store cannot be asked for one
         // that is only staged.
-        let arrived = arrived.filter(|entry| Some(entry.version) == held);
-        let Some(entry) = arrived.map(Some).or_else(|| world.entry_at(node, key)) else { return };
+        let entry = match arrived {
+            Some(entry) if Some(entry.version) == held => Some(Some(entry)),
+            _ => world.entry_at(node, key),
+        };
+        let Some(entry) = entry else { return };
+
         let event =
             self.tape.timed(world.now, store_event(world, node, key, entry.as_ref(), cause));
         self.held.remove_typed(node, key);
@@ -266,11 +278,8 @@ impl Recorder {
             match place {
                 Place::Operation(op) => self.tape.push(GroupId::Operation(op), world.now, event),
                 Place::Typed(_) => {
-                    push_bounded(
-                        &mut self.typed.events,
-                        self.tape.timed(world.now, event()),
-                        MAX_EVENTS,
-                    );
+                    let event = self.tape.timed(world.now, event());
+                    push_bounded(&mut self.typed.events, event, MAX_EVENTS);
                 }
             }
         }
@@ -286,10 +295,15 @@ fn store_event(
 ) -> RecordedEvent {
     let version = entry.map(|entry| AsText(entry.version));
     let value = entry.and_then(|entry| shown_value(key, entry)).as_ref().map(ShortValue::text);
-    let intent = entry.and_then(|entry| {
-        Some([&entry.value, &entry.intent()?.value].map(|it| it.as_ref().map(ShortValue::text)))
-    });
-    let intent = intent.map(Box::new);
+    let intent = if let Some(entry) = entry
+        && let Some(intent) = entry.intent()
+    {
+        let old = entry.value.as_ref().map(ShortValue::text);
+        let new = intent.value.as_ref().map(ShortValue::text);
+        Some(Box::new([old, new]))
+    } else {
+        None
+    };
     let expires_us = entry.and_then(|entry| entry.expires);
     RecordedEvent::Store {
         node: world.shared_label(node),

@@ -78,8 +78,9 @@ impl LogTail {
         let size = host.process.as_ref().map(|process| process.replica().store().log_bytes());
         // A start may cut the log, and a tail may now stand for another node. Then the log is read
         // from its beginning.
-        let is_same_process = self.seen.map(|(seen, old)| (seen, old.is_some()))
-            == Some((host.generation, size.is_some()));
+        let is_same_process = self.seen.is_some_and(|(generation, old_size)| {
+            generation == host.generation && old_size.is_some() == size.is_some()
+        });
         let is_first = self.node != host.label || !is_same_process;
         if is_first {
             *self = LogTail { node: host.label.clone(), ..LogTail::default() };
@@ -102,31 +103,32 @@ impl LogTail {
         // `wanted` with the recorded ones. Otherwise it begins anew with the last `wanted` records.
         let wanted = wanted.min(self.records.len());
         let added = added.filter(|added| *added <= wanted && self.recorded + added >= wanted);
-        self.recorded = added.map_or(wanted, |added| self.recorded + added);
+        match added {
+            Some(added) => self.recorded += added,
+            None => self.recorded = wanted,
+        }
         if added == Some(0) && !has_synced {
             return None;
         }
 
         let first = self.records.len() - added.unwrap_or(wanted);
+        let records =
+            self.records[first..].iter().map(|(record, _)| describe(world, record)).collect();
+        let continues = added.is_some();
+        let obsolete = if added == Some(0) { Vec::new() } else { self.newly_obsolete(continues) };
+
+        // Only the first event after a crash or a restart describes the loss.
         let written = self.records.last().map_or(0, |(record, _)| record.sequence);
+        let lost =
+            if is_first { describe_loss(world, host, written, MAX_LOST_RECORDS) } else { None };
         Some(RecordedEvent::Log {
             node: host.label.clone(),
             total: self.total,
-            continues: added.is_some(),
-            records: self.records[first..]
-                .iter()
-                .map(|(record, _)| describe(world, record))
-                .collect(),
+            continues,
+            records,
             synced,
-            obsolete: if added == Some(0) {
-                Vec::new()
-            } else {
-                self.newly_obsolete(added.is_some())
-            },
-            lost: is_first
-                .then(|| describe_loss(world, host, written, MAX_LOST_RECORDS))
-                .flatten()
-                .map(Box::new),
+            obsolete,
+            lost: lost.map(Box::new),
         })
     }
 
@@ -134,13 +136,14 @@ impl LogTail {
     /// it leaves out those that it has returned before.
     fn newly_obsolete(&mut self, continues: bool) -> Vec<u64> {
         let mut obsolete = ObsoleteRecords::default();
-        self.records.iter().for_each(|(record, _)| obsolete.push(&record.body));
+        for (record, _) in &self.records {
+            obsolete.push(&record.body);
+        }
 
         let unrecorded = self.records.len().saturating_sub(self.recorded);
         let mut numbers = Vec::new();
-        for ((record, is_marked), bytes) in
-            self.records.iter_mut().zip(obsolete.finish()).skip(unrecorded)
-        {
+        let records = self.records.iter_mut().zip(obsolete.finish());
+        for ((record, is_marked), bytes) in records.skip(unrecorded) {
             if bytes.is_some() && !(continues && *is_marked) {
                 numbers.push(record.sequence);
                 *is_marked = true;
@@ -181,20 +184,16 @@ pub(in crate::cluster) fn describe_loss(
     let crashed = host.crashed_log.as_ref()?;
     let after = crashed.recovered.unwrap_or(written);
     let count = crashed.appended.saturating_sub(after);
-    let lost =
-        &crashed.records[crashed.records.partition_point(|record| record.sequence <= after)..];
-    let records = lost[lost.len().saturating_sub(limit)..]
-        .iter()
-        .map(|record| describe(world, record))
-        .collect();
     let power_loss = crashed.is_power_loss;
-    (power_loss || count > 0).then_some(LogLoss {
-        at: crashed.at,
-        power_loss,
-        after,
-        count,
-        records,
-    })
+    if !power_loss && count == 0 {
+        return None;
+    }
+
+    let first_lost = crashed.records.partition_point(|record| record.sequence <= after);
+    let lost = &crashed.records[first_lost..];
+    let shown = &lost[lost.len().saturating_sub(limit)..];
+    let records = shown.iter().map(|record| describe(world, record)).collect();
+    Some(LogLoss { at: crashed.at, power_loss, after, count, records })
 }
 
 /// Describes a record, for the page and for the prompt.
@@ -210,9 +209,10 @@ pub(in crate::cluster) fn describe(
                 Some(_) => "put",
                 None => "delete",
             };
-            let value = shown_value(key, entry)
-                .map(|value| ShortValue::text(&value).0.to_string())
-                .unwrap_or_default();
+            let value = match shown_value(key, entry) {
+                Some(value) => ShortValue::text(&value).0.to_string(),
+                None => String::new(),
+            };
             return LogRecord::Write(
                 sequence,
                 kind,
@@ -228,15 +228,14 @@ pub(in crate::cluster) fn describe(
         RecordBody::Clock { time } => ("clock", format!("{} ms", time.0 / 1_000)),
         RecordBody::Recovering { lost: LostData::Nothing } => ("recovery", "ends".to_owned()),
         RecordBody::Recovering { .. } => ("recovery", "begins".to_owned()),
-        RecordBody::Boot { boot } => (
-            "boot",
-            boot.map_or("marker removed: no write at risk".to_owned(), |boot| boot.to_string()),
-        ),
+        RecordBody::Boot { boot: Some(boot) } => ("boot", boot.to_string()),
+        RecordBody::Boot { boot: None } => ("boot", "marker removed: no write at risk".to_owned()),
         RecordBody::Ballot { encoded } => {
             let (term, vote, _) = HardState::decode_positions(encoded).unwrap_or_default();
-            let vote =
-                vote.map(|node| format!(", vote for {}", world.label(node))).unwrap_or_default();
-            ("ballot", format!("term {term}{vote}"))
+            match vote {
+                Some(node) => ("ballot", format!("term {term}, vote for {}", world.label(node))),
+                None => ("ballot", format!("term {term}")),
+            }
         }
         RecordBody::Incarnation { incarnation } => ("incarnation", incarnation.to_string()),
     };

@@ -88,12 +88,15 @@ impl KeySampler {
     /// down.
     #[cold]
     fn drop_lost_keys(&mut self, world: &World) {
+        // For each key, the newest version so far, and whether it has a value.
         let mut newest: BTreeMap<_, _> =
             self.sample.keys.iter().map(|key| (key.clone(), None)).collect();
         let keep_newer = |known: &mut Option<_>, entry: &Entry| {
-            *known = (*known)
-                .max(Some((entry.version, entry.value.is_some() || entry.intent().is_some())));
+            let has_value = entry.value.is_some() || entry.intent().is_some();
+            *known = (*known).max(Some((entry.version, has_value)));
         };
+
+        // Read the logs of the nodes that are down.
         for host in world.nodes.values().filter(|host| host.process.is_none()) {
             WalFollower::default().read_each(
                 &*world.dir.disk(),
@@ -110,6 +113,7 @@ impl KeySampler {
             );
         }
 
+        // Ask the running nodes.
         for (key, mut known) in newest {
             for &node in world.nodes.keys() {
                 let Some(version) = world.version_at(node, &key) else { continue };
@@ -133,7 +137,8 @@ impl KeySampler {
         }
         let KeySample { keys, zeros } = &self.sample;
         let stored = world.stored_keys_where(|key| key.token().0.trailing_zeros() >= *zeros).keys;
-        for key in stored.into_iter().filter(|key| !keys.contains(key)).collect::<Vec<_>>() {
+        let reappeared: Vec<Key> = stored.into_iter().filter(|key| !keys.contains(key)).collect();
+        for key in reappeared {
             self.insert(&key, None);
         }
     }
@@ -143,15 +148,17 @@ impl KeySampler {
         if mem::take(&mut self.has_lost_power) {
             self.drop_lost_keys(world);
         }
+
         let now = world.now;
         if now >= self.next_expiry {
-            for (key, _) in
-                self.expiries.extract_if(.., |_, expiry| *expiry <= now).collect::<Vec<_>>()
-            {
+            let expired: Vec<_> =
+                self.expiries.extract_if(.., |_, expiry| *expiry <= now).collect();
+            for (key, _) in expired {
                 self.remove(&key);
             }
             self.next_expiry = self.expiries.values().copied().min().unwrap_or(Time::NEVER);
         }
+
         self.limit.run(now, is_forced, || {
             let zeros = self.sample.zeros;
             let change = Arc::new(SampleChange { zeros, ..mem::take(&mut self.change) });
@@ -219,10 +226,9 @@ mod tests {
             });
             let mut sampler = KeySampler::default();
             sampler.reset_from(&cluster.world);
-            assert!(
-                sampler.sample.zeros == zeros
-                    && sampler.sample == KeySample::new(&cluster.world.stored_keys().keys)
-            );
+
+            assert_eq!(sampler.sample.zeros, zeros);
+            assert!(sampler.sample == KeySample::new(&cluster.world.stored_keys().keys));
         }
     }
 }

@@ -112,14 +112,11 @@ impl StateRecorder {
     pub fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         let label = |id| world.shared_label(id);
         self.figures_limit.run(world.now, is_forced, || {
-            let figures =
-                world.running().map(|(id, _, process)| (id, figures_event(&process.node, label)));
-            tape.keep(
-                world.now,
-                figures.filter_map(|(id, event)| {
-                    if_new(self.figures.insert(id, event.clone()), event)
-                }),
-            )
+            let changed = world.running().filter_map(|(id, _, process)| {
+                let event = figures_event(&process.node, label);
+                if_new(self.figures.insert(id, event.clone()), event)
+            });
+            tape.keep(world.now, changed)
         });
     }
 
@@ -191,10 +188,13 @@ impl Recorder {
     pub fn after_agent(&mut self, world: &World) {
         let Some(id) = self.active_agent.take() else { return };
         let (Some(agent), Some(host)) = (world.agent(id), world.nodes.get(&id)) else { return };
-        let known =
-            self.state.views.get(&host.label).map(|view| (view.leader.is_some(), view.term));
-        self.state.views_limit.has_changed |=
-            known != Some((agent.leader().is_some(), agent.election().term()));
+        let is_recorded = self.state.views.get(&host.label).is_some_and(|view| {
+            view.leader.is_some() == agent.leader().is_some()
+                && view.term == agent.election().term()
+        });
+        if !is_recorded {
+            self.state.views_limit.has_changed = true;
+        }
     }
 }
 

@@ -225,16 +225,18 @@ impl Tape {
             // Plain samples shrink before marked ones, and the largest first.
             let full = full.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
             let Some((sample, state)) = full else { return };
+
             // Small steps use the budget well. Large ones spare a live page, which is sent the
             // events again after each.
-            state.min_rank +=
-                (u32::MAX - state.min_rank).div_ceil(if sample.is_marked() { 8 } else { 2 });
+            let steps = if sample.is_marked() { 8 } else { 2 };
+            state.min_rank += (u32::MAX - state.min_rank).div_ceil(steps);
+
             self.groups.retain(|_, group| {
-                if group
-                    .sample
-                    .take_if(|(own, rank)| own == sample && *rank < state.min_rank)
-                    .is_some()
+                if let Some((own, rank)) = group.sample
+                    && own == *sample
+                    && rank < state.min_rank
                 {
+                    group.sample = None;
                     state.bytes -= group.bytes;
                 }
                 group.is_shown() || group.is_recent
@@ -252,22 +254,24 @@ impl Tape {
     pub fn only_counted(&self) -> u64 {
         let is_shown =
             |op: &u64| self.groups.get(&GroupId::Operation(*op)).is_some_and(EventGroup::is_shown);
-        let is_kept = |event: &RecordedEvent| match event {
-            RecordedEvent::Mark { ops, .. } => ops.first().is_some_and(is_shown),
-            _ => false,
-        };
-        let marks = |group: &EventGroup| {
-            group.events.iter().filter(|timed| is_kept(&timed.event)).count() as u64
-        };
-        let shown = self.groups.values().filter(|group| group.is_shown());
-        let kept = shown.map(|group| marks(group) + u64::from(group.is_explained));
 
-        let marked = self
-            .samples
-            .iter()
-            .filter(|(sample, _)| sample.is_marked())
-            .map(|(_, state)| state.offered);
-        marked.sum::<u64>().saturating_sub(kept.sum())
+        let mut kept = 0;
+        for group in self.groups.values().filter(|group| group.is_shown()) {
+            if group.is_explained {
+                kept += 1;
+            }
+            for timed in &group.events {
+                if let RecordedEvent::Mark { ops, .. } = &timed.event
+                    && ops.first().is_some_and(is_shown)
+                {
+                    kept += 1;
+                }
+            }
+        }
+
+        let marked = self.samples.iter().filter(|(sample, _)| sample.is_marked());
+        let offered: u64 = marked.map(|(_, state)| state.offered).sum();
+        offered.saturating_sub(kept)
     }
 
     pub fn start_operation(&mut self, op: u64, is_typed: bool) {

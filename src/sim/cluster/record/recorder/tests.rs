@@ -102,7 +102,8 @@ impl Session {
                 checked[1] += 1;
             }
         }
-        assert!(checked[0] > 1_000 && checked[1] > 20, "{checked:?}");
+        assert!(checked[0] > 1_000, "{checked:?}");
+        assert!(checked[1] > 20, "{checked:?}");
     }
 }
 
@@ -222,5 +223,6 @@ fn commit_is_left_out_with_the_values_of_its_keys() {
         );
         assert!(events.iter().rposition(is_commit) > events.iter().rposition(is_start), "{count}");
     }
+
     assert!(session.cluster.observers.recorder.unwrap().typed.complete_from() > 0);
 }

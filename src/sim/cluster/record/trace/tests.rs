@@ -32,6 +32,7 @@ fn hash_covers_all_fields_and_order() {
     let count = hashes.len();
     hashes.sort_unstable();
     hashes.dedup();
+
     assert_eq!(hashes.len(), count);
     assert_eq!(hash_of(&others), hash_of(&others));
 }
@@ -53,6 +54,7 @@ fn latest_filters_by_node_and_kind() {
             .map(|event| event.at.0)
             .collect::<Vec<_>>()
     };
+
     assert_eq!(times(3, None, None), [7, 8, 9]);
     assert_eq!(times(2, Some(0), None), [6, 8]);
     assert_eq!(times(9, Some(1), Some(EventKind::Send)), [3, 9]);
@@ -64,10 +66,12 @@ fn landmarks_survive_frequent_events() {
     let mut trace = Trace::default();
     trace.record(at(0, 1, EventKind::Elect));
     (1..=2 * KEPT_EVENTS as u64).for_each(|time| trace.record(at(time, 1, EventKind::Deliver)));
+
     assert_eq!(
         trace.latest(1, None, Some(EventKind::Elect)).first().map(|event| event.at),
         Some(Time(0))
     );
+
     (0..=KEPT_LANDMARKS as u64).for_each(|time| trace.record(at(time, 2, EventKind::Dead)));
     assert_eq!(
         trace.latest(usize::MAX, None, Some(EventKind::Dead)).len(),
@@ -82,7 +86,9 @@ fn evicted_events_stay_in_hash() {
     for time in 0..=KEPT_EVENTS as u64 {
         trace.record(at(time, 1, EventKind::Send));
     }
+
     assert_eq!(trace.latest(usize::MAX, None, None).first().map(|event| event.at), Some(Time(1)));
+
     let mut shorter = Trace::default();
     (1..=KEPT_EVENTS as u64).for_each(|time| shorter.record(at(time, 1, EventKind::Send)));
     assert_ne!(trace.hash(), shorter.hash());

@@ -8,6 +8,7 @@ fn events_pop_by_time_then_insertion() {
     queue.schedule(Time(5), "late");
     queue.schedule(Time(1), "first");
     queue.schedule(Time(1), "second");
+
     let order: Vec<_> = std::iter::from_fn(|| queue.pop()).collect();
     assert_eq!(order, [(Time(1), "first"), (Time(1), "second"), (Time(5), "late")]);
 }
@@ -18,8 +19,10 @@ fn cancelled_event_never_fires() {
     let id = queue.schedule(Time(1), "timer");
     queue.schedule(Time(2), "message");
     assert_eq!(id.at(), Time(1));
+
     assert!(queue.cancel(id));
     assert!(!queue.cancel(id));
+
     assert_eq!(queue.next_at(), Some(Time(2)));
     assert_eq!(queue.pop(), Some((Time(2), "message")));
     assert_eq!(queue.pop(), None);
@@ -36,6 +39,7 @@ fn reset_moves_or_cancels_timer() {
     queue.reset(&mut timer, Time(3), "alarm");
     assert_eq!(queue.pop(), Some((Time(3), "alarm")));
     assert_eq!(queue.pop(), Some((Time(3), "later")));
+
     queue.reset(&mut timer, Time(7), "alarm");
     queue.reset(&mut timer, Time::NEVER, "alarm");
     assert_eq!(timer, None);

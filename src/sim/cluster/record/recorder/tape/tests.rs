@@ -52,6 +52,7 @@ fn ten_minute_recording_fits_size_limit() {
     }
     let events: usize = tape.events(Time(u64::MAX)).map(|timed| json_len(&timed.event)).sum();
     let bytes = include_str!("../../../../../page/page.html").len() + events;
+
     assert!(bytes < 995_000, "{bytes}");
     assert_eq!(
         (marks(&tape, MarkKind::Lost), marks(&tape, MarkKind::Stale) + tape.only_counted()),
