@@ -270,46 +270,47 @@ impl EngineCluster {
     /// Queries the nodes in parallel, skipping those known to be down or paused.
     fn views(&mut self) -> Vec<(ServerReport, Option<NodeView>)> {
         let endpoints = self.access.endpoints();
-        let states: Vec<NodeState> = endpoints
-            .iter()
-            .map(|node| self.local.as_mut().map_or(NodeState::Up, |local| local.state(&node.name)))
-            .collect();
-        let clients: Vec<_> = endpoints.iter().map(|_| self.new_client(0)).collect();
-        let ask = |node: &Endpoint, state: NodeState, mut client: Box<dyn Client>| {
-            let can_answer = [NodeState::Up, NodeState::CutOff].contains(&state);
-            let (state, view) = match can_answer.then(|| client.view(node)) {
-                None => (state, None),
-                Some(Ok(view)) => (state, Some(view)),
-                Some(Err(failure)) if failure.code() == ErrorCode::NodeState && !node.is_named => {
-                    (NodeState::Unproven, None)
-                }
-                Some(Err(_)) => (NodeState::NoAnswer, None),
-            };
-            let (role, keys, bytes) =
-                view.as_ref().map(|view| (view.role, view.keys, view.bytes)).unwrap_or_default();
-            (
-                ServerReport {
-                    name: node.name.clone(),
-                    address: node.address.clone(),
-                    state,
-                    role,
-                    keys,
-                    bytes,
-                },
-                view,
-            )
+        let states: Vec<NodeState> = match &mut self.local {
+            Some(local) => endpoints.iter().map(|node| local.state(&node.name)).collect(),
+            None => vec![NodeState::Up; endpoints.len()],
         };
+        let clients: Vec<_> = endpoints.iter().map(|_| self.new_client(0)).collect();
+
         thread::scope(|scope| {
-            let threads = endpoints.iter().zip(states).zip(clients);
-            let threads = threads
-                .map(|((node, state), client)| scope.spawn(move || ask(node, state, client)));
-            threads
-                .into_iter()
-                .collect::<Vec<_>>()
-                .into_iter()
-                .filter_map(|thread| thread.join().ok())
-                .collect()
+            // Start all threads before joining any, so that silent nodes share one timeout.
+            let mut threads = Vec::new();
+            for ((node, state), client) in endpoints.iter().zip(states).zip(clients) {
+                threads.push(scope.spawn(move || EngineCluster::ask_node(node, state, client)));
+            }
+            threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
         })
+    }
+
+    /// Asks `node` for its view, unless its known `state` rules out a response.
+    fn ask_node(
+        node: &Endpoint,
+        mut state: NodeState,
+        mut client: Box<dyn Client>,
+    ) -> (ServerReport, Option<NodeView>) {
+        let mut view = None;
+        if matches!(state, NodeState::Up | NodeState::CutOff) {
+            match client.view(node) {
+                Ok(seen) => view = Some(seen),
+                Err(failure) if failure.code() == ErrorCode::NodeState && !node.is_named => {
+                    state = NodeState::Unproven;
+                }
+                Err(_) => state = NodeState::NoAnswer,
+            }
+        }
+        let report = ServerReport {
+            name: node.name.clone(),
+            address: node.address.clone(),
+            state,
+            role: view.as_ref().and_then(|view| view.role),
+            keys: view.as_ref().and_then(|view| view.keys),
+            bytes: view.as_ref().and_then(|view| view.bytes),
+        };
+        (report, view)
     }
 
     /// Returns one node's view, preferring a node that is ready and not cut off.
@@ -325,11 +326,17 @@ impl EngineCluster {
 
     /// Asks all nodes for their state.
     fn nodes(&mut self) -> Vec<ServerReport> {
-        let with_outage = |(node, view): (ServerReport, Option<NodeView>)| {
-            let outage = view.and_then(|view| view.outage).filter(|_| node.state == NodeState::Up);
-            ServerReport { state: outage.unwrap_or(node.state), ..node }
-        };
-        self.views().into_iter().map(with_outage).collect()
+        let mut reports = Vec::new();
+        for (mut report, view) in self.views() {
+            // A running node may still refuse requests.
+            if report.state == NodeState::Up
+                && let Some(outage) = view.and_then(|view| view.outage)
+            {
+                report.state = outage;
+            }
+            reports.push(report);
+        }
+        reports
     }
 
     fn wait_until_settled(&mut self) -> Result<(), Error> {
@@ -389,24 +396,22 @@ impl EngineCluster {
         if let Some(head) = heads.iter().find(|head| up.iter().all(|(name, _)| name != head)) {
             return unsettled(format!("no node has replaced {head}"));
         }
-        let knows_all = |view: &NodeView| self.local.is_none() || view.members.len() == all.len();
-        let replicates = |name: &String, view: &NodeView| {
-            view.role != Some(Role::Replica) || view.groups.concat().contains(name)
-        };
-        let lags = |(name, view): &&(&String, &NodeView)| {
-            !(view.is_ready
-                && view.groups == first.groups
-                && knows_all(view)
-                && replicates(name, view))
-        };
-        if let Some((name, _)) = up.iter().find(lags) {
-            return unsettled(format!("{name} is not ready"));
+
+        // Every running node must agree with the first one.
+        for (name, view) in &up {
+            let knows_all = self.local.is_none() || view.members.len() == all.len();
+            let is_stray_replica =
+                view.role == Some(Role::Replica) && !view.groups.concat().contains(name);
+            if !view.is_ready || view.groups != first.groups || !knows_all || is_stray_replica {
+                return unsettled(format!("{name} is not ready"));
+            }
         }
-        if let Some((name, _)) =
-            up.iter().find(|(name, _)| up.iter().any(|(_, view)| view.suspected.contains(name)))
-        {
-            return unsettled(format!("{name} is still suspected to be down"));
+        for (name, _) in &up {
+            if up.iter().any(|(_, view)| view.suspected.contains(name)) {
+                return unsettled(format!("{name} is still suspected to be down"));
+            }
         }
+
         if let Some(version) = &first.version {
             self.version.clone_from(version);
         }
@@ -479,9 +484,11 @@ impl EngineCluster {
         // Add the replicas first, so that the moved keys are replicated too.
         self.add_followers(site, followers)?;
         let (engine, retry) = (self.engine, self.retry.clone());
-        engine
-            .after_join(site, members, &retry)
-            .or_else(|failure| self.local()?.check_running(site).and(Err(failure)))?;
+        if let Err(failure) = engine.after_join(site, members, &retry) {
+            // If the node has exited, that explains more than the failed step.
+            self.local()?.check_running(site)?;
+            return Err(failure);
+        }
         self.wait_until_settled()
     }
 
@@ -523,12 +530,12 @@ impl EngineCluster {
         self.note_faults(true);
 
         let clock = MonotonicClock::start();
-        self.engine.remove(&site, is_down, &others, &self.retry).map_err(
-            |failure| match failure.code() {
+        if let Err(failure) = self.engine.remove(&site, is_down, &others, &self.retry) {
+            return Err(match failure.code() {
                 ErrorCode::Unsupported | ErrorCode::NodeState => failure,
                 _ => unfinished(&failure, format!("run `removenode {name}` again")),
-            },
-        )?;
+            });
+        }
         self.local()?.discard(name);
         self.update_endpoints();
         self.remove_followers(&followers, &others)?;
@@ -600,12 +607,17 @@ impl EngineCluster {
             let has: BTreeSet<_> = after(&key).into_iter().collect();
             let gained = has.difference(&had).count() as u64;
             movement.keys += 1;
-            movement.changed += u64::from(has != had);
             movement.minimum += gained;
-            movement.moved += u64::from(gained > 0);
-            movement.on_ring += u64::from(
-                !new_ring.owners(key.token()).without(old_ring.owners(key.token())).is_empty(),
-            );
+            if has != had {
+                movement.changed += 1;
+            }
+            if gained > 0 {
+                movement.moved += 1;
+            }
+            let new_owners = new_ring.owners(key.token()).without(old_ring.owners(key.token()));
+            if !new_owners.is_empty() {
+                movement.on_ring += 1;
+            }
         }
         Ok(AdminResult::ServerChanged(movement))
     }
@@ -633,8 +645,9 @@ impl EngineCluster {
                 "run `check` to wait for them, or `clients stop` to stop them",
             ));
         }
-        let level_if = |is_used: bool| options.level.filter(|_| is_used);
-        self.check_request_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
+        let read_level = if options.reads > 0.0 { options.level } else { None };
+        let write_level = if options.reads < 1.0 { options.level } else { None };
+        self.check_request_levels(read_level, write_level)?;
 
         let permit =
             self.admit(Demand::for_clients(&options, workload::client_count(options.load)))?;
@@ -661,7 +674,10 @@ impl EngineCluster {
         let down =
             local.sites().into_iter().filter(|site| local.state(&site.name) == NodeState::Down);
         faults.extend(down.map(|site| format!("{} down", site.name)));
-        faults.extend(is_changing.then(|| "ring change".to_owned()));
+        if is_changing {
+            faults.push("ring change".to_owned());
+        }
+
         self.history.note_faults(faults.clone());
         if let Some(clients) = &mut self.clients {
             clients.note_faults(faults);

@@ -7,25 +7,24 @@
 //!
 //! Keys are sent to the members in the URL. Other members are used only with `--via`, after
 //! verifying their identity.
-//!
-//! The gateway writes 64-bit numbers as strings, and omits fields that are zero or false.
 
 mod batch;
 mod call;
 mod gateway;
+mod reply;
 mod room;
 
 use std::io;
 use std::process::Command;
 use std::sync::Arc;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use serde_json::Value as Json;
-
 use self::call::{Bytes, Call, Compare, Delete, Id, Number, Put, Range, Step};
-use self::gateway::{Gateway, member_id};
+use self::gateway::Gateway;
+use self::reply::{
+    Body, Header, Ignored, KeyResult, Lease, Member, MemberList, Reply, Status, version_of,
+};
 pub use self::room::FOOTPRINT;
-use kvsim_core::types::{Duration, Entry, Found, KeyChange, Level, Levels, Time, Version};
+use kvsim_core::types::{Duration, Entry, KeyChange, Level, Levels, Time};
 use kvsim_sim::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
 
 use super::adapter::{
@@ -78,11 +77,13 @@ impl Engine for Etcd {
         let mut command = Command::new("etcd");
         // etcd also reads flags from `ETCD_*` variables, which may point at the user's own cluster
         // or WAL directory. Keep only the variable that etcd 3.4 needs on ARM.
-        let is_flag = |name: &str| name.starts_with("ETCD_") && name != "ETCD_UNSUPPORTED_ARCH";
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_flag))
-        {
-            command.env_remove(name);
+        for (name, _) in std::env::vars_os() {
+            let Some(name) = name.to_str() else { continue };
+            if name.starts_with("ETCD_") && name != "ETCD_UNSUPPORTED_ARCH" {
+                command.env_remove(name);
+            }
         }
+
         command.args(["--name", &node.name, "--data-dir", "data"]);
         command.args(["--listen-client-urls", &url(node.client.own)]);
         command.args(["--advertise-client-urls", &url(node.client.advertised)]);
@@ -112,10 +113,9 @@ impl Engine for Etcd {
     }
 
     fn after_join(&self, node: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
-        change_member(node, members, retry, |member| {
-            member
-                .filter(|member| member["isLearner"] == true)
-                .map(|member| Call::PromoteMember(id_of(member)))
+        change_member(node, members, retry, |member| match member {
+            Some(member) if member.is_learner => Some(Call::PromoteMember(member.id())),
+            _ => None,
         })
     }
 
@@ -127,7 +127,7 @@ impl Engine for Etcd {
         retry: &Retry,
     ) -> Result<(), Error> {
         change_member(node, others, retry, |member| {
-            member.map(|member| Call::RemoveMember(id_of(member)))
+            member.map(|member| Call::RemoveMember(member.id()))
         })
     }
 }
@@ -141,16 +141,16 @@ fn change_member(
     node: &Site,
     others: &[Site],
     retry: &Retry,
-    next: impl Fn(Option<&Json>) -> Option<Call<'static>>,
+    next: impl Fn(Option<&Member>) -> Option<Call<'static>>,
 ) -> Result<(), Error> {
     let mut gateway = Gateway::new(Arc::new(Access::new(ADMIN_TIMEOUT)));
     let contact = others.first().ok_or(Error::NoNodes)?.endpoint();
     retry.until(|| {
-        let list = gateway.post(&contact, &Call::ListMembers {})?;
-        let member =
-            items(&list["members"]).iter().find(|member| member["peerURLs"][0] == peer_url(node));
+        let list: MemberList = gateway.post(&contact, &Call::ListMembers {})?.body;
+        let url = peer_url(node);
+        let member = list.members.iter().find(|member| member.peer_urls.first() == Some(&url));
         let Some(call) = next(member) else { return Ok(()) };
-        gateway.post(&contact, &call).map(drop)
+        gateway.post::<Ignored>(&contact, &call).map(drop)
     })
 }
 
@@ -169,7 +169,11 @@ struct EtcdClient {
 
 impl EtcdClient {
     /// Sends a `call` for a request. Returns the reply, and an answer that only names the nodes.
-    fn send(&mut self, request: &Request, call: &Call) -> Result<(Json, Answer), Error> {
+    fn send<T: Body>(
+        &mut self,
+        request: &Request,
+        call: &Call,
+    ) -> Result<(Reply<T>, Answer), Error> {
         let access = Arc::clone(&self.gateway.access);
         let (node, reply) = self.preferred.send(&access, request.via.as_ref(), |node| {
             request.note_node(node);
@@ -186,22 +190,27 @@ impl EtcdClient {
     /// Ids are not enough: etcd derives them from the peer URLs, so identically configured clusters
     /// share them.
     fn prove_via(&mut self, request: &Request) -> Result<(), Error> {
-        let Some(node) = request.via.as_ref().filter(|node| !node.is_named) else { return Ok(()) };
-        let lease = id_of(&self.post(&Call::GrantLease { seconds: PROOF_SECONDS })?);
-        let seen = self.gateway.post(node, &Call::ReadLease(lease));
+        let Some(node) = &request.via else { return Ok(()) };
+        if node.is_named {
+            return Ok(());
+        }
+
+        let lease = self.post::<Lease>(&Call::GrantLease { seconds: PROOF_SECONDS })?.id();
+        let seen = self.gateway.post::<Lease>(node, &Call::ReadLease(lease));
         // If this fails, the lease expires anyway.
-        let _ = self.post(&Call::RevokeLease(lease));
+        let _ = self.post::<Ignored>(&Call::RevokeLease(lease));
         match seen {
-            Ok(seen) if number(&seen["grantedTTL"]) == PROOF_SECONDS => Ok(()),
+            Ok(seen) if seen.body.granted_ttl == PROOF_SECONDS => Ok(()),
             Err(error) if error.code() == ErrorCode::NoAnswer => Err(error),
             _ => Err(unproven(node)),
         }
     }
 
     /// Sends a request that writes no key to the preferred member.
-    fn post(&mut self, call: &Call) -> Result<Json, Error> {
+    fn post<T: Body>(&mut self, call: &Call) -> Result<T, Error> {
         let access = Arc::clone(&self.gateway.access);
-        self.preferred.send(&access, None, |node| self.gateway.post(node, call))
+        let reply = self.preferred.send(&access, None, |node| self.gateway.post(node, call))?;
+        Ok(reply.body)
     }
 
     /// Executes a request, attaching any written value to `lease`.
@@ -224,19 +233,13 @@ impl EtcdClient {
         };
 
         let (reply, answer) = self.send(request, &call)?;
-        let (value, version) = found_in(&reply).unzip();
-        let answer = Answer {
-            value,
-            version,
-            existed: if request.only_if_absent {
-                reply["succeeded"] != true
-            } else {
-                number(&reply["deleted"]) > 0
-            },
-            needed: if is_serializable { 1 } else { answer.needed },
-            ..answer
-        };
-        let lease = wide_number(&reply["kvs"][0]["lease"]);
+        let result: KeyResult = reply.body;
+        let (value, version) = result.found().unzip();
+        let existed = if request.only_if_absent { !result.succeeded } else { result.deleted > 0 };
+        let needed = if is_serializable { 1 } else { answer.needed };
+        let answer = Answer { value, version, existed, needed, ..answer };
+
+        let lease = result.lease();
         if request.reads_ttl && lease != NO_LEASE {
             Ok(with_ttl(answer, self.lease_ttl(request, lease)?))
         } else {
@@ -246,12 +249,10 @@ impl EtcdClient {
 
     /// Returns the remaining TTL of `lease`, or `None` if it has expired.
     fn lease_ttl(&mut self, request: &Request, lease: Number) -> Result<Option<Duration>, Error> {
-        let (reply, _) = self.send(request, &Call::ReadLease(Id { id: lease }))?;
-        if reply["TTL"].as_str().is_some_and(|seconds| seconds.starts_with('-')) {
-            return Ok(None);
-        }
+        let (reply, _) = self.send::<Lease>(request, &Call::ReadLease(Id { id: lease }))?;
+        let Ok(seconds) = u64::try_from(reply.body.ttl) else { return Ok(None) };
         // etcd drops the fraction of a second.
-        Ok(Some(Duration::from_secs(number(&reply["TTL"]).saturating_add(1))))
+        Ok(Some(Duration::from_secs(seconds + 1)))
     }
 
     /// Runs a read-modify-write as a compare-and-swap on the key's revision, retrying on conflict.
@@ -263,19 +264,25 @@ impl EtcdClient {
     ) -> Result<Answer, Error> {
         let key = Bytes(request.key.bytes());
         for _ in 0..MAX_ATTEMPTS {
-            let (read, _) = self.send(request, &Call::Range(Range { key, ..Range::default() }))?;
+            let (read, _) =
+                self.send::<KeyResult>(request, &Call::Range(Range { key, ..Range::default() }))?;
             let old =
-                found_in(&read).map(|(value, version)| Entry::new(Some(value), version, None));
+                read.body.found().map(|(value, version)| Entry::new(Some(value), version, None));
             let applied = change.apply(old.as_ref(), Time(0), None);
             let (value, _) = applied.map_err(|reason| Error::unchanged(request.key, reason))?;
 
-            let mod_revision = Number(old.as_ref().map_or(0, |old| old.version.time.0.into()));
+            // Write only if the key has not changed since the read.
+            let mod_revision = match &old {
+                Some(old) => Number(old.version.time.0.into()),
+                None => Number(0),
+            };
             let keeps_lease = old.is_some() && matches!(change, KeyChange::Increment(_));
             let compare = vec![Compare::Modified { key, mod_revision }];
             let success = vec![Step::write(key, value.as_deref(), lease, keeps_lease)];
-            let (reply, answer) = self.send(request, &Call::Transaction { compare, success })?;
-            if reply["succeeded"] == true {
-                let version = Some(version_of(&reply["header"]["revision"]));
+            let (reply, answer) =
+                self.send::<KeyResult>(request, &Call::Transaction { compare, success })?;
+            if reply.body.succeeded {
+                let version = Some(version_of(reply.header.revision));
                 return Ok(Answer { existed: old.is_some(), value, version, ..answer });
             }
         }
@@ -298,24 +305,12 @@ fn lease_seconds(put: &Request) -> Option<u64> {
     put.ttl.map(|ttl| ttl.as_micros().div_ceil(Duration::SECOND.as_micros()))
 }
 
-/// Returns the first value in the reply to a range, with its version.
-fn found_in(reply: &Json) -> Found {
-    items(&reply["kvs"])
-        .first()
-        .map(|item| (decoded(&item["value"]).into(), version_of(&item["mod_revision"])))
-}
-
-/// Converts a revision to a version: 7 becomes `7.0.0`.
-fn version_of(revision: &Json) -> Version {
-    Version { time: Time(number(revision)), ..Version::ZERO }
-}
-
 impl EtcdClient {
     fn answer(&mut self, request: &Request) -> Result<Answer, Error> {
         self.prove_via(request)?;
         let Some(seconds) = lease_seconds(request) else { return self.run(request, NO_LEASE) };
-        let (lease, _) = self.send(request, &Call::GrantLease { seconds })?;
-        let lease = id_of(&lease);
+        let (lease, _) = self.send::<Lease>(request, &Call::GrantLease { seconds })?;
+        let lease = lease.body.id();
         let result = self.run(request, lease.id);
 
         // Revoking deletes the lease's key, so it must be certain that nothing was written.
@@ -325,7 +320,7 @@ impl EtcdClient {
         };
         if is_unused {
             // If this fails, the lease expires anyway.
-            let _ = self.send(request, &Call::RevokeLease(lease));
+            let _ = self.send::<Ignored>(request, &Call::RevokeLease(lease));
         }
         result
     }
@@ -349,22 +344,31 @@ impl Client for EtcdClient {
         let mut found = Vec::new();
         loop {
             let keys = Range { key: Bytes(&from), range_end: Bytes(&end), ..Range::default() };
-            let page = self.post(&Call::Range(Range { keys_only: true, limit: PAGE, ..keys }))?;
+            let page: KeyResult =
+                self.post(&Call::Range(Range { keys_only: true, limit: PAGE, ..keys }))?;
             let before = found.len();
-            found.extend(items(&page["kvs"]).iter().map(|item| decoded(&item["key"])));
+            found.extend(page.kvs.into_iter().map(|item| item.key));
             match found[before..].last() {
-                Some(last) if page["more"] == true => from = [last, &[0][..]].concat(),
+                // The next page starts at the smallest key after `last`.
+                Some(last) if page.more => from = [last, &[0][..]].concat(),
                 _ => return Ok(Scanned { found, skipped: Vec::new() }),
             }
         }
     }
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
-        let status = self.gateway.post_if_allowed(node, &Call::Status {})?;
-        // Any user may send an empty transaction, which distinguishes a missing permission from a
-        // wrong password.
-        let own = status.clone().map_or_else(|| self.gateway.post(node, &Call::IDENTIFY), Ok)?;
-        let list = self.gateway.post_if_allowed(node, &Call::ListMembers {})?.unwrap_or_default();
+        let status = self.gateway.post_if_allowed::<Status>(node, &Call::Status {})?;
+        let (header, status) = match status {
+            Some(reply) => (reply.header, Some(reply.body)),
+            // Any user may send an empty transaction, which distinguishes a missing permission from
+            // a wrong password.
+            None => (self.gateway.post::<Ignored>(node, &Call::IDENTIFY)?.header, None),
+        };
+        let list = self.gateway.post_if_allowed::<MemberList>(node, &Call::ListMembers {})?;
+        let listed = match list {
+            Some(reply) => reply.body.members,
+            None => Vec::new(),
+        };
         let all = Bytes(&[0]);
         let count = Range {
             key: all,
@@ -373,45 +377,29 @@ impl Client for EtcdClient {
             serializable: true,
             ..Range::default()
         };
-        let count = self.gateway.post_if_allowed(node, &Call::Range(count))?;
+        let count = self.gateway.post_if_allowed::<KeyResult>(node, &Call::Range(count))?;
 
-        let header = &own["header"];
-        let itself = Endpoint { id: Some(member_id(header, &header["member_id"])), ..node.clone() };
-        let endpoint = |member: &Json| {
-            let name = member["name"].as_str()?.to_owned();
-            if member["ID"] == header["member_id"] {
-                return Some(Endpoint { name, ..itself.clone() });
-            }
-            let mut urls = items(&member["clientURLs"]).iter().filter_map(Json::as_str);
-            let address = urls.find_map(|url| url.strip_prefix(self.gateway.scheme()))?.to_owned();
-            Some(Endpoint {
-                name,
-                address,
-                id: Some(member_id(header, &member["ID"])),
-                is_named: false,
-            })
+        let members = endpoints(&listed, node, header, self.gateway.scheme());
+        let leader_id = status.as_ref().map(|status| status.leader);
+        let leader = listed.iter().find(|member| Some(member.id) == leader_id);
+        let leader = leader.and_then(|member| member.name.clone());
+        let role = match leader_id {
+            Some(id) if id == header.member_id => Some(Role::Leader),
+            Some(_) => Some(Role::Follower),
+            None => None,
         };
-        let listed = items(&list["members"]);
-        let mut members: Vec<Endpoint> = listed.iter().filter_map(endpoint).collect();
-        if members.iter().all(|member| member.id != itself.id) {
-            members.push(itself);
-        }
-        let leader_id = status.as_ref().map(|status| &status["leader"]);
-        let leader = listed.iter().find(|member| Some(&member["ID"]) == leader_id);
-        let leader = leader.and_then(|member| member["name"].as_str()).map(str::to_owned);
 
+        // Every member holds every key.
         let groups = one_group(leader.as_ref(), &members);
-        let names = || members.iter().map(|member| member.name.clone()).collect();
-        let replicas: Vec<String> = groups.first().cloned().unwrap_or_else(names);
+        let replicas: Vec<String> = match groups.first() {
+            Some(group) => group.clone(),
+            None => members.iter().map(|member| member.name.clone()).collect(),
+        };
         Ok(NodeView {
-            version: status
-                .as_ref()
-                .and_then(|status| status["version"].as_str())
-                .map(str::to_owned),
-            role: leader_id
-                .map(|id| if *id == header["member_id"] { Role::Leader } else { Role::Follower }),
-            keys: count.map(|count| number(&count["count"])),
-            bytes: status.as_ref().map(|status| number(&status["dbSize"])),
+            role,
+            keys: count.map(|reply| reply.body.count),
+            bytes: status.as_ref().map(|status| status.db_size),
+            version: status.and_then(|status| status.version),
             is_ready: leader.is_some(),
             outage: None,
             members,
@@ -423,25 +411,26 @@ impl Client for EtcdClient {
     }
 }
 
-/// Returns the id of a lease or a member.
-fn id_of(object: &Json) -> Id {
-    Id { id: wide_number(&object["ID"]) }
-}
-
-fn wide_number(field: &Json) -> Number {
-    Number(field.as_str().and_then(|text| text.parse().ok()).unwrap_or(0))
-}
-
-fn decoded(field: &Json) -> Vec<u8> {
-    field.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok()).unwrap_or_default()
-}
-
-fn number(field: &Json) -> u64 {
-    field.as_str().and_then(|text| text.parse().ok()).unwrap_or(0)
-}
-
-fn items(field: &Json) -> &[Json] {
-    field.as_array().map_or(&[], Vec::as_slice)
+/// Returns the `listed` members that have started and serve clients under `scheme`. Always includes
+/// `asked`, whose reply had `header`.
+fn endpoints(listed: &[Member], asked: &Endpoint, header: Header, scheme: &str) -> Vec<Endpoint> {
+    let itself = Endpoint { id: Some(header.qualified_id(header.member_id)), ..asked.clone() };
+    let mut members = Vec::new();
+    for member in listed {
+        let Some(name) = member.name.clone() else { continue };
+        if member.id == header.member_id {
+            members.push(Endpoint { name, ..itself.clone() });
+            continue;
+        }
+        if let Some(address) = member.client_urls.iter().find_map(|url| url.strip_prefix(scheme)) {
+            let id = Some(header.qualified_id(member.id));
+            members.push(Endpoint { name, address: address.to_owned(), id, is_named: false });
+        }
+    }
+    if members.iter().all(|member| member.id != itself.id) {
+        members.push(itself);
+    }
+    members
 }
 
 /// The maximum number of compare-and-swap attempts.

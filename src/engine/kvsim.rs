@@ -125,7 +125,7 @@ impl Client for LiveClient {
             keys: Some(status.keys),
             bytes: Some(status.log_bytes),
             is_ready: status.state == NodeState::Up && leader.is_some() && ring.change.is_none(),
-            outage: status.state.is_outage().then_some(status.state),
+            outage: if status.state.is_outage() { Some(status.state) } else { None },
             groups: one_group(leader.as_ref(), &members),
             members,
             suspected: suspected.map(|member| member.node).collect(),

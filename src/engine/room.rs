@@ -167,8 +167,11 @@ impl Permit {
         if self.is_free {
             return Ok(());
         }
-        let written =
-            request.is_write().then(|| request.action.value().map_or(0, |value| value.len()));
+        let written = if request.is_write() {
+            Some(request.action.value().map_or(0, |value| value.len()))
+        } else {
+            None
+        };
         locked(&self.account).charge(request.key.bytes(), written)
     }
 }

@@ -178,14 +178,18 @@ impl Engine for Valkey {
     /// The new node becomes a primary. Each other primary gives it the same share of its slots.
     fn after_join(&self, node: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
         retry.until(|| meet(node, members))?;
-        retry.until(|| match slot_map(node, members)?.is_ok {
-            true => Ok(()),
-            false => Err(refused(&node.endpoint(), "it does not know the cluster yet")),
+        retry.until(|| {
+            if !slot_map(node, members)?.is_ok {
+                return Err(refused(&node.endpoint(), "it does not know the cluster yet"));
+            }
+            Ok(())
         })?;
+
         let map = slot_map(&members[0], members)?;
         for donor in members {
             let slots = map.slots_of(&donor.name);
-            move_slots(donor, node, &slots[..slots.len() / (map.shards.len() + 1)], retry)?;
+            let share = slots.len() / (map.shards.len() + 1);
+            move_slots(donor, node, &slots[..share], retry)?;
         }
         Ok(())
     }
@@ -223,10 +227,11 @@ impl Engine for Valkey {
 
         for other in others {
             retry.until(|| {
-                match slot_map(other, &all)?.members.iter().any(|member| member.name == node.name) {
-                    true => cluster_command(other, &["FORGET", &id(node)]),
-                    false => Ok(()),
+                let known = slot_map(other, &all)?.members;
+                if known.iter().any(|member| member.name == node.name) {
+                    cluster_command(other, &["FORGET", &id(node)])?;
                 }
+                Ok(())
             })?;
         }
         Ok(())

@@ -133,16 +133,14 @@ fn finish(
 /// Accepting a match lets an interrupted load be repeated.
 fn check_same(client: &mut dyn Client, put: &Request, value: &Value) -> Result<(), Error> {
     let read = Request { reads_ttl: true, ..Request::new(put.key, &KeyAction::Get, put.level) };
-    let same = client
-        .call(&read)
-        .ok()
-        .map(OpReport::into_read)
-        .filter(|found| found.value.as_ref() == Some(value));
-    let conflict = match same.map(|found| found.ttl.is_some()) {
-        Some(has_ttl) if has_ttl == put.ttl.is_some() => return Ok(()),
-        Some(true) => "this value, but with a TTL",
-        Some(false) => "this value, but without a TTL",
-        None => "a value",
+    let conflict = match client.call(&read).map(OpReport::into_read) {
+        Ok(found) if found.value.as_ref() == Some(value) => match (found.ttl, put.ttl) {
+            (Some(_), None) => "this value, but with a TTL",
+            (None, Some(_)) => "this value, but without a TTL",
+            _ => return Ok(()),
+        },
+        // Even if the read fails, the put has shown that the key exists.
+        _ => "a value",
     };
     let message =
         format!("the key '{}' already has {conflict}", escape::abbreviated(put.key.bytes()));
@@ -217,15 +215,11 @@ impl BackgroundClients {
         for number in 0..clients.count() {
             let shared = Arc::clone(&clients.shared);
             let client = new_client(number);
-            let thread = thread::Builder::new().spawn(move || shared.run_client(client)).map_err(
-                |failure| {
-                    error(
-                        ErrorCode::Unavailable,
-                        format!("cannot start a client: {failure}"),
-                        "start fewer clients",
-                    )
-                },
-            )?;
+            let spawned = thread::Builder::new().spawn(move || shared.run_client(client));
+            let thread = spawned.map_err(|failure| {
+                let message = format!("cannot start a client: {failure}");
+                error(ErrorCode::Unavailable, message, "start fewer clients")
+            })?;
             clients.threads.push(thread);
         }
         Ok(clients)

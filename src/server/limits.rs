@@ -33,7 +33,10 @@ impl ByteBudget {
 pub fn descriptors_for_connections(wanted: usize) -> usize {
     let needed = wanted + wanted.max(SPARE_DESCRIPTORS);
     let limit = raise_file_limit(needed as u64).and_then(|limit| usize::try_from(limit).ok());
-    limit.map_or(wanted, |limit| wanted.min(limit / 2))
+    match limit {
+        Some(limit) => wanted.min(limit / 2),
+        None => wanted,
+    }
 }
 
 /// The descriptors requested beyond those for connections: enough for 64 WALs with all files open.

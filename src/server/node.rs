@@ -113,7 +113,10 @@ impl NodeSettings {
 
     /// Returns the data directory's name for messages.
     fn place(&self) -> String {
-        self.data_dir.as_ref().map_or("memory".to_owned(), |path| path.display().to_string())
+        match &self.data_dir {
+            Some(path) => path.display().to_string(),
+            None => "memory".to_owned(),
+        }
     }
 }
 

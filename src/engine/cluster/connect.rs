@@ -42,10 +42,8 @@ impl EngineCluster {
             }
         }
         let Some(first) = views.first() else {
-            return Err(silent
-                .into_iter()
-                .next()
-                .map_or(Error::NoNodes, |(_, failure)| with_advice(failure, url)));
+            let (_, failure) = silent.into_iter().next().ok_or(Error::NoNodes)?;
+            return Err(with_advice(failure, url));
         };
 
         let mut members = merged_members(&views)?;
@@ -104,7 +102,11 @@ impl EngineCluster {
 
     /// Must be called before the first write under the session's prefix.
     pub(super) fn use_prefix(&mut self) -> Result<(), Error> {
-        let Some(url) = self.url.as_ref().filter(|_| !self.is_prefix_used) else { return Ok(()) };
+        let Some(url) = &self.url else { return Ok(()) };
+        if self.is_prefix_used {
+            return Ok(());
+        }
+
         // Only a permission error is fatal: an unavailable cluster may recover before cleanup.
         let (unused, level) = (Key::new(&self.prefix)?, self.engine.default_levels().write);
         let can_scan = self.client.check_can_scan(&self.prefix);
@@ -133,10 +135,9 @@ impl EngineCluster {
 
 /// Returns the first view's members, preferring their addresses from the URL.
 fn merged_members(views: &[NodeView]) -> Result<Vec<Endpoint>, Error> {
-    let mut members = views.first().map(|view| view.members.clone()).unwrap_or_default();
-    for named in
-        views.iter().skip(1).flat_map(|view| &view.members).filter(|member| member.is_named)
-    {
+    let Some((first, others)) = views.split_first() else { return Ok(Vec::new()) };
+    let mut members = first.members.clone();
+    for named in others.iter().flat_map(|view| &view.members).filter(|member| member.is_named) {
         match members.iter_mut().find(|member| member.id == named.id) {
             Some(member) if member.is_named => {}
             Some(member) => member.clone_from(named),

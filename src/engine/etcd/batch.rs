@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim_core::types::Level;
 use kvsim_sim::api::Error;
-use serde_json::Value as Json;
 
 use super::call::{Bytes, Call, Compare, Id, Range, Step};
-use super::{EtcdClient, NO_LEASE, found_in, id_of, lease_seconds, number, wide_number, with_ttl};
+use super::reply::{Ignored, KeyResult, Lease};
+use super::{EtcdClient, NO_LEASE, lease_seconds, with_ttl};
 use crate::engine::adapter::{Answer, BatchResults, Request};
 
 /// Implements [`Client::call_batch`](crate::engine::adapter::Client::call_batch).
@@ -34,7 +34,7 @@ pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResult
         Ok(None) | Err(_) => {
             for lease in leases.into_values() {
                 // The rest expire anyway, and each attempt could take a whole timeout.
-                if client.send(first, &Call::RevokeLease(lease)).is_err() {
+                if client.send::<Ignored>(first, &Call::RevokeLease(lease)).is_err() {
                     break;
                 }
             }
@@ -56,8 +56,8 @@ fn write(
     // The shortest lease comes last, so that it does not expire while the others are granted.
     let lengths: BTreeSet<u64> = requests.iter().filter_map(lease_seconds).collect();
     for seconds in lengths.into_iter().rev() {
-        let (reply, _) = client.send(&requests[0], &Call::GrantLease { seconds })?;
-        leases.insert(seconds, id_of(&reply));
+        let (reply, _) = client.send::<Lease>(&requests[0], &Call::GrantLease { seconds })?;
+        leases.insert(seconds, reply.body.id());
     }
 
     let mut compare = Vec::new();
@@ -68,18 +68,21 @@ fn write(
             compare.push(Compare::is_absent(key));
         }
         let value = request.action.value().map(|value| &value[..]);
-        let lease = lease_seconds(request).map_or(NO_LEASE, |seconds| leases[&seconds].id);
+        let lease = match lease_seconds(request) {
+            Some(seconds) => leases[&seconds].id,
+            None => NO_LEASE,
+        };
         success.push(Step::write(key, value, lease, false));
     }
 
     let (reply, routed) = send(client, requests, &Call::Transaction { compare, success })?;
-    if reply["succeeded"] != true {
+    if !reply.succeeded {
         return Ok(None);
     }
-    let answers = (0..requests.len()).map(|at| {
-        let deleted = number(&reply["responses"][at]["response_delete_range"]["deleted"]);
-        Answer { existed: deleted > 0, ..routed.clone() }
-    });
+    let answers = reply
+        .responses
+        .iter()
+        .map(|step| Answer { existed: step.result().deleted > 0, ..routed.clone() });
     Ok(Some(answers.collect()))
 }
 
@@ -97,11 +100,11 @@ fn read(client: &mut EtcdClient, requests: &[Request]) -> Result<Vec<Answer>, Er
 
     let mut ttls = BTreeMap::new();
     let mut answers = Vec::new();
-    for (at, request) in requests.iter().enumerate() {
-        let range = &reply["responses"][at]["response_range"];
-        let (value, version) = found_in(range).unzip();
+    for (request, step) in requests.iter().zip(&reply.responses) {
+        let range = step.result();
+        let (value, version) = range.found().unzip();
         let mut answer = Answer { value, version, ..routed.clone() };
-        let lease = wide_number(&range["kvs"][0]["lease"]);
+        let lease = range.lease();
         if lease != NO_LEASE {
             let ttl = match ttls.entry(lease) {
                 Entry::Occupied(known) => *known.get(),
@@ -119,11 +122,12 @@ fn send(
     client: &mut EtcdClient,
     requests: &[Request],
     call: &Call,
-) -> Result<(Json, Answer), Error> {
+) -> Result<(KeyResult, Answer), Error> {
     let result = client.send(&requests[0], call);
     let node = requests[0].sent_to.take();
     for request in requests {
         request.sent_to.set(node.clone());
     }
-    result
+    let (reply, routed) = result?;
+    Ok((reply.body, routed))
 }

@@ -6,11 +6,10 @@
 use std::sync::Arc;
 
 use kvsim_sim::api::{Error, ErrorCode};
-use serde_json::Value as Json;
 use ureq::Agent;
 
 use super::call::Call;
-use super::number;
+use super::reply::{Body, Failure, Ignored, Login, Reply};
 use crate::engine::adapter::{
     Access, Endpoint, PreferredNode, denied, full, no_response, refused, unconfirmed, unproven,
 };
@@ -41,7 +40,7 @@ impl Gateway {
     }
 
     /// Posts a request, after a login if there is a password.
-    pub fn post(&mut self, node: &Endpoint, call: &Call) -> Result<Json, Error> {
+    pub fn post<T: Body>(&mut self, node: &Endpoint, call: &Call) -> Result<Reply<T>, Error> {
         // The agent may open a new connection at any time, so the ids are checked before each
         // request.
         if !node.is_named {
@@ -57,15 +56,20 @@ impl Gateway {
         }
 
         let login = Call::LogIn { name: self.access.user.as_deref().unwrap_or("root"), password };
-        let log_in = |node: &Endpoint| self.send(node, &login, None);
-        let reply =
-            PreferredNode(0).send(&self.access, Some(node).filter(|node| node.is_named), log_in)?;
-        self.token = reply["token"].as_str().map(str::to_owned);
+        // Only a named member may see the password.
+        let via = if node.is_named { Some(node) } else { None };
+        let reply: Reply<Login> =
+            PreferredNode(0).send(&self.access, via, |node| self.send(node, &login, None))?;
+        self.token = Some(reply.body.token);
         self.send(node, call, self.token.as_deref())
     }
 
     /// Posts a read-only request. Returns `None` if the configured user lacks permission.
-    pub fn post_if_allowed(&mut self, node: &Endpoint, call: &Call) -> Result<Option<Json>, Error> {
+    pub fn post_if_allowed<T: Body>(
+        &mut self,
+        node: &Endpoint,
+        call: &Call,
+    ) -> Result<Option<Reply<T>>, Error> {
         match self.post(node, call) {
             Err(error)
                 if error.code() == ErrorCode::AccessDenied && self.access.password.is_some() =>
@@ -88,10 +92,8 @@ impl Gateway {
     }
 
     fn check_ids(&self, node: &Endpoint) -> Result<(), Error> {
-        match self.send(node, &Call::IDENTIFY, None) {
-            Ok(reply)
-                if node.id == Some(member_id(&reply["header"], &reply["header"]["member_id"])) =>
-            {
+        match self.send::<Ignored>(node, &Call::IDENTIFY, None) {
+            Ok(Reply { header, .. }) if node.id == Some(header.qualified_id(header.member_id)) => {
                 Ok(())
             }
             Err(error) if error.code() != ErrorCode::AccessDenied => Err(error),
@@ -99,42 +101,50 @@ impl Gateway {
         }
     }
 
-    fn send(&self, node: &Endpoint, call: &Call, token: Option<&str>) -> Result<Json, Error> {
+    fn send<T: Body>(
+        &self,
+        node: &Endpoint,
+        call: &Call,
+        token: Option<&str>,
+    ) -> Result<Reply<T>, Error> {
         let (path, is_write) = (call.path(), call.is_write());
         let mut request = self.agent.post(format!("{}{}/v3/{path}", self.scheme(), node.address));
         if let Some(token) = token {
             request = request.header("authorization", token);
         }
         let lost = |failure| no_response(node, &failure, is_write);
-        // Serializing to memory fails only for a map whose keys are not text.
-        let body = serde_json::to_string(call).unwrap_or_default();
+        let body = serde_json::to_string(call).expect("a call has no map, so it always serializes");
         let (head, mut body) = request.send(body).map_err(lost)?.into_parts();
         let bytes = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(lost)?;
 
-        let reply: Json = serde_json::from_slice(&bytes).unwrap_or_default();
-        if head.status.is_success() && reply["header"].is_object() {
+        if head.status.is_success()
+            && let Some(reply) = Reply::parse(&bytes, call)
+        {
             return Ok(reply);
         }
-        let why = reply["message"].as_str().unwrap_or("not a valid etcd response");
-        // Only these gRPC codes rule out an effect. Even "database space exceeded" may follow a
-        // stored write.
-        Err(match reply["code"].as_u64() {
-            Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
-            Some(INVALID_ARGUMENT)
-                if matches!(call, Call::LogIn { .. }) || why.ends_with("user name is empty") =>
-            {
-                denied(node, why)
-            }
-            Some(INVALID_ARGUMENT) => refused(node, why),
-            _ if why.ends_with("database space exceeded") => full(node, why, is_write),
-            _ => unconfirmed(node, why, is_write),
-        })
+        Err(error_of(node, call, &bytes))
     }
 }
 
-/// Returns `member`'s id, qualified by the cluster id in `header`.
-pub fn member_id(header: &Json, member: &Json) -> String {
-    format!("{:x} of {:x}", number(member), number(&header["cluster_id"]))
+/// Returns the error for a `reply` that reports a failure or is invalid.
+fn error_of(node: &Endpoint, call: &Call, reply: &[u8]) -> Error {
+    // An invalid reply has no code, so its outcome counts as unknown.
+    let failure: Failure = serde_json::from_slice(reply).unwrap_or_default();
+    let why = failure.message.as_deref().unwrap_or("not a valid etcd response");
+
+    // Only these gRPC codes rule out an effect. Even "database space exceeded" may follow a stored
+    // write.
+    match failure.code {
+        Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
+        Some(INVALID_ARGUMENT)
+            if matches!(call, Call::LogIn { .. }) || why.ends_with("user name is empty") =>
+        {
+            denied(node, why)
+        }
+        Some(INVALID_ARGUMENT) => refused(node, why),
+        _ if why.ends_with("database space exceeded") => full(node, why, call.is_write()),
+        _ => unconfirmed(node, why, call.is_write()),
+    }
 }
 
 const INVALID_ARGUMENT: u64 = 3;
@@ -142,3 +152,25 @@ const PERMISSION_DENIED: u64 = 7;
 const UNAUTHENTICATED: u64 = 16;
 /// The maximum response size: enough for the largest value or a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::super::call::{Bytes, Delete, Range};
+    use super::super::reply::KeyResult;
+    use super::*;
+
+    #[test]
+    fn invalid_reply_leaves_only_writes_indeterminate() {
+        let node = Endpoint::named("a", "a:1");
+        let write = Call::Delete(Delete { key: Bytes(b"a") });
+        let read = Call::Range(Range::default());
+
+        for reply in [r#"{"header":{},"deleted":"x"}"#, r#"{"header":{"revision":1.5}}"#, "{}", "<"]
+        {
+            let reply = reply.as_bytes();
+            assert!(Reply::<KeyResult>::parse(reply, &write).is_none());
+            assert!(error_of(&node, &write, reply).is_indeterminate());
+            assert!(!error_of(&node, &read, reply).is_indeterminate());
+        }
+    }
+}

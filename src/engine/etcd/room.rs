@@ -9,7 +9,7 @@ use kvsim_sim::api::Error;
 
 use super::call::Call;
 use super::gateway::Gateway;
-use super::{items, number};
+use super::reply::Status;
 use crate::engine::adapter::{Access, Endpoint, refused};
 use crate::engine::room::{Footprint, Gauge, Space};
 
@@ -38,17 +38,15 @@ impl QuotaGauge {
 
 impl Gauge for QuotaGauge {
     fn measure(&mut self, node: &Endpoint) -> Result<Space, Error> {
-        let status = self.gateway.post(node, &Call::Status {})?;
+        let status: Status = self.gateway.post(node, &Call::Status {})?.body;
         // The status has the quota since etcd 3.6.
-        let limit = match number(&status["dbSizeQuota"]) {
-            0 => self.quota_in_metrics(node)?,
-            quota => quota,
+        let limit = match u64::try_from(status.db_size_quota) {
+            Ok(0) | Err(_) => self.quota_in_metrics(node)?,
+            Ok(quota) => quota,
         };
-        let has_alarm = items(&status["errors"])
-            .iter()
-            .any(|it| it.as_str().is_some_and(|it| it.contains("NOSPACE")));
+        let has_alarm = status.errors.iter().any(|error| error.contains("NOSPACE"));
         // The quota applies to the whole file, including pages freed by compaction.
-        Ok(Space { used: number(&status["dbSize"]), limit, leap: 0, evictions: 0, has_alarm })
+        Ok(Space { used: status.db_size, limit, leap: 0, evictions: 0, has_alarm })
     }
 }
 
@@ -56,7 +54,8 @@ impl Gauge for QuotaGauge {
 fn parse_quota(metrics: &str) -> Option<u64> {
     let quota =
         metrics.lines().find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?;
-    quota.parse::<f64>().ok().filter(|quota| *quota >= 1.0).map(|quota| quota as u64)
+    let quota: f64 = quota.parse().ok()?;
+    if quota >= 1.0 { Some(quota as u64) } else { None }
 }
 
 #[cfg(test)]

@@ -27,8 +27,10 @@ impl LiveClient {
         // Reject unknown names early, unless the target may be a dead joiner, which the client's
         // ring lacks.
         let follows_change = force && self.is_ring_changing()?;
-        for label in labels.iter().filter(|_| !follows_change) {
-            self.select(Some(label.as_str()))?;
+        if !follows_change {
+            for label in labels.iter() {
+                self.select(Some(label.as_str()))?;
+            }
         }
         match self.reachable()?.into_iter().find(|node| labels.contains(&node.label)) {
             Some(node) if labels.len() != 1 => {

@@ -64,13 +64,12 @@ impl Inspection for LiveClient {
         self.notes.clear();
 
         let nodes = nodes.into_iter().filter_map(|node| {
-            let own = counters.iter().find(|counters| counters.id == node.id);
-            let (cache_hits, cache_misses) =
-                own.map_or((0, 0), |own| (own.cache_hits, own.cache_misses));
-            Some((
-                self.routing.member(&node.id)?.id,
-                NodeReport { cache_hits, cache_misses, ..node },
-            ))
+            let id = self.routing.member(&node.id)?.id;
+            let (cache_hits, cache_misses) = match counters.iter().find(|own| own.id == node.id) {
+                Some(own) => (own.cache_hits, own.cache_misses),
+                None => (0, 0),
+            };
+            Some((id, NodeReport { cache_hits, cache_misses, ..node }))
         });
         let sum = |count: fn(&OperationCounts) -> u64| {
             counters.iter().map(|node| count(&node.operations)).sum()
@@ -178,9 +177,10 @@ impl Inspection for LiveClient {
             .map(|(node, _)| node.label.clone())
             .collect();
         let lost = LostMajority { down, ..LostMajority::default() };
-        let absence = leader
-            .is_none()
-            .then(|| NoLeaderReason { why: "no reachable node knows of one".to_owned(), lost });
+        let absence = match leader {
+            Some(_) => None,
+            None => Some(NoLeaderReason { why: "no reachable node knows of one".to_owned(), lost }),
+        };
         let epoch = self.routing.epoch;
         let known_to = agreeing.into_iter().map(|view| view.node).collect();
         Ok(LeaderReport {

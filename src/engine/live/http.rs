@@ -147,10 +147,10 @@ impl NodeResponse {
 
     /// Returns the error that the response reports, in the node's words.
     pub(crate) fn error(&self) -> Error {
-        self.parse().map_or_else(
-            |malformed| malformed,
-            |reply: ErrorReply| Error::External(reply.diagnostic()),
-        )
+        match self.parse::<ErrorReply>() {
+            Ok(reply) => Error::External(reply.diagnostic()),
+            Err(malformed) => malformed,
+        }
     }
 
     /// Returns E199 for a malformed response. A write may still have taken effect.

@@ -66,14 +66,11 @@ impl LiveClient {
         let mut cursors: Vec<(_, Option<Value>)> = nodes.iter().map(|node| (node, None)).collect();
         while !cursors.is_empty() {
             let requests = cursors.iter().map(|(node, after)| {
-                let after = after
-                    .as_ref()
-                    .map_or(String::new(), |after| format!("&after={}", percent_encoded(after)));
-                (
-                    *node,
-                    NodeRequest::new("GET", &format!("/keys?limit={PAGE_KEYS}{after}")),
-                    self.timeout_for(node),
-                )
+                let mut path = format!("/keys?limit={PAGE_KEYS}");
+                if let Some(after) = after {
+                    path += &format!("&after={}", percent_encoded(after));
+                }
+                (*node, NodeRequest::new("GET", &path), self.timeout_for(node))
             });
             let responses = self.http.send_all(requests.collect());
 

@@ -29,7 +29,10 @@ impl NodeRequest {
         timeout: Duration,
         ttl: Option<Duration>,
     ) -> Self {
-        let ttl = ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.as_micros()));
+        let ttl = match ttl {
+            Some(ttl) => format!("&ttl={}us", ttl.as_micros()),
+            None => String::new(),
+        };
         let options =
             format!("consistency={}&timeout={}us{ttl}", level.name(), timeout.as_micros());
         NodeRequest {
@@ -71,17 +74,18 @@ fn send_change(
         }
     };
 
-    let mut write = value
-        .as_ref()
-        .map_or_else(|| once("DELETE", Vec::new()), |value| once("PUT", value.to_vec()));
+    let mut write = match value {
+        Some(value) => once("PUT", value.to_vec()),
+        None => once("DELETE", Vec::new()),
+    };
     for _ in 0..MAX_COMPARISONS {
         write.condition = Some(match condition {
             Condition::Absent => ("if-none-match", "*".to_owned()),
             Condition::Present => ("if-match", "*".to_owned()),
             Condition::Version(version) => ("if-match", format!("\"{version}\"")),
             Condition::Value(_) => {
-                let found = send(&NodeRequest::read(key, Level::Quorum, timeout, CacheMode::Peek))?
-                    .found()?;
+                let read = NodeRequest::read(key, Level::Quorum, timeout, CacheMode::Peek);
+                let found = send(&read)?.found()?;
                 match found {
                     Some((_, version)) if condition.holds(found.as_ref()) => {
                         ("if-match", format!("\"{version}\""))
@@ -288,7 +292,8 @@ impl LiveClient {
         let unreadable = |problem: BadField| Error::CommitUnknown {
             missing: vec![(node.label, Absence::Malformed(problem.to_string()))],
         };
-        let values = decode_response(&response.into_success()?.body).map_err(unreadable)?;
+        let body = response.into_success()?.body;
+        let values = decode_response(&transaction.reads, &body).map_err(unreadable)?;
         Ok(TransactionReport { values, took: self.http.now().duration_since(started) })
     }
 

@@ -169,11 +169,14 @@ impl KeysPage {
             let version = listed.version.to_string();
             ListedKey { key, key_base64, version, value: listed.visible, intent: listed.has_intent }
         };
-        let last = listing.last().filter(|_| has_more);
-        let (next, next_base64) =
-            last.map(|last| text_or_base64(last.key.bytes())).unwrap_or_default();
+        let (next, next_base64) = match listing.last() {
+            Some(last) if has_more => text_or_base64(last.key.bytes()),
+            _ => (None, None),
+        };
+        // A cursor in Base64 replaces the `next` field, because a null there would end the listing.
+        let next = if next_base64.is_some() { None } else { Some(next) };
         let keys = listing.iter().map(listed).collect();
-        KeysPage { keys, next: next_base64.is_none().then_some(next), next_base64 }
+        KeysPage { keys, next, next_base64 }
     }
 
     /// Returns the keys and the next page's cursor.

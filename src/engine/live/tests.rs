@@ -351,7 +351,8 @@ fn node_with_wrong_identity_is_skipped() {
         assert_eq!(client.take_notes(), [note]);
         let written =
             client.write(&Key::new(&key).unwrap(), Some(b"v"), &RequestOptions::default());
-        assert!(written.is_ok() && a.asked("PUT").len() == 1);
+        assert!(written.is_ok());
+        assert_eq!(a.asked("PUT").len(), 1);
     }
 }
 
@@ -447,11 +448,8 @@ fn unjoined_peer_is_refused() {
     let page = ring(0, &[]);
     let fake = Fake::serve(listener, Box::new(move |request, _| page_for(request, &page)));
     let error = connect(&[&fake.address]).unwrap_err();
-    assert!(
-        error.code() == "KV-E145"
-            && error.to_string().contains("no reachable node has joined a ring"),
-        "{error}"
-    );
+    assert!(error.code() == "KV-E145", "{error}");
+    assert!(error.to_string().contains("no reachable node has joined a ring"), "{error}");
 }
 
 #[test]
@@ -595,8 +593,10 @@ fn oversized_commit_is_not_sent() {
     let transaction =
         Transaction { writes: [(key.clone(), write)].into(), ..Transaction::default() };
     let error = client.commit(&key, &transaction, &RequestOptions::default()).unwrap_err();
-    assert!(error.code() == "KV-E131" && !error.is_indeterminate(), "{error}");
-    assert!(a.asked("POST").is_empty() && b.asked("POST").is_empty());
+    assert!(error.code() == "KV-E131", "{error}");
+    assert!(!error.is_indeterminate(), "{error}");
+    assert!(a.asked("POST").is_empty());
+    assert!(b.asked("POST").is_empty());
 }
 
 #[test]

@@ -149,8 +149,7 @@ pub(crate) fn encode_request(transaction: &Transaction) -> Result<Vec<u8>, Limit
         list.iter_mut().for_each(Item::shorten);
     }
 
-    // Serializing strings and numbers to memory cannot fail.
-    let json = serde_json::to_vec(&body).unwrap_or_default();
+    let json = serde_json::to_vec(&body).expect("strings and numbers always serialize");
     // A node would close the connection in the middle of the body, and the client could not rule
     // out a commit.
     if json.len() > MAX_TRANSACTION_BODY { Err(body_too_large(json.len())) } else { Ok(json) }
@@ -213,9 +212,14 @@ pub(crate) fn encode_response(reads: &[Key], values: &[Found]) -> ResponseBody {
     ResponseBody { values: reads.iter().zip(values).map(item).collect() }
 }
 
-/// Parses the body of a successful response.
-pub(crate) fn decode_response(body: &[u8]) -> Result<Vec<Found>, BadField> {
+/// Parses the body of a successful response to a transaction with `reads`.
+pub(crate) fn decode_response(reads: &[Key], body: &[u8]) -> Result<Vec<Found>, BadField> {
     let ResponseBody { values } = decode(body)?;
+    // The values are matched to the keys by position.
+    if values.len() != reads.len() {
+        return Err(BadField::invalid("values"));
+    }
+
     let found = |mut item: Item| match item.take_value().map_err(|_| BadField::invalid("value"))? {
         Some(value) => {
             let version = item.version.ok_or_else(|| BadField::missing("version"))?;

@@ -106,5 +106,6 @@ fn flag_is_offered_only_if_it_helps() {
         );
         refused.unwrap_err().diagnostic().hint.unwrap()
     };
-    assert!(hint(60).ends_with("`--room 30MB`") && hint(80).starts_with("write less"));
+    assert!(hint(60).ends_with("`--room 30MB`"));
+    assert!(hint(80).starts_with("write less"));
 }

@@ -55,7 +55,10 @@ impl ValkeyClient {
     ) -> Result<T, Error> {
         let place = (node.name.clone(), node.address.clone(), node.is_named);
         let idle = self.connections.remove(&place).filter(Connection::is_open);
-        let mut connection = idle.map_or_else(|| Connection::open(node, &self.access), Ok)?;
+        let mut connection = match idle {
+            Some(connection) => connection,
+            None => Connection::open(node, &self.access)?,
+        };
         let result = run(&mut connection)?;
         self.connections.insert(place, connection);
         Ok(result)
@@ -63,19 +66,22 @@ impl ValkeyClient {
 
     /// Returns the slot map, fetching it from a healthy node if possible.
     fn map(&mut self) -> Result<&SlotMap, Error> {
+        if let Some(map) = self.map.take() {
+            return Ok(self.map.insert(map));
+        }
+
+        // Without a healthy node, use the first map, or else report the last error.
         let access = Arc::clone(&self.access);
-        let mut fetched = self.map.take().ok_or(Error::NoNodes);
-        if fetched.is_err() {
-            for node in access.endpoints_from(self.contact) {
-                match self.with(&node, |connection| SlotMap::fetch(connection, &access)) {
-                    Ok(map) if map.is_ok => return Ok(self.map.insert(map)),
-                    Ok(map) => fetched = fetched.or(Ok(map)),
-                    // Report only errors from named nodes: advertised addresses may be wrong.
-                    Err(failure) if node.is_named => fetched = fetched.or(Err(failure)),
-                    Err(_) => {}
-                }
-                self.contact += 1;
+        let mut fetched = Err(Error::NoNodes);
+        for node in access.endpoints_from(self.contact) {
+            match self.with(&node, |connection| SlotMap::fetch(connection, &access)) {
+                Ok(map) if map.is_ok => return Ok(self.map.insert(map)),
+                Ok(map) => fetched = fetched.or(Ok(map)),
+                // Report only errors from named nodes: advertised addresses may be wrong.
+                Err(failure) if node.is_named => fetched = fetched.or(Err(failure)),
+                Err(_) => {}
             }
+            self.contact += 1;
         }
         Ok(self.map.insert(fetched?))
     }
@@ -84,14 +90,11 @@ impl ValkeyClient {
     fn route(&mut self, request: &Request) -> Result<(Endpoint, Answer), Error> {
         let access = Arc::clone(&self.access);
         let map = self.map()?;
-        let unserved = || {
-            error(
-                ErrorCode::NoNodes,
-                "no node serves the slot of this key",
-                "assign all slots first",
-            )
+        let Some(shard) = map.shard_of(request.key) else {
+            let message = "no node serves the slot of this key";
+            return Err(error(ErrorCode::NoNodes, message, "assign all slots first"));
         };
-        let shard = map.shard_of(request.key).ok_or_else(unserved)?;
+
         let copies = access.copies.load(Ordering::Relaxed).max(map.copies.unwrap_or(0));
         if copies == 0 && matches!(request.level, Level::Quorum | Level::All) {
             let message = format!(
@@ -111,7 +114,11 @@ impl ValkeyClient {
             let hint = "bring its other nodes back, or risk the write with a lower `--consistency`";
             return Err(error(ErrorCode::NoQuorum, message, hint));
         }
-        let node = request.via.as_ref().map_or(&shard.nodes[0], |via| map.current(via)).clone();
+
+        let node = match &request.via {
+            Some(via) => map.current(via).clone(),
+            None => shard.nodes[0].clone(),
+        };
         Ok((node, Answer { replicas: shard.names(), needed, ..Answer::default() }))
     }
 
@@ -184,25 +191,7 @@ impl Client for ValkeyClient {
         // A scan may return a key twice.
         let mut found = BTreeSet::new();
         for shard in self.map()?.shards.clone() {
-            self.with(&shard.nodes[0], |connection| {
-                let mut cursor = "0".to_owned();
-                loop {
-                    let page = connection.ask(&[
-                        "SCAN", &cursor, "MATCH", &pattern, "COUNT", "1000", "TYPE", "string",
-                    ])?;
-                    let Reply::Array(page) = page else {
-                        return Err(refused(&connection.node, UNEXPECTED));
-                    };
-                    let [Reply::BulkString(next), Reply::Array(keys)] = &page[..] else {
-                        return Err(refused(&connection.node, UNEXPECTED));
-                    };
-                    found.extend(keys.iter().filter_map(|key| Some(bulk(key)?.to_vec())));
-                    cursor = String::from_utf8_lossy(next).into_owned();
-                    if cursor == "0" {
-                        return Ok(());
-                    }
-                }
-            })?;
+            self.with(&shard.nodes[0], |connection| scan_node(connection, &pattern, &mut found))?;
         }
         Ok(Scanned { found: found.into_iter().collect(), skipped: Vec::new() })
     }
@@ -248,6 +237,37 @@ impl Client for ValkeyClient {
             }),
         })
     }
+}
+
+/// Adds a node's string keys that match `pattern` to `found`.
+fn scan_node(
+    connection: &mut Connection,
+    pattern: &str,
+    found: &mut BTreeSet<Vec<u8>>,
+) -> Result<(), Error> {
+    let mut cursor = "0".to_owned();
+    loop {
+        let page = connection
+            .ask(&["SCAN", &cursor, "MATCH", pattern, "COUNT", "1000", "TYPE", "string"])?;
+        let (next, keys) =
+            parse_page(&page).ok_or_else(|| refused(&connection.node, UNEXPECTED))?;
+        found.extend(keys);
+        if next == "0" {
+            return Ok(());
+        }
+        cursor = next;
+    }
+}
+
+/// Returns the next cursor and the keys in a reply to SCAN, or `None` if the reply is malformed.
+fn parse_page(page: &Reply) -> Option<(String, Vec<Vec<u8>>)> {
+    let Reply::Array(page) = page else { return None };
+    let [Reply::BulkString(next), Reply::Array(listed)] = &page[..] else { return None };
+    let mut keys = Vec::new();
+    for key in listed {
+        keys.push(bulk(key)?.to_vec());
+    }
+    Some((String::from_utf8_lossy(next).into_owned(), keys))
 }
 
 /// Returns the reply to a GET and the value's TTL. Uses a transaction, because an intervening write
@@ -362,6 +382,9 @@ fn attempt(
             return redirection(connection, access, request);
         }
         Reply::Error(why) => return Err(connection.refusal(why)),
+        reply if !is_expected(request, reply) => {
+            return Err(unconfirmed(&connection.node, UNEXPECTED, request.is_write()));
+        }
         // Only `WRITE_IF` returns a list: the value that failed the condition.
         Reply::Array(found) => {
             let found = found.first().and_then(bulk).map(|value| (value.into(), Version::ZERO));
@@ -383,6 +406,24 @@ fn attempt(
         _ => bulk(&reply).map(Into::into),
     };
     Ok(Attempt::Done(Answer { value, ttl, existed, acks, needed, ..Answer::default() }))
+}
+
+/// Returns true if `reply` has a type that the [`command`] for `request` returns. Any other reply
+/// would pass for a missing key or a successful write.
+fn is_expected(request: &Request, reply: &Reply) -> bool {
+    let is_conditional = matches!(request.action, KeyAction::Change(KeyChange::Write { .. }));
+    match (request.action, reply) {
+        (_, Reply::Array(found)) => {
+            is_conditional && matches!(found[..], [Reply::BulkString(_) | Reply::Null])
+        }
+        (KeyAction::Get, _) => matches!(reply, Reply::BulkString(_) | Reply::Null),
+        (KeyAction::Put(_) | KeyAction::Change(KeyChange::Write { value: Some(_), .. }), _) => {
+            matches!(reply, Reply::SimpleString(_))
+                || (request.only_if_absent && *reply == Reply::Null)
+        }
+        // DEL and INCRBY return a number.
+        _ => matches!(reply, Reply::Integer(_)),
+    }
 }
 
 fn command(request: &Request) -> Result<Vec<Vec<u8>>, Error> {
@@ -445,9 +486,8 @@ fn wait_for_replicas(
 ) -> Result<(), Error> {
     // Stay below the socket timeout. Zero would wait forever.
     let milliseconds = (access.timeout.as_micros() * 3 / 4).div_ceil(1_000).max(1);
-    let why = match connection
-        .send(&["WAIT", &(needed - 1).to_string(), &milliseconds.to_string()], true)?
-    {
+    let others = (needed - 1).to_string();
+    let why = match connection.send(&["WAIT", &others, &milliseconds.to_string()], true)? {
         Reply::Integer(replicas) if replicas + 1 >= needed as i64 => return Ok(()),
         Reply::Integer(replicas) => {
             format!("only {} of the {needed} required nodes stored it", replicas + 1)
@@ -469,3 +509,41 @@ fn bulk(reply: &Reply) -> Option<&[u8]> {
 const MAX_REDIRECTIONS: usize = 5;
 /// The maximum number of rereads under contention.
 const MAX_READS: usize = 100;
+
+#[cfg(test)]
+mod tests {
+    use kvsim_core::types::Key;
+
+    use super::*;
+
+    #[test]
+    fn reply_must_fit_its_command() {
+        let key = Key::new("a").unwrap();
+        let fits = |action: &KeyAction, reply: Reply| {
+            is_expected(&Request::new(&key, action, Level::One), &reply)
+        };
+        let put = KeyAction::Put(b"1"[..].into());
+        let delete_if =
+            KeyAction::Change(KeyChange::Write { value: None, condition: Condition::Present });
+
+        assert!(fits(&KeyAction::Get, Reply::Null));
+        assert!(!fits(&KeyAction::Get, Reply::Integer(1)));
+        assert!(fits(&put, Reply::SimpleString("OK".into())));
+        assert!(!fits(&put, Reply::Null));
+        assert!(!fits(&put, Reply::Array(vec![Reply::Null])));
+        assert!(!fits(&KeyAction::Delete, Reply::SimpleString("OK".into())));
+        assert!(fits(&delete_if, Reply::Integer(1)));
+        assert!(fits(&delete_if, Reply::Array(vec![Reply::Null])));
+        assert!(!fits(&delete_if, Reply::Array(vec![Reply::Integer(1)])));
+    }
+
+    #[test]
+    fn scan_rejects_a_malformed_key() {
+        let page = |key| Reply::Array(vec![Reply::BulkString("0".into()), Reply::Array(vec![key])]);
+
+        let valid = parse_page(&page(Reply::BulkString("a".into())));
+
+        assert_eq!(valid, Some(("0".to_owned(), vec![b"a".to_vec()])));
+        assert_eq!(parse_page(&page(Reply::Integer(1))), None);
+    }
+}

@@ -71,32 +71,35 @@ impl Connection {
     /// Returns true if the server has the expected id, or false if it reports none. Fails on a
     /// different id.
     fn prove(&mut self) -> Result<bool, Error> {
-        let text = |reply| {
-            if let Reply::BulkString(text) = reply { String::from_utf8(text).ok() } else { None }
-        };
-        // Cluster clients always have permission for CLUSTER NODES, but may lack it for CLUSTER
-        // MYID.
-        let nodes = self.send(&["CLUSTER", "NODES"], false)?;
-        let id = match text(nodes) {
-            Some(nodes) => {
-                let is_own = |line: &&str| {
-                    line.split(' ').nth(2).is_some_and(|flags| flags.contains("myself"))
-                };
-                nodes
-                    .lines()
-                    .find(is_own)
-                    .and_then(|line| line.split(' ').next())
-                    .map(str::to_owned)
-            }
-            None => text(self.send(&["INFO"], false)?)
-                .filter(|info| field(info, "cluster_enabled") != Some("1"))
-                .and_then(|info| replication_id(&info, field(&info, "role")?)),
-        };
-        match id {
+        match self.reported_id()? {
             Some(id) if self.node.id.as_ref() == Some(&id) => Ok(true),
             None => Ok(false),
             Some(_) => Err(unproven(&self.node)),
         }
+    }
+
+    /// Returns the server's id, or `None` if it does not reveal one.
+    fn reported_id(&mut self) -> Result<Option<String>, Error> {
+        // Cluster clients always have permission for CLUSTER NODES, but may lack it for CLUSTER
+        // MYID.
+        if let Some(nodes) = into_text(self.send(&["CLUSTER", "NODES"], false)?) {
+            for line in nodes.lines() {
+                let words: Vec<&str> = line.split(' ').collect();
+                if let [id, _address, flags, ..] = words[..]
+                    && flags.contains("myself")
+                {
+                    return Ok(Some(id.to_owned()));
+                }
+            }
+            return Ok(None);
+        }
+
+        // Only a server outside a cluster is known by its replication id.
+        let Some(info) = into_text(self.send(&["INFO"], false)?) else { return Ok(None) };
+        if field(&info, "cluster_enabled") == Some("1") {
+            return Ok(None);
+        }
+        Ok(field(&info, "role").and_then(|role| replication_id(&info, role)))
     }
 
     /// Returns false if the server has closed the connection. A write that was sent on it would be
@@ -219,6 +222,12 @@ impl Connection {
         }
         Err(io::Error::other("the response is too large"))
     }
+}
+
+/// Returns the text of a reply, or `None` for an error or any other reply.
+fn into_text(reply: Reply) -> Option<String> {
+    let Reply::BulkString(bytes) = reply else { return None };
+    String::from_utf8(bytes).ok()
 }
 
 /// Returns the value of a line `name:value` in a reply to `INFO`.

@@ -29,8 +29,10 @@ impl MemoryGauge {
 
 impl Gauge for MemoryGauge {
     fn measure(&mut self, node: &Endpoint) -> Result<Space, Error> {
-        let mut connection =
-            self.connection.take().map_or_else(|| Connection::open(node, &self.access), Ok)?;
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => Connection::open(node, &self.access)?,
+        };
         let info = connection.text(&["INFO"])?;
         self.connection = Some(connection);
         parse(&info).ok_or_else(|| refused(node, "it does not report its memory and a limit"))

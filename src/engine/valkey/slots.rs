@@ -47,8 +47,11 @@ impl SlotMap {
             let nodes = connection.text_if_allowed(&["CLUSTER", "NODES"])?;
             let state = connection.text_if_allowed(&["CLUSTER", "INFO"])?;
             let is_ok = state.is_none_or(|state| field(&state, "cluster_state") == Some("ok"));
-            let parse = |nodes: String| SlotMap::parse(&nodes, asked, &access.endpoints());
-            SlotMap { is_ok, ..nodes.map_or_else(|| SlotMap::alone(asked), parse) }
+            let map = match nodes {
+                Some(nodes) => SlotMap::parse(&nodes, asked, &access.endpoints()),
+                None => SlotMap::alone(asked),
+            };
+            SlotMap { is_ok, ..map }
         } else {
             match &server.info {
                 Some(info) if server.is_replica == Some(true) => {
@@ -67,7 +70,8 @@ impl SlotMap {
             };
             let detour =
                 format!("{} is a replica, so writes and reads go to {primaries}", asked.address);
-            *locked(&access.detour) = (server.is_replica == Some(true)).then_some(detour);
+            *locked(&access.detour) =
+                if server.is_replica == Some(true) { Some(detour) } else { None };
         }
         Ok(map)
     }
@@ -96,8 +100,8 @@ impl SlotMap {
         for (host, port) in (0..).map_while(replica).filter(|(_, port)| *port != "0") {
             let address = join(host, port);
             // Replicas share an id, so trust only the first one at each address.
-            let id = replication_id(info, "slave")
-                .filter(|_| nodes[1..].iter().all(|node| node.address != address));
+            let is_first = nodes[1..].iter().all(|node| node.address != address);
+            let id = if is_first { replication_id(info, "slave") } else { None };
             nodes.push(advertised(address, id, &nodes));
         }
         SlotMap::from_shard(nodes)
@@ -138,14 +142,12 @@ impl SlotMap {
         let mut nodes = SlotMap::from_primary(&primary_info, &primary).members;
         let own_port = format!(":{own_port}");
         let at_address = (1..nodes.len()).find(|at| nodes[*at].address == replica.address);
-        let listed = at_address
-            .or_else(|| (1..nodes.len()).find(|at| nodes[*at].address.ends_with(&own_port)));
+        let at_port: Vec<usize> =
+            (1..nodes.len()).filter(|at| nodes[*at].address.ends_with(&own_port)).collect();
         let itself = Endpoint { id: replication_id(info, "slave"), ..replica.clone() };
-        match listed {
-            Some(at)
-                if at_address.is_some()
-                    || nodes[at + 1..].iter().all(|node| !node.address.ends_with(&own_port)) =>
-            {
+        match (at_address, &at_port[..]) {
+            // The port identifies the replica only if no other replica has it.
+            (Some(at), _) | (None, &[at]) => {
                 nodes[at] = Endpoint { name: nodes[at].name.clone(), ..itself };
             }
             _ if field(info, "master_link_status") != Some("up") => nodes.push(itself),

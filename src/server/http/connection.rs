@@ -192,8 +192,9 @@ async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Respon
     let guarded = request::check_origin(request.method(), request.uri(), request.headers());
     // Do not reveal the node's identity to cross-origin pages.
     let identity = if guarded.is_ok() { server.identity_headers.as_slice() } else { &[] };
-    let checked = guarded.and_then(|()| {
-        server.identity.map_or(Ok(()), |own| identity::check(own, request.headers()))
+    let checked = guarded.and_then(|()| match server.identity {
+        Some(own) => identity::check(own, request.headers()),
+        None => Ok(()),
     });
     let method = request.method().clone();
     let uri = request.uri().clone();

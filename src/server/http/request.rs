@@ -115,14 +115,15 @@ impl Parameters {
         };
 
         let duration = units::duration(text).filter(|time| *time > Duration::ZERO);
-        let timeout = duration.filter(|time| *time <= MAX_TIMEOUT);
-        let limit = text.parse().ok().filter(|limit| (1..=MAX_KEYS).contains(limit));
         match name {
             "consistency" => {
                 self.options.level =
                     Some(grammar::level(text).ok_or_else(|| invalid(ArgKind::Level.name()))?);
             }
-            "timeout" => self.timeout = Some(timeout.ok_or_else(|| invalid(TIMEOUTS))?),
+            "timeout" => match duration {
+                Some(timeout) if timeout <= MAX_TIMEOUT => self.timeout = Some(timeout),
+                _ => return Err(invalid(TIMEOUTS)),
+            },
             "ttl" => {
                 self.options.ttl =
                     Some(duration.ok_or_else(|| invalid(ArgKind::Lifetime.name()))?.into())
@@ -138,7 +139,10 @@ impl Parameters {
                 };
             }
             "after" => self.after = Some(Key::new(value).map_err(Error::Limit)?),
-            "limit" => self.limit = Some(limit.ok_or_else(|| invalid("a number from 1 to 10000"))?),
+            "limit" => match text.parse() {
+                Ok(limit @ 1..=MAX_KEYS) => self.limit = Some(limit),
+                _ => return Err(invalid("a number from 1 to 10000")),
+            },
             // `parse` has rejected unknown names, so only `force` is left.
             _ => self.force = text.parse().map_err(|_| invalid("`true` or `false`"))?,
         }

@@ -756,7 +756,8 @@ fn indeterminate_update_has_its_own_hint() {
     ] {
         let reply = server.connect().ask(method, target, fields, "");
         let error = reply.json();
-        assert!(reply.status == 504 && error["indeterminate"] == true, "{error}");
+        assert_eq!(reply.status, 504, "{error}");
+        assert_eq!(error["indeterminate"], true, "{error}");
         assert!(error["hint"].as_str().unwrap().contains(advice), "{error}");
     }
 }

@@ -256,16 +256,18 @@ impl UiState {
         };
         let sent =
             line.and_then(|line| self.send(PageInput::Line { line, refused: refused.clone() }));
-        *refused = sent.is_err().then(|| {
-            // The earlier lines may have had a `begin`.
-            let earlier = refused.take().map_or(String::new(), |earlier| earlier.text + "\n");
-            let all = earlier + &text;
-            RefusedLines {
-                text: all[all.ceil_char_boundary(all.len().saturating_sub(MAX_LINE_BYTES))..]
-                    .to_owned(),
-                code,
-            }
-        });
+        if sent.is_ok() {
+            *refused = None;
+            return sent;
+        }
+
+        // Keep the earlier refused lines too, because they may have had a `begin`.
+        let all = match refused.take() {
+            Some(earlier) => earlier.text + "\n" + &text,
+            None => text,
+        };
+        let start = all.ceil_char_boundary(all.len().saturating_sub(MAX_LINE_BYTES));
+        *refused = Some(RefusedLines { text: all[start..].to_owned(), code });
         sent
     }
 

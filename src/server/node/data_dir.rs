@@ -58,8 +58,10 @@ impl NodeDir {
         settings: &NodeSettings,
         joined: Option<&JoinResponse>,
     ) -> Result<NodeDir, NodeError> {
-        let copies = joined.map_or(settings.config.replicas, |joined| joined.copies);
-        let vnodes = joined.map_or(settings.config.vnodes, |joined| joined.vnodes);
+        let (copies, vnodes) = match joined {
+            Some(joined) => (joined.copies, joined.vnodes),
+            None => (settings.config.replicas, settings.config.vnodes),
+        };
         let joined_uid = joined.map(|joined| joined.cluster.0);
         let cluster_uid = joined_uid.unwrap_or_else(boot_id::random);
         let fresh =

@@ -210,7 +210,7 @@ impl NodeLoop {
         let agent = self.node.agent();
         let is_idle = self.node.operations().all(|operation| operation == OperationId::BACKGROUND);
         if !self.is_removed(me) && !agent.membership().is_removed(me) {
-            return (self.is_stopping && is_idle).then_some(NodeExit::Stopped);
+            return if self.is_stopping && is_idle { Some(NodeExit::Stopped) } else { None };
         }
         if !self.is_member && !self.is_stopping {
             return Some(NodeExit::JoinAborted);
@@ -236,7 +236,7 @@ impl NodeLoop {
         // Linger, because peers may still send requests, and it may be leading its own removal.
         let linger = if agent.change().is_some() { MAX_LINGER } else { LINGER };
         let left_at = *self.left_at.get_or_insert(now);
-        (now >= left_at + linger && is_idle).then_some(NodeExit::Left)
+        if now >= left_at + linger && is_idle { Some(NodeExit::Left) } else { None }
     }
 
     /// Returns true if `node` was in the ring, and is no longer.

@@ -216,7 +216,10 @@ fn join(
     dir: Option<&NodeDir>,
     address: &str,
 ) -> Result<JoinResponse, NodeError> {
-    let label = dir.map_or_else(|| settings.label(), |dir| dir.label.to_string());
+    let label = match dir {
+        Some(dir) => dir.label.to_string(),
+        None => settings.label(),
+    };
     let rpc = Rpc::new(RpcRequest::Join { label: label.clone(), address: address.to_owned() });
     let cluster = dir.map(|dir| Identity { cluster: dir.cluster(), node: None });
     let clock = MonotonicClock::start();

@@ -29,7 +29,16 @@ fn request_and_response_survive_encoding() {
 
     let values = vec![Some((binary, version)), None];
     let response = serde_json::to_vec(&encode_response(&transaction.reads, &values)).unwrap();
-    assert_eq!(decode_response(&response).unwrap(), values);
+    assert_eq!(decode_response(&transaction.reads, &response).unwrap(), values);
+}
+
+#[test]
+fn response_needs_a_value_per_read() {
+    let reads = [Key::new("a").unwrap()];
+
+    let error = decode_response(&reads, br#"{"values": []}"#).unwrap_err();
+
+    assert_eq!(error.to_string(), "invalid field `values`");
 }
 
 #[test]
@@ -66,6 +75,7 @@ fn malformed_request_names_its_problem() {
     ];
     for (body, problem) in cases {
         let error = decode_request(body.as_bytes()).unwrap_err().to_string();
-        assert!(error.starts_with("KV-E401") && error.contains(problem), "{body}: {error}");
+        assert!(error.starts_with("KV-E401"), "{body}: {error}");
+        assert!(error.contains(problem), "{body}: {error}");
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use kvsim_sim::api::Error;
 
-use super::{ValkeyClient, bulk, command, is_redirection, ttl_of, wait_for_replicas};
-use crate::engine::adapter::{Access, Answer, BatchResults, Endpoint, Request};
-use crate::engine::valkey::connection::{Connection, Reply};
+use super::{ValkeyClient, bulk, command, is_expected, is_redirection, ttl_of, wait_for_replicas};
+use crate::engine::adapter::{Access, Answer, BatchResults, Endpoint, Request, unconfirmed};
+use crate::engine::valkey::connection::{Connection, Reply, UNEXPECTED};
 
 /// The requests for one primary.
 struct Pipeline {
@@ -100,6 +100,9 @@ fn write(
             (Some(Reply::Error(why)), _) => Some(Err(connection.refusal(why))),
             // The reply is missing, or WAIT did not confirm the write.
             (reply, Err(error)) if reply.is_none() || needed > 1 => Some(Err(error.clone())),
+            (Some(reply), _) if !is_expected(&requests[index], reply) => {
+                Some(Err(unconfirmed(&connection.node, UNEXPECTED, true)))
+            }
             (reply, _) => {
                 let was_kept = requests[index].only_if_absent && reply == Some(&Reply::Null);
                 let existed = was_kept || reply == Some(&Reply::Integer(1));

@@ -89,7 +89,10 @@ impl NodeLoop {
             RpcRequest::Identify { label } => {
                 let members = &self.node.agent().adopted().record().members;
                 let member = members.iter().find(|member| *member.label == **label);
-                Ok(member.map_or(RpcResponse::Joined(None), |member| self.join_response(member.id)))
+                match member {
+                    Some(member) => Ok(self.join_response(member.id)),
+                    None => Ok(RpcResponse::Joined(None)),
+                }
             }
             RpcRequest::Join { address, .. } if !is_node_address(address) => {
                 Err(Error::NoNodeAddress)

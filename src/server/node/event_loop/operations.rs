@@ -64,12 +64,7 @@ impl NodeLoop {
             return drop(reply.send(Err(error)));
         }
 
-        let refusal = match self.operations.waiting.len() {
-            _ if self.is_stopping => Some(NodeOutage::ShuttingDown.into()),
-            _ if !self.is_member => Some(self.node.outage().unwrap_or(NodeOutage::Joining).into()),
-            in_flight => (in_flight >= MAX_IN_FLIGHT).then_some(Error::Busy { in_flight }),
-        };
-        if let Some(error) = refusal {
+        if let Err(error) = self.check_accepts_requests() {
             return drop(reply.send(Err(error)));
         }
 
@@ -92,6 +87,21 @@ impl NodeLoop {
         );
     }
 
+    /// Fails if the node is stopping, still joining, or too busy for another request.
+    fn check_accepts_requests(&self) -> Result<(), Error> {
+        if self.is_stopping {
+            return Err(NodeOutage::ShuttingDown.into());
+        }
+        if !self.is_member {
+            return Err(self.node.outage().unwrap_or(NodeOutage::Joining).into());
+        }
+        let in_flight = self.operations.waiting.len();
+        if in_flight >= MAX_IN_FLIGHT {
+            return Err(Error::Busy { in_flight });
+        }
+        Ok(())
+    }
+
     pub fn on_answer(&mut self, answer: ClientAnswer) {
         let operation = answer.operation;
         let result = self.reply_to(answer);
@@ -110,7 +120,8 @@ impl NodeLoop {
 
     fn finish(&mut self, operation: OperationId, result: Result<OpReport, Error>) {
         let Some(running) = self.operations.waiting.remove(&operation) else { return };
-        let took = result.is_ok().then(|| self.clock.now().since(running.started));
+        let took =
+            if result.is_ok() { Some(self.clock.now().since(running.started)) } else { None };
         let stats = self.operations.finished.entry(running.kind).or_default();
         stats.ended(OpStatus::from_result(&result), took);
         // The client may have gone.
